@@ -42,7 +42,7 @@ LAYERS = {
     ),
     "chat": (
         ["node and cluster"],
-        [["node/services", "node/webhooks"], ["node/shard", "node/gateway"]],
+        [["node/services", "node/webhooks"], ["node/push"], ["node/shard", "node/gateway"]],
     ),
     "program": (
         ["chat"],

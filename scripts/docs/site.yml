@@ -78,6 +78,7 @@ nav:
           - operate/proxies.md
           - operate/connections.md
           - operate/cold-tier.md
+          - operate/push.md
           - operate/multiple-sites.md
       - Security:
           - operate/security/README.md

@@ -2,7 +2,8 @@
 //!
 //! This module owns the data directory: `dev.lock` (locked while a cluster runs), `cluster.toml`
 //! (the cluster's fixed settings), `node-N/` (configuration, log and data of node N), `media/`
-//! (uploaded files of all nodes), and `cold/` (the cold tier of all nodes).
+//! (uploaded files of all nodes), `cold/` (the cold tier of all nodes), and `web-push.pem` (their
+//! key for Web Push).
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{ErrorKind, Read, Seek, Write};
@@ -12,6 +13,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 
+use crate::commands::dev::push::Push;
 use crate::failure::advised;
 
 const LOCK_FILE: &str = "dev.lock";
@@ -90,6 +92,7 @@ struct NodeConfig<'a> {
     media: Files,
     cold: ColdTier,
     search: Search,
+    push: Push,
     #[serde(skip_serializing_if = "Option::is_none")]
     restore: Option<&'a Restore>,
     initial_peers: Vec<Peer>,
@@ -113,6 +116,7 @@ struct JoiningConfig<'a> {
     media: Files,
     cold: ColdTier,
     search: Search,
+    push: Push,
     join: Join<'a>,
 }
 
@@ -417,6 +421,7 @@ pub fn write_joining(plan: &NodePlan, peers: &[String], token: &str) -> anyhow::
         media: Files::beside(plan, MEDIA_DIR),
         cold: ColdTier::beside(plan),
         search: Search {},
+        push: Push::beside(&plan.dir)?,
         join: Join { peers, token },
     };
     let text = toml::to_string(&config).context("cannot write the node's configuration")?;
@@ -451,6 +456,7 @@ fn config(
         media: Files::beside(plan, MEDIA_DIR),
         cold: ColdTier::beside(plan),
         search: Search {},
+        push: Push::beside(&plan.dir)?,
         restore,
         initial_peers: peers.collect(),
     };
@@ -533,6 +539,22 @@ mod tests {
         assert!(media.starts_with("file:///") && media.ends_with("/media"));
         let cold = value["cold"]["store"].as_str().expect("a directory");
         assert!(cold.starts_with("file:///") && cold.ends_with("/cold"));
+    }
+
+    #[test]
+    fn all_nodes_share_a_web_push_key_that_survives_restarts() {
+        let scratch = Scratch::new("push");
+        let mut keys = Vec::new();
+        for _ in 0..2 {
+            for plan in prepare(&layout(), &scratch.0, None).expect("prepared") {
+                let text = fs::read_to_string(plan.config_path()).expect("written");
+                let value: toml::Table = toml::from_str(&text).expect("TOML");
+                let file = value["push"]["web"]["key_file"].as_str().expect("a path");
+                keys.push(fs::read_to_string(file).expect("a key"));
+            }
+        }
+        keys.dedup();
+        assert_eq!(keys.len(), 1);
     }
 
     #[test]

@@ -7,6 +7,7 @@ mod join;
 mod layout;
 mod processes;
 mod progress;
+mod push;
 mod readiness;
 
 use std::path::{Path, PathBuf};

@@ -1,0 +1,144 @@
+//! The URLs and addresses that a user may name. Without these rules a user could make a node send
+//! requests into its own network.
+
+use std::net::IpAddr;
+use std::sync::LazyLock;
+
+use carillon_config::push::{AllowedHosts, Cidr, is_host_name};
+use http::Uri;
+
+/// Maximum length of a Web Push URL, in bytes.
+const URL_BYTES_MAX: usize = 2_048;
+
+/// The ranges that the internet does not route, or that lead to other ranges.
+static PRIVATE: LazyLock<Vec<Cidr>> = LazyLock::new(|| {
+    let ranges = [
+        "0.0.0.0/8",
+        "10.0.0.0/8",
+        "100.64.0.0/10",
+        "127.0.0.0/8",
+        // The host of a virtual machine in Azure.
+        "168.63.129.16/32",
+        "169.254.0.0/16",
+        "172.16.0.0/12",
+        "192.0.0.0/24",
+        "192.0.2.0/24",
+        "192.88.99.0/24",
+        "192.168.0.0/16",
+        "198.18.0.0/15",
+        "198.51.100.0/24",
+        "203.0.113.0/24",
+        "224.0.0.0/3",
+        // All but 2000::/3: loopback, mapped, NAT64, unique local, link-local and multicast.
+        "::/3",
+        "4000::/2",
+        "8000::/1",
+        // Teredo, documentation and 6to4.
+        "2001::/23",
+        "2001:db8::/32",
+        "2002::/16",
+        "3fff::/20",
+    ];
+    let parse = |range| Cidr::parse(range).expect("a constant CIDR");
+    ranges.into_iter().map(parse).collect()
+});
+
+/// Whether a node may connect to this address for a user.
+pub fn is_allowed(address: IpAddr, allowed: &AllowedHosts) -> bool {
+    allowed.has_address(address) || !PRIVATE.iter().any(|range| range.contains(address))
+}
+
+/// Parses a Web Push URL. The error says what is wrong with it. The client checks the addresses of
+/// a host name when it connects.
+pub fn parse_url(url: &str, allowed: &AllowedHosts) -> Result<Uri, &'static str> {
+    const MALFORMED: &str = "must have the form https://HOST/PATH";
+    if url.len() > URL_BYTES_MAX {
+        return Err("must have at most 2048 bytes");
+    }
+    let uri: Uri = url.parse().map_err(|_| MALFORMED)?;
+    let authority = uri.authority().ok_or(MALFORMED)?;
+    let host = authority.host();
+    let has_only_host_and_port = match authority.port_u16() {
+        Some(port) => authority.as_str() == format!("{host}:{port}"),
+        None => authority.as_str() == host,
+    };
+    if !url.is_ascii() || !has_only_host_and_port {
+        return Err(MALFORMED);
+    }
+    match host.trim_matches(['[', ']']).parse::<IpAddr>() {
+        Ok(address) if !is_allowed(address, allowed) => {
+            return Err("has a private address that is not in push.allowed_private_hosts");
+        }
+        Err(_) if !is_host_name(host) => return Err(MALFORMED),
+        _ => {}
+    }
+    let is_encrypted = uri.scheme_str() == Some("https");
+    let may_be_plain = uri.scheme_str() == Some("http") && allowed.has_host(host);
+    if is_encrypted || may_be_plain {
+        Ok(uri)
+    } else {
+        Err("must begin with https://, unless its host is in push.allowed_private_hosts")
+    }
+}
+
+/// The origin of a URL as RFC 6454 writes it: in lower case, without the default port.
+pub fn origin(uri: &Uri) -> String {
+    let scheme = uri.scheme_str().unwrap_or_default();
+    let host = uri.host().unwrap_or_default().to_ascii_lowercase();
+    match (scheme, uri.port_u16()) {
+        (_, None) | ("https", Some(443)) | ("http", Some(80)) => format!("{scheme}://{host}"),
+        (_, Some(port)) => format!("{scheme}://{host}:{port}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use carillon_config::push::PushConfig;
+
+    use super::*;
+
+    #[test]
+    fn url_must_be_public_https_unless_listed() {
+        let config = PushConfig {
+            allowed_private_hosts: vec!["ntfy".to_owned(), "10.1.0.0/16".to_owned()],
+            ..Default::default()
+        };
+        let allowed = config.allowed_hosts().expect("valid");
+        for (url, expected) in [
+            (
+                "https://Push.example.com:443/a?b",
+                "https://push.example.com",
+            ),
+            ("https://8.8.8.8:8443/a", "https://8.8.8.8:8443"),
+            ("https://[2606:4700::1]/a", "https://[2606:4700::1]"),
+            ("http://ntfy/up1?up=1", "http://ntfy"),
+            ("http://10.1.2.3:81/a", "http://10.1.2.3:81"),
+        ] {
+            assert_eq!(origin(&parse_url(url, &allowed).expect(url)), expected);
+        }
+        let long = format!("https://example.com/{}", "a".repeat(URL_BYTES_MAX));
+        for url in [
+            "",
+            "/a",
+            "example.com",
+            "http://example.com/a",
+            "ftp://ntfy/a",
+            "https://ntfy@example.com/a",
+            "https://example.com:99999/a",
+            "https://127.0.0.1/a",
+            "https://0.0.0.0/a",
+            "https://10.2.0.1/a",
+            "https://169.254.169.254/a",
+            "https://[127.0.0.1]/a",
+            "https://[::1]/a",
+            "https://[::ffff:10.1.0.1]/a",
+            "https://[64:ff9b::a00:1]/a",
+            "https://[2002:a00:1::]/a",
+            "https://[fd00::1]/a",
+            "https://[fe80::1%25eth0]/a",
+            long.as_str(),
+        ] {
+            assert!(parse_url(url, &allowed).is_err(), "{url}");
+        }
+    }
+}

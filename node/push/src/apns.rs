@@ -1,0 +1,221 @@
+//! Apple Push Notification service.
+
+use std::sync::Arc;
+
+use aws_lc_rs::signature::EcdsaKeyPair;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use carillon_base::clock;
+use carillon_config::push::ApnsConfig;
+use carillon_proto::v1::push_result::Outcome::{Rejected, Unavailable, Unregistered};
+use http::{Request, header};
+use serde_json::json;
+
+use crate::client::HttpClient;
+use crate::keys::{JwtCache, KeyFile, parse_p256};
+use crate::outcome::{Cause, Response, SendResult, usual_meaning};
+use crate::payload::{Payload, TIME_TO_LIVE};
+use crate::target::Target;
+
+const PROVIDER: &str = "APNs";
+/// The key of the alert that iOS shows unless the app decrypts the payload. If the app has no text
+/// for a key, iOS shows the key.
+const ALERT_KEY: &str = "New message";
+
+/// APNs for one app.
+pub struct Apns {
+    config: ApnsConfig,
+    pub key: KeyFile<EcdsaKeyPair>,
+}
+
+impl Apns {
+    pub fn load(app_id: &str, config: &ApnsConfig) -> Self {
+        let name = format!("the APNs key of {app_id}");
+        Self {
+            config: config.clone(),
+            key: KeyFile::load(name, &config.key_file, parse_p256),
+        }
+    }
+
+    /// Makes one attempt for a device token, which may be of the sandbox.
+    pub async fn send(
+        &self,
+        (client, jwt): (&HttpClient, &JwtCache),
+        key: &Arc<EcdsaKeyPair>,
+        target: &Target,
+        (token, sandbox): (&str, bool),
+        payload: &Payload,
+    ) -> SendResult {
+        let (config, now_s) = (&self.config, clock::now().0 / 1_000);
+        let jwt = jwt.get(key, now_s, || {
+            let header = json!({"alg": "ES256", "kid": config.key_id});
+            (header, json!({"iss": config.team_id, "iat": now_s}))
+        })?;
+        let (push_type, priority, mut aps) = if payload.is_clear {
+            ("background", "5", json!({"content-available": 1}))
+        } else {
+            let aps = json!({"alert": {"loc-key": ALERT_KEY}, "mutable-content": 1});
+            ("alert", "10", aps)
+        };
+        if !payload.is_clear && !payload.is_quiet {
+            aps["sound"] = "default".into();
+        }
+        let body = json!({"aps": aps, "carillon": STANDARD.encode(&payload.bytes)});
+        let url = if sandbox {
+            &config.sandbox_url
+        } else {
+            &config.url
+        };
+        let request = Request::post(format!("{}/3/device/{token}", url.trim_end_matches('/')))
+            .header(header::AUTHORIZATION, format!("bearer {jwt}"))
+            .header("apns-topic", &target.app_id)
+            .header("apns-push-type", push_type)
+            .header("apns-priority", priority)
+            .header(
+                "apns-expiration",
+                now_s + TIME_TO_LIVE.as_secs().cast_signed(),
+            )
+            .header("apns-collapse-id", &payload.collapse_id);
+        let response = client
+            .send(PROVIDER, request, body.to_string().into())
+            .await?;
+        classify(&response, sandbox, target.registered_at_ms)
+    }
+}
+
+fn classify(response: &Response, sandbox: bool, registered_at_ms: i64) -> SendResult {
+    if response.is_success() {
+        return Ok(response.status);
+    }
+    let reason = response.body["reason"].as_str().unwrap_or_default();
+    let invalid_since_ms = response.body["timestamp"].as_i64();
+    let meaning = match (response.status, reason) {
+        (410, _) if invalid_since_ms.is_some_and(|since_ms| since_ms < registered_at_ms) => (
+            Rejected,
+            Cause::Target,
+            "the token was invalid before the device set it again, so the target stays; if this \
+             recurs, let the app ask for a new token",
+        ),
+        (410, _) => (
+            Unregistered,
+            Cause::Target,
+            "the app was removed, or its token has expired; the app must set a new target",
+        ),
+        (_, "BadDeviceToken") if sandbox => (
+            Rejected,
+            Cause::KeyOrTarget,
+            "the sandbox does not know the token; if it is from a production build (App Store, \
+             TestFlight), set the target with sandbox = false",
+        ),
+        (_, "BadDeviceToken") => (
+            Rejected,
+            Cause::KeyOrTarget,
+            "production does not know the token; if it is from a development build, set the \
+             target with sandbox = true",
+        ),
+        (_, "DeviceTokenNotForTopic") => (
+            Rejected,
+            Cause::KeyOrTarget,
+            "the token is from another app; app_id must be the app's bundle id",
+        ),
+        (_, "BadEnvironmentKeyInToken" | "BadEnvironmentKeyIdInToken") => (
+            Rejected,
+            Cause::KeyOrTarget,
+            "the key is limited to the other environment; use a key for sandbox and production",
+        ),
+        (_, "TopicDisallowed" | "BadTopic") => (
+            Rejected,
+            Cause::Key,
+            "the key may not send to this app; push.apps.id must be a bundle id of the key's team",
+        ),
+        (403, "ExpiredProviderToken") => (
+            Rejected,
+            Cause::Key,
+            "the cluster's time differs from Apple's; check the clocks of the nodes",
+        ),
+        (403, _) => (
+            Rejected,
+            Cause::Key,
+            "the key is wrong or revoked; check key_file, key_id and team_id in [push.apps.apns]",
+        ),
+        (429, "TooManyProviderTokenUpdates") => usual_meaning(429),
+        (429, _) => (
+            Unavailable,
+            Cause::Target,
+            "this device gets too many notifications; the node retries for 24 hours",
+        ),
+        (status, _) => usual_meaning(status),
+    };
+    Err(response.error(PROVIDER, reason, meaning))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn answers_have_their_outcome_and_remedy() {
+        for (status, reason, timestamp, outcome, cause, says) in [
+            (
+                410,
+                "Unregistered",
+                6,
+                Unregistered,
+                Cause::Target,
+                "new target",
+            ),
+            (
+                410,
+                "Unregistered",
+                4,
+                Rejected,
+                Cause::Target,
+                "target stays",
+            ),
+            (
+                400,
+                "BadDeviceToken",
+                0,
+                Rejected,
+                Cause::KeyOrTarget,
+                "sandbox = true",
+            ),
+            (
+                403,
+                "InvalidProviderToken",
+                0,
+                Rejected,
+                Cause::Key,
+                "key_id",
+            ),
+            (
+                429,
+                "TooManyRequests",
+                0,
+                Unavailable,
+                Cause::Target,
+                "retries",
+            ),
+            (
+                503,
+                "Shutdown",
+                0,
+                Unavailable,
+                Cause::Destination,
+                "retries",
+            ),
+        ] {
+            let response = Response {
+                status,
+                retry_after: None,
+                body: json!({"reason": reason, "timestamp": timestamp}),
+            };
+            let error = classify(&response, false, 5).expect_err(reason);
+            assert_eq!((error.outcome, error.cause), (outcome, cause), "{error:?}");
+            assert!(
+                error.message.contains(reason) && error.message.contains(says),
+                "{error:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,276 @@
+//! The HTTP client for one destination. It follows no redirect and uses no proxy.
+
+use std::error::Error;
+use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::path::Path;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use axum::body::{Body, to_bytes};
+use bytes::Bytes;
+use carillon_base::clock;
+use carillon_config::push::AllowedHosts;
+use carillon_proto::v1::push_result::Outcome;
+use http::{HeaderValue, Uri, header, request};
+use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::dns::Name;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::{ClientConfig, RootCertStore};
+use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tower_service::Service;
+
+use crate::address;
+use crate::outcome::{Cause, Response, SendError};
+
+/// Maximum duration of a request up to its status.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum duration of DNS, TCP and TLS together. A connection attempt may outlive its request.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
+/// Maximum duration of a response body.
+const BODY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum size of a response's head, and of its body.
+const RESPONSE_BYTES_MAX: u16 = 32 << 10;
+/// Time after which an unused connection is closed: before a NAT drops it.
+pub const IDLE_TIMEOUT: Duration = Duration::from_secs(200);
+/// Maximum number of unused connections to one destination. HTTP/2 needs only one.
+const IDLE_CONNECTIONS_MAX: usize = 4;
+/// Time without a frame after which a request causes a ping, which finds a dead connection.
+const PING_AFTER: Duration = Duration::from_secs(5);
+/// Maximum number of concurrent lookups of users' hosts. Each blocks a thread, and cannot be
+/// cancelled.
+const LOOKUPS_MAX: usize = 64;
+/// Maximum of `Retry-After`.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(60 * 60);
+
+type BoxError = Box<dyn Error + Send + Sync>;
+type BoxFuture<T> = Pin<Box<dyn Future<Output = Result<T, BoxError>> + Send>>;
+
+/// Creates the clients of all destinations.
+pub struct Clients {
+    /// For the URLs of the configuration: only HTTP/2, to any address.
+    configured: Connector,
+    /// For the URLs of users.
+    guarded: Connector,
+}
+
+impl Clients {
+    /// Reads the CAs of the system and of `ca_file`.
+    pub fn new(ca_file: Option<&Path>, allowed: AllowedHosts) -> anyhow::Result<Self> {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        if let Some(file) = ca_file {
+            let failed = || format!("cannot read push.ca_file {}", file.display());
+            let pem = std::fs::read(file).with_context(failed)?;
+            let certificates = CertificateDer::pem_slice_iter(&pem).filter_map(Result::ok);
+            let (added, _) = roots.add_parsable_certificates(certificates);
+            ensure!(added > 0, "{}: it has no certificate in PEM", failed());
+        }
+        if roots.is_empty() {
+            tracing::warn!("the system has no CA certificates: install them, or set push.ca_file");
+        }
+        let mut tls = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        tls.alpn_protocols = vec![b"h2".to_vec()];
+        let configured = Connector::new(tls.clone(), Resolver(None));
+        tls.alpn_protocols.push(b"http/1.1".to_vec());
+        let lookups = Arc::new(Semaphore::new(LOOKUPS_MAX));
+        let guard = Arc::new(Guard { allowed, lookups });
+        Ok(Self {
+            configured,
+            guarded: Connector::new(tls, Resolver(Some(guard))),
+        })
+    }
+
+    /// A client with connections of its own. `is_guarded`: a user has named the destination.
+    pub fn create(&self, is_guarded: bool) -> HttpClient {
+        let connector = if is_guarded {
+            &self.guarded
+        } else {
+            &self.configured
+        };
+        let client = Client::builder(TokioExecutor::new())
+            .timer(TokioTimer::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
+            .http1_max_buf_size(usize::from(RESPONSE_BYTES_MAX))
+            .http2_only(!is_guarded)
+            .http2_initial_stream_window_size(u32::from(RESPONSE_BYTES_MAX))
+            .http2_keep_alive_interval(PING_AFTER)
+            .http2_keep_alive_timeout(REQUEST_TIMEOUT)
+            .build(connector.clone());
+        HttpClient(client)
+    }
+}
+
+/// The connections to one destination. They are closed when it is dropped.
+pub struct HttpClient(Client<Connector, Body>);
+
+impl HttpClient {
+    /// Sends a request once. `provider` is for the message of the error.
+    pub async fn send(
+        &self,
+        provider: &str,
+        request: request::Builder,
+        body: Bytes,
+    ) -> Result<Response, SendError> {
+        let agent = concat!("carillon/", env!("CARGO_PKG_VERSION"));
+        let request = request.header(header::USER_AGENT, agent);
+        let request = request.body(Body::from(body)).map_err(|error| {
+            SendError::rejected(format!("cannot write the request to {provider}: {error}"))
+        })?;
+        let response = match timeout(REQUEST_TIMEOUT, self.0.request(request)).await {
+            Ok(Ok(response)) => response,
+            Ok(Err(error)) => return Err(request_error(provider, &error.into())),
+            Err(_) => {
+                let cause = format!("no response within {REQUEST_TIMEOUT:?}");
+                return Err(unreachable(provider, &cause));
+            }
+        };
+        let status = response.status().as_u16();
+        let retry_after = response.headers().get(header::RETRY_AFTER);
+        let retry_after = retry_after.and_then(parse_retry_after);
+        // Read the whole body, so that the connection can be reused.
+        let body = to_bytes(Body::new(response.into_body()), RESPONSE_BYTES_MAX.into());
+        let body = timeout(BODY_TIMEOUT, body).await.ok().and_then(Result::ok);
+        let body = body.and_then(|body| serde_json::from_slice(&body).ok());
+        Ok(Response {
+            status,
+            retry_after,
+            body: body.unwrap_or_default(),
+        })
+    }
+}
+
+/// The error of a request without a response.
+pub fn unreachable(provider: &str, cause: &str) -> SendError {
+    let message = format!(
+        "cannot reach {provider}; the node retries for 24 hours; check its DNS, its firewall and \
+         its CAs: {cause}"
+    );
+    SendError::new(Outcome::Unavailable, Cause::Destination, message)
+}
+
+fn request_error(provider: &str, error: &anyhow::Error) -> SendError {
+    if error.chain().any(|cause| cause.is::<PrivateHostError>()) {
+        SendError::rejected(PrivateHostError.to_string())
+    } else {
+        unreachable(provider, &format!("{error:#}"))
+    }
+}
+
+/// Parses a number of seconds, or a date.
+fn parse_retry_after(value: &HeaderValue) -> Option<Duration> {
+    let text = value.to_str().ok()?;
+    let wait = match text.parse::<u64>() {
+        Ok(seconds) => Duration::from_secs(seconds),
+        Err(_) => {
+            let date = httpdate::parse_http_date(text).ok()?;
+            date.duration_since(clock::system_time()).ok()?
+        }
+    };
+    Some(wait.min(RETRY_AFTER_MAX))
+}
+
+/// Connects within [`CONNECT_TIMEOUT`].
+#[derive(Clone)]
+struct Connector(HttpsConnector<HttpConnector<Resolver>>);
+
+impl Connector {
+    fn new(tls: ClientConfig, resolver: Resolver) -> Self {
+        let mut tcp = HttpConnector::new_with_resolver(resolver);
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        // It is divided among the addresses, so that a dead one leaves time for the next.
+        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+        Self(HttpsConnector::from((tcp, tls)))
+    }
+}
+
+impl Service<Uri> for Connector {
+    type Response = MaybeHttpsStream<TokioIo<TcpStream>>;
+    type Error = BoxError;
+    type Future = BoxFuture<Self::Response>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        self.0.poll_ready(context)
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        let connecting: Self::Future = self.0.call(uri);
+        Box::pin(async move {
+            match timeout(CONNECT_TIMEOUT, connecting).await {
+                Ok(connected) => connected,
+                Err(_) => Err(BoxError::from(format!(
+                    "no connection within {CONNECT_TIMEOUT:?}"
+                ))),
+            }
+        })
+    }
+}
+
+/// The rules for the hosts that users name.
+struct Guard {
+    allowed: AllowedHosts,
+    lookups: Arc<Semaphore>,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the host of the Web Push URL has only private addresses; if you trust it, add it to \
+     push.allowed_private_hosts"
+)]
+struct PrivateHostError;
+
+/// Looks up host names. The connection uses the checked addresses, so a second answer of the DNS
+/// cannot change them.
+#[derive(Clone)]
+struct Resolver(Option<Arc<Guard>>);
+
+type Addresses = std::vec::IntoIter<SocketAddr>;
+
+impl Service<Name> for Resolver {
+    type Response = Addresses;
+    type Error = BoxError;
+    type Future = BoxFuture<Addresses>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, name: Name) -> Self::Future {
+        Box::pin(resolve(name, self.0.clone()))
+    }
+}
+
+async fn resolve(name: Name, guard: Option<Arc<Guard>>) -> Result<Addresses, BoxError> {
+    let guard = guard.filter(|guard| !guard.allowed.has_host(name.as_str()));
+    let permit = match &guard {
+        Some(guard) => guard.lookups.clone().acquire_owned().await.ok(),
+        None => None,
+    };
+    let lookup = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        (name.as_str(), 0_u16).to_socket_addrs()
+    });
+    let mut addresses: Vec<SocketAddr> = lookup.await??.collect();
+    if let Some(guard) = guard {
+        addresses.retain(|found| address::is_allowed(found.ip(), &guard.allowed));
+        if addresses.is_empty() {
+            return Err(PrivateHostError.into());
+        }
+    }
+    Ok(addresses.into_iter())
+}

@@ -1,0 +1,34 @@
+//! The clients of the providers of notifications: APNs, FCM, Web Push with UnifiedPush, and the
+//! webhook event `notification_created`.
+//!
+//! This crate makes single attempts. Its caller stores the pending notifications, and retries them.
+//!
+//! Code map:
+//! - `providers`: [`Providers`], the entry point. `target`: push targets and their validation.
+//! - `payload`: the JSON of a notification, and its encryption.
+//! - `apns`, `fcm`, `web`, `webhook`: the request of each transport, and the meaning of its answers.
+//!   `outcome`: the form of that meaning.
+//! - `limiter`: requests in flight, and back-offs. `keys`: key files and their problems.
+//! - `client`: HTTP. `address`: the URLs and addresses that a user may name.
+//!
+//! Invariants: no destination or target waits for another one. No message or log line has a token,
+//! a Web Push URL or a key.
+
+mod address;
+mod apns;
+mod client;
+mod fcm;
+mod keys;
+mod limiter;
+mod outcome;
+mod payload;
+mod providers;
+mod target;
+mod web;
+mod webhook;
+
+pub use crate::keys::KeyProblem;
+pub use crate::limiter::Wait;
+pub use crate::outcome::Attempt;
+pub use crate::providers::{Permit, Providers};
+pub use crate::target::{Address, Destination, Target, TargetError};

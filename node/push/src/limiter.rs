@@ -1,0 +1,299 @@
+//! Limits the requests in flight, and pauses destinations that fail, so that none delays another.
+//!
+//! No I/O; the caller passes the time. Owner of the state: [`crate::Providers`], under a mutex that
+//! is held for one call. Invariant: the state grows only with the requests in flight, and with the
+//! configuration.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::client::IDLE_TIMEOUT;
+use crate::outcome::FailedUsers;
+use crate::target::Destination;
+
+/// Maximum number of requests in flight for one target, and for one user.
+const TARGET_REQUESTS_MAX: usize = 2;
+const USER_REQUESTS_MAX: usize = 8;
+/// Bounds of a destination's window: its maximum number of requests in flight. Each response adds
+/// one.
+const WINDOW_MIN: usize = 16;
+const WINDOW_MAX: usize = 256;
+/// Maximum number of requests in flight to all hosts of Web Push. Each may need a connection.
+const WEB_REQUESTS_MAX: usize = 512;
+/// The part of these that only hosts which have responded may use.
+const WEB_REQUESTS_RESERVED: usize = 128;
+/// Maximum number of hosts of Web Push that keep their state and connections without a request.
+const IDLE_HOSTS_MAX: usize = 128;
+/// Bounds of a back-off, which doubles.
+const BACK_OFF_MIN: Duration = Duration::from_secs(1);
+const BACK_OFF_MAX: Duration = Duration::from_secs(60);
+
+/// Why a notification cannot be sent now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Wait {
+    /// This target or its user has too many requests in flight. Other targets are not affected.
+    TargetBusy,
+    /// The destination has too many requests in flight.
+    DestinationBusy,
+    /// The destination has failed, and gets no request before this time.
+    DestinationDown(Instant),
+}
+
+/// What a request has shown about its destination.
+#[derive(Debug, Clone, Copy)]
+pub enum Health {
+    /// Nothing: the request was cancelled, or never sent.
+    Unknown,
+    /// The destination works, even if it has rejected the request.
+    Responded,
+    /// The destination may be down. It may have named a time for the retry.
+    Failed(Option<Duration>),
+}
+
+/// One request.
+#[derive(Debug)]
+pub struct Ticket {
+    pub destination: Destination,
+    pub user_id: String,
+    pub device_id: String,
+    pub started_at: Instant,
+}
+
+/// The state of all destinations. Each has a link `L`: its connections.
+pub struct Limiter<L> {
+    destinations: HashMap<Destination, DestinationState<L>>,
+    /// The device of each request in flight, by user.
+    users: HashMap<String, Vec<String>>,
+    web_in_flight: usize,
+}
+
+struct DestinationState<L> {
+    link: L,
+    in_flight: usize,
+    window: usize,
+    /// Whether it has responded since its last back-off.
+    has_responded: bool,
+    used_at: Instant,
+    failed: FailedUsers,
+    /// The end and the length of the last back-off, unless a response has followed.
+    back_off: Option<(Instant, Duration)>,
+}
+
+fn is_web(destination: &Destination) -> bool {
+    matches!(destination, Destination::WebPush(_))
+}
+
+impl<L> Default for Limiter<L> {
+    fn default() -> Self {
+        Self {
+            destinations: HashMap::new(),
+            users: HashMap::new(),
+            web_in_flight: 0,
+        }
+    }
+}
+
+impl<L: Clone> Limiter<L> {
+    /// Checks whether the limits allow a request.
+    pub fn check(&self, ticket: &Ticket) -> Result<(), Wait> {
+        let state = self.destinations.get(&ticket.destination);
+        if let Some((until, _)) = state.and_then(|state| state.back_off)
+            && ticket.started_at < until
+        {
+            return Err(Wait::DestinationDown(until));
+        }
+        let (in_flight, window, has_responded) = state.map_or((0, WINDOW_MIN, false), |state| {
+            (state.in_flight, state.window, state.has_responded)
+        });
+        // A host gets fewer requests than remain free, so slow hosts always leave some to others.
+        let reserved = if has_responded {
+            0
+        } else {
+            WEB_REQUESTS_RESERVED
+        };
+        let free = WEB_REQUESTS_MAX.saturating_sub(self.web_in_flight + reserved);
+        if in_flight >= window || (is_web(&ticket.destination) && in_flight >= free) {
+            return Err(Wait::DestinationBusy);
+        }
+        if let Some(devices) = self.users.get(&ticket.user_id) {
+            let of_target = devices.iter().filter(|id| **id == ticket.device_id).count();
+            if devices.len() >= USER_REQUESTS_MAX || of_target >= TARGET_REQUESTS_MAX {
+                return Err(Wait::TargetBusy);
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts a request, and returns the link of its destination. [`Self::end`] must follow.
+    pub fn begin(&mut self, ticket: &Ticket, new_link: impl FnOnce() -> L) -> L {
+        let now = ticket.started_at;
+        let entry = self.destinations.entry(ticket.destination.clone());
+        let state = entry.or_insert_with(|| DestinationState {
+            link: new_link(),
+            in_flight: 0,
+            window: WINDOW_MIN,
+            has_responded: false,
+            used_at: now,
+            failed: FailedUsers::default(),
+            back_off: None,
+        });
+        // Its connections are closed, and each request of a large window would open one.
+        if now.saturating_duration_since(state.used_at) >= IDLE_TIMEOUT {
+            state.window = WINDOW_MIN;
+        }
+        state.used_at = now;
+        state.in_flight += 1;
+        self.web_in_flight += usize::from(is_web(&ticket.destination));
+        let devices = self.users.entry(ticket.user_id.clone()).or_default();
+        devices.push(ticket.device_id.clone());
+        state.link.clone()
+    }
+
+    /// Records the end of a request.
+    pub fn end(&mut self, ticket: &Ticket, health: Health, now: Instant) {
+        self.web_in_flight -= usize::from(is_web(&ticket.destination));
+        if let Some(devices) = self.users.get_mut(&ticket.user_id) {
+            if let Some(index) = devices.iter().position(|id| *id == ticket.device_id) {
+                devices.swap_remove(index);
+            }
+            if devices.is_empty() {
+                self.users.remove(&ticket.user_id);
+            }
+        }
+        if let Some(state) = self.destinations.get_mut(&ticket.destination) {
+            state.in_flight -= 1;
+            state.record(ticket, health, now);
+        }
+        if self.destinations.len() > IDLE_HOSTS_MAX {
+            self.evict();
+        }
+    }
+
+    /// Evicts the idle host with the oldest request, if too many are idle.
+    fn evict(&mut self) {
+        let all = self.destinations.iter();
+        let idle = all.filter(|(destination, state)| is_web(destination) && state.in_flight == 0);
+        if idle.clone().count() > IDLE_HOSTS_MAX
+            && let Some((oldest, _)) = idle.min_by_key(|(_, state)| state.used_at)
+        {
+            let oldest = oldest.clone();
+            self.destinations.remove(&oldest);
+        }
+    }
+}
+
+impl<L> DestinationState<L> {
+    fn record(&mut self, ticket: &Ticket, health: Health, now: Instant) {
+        match health {
+            Health::Unknown => {}
+            Health::Responded => {
+                self.window = (self.window + 1).min(WINDOW_MAX);
+                self.has_responded = true;
+                self.failed = FailedUsers::default();
+                self.back_off = None;
+            }
+            Health::Failed(retry_after) => {
+                // The requests that were in flight when a back-off began do not lengthen it.
+                let is_new = self
+                    .back_off
+                    .is_none_or(|(until, _)| ticket.started_at >= until);
+                if self.failed.add(&ticket.user_id) && is_new {
+                    let doubled = self.back_off.map_or(BACK_OFF_MIN, |(_, last)| last * 2);
+                    let length = doubled.max(retry_after.unwrap_or_default());
+                    let length = length.min(BACK_OFF_MAX);
+                    self.back_off = Some((now + length, length));
+                    self.window = WINDOW_MIN;
+                    self.has_responded = false;
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ticket(host: usize, user: usize, started_at: Instant) -> Ticket {
+        Ticket {
+            destination: Destination::WebPush(host.to_string()),
+            user_id: user.to_string(),
+            device_id: format!("at-{host}"),
+            started_at,
+        }
+    }
+
+    fn begin(limiter: &mut Limiter<()>, ticket: &Ticket) -> Result<(), Wait> {
+        limiter.check(ticket)?;
+        limiter.begin(ticket, || ());
+        Ok(())
+    }
+
+    fn attempt(limiter: &mut Limiter<()>, ticket: &Ticket, health: Health) {
+        begin(limiter, ticket).expect("allowed");
+        limiter.end(ticket, health, ticket.started_at);
+    }
+
+    #[test]
+    fn failures_of_several_users_pause_only_their_destination() {
+        let (mut limiter, mut now) = (Limiter::default(), Instant::now());
+        for user in [1, 1, 1, 2, 2] {
+            attempt(&mut limiter, &ticket(0, user, now), Health::Failed(None));
+        }
+        for (retry_after_s, length_s) in [(0, 1), (0, 2), (20, 20), (0, 40), (3_600, 60)] {
+            let health = Health::Failed(Some(Duration::from_secs(retry_after_s)));
+            attempt(&mut limiter, &ticket(0, 3, now), health);
+            let until = now + Duration::from_secs(length_s);
+            assert_eq!(
+                limiter.check(&ticket(0, 4, now)),
+                Err(Wait::DestinationDown(until))
+            );
+            assert_eq!(limiter.check(&ticket(1, 4, now)), Ok(()));
+            now = until;
+        }
+        attempt(&mut limiter, &ticket(0, 4, now), Health::Responded);
+        attempt(&mut limiter, &ticket(0, 3, now), Health::Failed(None));
+        assert_eq!(limiter.check(&ticket(0, 4, now)), Ok(()));
+    }
+
+    #[test]
+    fn user_with_hanging_hosts_holds_few_requests() {
+        let (mut limiter, now) = (Limiter::default(), Instant::now());
+        let begun = (0..1_000_usize)
+            .filter(|number| begin(&mut limiter, &ticket(number / 9, 0, now)).is_ok());
+        assert_eq!(begun.count(), USER_REQUESTS_MAX);
+        assert_eq!(limiter.check(&ticket(0, 0, now)), Err(Wait::TargetBusy));
+        assert_eq!(limiter.check(&ticket(0, 1, now)), Ok(()));
+    }
+
+    #[test]
+    fn slow_and_hanging_hosts_leave_requests_to_a_working_one() {
+        let (mut limiter, now) = (Limiter::default(), Instant::now());
+        for number in 0..3 * WINDOW_MAX {
+            attempt(&mut limiter, &ticket(number % 3, 0, now), Health::Responded);
+        }
+        // Hosts 1 and 2 become slow, and 1,000 new hosts never respond.
+        let slow = (0..1_000_usize).map(|user| ticket(1 + user % 2, user, now));
+        let hanging = (1_000..2_000_usize).map(|user| ticket(user, user, now));
+        let tickets = slow.chain(hanging);
+        let begun: Vec<_> = tickets
+            .filter(|ticket| begin(&mut limiter, ticket).is_ok())
+            .collect();
+        assert!(begun.len() < WEB_REQUESTS_MAX, "{}", begun.len());
+        assert_eq!(
+            limiter.check(&ticket(1, 9_000, now)),
+            Err(Wait::DestinationBusy)
+        );
+        assert_eq!(limiter.check(&ticket(0, 9_000, now)), Ok(()));
+        for ticket in &begun {
+            limiter.end(ticket, Health::Unknown, now);
+        }
+        for host in 0..1_000 {
+            attempt(&mut limiter, &ticket(host, host, now), Health::Failed(None));
+        }
+        assert_eq!(limiter.destinations.len(), IDLE_HOSTS_MAX);
+        assert_eq!((limiter.users.len(), limiter.web_in_flight), (0, 0));
+    }
+}

@@ -1,0 +1,231 @@
+//! The JSON of a notification, and its encryption by RFC 8291.
+
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use aws_lc_rs::aead::{AES_128_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use aws_lc_rs::agreement::{self, ECDH_P256, PrivateKey, UnparsedPublicKey};
+use aws_lc_rs::error::Unspecified;
+use aws_lc_rs::hmac;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bytes::Bytes;
+use carillon_proto::json;
+use carillon_proto::v1::{self, notification::Kind};
+use prost_reflect::{DynamicMessage, MessageDescriptor};
+
+use crate::target::Target;
+
+/// Time for which a provider keeps a notification for a device that is offline.
+pub const TIME_TO_LIVE: Duration = Duration::from_secs(24 * 60 * 60);
+/// Maximum size of the JSON. Encrypted and in base64 it fits the 4,096 bytes of APNs and FCM.
+const JSON_BYTES_MAX: usize = 2_500;
+/// Size in the JSON up to which a name takes precedence over the text.
+const NAME_BYTES: usize = 256;
+/// The record size in the header. The payload is always one record.
+const RECORD_BYTES: u32 = 4_096;
+/// The byte after the content of the last record.
+const LAST_RECORD: u8 = 2;
+/// Gives the 32 characters that the header `Topic` allows.
+const COLLAPSE_ID_BYTES: usize = 24;
+
+static NOTIFICATION: LazyLock<MessageDescriptor> =
+    LazyLock::new(|| json::descriptor("Notification"));
+
+/// A notification for one target, and all that a provider may know about it.
+pub struct Payload {
+    /// The encrypted JSON.
+    pub bytes: Bytes,
+    /// Equal for notifications that replace each other. It hides the conversation.
+    pub collapse_id: String,
+    /// Whether the kind is `CLEAR`.
+    pub is_clear: bool,
+    /// Whether the user has quiet hours.
+    pub is_quiet: bool,
+}
+
+impl Payload {
+    /// Cuts the notification to its maximum size, and encrypts it for the target.
+    pub fn new(target: &Target, notification: &v1::Notification) -> anyhow::Result<Self> {
+        let json = to_json(notification.clone())?;
+        let encrypted = PrivateKey::generate(&ECDH_P256).and_then(|own| {
+            let mut salt = [0; 16];
+            aws_lc_rs::rand::fill(&mut salt)?;
+            encrypt(&json, &target.public_key, &target.auth_secret, &own, &salt)
+        });
+        let encrypted = encrypted.ok().context("the target has invalid keys")?;
+        let (conversation, id) = (&notification.conversation_id, &notification.notification_id);
+        let subject = format!("collapse\0{conversation}\0{id}");
+        let digest = mac(&target.auth_secret, &[subject.as_bytes()]);
+        Ok(Self {
+            bytes: encrypted.into(),
+            collapse_id: URL_SAFE_NO_PAD.encode(&digest.as_ref()[..COLLAPSE_ID_BYTES]),
+            is_clear: notification.kind() == Kind::Clear,
+            is_quiet: notification.quiet,
+        })
+    }
+}
+
+/// Selects a field that may be cut.
+type Field = fn(&mut v1::Notification) -> &mut String;
+
+/// Encodes a notification. While it is too large, cuts long names, then the text, then the names.
+fn to_json(mut notification: v1::Notification) -> anyhow::Result<Vec<u8>> {
+    let sender: Field = |notification| &mut notification.sender_name;
+    let conversation: Field = |notification| &mut notification.conversation_name;
+    let text: Field = |notification| &mut notification.text;
+    let mut cuts = [
+        (sender, NAME_BYTES),
+        (conversation, NAME_BYTES),
+        (text, 0),
+        (conversation, 0),
+        (sender, 0),
+    ]
+    .into_iter();
+    loop {
+        let mut message = DynamicMessage::new(NOTIFICATION.clone());
+        message.transcode_from(&notification)?;
+        let json = json::write(&message)?;
+        let excess_bytes = json.len().saturating_sub(JSON_BYTES_MAX);
+        if excess_bytes == 0 {
+            return Ok(json);
+        }
+        let Some((field, bytes_min)) = cuts.next() else {
+            bail!("its ids and data have more than {JSON_BYTES_MAX} bytes");
+        };
+        let field = field(&mut notification);
+        let mut bytes: usize = field.chars().map(json_bytes).sum();
+        let bytes_max = bytes.saturating_sub(excess_bytes).max(bytes_min);
+        while bytes > bytes_max
+            && let Some(last) = field.pop()
+        {
+            bytes -= json_bytes(last);
+        }
+    }
+}
+
+/// The size of a character in a JSON string.
+fn json_bytes(character: char) -> usize {
+    match character {
+        '"' | '\\' | '\u{8}' | '\u{c}' | '\n' | '\r' | '\t' => 2,
+        '\0'..='\u{1f}' => 6,
+        _ => character.len_utf8(),
+    }
+}
+
+/// HMAC-SHA-256. It is both steps of HKDF, since no key here is longer than one block.
+fn mac(key: &[u8], parts: &[&[u8]]) -> hmac::Tag {
+    let mut context = hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, key));
+    for part in parts {
+        context.update(part);
+    }
+    context.sign()
+}
+
+/// Encrypts as section 3.4 of RFC 8291 describes. `own` and `salt` must be new for each call.
+fn encrypt(
+    plain: &[u8],
+    device_key: &[u8],
+    auth_secret: &[u8],
+    own: &PrivateKey,
+    salt: &[u8; 16],
+) -> Result<Vec<u8>, Unspecified> {
+    let own_key = own.compute_public_key()?;
+    let own_key: &[u8] = own_key.as_ref();
+    let device = UnparsedPublicKey::new(&ECDH_P256, device_key);
+    let combined = agreement::agree(own, device, Unspecified, |shared| {
+        Ok(mac(auth_secret, &[shared]))
+    })?;
+    let info: [&[u8]; 4] = [b"WebPush: info\0", device_key, own_key, &[1]];
+    let material = mac(combined.as_ref(), &info);
+    let secret = mac(salt, &[material.as_ref()]);
+    let key = mac(secret.as_ref(), &[b"Content-Encoding: aes128gcm\0\x01"]);
+    let nonce = mac(secret.as_ref(), &[b"Content-Encoding: nonce\0\x01"]);
+    let key = LessSafeKey::new(UnboundKey::new(&AES_128_GCM, &key.as_ref()[..16])?);
+    let nonce = Nonce::try_assume_unique_for_key(&nonce.as_ref()[..12])?;
+    let mut record = plain.to_vec();
+    record.push(LAST_RECORD);
+    key.seal_in_place_append_tag(nonce, Aad::empty(), &mut record)?;
+    let mut body = salt.to_vec();
+    body.extend(RECORD_BYTES.to_be_bytes());
+    body.push(u8::try_from(own_key.len()).map_err(|_| Unspecified)?);
+    body.extend_from_slice(own_key);
+    body.extend(record);
+    Ok(body)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Section 5 of RFC 8291.
+    #[test]
+    fn encryption_matches_the_example_of_the_rfc() {
+        let decode = |text: &str| URL_SAFE_NO_PAD.decode(text).expect("base64url");
+        let own = decode("yfWPiYE-n46HLnH0KqZOF1fJJU3MYrct3AELtAQ-oRw");
+        let own = PrivateKey::from_private_key(&ECDH_P256, &own).expect("a key");
+        let device_key = decode(
+            "BCVxsr7N_eNgVRqvHtD0zTZsEc6-VV-JvLexhqUzORcxaOzi6-AYWXvTBHm4bjyPjs7Vd8pZGH6SRpkNtoIAiw4",
+        );
+        let auth_secret = decode("BTBZMqHH6r4Tts7J_aSIgg");
+        let salt: [u8; 16] = decode("DGv6ra1nlYgDCS1FRnbzlw").try_into().expect("a salt");
+        let plain = b"When I grow up, I want to be a watermelon";
+        let body = encrypt(plain, &device_key, &auth_secret, &own, &salt).expect("encrypted");
+        assert_eq!(
+            URL_SAFE_NO_PAD.encode(body),
+            "DGv6ra1nlYgDCS1FRnbzlwAAEABBBP4z9KsN6nGRTbVYI_c7VJSPQTBtkgcy27mlmlMoZIIgDll6e3vCYLocIn\
+             mYWAmS6TlzAC8wEqKK6PBru3jl7A_yl95bQpu6cVPTpK4Mqgkf1CXztLVBSt2Ks3oZwbuwXPXLWyouBWLVWGNW\
+             QexSgSxsj_Qulcy4a-fN"
+        );
+    }
+
+    #[test]
+    fn json_fills_its_limit_with_any_characters() {
+        for piece in [
+            "a",
+            "\"",
+            "\n",
+            "\u{1}",
+            "\u{7f}",
+            "é",
+            "界",
+            "😀",
+            "a\u{0}😀",
+        ] {
+            let long = piece.repeat(3_000);
+            let notification = v1::Notification {
+                conversation_id: "c".repeat(264),
+                user_id: "u".repeat(128),
+                sender_id: "s".repeat(128),
+                seq: u64::MAX,
+                sender_name: long.clone(),
+                conversation_name: long.clone(),
+                text: long.clone(),
+                ..Default::default()
+            };
+            let bytes = to_json(notification.clone()).expect("JSON");
+            let size = bytes.len();
+            let sizes = JSON_BYTES_MAX - 5..=JSON_BYTES_MAX;
+            assert!(sizes.contains(&size), "{piece:?}: {size}");
+            let value = serde_json::from_slice(&bytes).expect("JSON");
+            let cut: v1::Notification = json::from_value(value).expect("a notification");
+            for field in [&cut.sender_name, &cut.conversation_name, &cut.text] {
+                assert!(
+                    !field.is_empty() && long.starts_with(field.as_str()),
+                    "{cut:?}"
+                );
+            }
+            assert_eq!(cut.conversation_id, notification.conversation_id);
+        }
+    }
+
+    #[test]
+    fn data_is_never_cut() {
+        let notification = v1::Notification {
+            data: "d".repeat(JSON_BYTES_MAX),
+            ..Default::default()
+        };
+        assert!(to_json(notification).is_err());
+    }
+}

@@ -1,0 +1,315 @@
+//! The entry point: validates targets, and sends to them within the limits.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use carillon_base::{clock, grid};
+use carillon_config::push::{AllowedHosts, PushConfig};
+use carillon_config::{WebhookEventKind, WebhooksConfig};
+use carillon_proto::v1;
+use carillon_webhooks::client::WebhookClient;
+use carillon_webhooks::events;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::apns::Apns;
+use crate::client::{Clients, HttpClient};
+use crate::fcm::Fcm;
+use crate::keys::{JwtCache, KeyProblem};
+use crate::limiter::{Health, Limiter, Ticket, Wait};
+use crate::outcome::{Attempt, Cause, SendError, SendResult};
+use crate::payload::Payload;
+use crate::target::{Address, Destination, Target, TargetError};
+use crate::web::WebPush;
+use crate::{address, webhook};
+
+/// Interval between checks of the key files.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The providers that this node sends notifications to, with their keys and limits.
+pub struct Providers {
+    /// By app id.
+    apns: BTreeMap<String, Apns>,
+    fcm: BTreeMap<String, Fcm>,
+    web: Option<WebPush>,
+    webhook: Option<WebhookClient>,
+    allowed: AllowedHosts,
+    clients: Clients,
+    limiter: Mutex<Limiter<Arc<Link>>>,
+    releases: watch::Sender<()>,
+}
+
+/// The connections and the JWT of one destination. APNs binds a connection to one JWT.
+struct Link {
+    client: HttpClient,
+    jwt: JwtCache,
+}
+
+impl Providers {
+    /// Reads the keys. An unusable key is one of the [`Self::problems`], and no error.
+    ///
+    /// # Errors
+    /// If `push.ca_file` or the webhook secret cannot be used.
+    pub fn load(
+        config: &PushConfig,
+        webhooks: Option<&WebhooksConfig>,
+    ) -> anyhow::Result<Arc<Self>> {
+        let event = WebhookEventKind::NotificationCreated;
+        let webhook = webhooks
+            .filter(|hooks| hooks.events.contains(&event))
+            .map(|hooks| WebhookClient::new(&hooks.url, &hooks.secret_file, hooks.timeout));
+        let (mut apns, mut fcm) = (BTreeMap::new(), BTreeMap::new());
+        for app in &config.apps {
+            if let Some(config) = &app.apns {
+                apns.insert(app.id.clone(), Apns::load(&app.id, config));
+            }
+            if let Some(config) = &app.fcm {
+                fcm.insert(app.id.clone(), Fcm::load(&app.id, config));
+            }
+        }
+        let allowed = config.allowed_hosts()?;
+        Ok(Arc::new(Self {
+            apns,
+            fcm,
+            web: config.web.as_ref().map(WebPush::load),
+            webhook: webhook.transpose()?,
+            clients: Clients::new(config.ca_file.as_deref(), allowed.clone())?,
+            allowed,
+            limiter: Mutex::default(),
+            releases: watch::Sender::new(()),
+        }))
+    }
+
+    /// Reloads the key files periodically until the process ends.
+    pub async fn watch_files(self: Arc<Self>) {
+        let mut ticks = grid::interval(RELOAD_INTERVAL);
+        loop {
+            ticks.tick().await;
+            let providers = self.clone();
+            // Reading may block for long on a slow volume.
+            let reloaded = tokio::task::spawn_blocking(move || {
+                providers.web.iter().for_each(|web| web.key.reload());
+                providers.apns.values().for_each(|apns| apns.key.reload());
+                providers.fcm.values().for_each(|fcm| fcm.key.reload());
+            });
+            if reloaded.await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// The keys that this node cannot read, or that their providers reject.
+    pub fn problems(&self) -> Vec<KeyProblem> {
+        let web = self.web.iter().map(|web| web.key.problem());
+        let apns = self.apns.values().map(|apns| apns.key.problem());
+        let fcm = self.fcm.values().map(|fcm| fcm.key.problem());
+        web.chain(apns).chain(fcm).flatten().collect()
+    }
+
+    /// The `applicationServerKey` for subscriptions; empty without a usable key for Web Push.
+    pub fn web_push_public_key(&self) -> Bytes {
+        let key = self.web.as_ref().and_then(WebPush::public_key);
+        key.unwrap_or_default()
+    }
+
+    /// Returns the target of a request, or `None` if the request deletes the target. The caller
+    /// validates `device_id`.
+    ///
+    /// # Errors
+    /// If a field is invalid, or if the configuration lacks the transport.
+    pub fn validate(
+        &self,
+        request: &v1::SetPushTargetRequest,
+    ) -> Result<Option<Target>, TargetError> {
+        let Some(target) = Target::parse(request, &self.allowed, clock::now().0)? else {
+            return Ok(None);
+        };
+        let is_configured = match target.address {
+            Address::Apns { .. } => self.apns.contains_key(&target.app_id),
+            Address::FcmFid(_) | Address::FcmToken(_) => self.fcm.contains_key(&target.app_id),
+            Address::WebPush(_) => self.web.is_some(),
+            Address::Webhook(_) => self.webhook.is_some(),
+        };
+        if is_configured {
+            Ok(Some(target))
+        } else {
+            Err(TargetError::NotConfigured(not_configured(&target)))
+        }
+    }
+
+    /// Reserves one request to a user's target. It never waits.
+    ///
+    /// # Errors
+    /// If the target or its destination is busy or down. Continue with other targets.
+    pub fn reserve(self: &Arc<Self>, user_id: &str, target: &Target) -> Result<Permit, Wait> {
+        let ticket = ticket(user_id, target);
+        let mut limiter = self.limiter.lock();
+        limiter.check(&ticket)?;
+        Ok(self.begin(&mut limiter, ticket, target))
+    }
+
+    /// Like [`Self::reserve`], but ignores limits and back-offs, to show what the provider answers
+    /// now. The caller limits the number of these permits.
+    pub fn reserve_for_test(self: &Arc<Self>, user_id: &str, target: &Target) -> Permit {
+        self.begin(&mut self.limiter.lock(), ticket(user_id, target), target)
+    }
+
+    /// A receiver that changes whenever a permit ends. Then a [`Wait`] may have ended, too.
+    pub fn watch_releases(&self) -> watch::Receiver<()> {
+        self.releases.subscribe()
+    }
+
+    fn begin(
+        self: &Arc<Self>,
+        limiter: &mut Limiter<Arc<Link>>,
+        ticket: Ticket,
+        target: &Target,
+    ) -> Permit {
+        let link = limiter.begin(&ticket, || {
+            let is_guarded = matches!(ticket.destination, Destination::WebPush(_));
+            Arc::new(Link {
+                client: self.clients.create(is_guarded),
+                jwt: JwtCache::default(),
+            })
+        });
+        Permit {
+            providers: self.clone(),
+            link,
+            ticket,
+            target: target.clone(),
+            health: Health::Unknown,
+        }
+    }
+}
+
+fn ticket(user_id: &str, target: &Target) -> Ticket {
+    Ticket {
+        destination: target.destination(),
+        user_id: user_id.to_owned(),
+        device_id: target.device_id.clone(),
+        started_at: Instant::now(),
+    }
+}
+
+/// Says what the configuration lacks for a target.
+fn not_configured(target: &Target) -> String {
+    let of_app = |provider: &str, section: &str| {
+        format!(
+            "the cluster has no {provider} key for the app id {:?}; check app_id, or add the app \
+             with [push.apps.{section}] to the configuration",
+            target.app_id
+        )
+    };
+    match target.address {
+        Address::Apns { .. } => of_app("APNs", "apns"),
+        Address::FcmFid(_) | Address::FcmToken(_) => of_app("FCM", "fcm"),
+        Address::WebPush(_) => {
+            "the cluster has no key for Web Push; add [push.web] to the configuration".to_owned()
+        }
+        Address::Webhook(_) => {
+            "the cluster posts no notifications; add notification_created to webhooks.events"
+                .to_owned()
+        }
+    }
+}
+
+/// The right to send one request to a target. Dropping it frees its place.
+pub struct Permit {
+    providers: Arc<Providers>,
+    link: Arc<Link>,
+    ticket: Ticket,
+    target: Target,
+    health: Health,
+}
+
+impl Permit {
+    /// Cuts and encrypts a notification, and makes one attempt to send it. Each request has a
+    /// timeout. The event of the webhook gets `history_generation`.
+    pub async fn send(
+        mut self,
+        notification: &v1::Notification,
+        history_generation: &str,
+    ) -> Attempt {
+        let attempted_at_ms = clock::now().0;
+        let sent = self.attempt(notification, history_generation).await;
+        self.health = match &sent {
+            Err(error) if error.cause == Cause::Destination => Health::Failed(error.retry_after),
+            Err(error) if error.status == 0 => Health::Unknown,
+            _ => Health::Responded,
+        };
+        Attempt::new(sent, attempted_at_ms)
+    }
+
+    async fn attempt(&self, notification: &v1::Notification, generation: &str) -> SendResult {
+        let (providers, target, user_id) = (&self.providers, &self.target, &self.ticket.user_id);
+        let payload = Payload::new(target, notification).map_err(|error| {
+            SendError::rejected(format!("cannot encode the notification: {error:#}"))
+        })?;
+        if payload.is_clear && !target.accepts_clear() {
+            return Err(SendError::rejected("Web Push carries no CLEAR"));
+        }
+        // The configuration may have changed since the device set the target.
+        let missing = || SendError::rejected(not_configured(target));
+        let link = (&self.link.client, &self.link.jwt);
+        match &target.address {
+            Address::Apns { token, sandbox } => {
+                let apns = providers.apns.get(&target.app_id).ok_or_else(missing)?;
+                let (key, address) = (apns.key.current()?, (token.as_str(), *sandbox));
+                let sent = apns.send(link, &key, target, address, &payload).await;
+                apns.key.record(&key, user_id, &sent);
+                sent
+            }
+            Address::FcmFid(id) | Address::FcmToken(id) => {
+                let fcm = providers.fcm.get(&target.app_id).ok_or_else(missing)?;
+                let is_fid = matches!(target.address, Address::FcmFid(_));
+                let address = (if is_fid { "fid" } else { "token" }, id.as_str());
+                let key = fcm.key.current()?;
+                let sent = fcm.send(link.0, &key, address, &payload).await;
+                fcm.key.record(&key, user_id, &sent);
+                sent
+            }
+            Address::WebPush(url) => {
+                let web = providers.web.as_ref().ok_or_else(missing)?;
+                let uri = address::parse_url(url, &providers.allowed)
+                    .map_err(|problem| SendError::rejected(format!("web_push_url {problem}")))?;
+                let key = web.key.current()?;
+                let sent = web.send(link, &key, uri, &payload).await;
+                web.key.record(&key, user_id, &sent);
+                sent
+            }
+            Address::Webhook(token) => {
+                let client = providers.webhook.as_ref().ok_or_else(missing)?;
+                let created = v1::NotificationCreated {
+                    user_id: user_id.clone(),
+                    device_id: target.device_id.clone(),
+                    app_id: target.app_id.clone(),
+                    webhook_token: token.clone(),
+                    payload: payload.bytes.clone(),
+                    silent: payload.is_clear,
+                };
+                let (subject, at_ms) = (&payload.collapse_id, notification.created_at_ms);
+                let mut event = events::notification_created(created, subject, at_ms);
+                events::set_generation(&mut event, generation);
+                webhook::send(client, event).await
+            }
+        }
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        let Providers {
+            limiter, releases, ..
+        } = &*self.providers;
+        limiter
+            .lock()
+            .end(&self.ticket, self.health, Instant::now());
+        releases.send_replace(());
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,151 @@
+use axum::Router;
+use axum::extract::Request;
+use carillon_proto::v1::push_result::Outcome;
+use carillon_proto::v1::set_push_target_request::Transport;
+use http::StatusCode;
+use tokio::net::TcpListener;
+
+use super::*;
+
+/// Providers with Web Push only, for which one address of the loopback range is allowed.
+fn providers(allowed: &str) -> Arc<Providers> {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let key = rcgen::KeyPair::generate().expect("a key");
+    std::fs::write(file.path(), key.serialize_pem()).expect("written");
+    let text = format!(
+        "allowed_private_hosts = ['{allowed}']\n[web]\nsubject = 'mailto:a@b.c'\nkey_file = '{}'",
+        file.path().display()
+    );
+    let config: PushConfig = toml::from_str(&text).expect("the section");
+    Providers::load(&config, None).expect("providers")
+}
+
+fn request(transport: Transport) -> v1::SetPushTargetRequest {
+    let key = rcgen::KeyPair::generate().expect("a key");
+    v1::SetPushTargetRequest {
+        device_id: "phone".to_owned(),
+        app_id: "com.example.chat".to_owned(),
+        transport: Some(transport),
+        public_key: Bytes::copy_from_slice(key.public_key_raw()),
+        auth_secret: vec![7_u8; 16].into(),
+    }
+}
+
+fn web_target(providers: &Providers, url: String) -> Target {
+    let target = providers.validate(&request(Transport::WebPushUrl(url)));
+    target.expect("valid").expect("a target")
+}
+
+/// Starts a host that answers with the status in the path, or else never. Returns its port.
+async fn host() -> u16 {
+    async fn answer(request: Request) -> (StatusCode, [(&'static str, &'static str); 2]) {
+        let status: Option<StatusCode> = request.uri().path()[1..].parse().ok();
+        let read = axum::body::to_bytes(request.into_body(), 4_096).await;
+        read.expect("a body");
+        match status {
+            Some(status) => (status, [("retry-after", "7"), ("location", "/201")]),
+            None => std::future::pending().await,
+        }
+    }
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let port = listener.local_addr().expect("an address").port();
+    let router: Router = Router::new().fallback(answer);
+    tokio::spawn(async move { axum::serve(listener, router).await });
+    port
+}
+
+async fn send(providers: &Arc<Providers>, user_id: &str, target: &Target) -> Attempt {
+    let permit = providers.reserve(user_id, target).expect("a permit");
+    permit.send(&v1::Notification::default(), "").await
+}
+
+#[test]
+fn invalid_target_names_its_field() {
+    let providers = providers("127.0.0.1");
+    let valid = request(Transport::WebPushUrl("https://example.com/a".to_owned()));
+    let error = |change: &dyn Fn(&mut v1::SetPushTargetRequest)| {
+        let mut request = valid.clone();
+        change(&mut request);
+        providers
+            .validate(&request)
+            .expect_err("invalid")
+            .to_string()
+    };
+    let apns = |token: &str| {
+        let token = token.to_owned();
+        Some(Transport::Apns(v1::Apns {
+            token,
+            sandbox: false,
+        }))
+    };
+    let fcm = || Some(Transport::Fcm(v1::Fcm::default()));
+    let webhook = |token: &str| Some(Transport::WebhookToken(token.to_owned()));
+    for (error, says) in [
+        (
+            error(&|r| r.public_key = vec![4_u8; 65].into()),
+            "public_key must",
+        ),
+        (error(&|r| r.public_key = Bytes::new()), "public_key must"),
+        (error(&|r| r.auth_secret = Bytes::new()), "auth_secret must"),
+        (error(&|r| r.app_id = "a".repeat(256)), "app_id must"),
+        (error(&|r| r.transport = apns("../a")), "apns.token must"),
+        (error(&|r| r.transport = fcm()), "fcm must"),
+        (error(&|r| r.transport = webhook("")), "webhook_token must"),
+        (error(&|r| r.transport = apns("ab")), "[push.apps.apns]"),
+        (
+            error(&|r| r.transport = webhook("a")),
+            "notification_created",
+        ),
+    ] {
+        assert!(error.contains(says), "{error}");
+    }
+    let deletion = v1::SetPushTargetRequest::default();
+    assert_eq!(providers.validate(&deletion), Ok(None));
+}
+
+#[tokio::test]
+async fn answers_for_single_targets_do_not_pause_their_host() {
+    let (providers, port) = (providers("127.0.0.1"), host().await);
+    let target = |path: &str| web_target(&providers, format!("http://127.0.0.1:{port}/{path}"));
+    let permit = providers.reserve("eve", &target("hang")).expect("a permit");
+    let hanging = tokio::spawn(async move { permit.send(&v1::Notification::default(), "").await });
+    for (status, outcome) in [
+        (507, Outcome::Unavailable),
+        (307, Outcome::Rejected),
+        (403, Outcome::Rejected),
+        (410, Outcome::Unregistered),
+        (200, Outcome::Accepted),
+    ] {
+        for user_id in ["ann", "bob", "carol", "dave"] {
+            let Attempt { result, .. } =
+                send(&providers, user_id, &target(&status.to_string())).await;
+            assert_eq!(
+                (result.status, result.outcome()),
+                (status, outcome),
+                "{result:?}"
+            );
+        }
+    }
+    assert!(providers.problems().is_empty());
+    for user_id in ["ann", "bob", "carol"] {
+        let attempt = send(&providers, user_id, &target("503")).await;
+        assert_eq!(attempt.retry_after, Some(Duration::from_secs(7)));
+    }
+    let wait = providers.reserve("dave", &target("200")).err();
+    assert!(matches!(wait, Some(Wait::DestinationDown(_))), "{wait:?}");
+    hanging.abort();
+}
+
+#[tokio::test]
+async fn name_of_a_private_address_gets_no_connection() {
+    let providers = providers("127.0.0.2");
+    for host in ["localhost", "0x7f000001"] {
+        let target = web_target(&providers, format!("https://{host}:1/a"));
+        let Attempt { result, .. } = send(&providers, "eve", &target).await;
+        assert_eq!(result.outcome(), Outcome::Rejected, "{result:?}");
+        assert!(
+            result.message.contains("allowed_private_hosts"),
+            "{result:?}"
+        );
+    }
+}
