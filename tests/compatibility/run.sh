@@ -64,10 +64,11 @@ flock 9
 make_stubs
 "$root/scripts/build/conda-install.sh" "$cache/bin" grpcurl=$GRPCURL_VERSION grpcurl ||
     GO=$(find_go) "$root/scripts/build/go-install.sh" github.com/fullstorydev/grpcurl/cmd/grpcurl v$GRPCURL_VERSION
+push_tools=$("$here/push-tools.sh" "$venv")
 flock --unlock 9
 exec 9>&-
 
-export CARILLON_GRPCURL=$cache/bin/grpcurl CARILLON_PROXIES=$cache/proxies
-export PYTHONPATH=$stubs PYTHONDONTWRITEBYTECODE=1
+export CARILLON_GRPCURL=$cache/bin/grpcurl CARILLON_PROXIES=$cache/proxies CARILLON_PUSH_TOOLS=$push_tools
+export PYTHONPATH=$stubs:$push_tools PYTHONDONTWRITEBYTECODE=1
 cd "$here"
 exec "$venv/bin/python" -m pytest "$@"

@@ -7,6 +7,7 @@
 //! * [`scenario`]: a test with a cluster, a load and a time limit.
 //! * [`session`]: a `Connect` stream for protocol tests. * [`timeline`]: reads every entry.
 //! * [`times`]: checks schedules, expiries and dates against the clock of the test.
+//! * [`push`]: fake providers of notifications.
 //!
 //! The load uses the generated protocol and not the SDK, so that tests check the protocol itself.
 
@@ -16,6 +17,7 @@ pub mod checker;
 pub mod harness;
 pub mod history;
 pub mod load;
+pub mod push;
 pub mod rpc;
 pub mod scenario;
 pub mod sends;
