@@ -109,7 +109,7 @@ impl Providers {
         web.chain(apns).chain(fcm).flatten().collect()
     }
 
-    /// The `applicationServerKey` for subscriptions; empty without a usable key for Web Push.
+    /// The public key for subscriptions of Web Push; empty without a usable key.
     pub fn web_push_public_key(&self) -> Bytes {
         let key = self.web.as_ref().and_then(WebPush::public_key);
         key.unwrap_or_default()
