@@ -59,7 +59,9 @@ TYPES = "Lead Beat Notice Whom Whose Fate Wish Wishes Asked Wanted Kept Sighting
 KINDS = re.compile(r"\b(?:(?i:carillon(?:cluster|backup(?:schedule)?)(?:s|spec|status)?)|ccl|cbk|cbs)\b")
 
 # Phrases in comments and texts that have a word of NAMES in another meaning.
-PHRASES = re.compile(r"connections? refused|refus\w+ connections?|(a|same|that) moment", re.IGNORECASE)
+PHRASES = re.compile(
+    r"connections? refused|refus\w+ connections?|(a|same|that) moment|applicationServerKey", re.IGNORECASE
+)
 IDENTIFIER = re.compile(r"[A-Za-z_]\w*(?:-\w+)*")
 WORD = re.compile(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+|\d+")
 ANY_NAME = re.compile(rf"\b(?:{'|'.join(NAMES)})\b")
