@@ -7,6 +7,7 @@ pub mod cold;
 pub mod media;
 pub mod placement;
 pub mod pod_template;
+pub mod push;
 pub(crate) mod schema;
 pub mod security;
 pub mod spec;
@@ -23,6 +24,7 @@ pub use cold::ColdTier;
 pub use media::Media;
 pub use placement::{Placement, PlacementRule, Rebalancing, RemainingWork, Splitting};
 pub use pod_template::PodTemplate;
+pub use push::{Apns, Fcm, Push, PushApp, WebPush};
 pub use security::{
     Auth, NetworkPolicySettings, Rotation, SecretKey, SecretRef, ServingCertificate, Tls, TlsMode,
 };

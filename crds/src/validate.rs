@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::ImCluster;
 use crate::cluster::change::RESERVED_CLAIM_PREFIXES;
-use crate::cluster::{Media, Placement, ServiceType, Storage, Tls, TlsMode};
+use crate::cluster::{Media, Placement, Push, ServiceType, Storage, Tls, TlsMode, WebhookEvent};
 use crate::limits::{
     ARCHIVE_INTERVAL_MIN, NAME_BYTES_MAX, NODES_MAX, OFFLOAD_AFTER_MIN, OVERLAP_MAX,
     REPLACEMENT_AFTER_MAX, REPLACEMENT_AFTER_MIN, REPLICATION_FACTOR_MAX, SHARDS_MAX,
@@ -152,6 +152,15 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
             "spec.web.origins",
             "must have the scheme of the page, such as https",
         );
+    }
+    let mut events = spec.webhooks.iter().flat_map(|webhooks| &webhooks.events);
+    check(
+        spec.push.is_some() || !events.any(|event| *event == WebhookEvent::NotificationCreated),
+        "spec.webhooks.events",
+        "NotificationCreated needs spec.push, which may be {}",
+    );
+    if let Some(push) = &spec.push {
+        check_push(push, &mut check);
     }
     if let Some(media) = &spec.media {
         check_media(media, &mut check);
@@ -357,6 +366,22 @@ fn check_placement(
             !rule.members.is_empty() || (rule.isolate && !rule.exclusive),
             "spec.placement.rules",
             "a rule needs members, unless it only isolates",
+        );
+    }
+}
+
+fn check_push(push: &Push, check: &mut impl FnMut(bool, &'static str, &str)) {
+    let mut ids = BTreeSet::new();
+    for app in &push.apps {
+        check(
+            app.apns.is_some() || app.fcm.is_some(),
+            "spec.push.apps",
+            &format!("{} needs apns, fcm, or both", app.id),
+        );
+        check(
+            ids.insert(&app.id),
+            "spec.push.apps",
+            &format!("must list {} only once", app.id),
         );
     }
 }

@@ -207,6 +207,18 @@ fn cel_and_rust_rules_reject_the_same_objects() {
             vec![("spec/tls", json!({"rotation": {"overlap": "721h"}}))],
             "spec.tls.rotation.overlap must be at most",
         ),
+        (
+            vec![("spec/push/apps", json!([{"id": "com.example.chat"}]))],
+            "an app needs apns, fcm, or both",
+        ),
+        (
+            vec![
+                ("spec/webhooks/url", json!("https://example.com")),
+                ("spec/webhooks/secret", json!({"name": "a", "key": "b"})),
+                ("spec/webhooks/events", json!(["NotificationCreated"])),
+            ],
+            "NotificationCreated needs spec.push",
+        ),
         (vec![("spec/auth", json!({}))], "spec.auth needs jwks"),
         (
             vec![(

@@ -2,7 +2,8 @@
 //! bytes, so a hash shows whether anything must be applied.
 //!
 //! Invariants:
-//! * The ImCluster owns all objects, except the claims and the CA that it must retain.
+//! * The ImCluster owns all objects, except those that it must retain: the claims, the CA and the
+//!   VAPID key.
 //! * Pods meet the restricted Pod Security standard, unless `spec.podTemplate` asks for more.
 //! * [`pod::revision`] contains exactly the settings whose change needs a restart.
 
@@ -13,6 +14,7 @@ pub mod names;
 pub mod objects;
 pub mod pod;
 pub mod policies;
+pub mod push;
 pub mod routes;
 pub mod settings;
 pub mod stores;

@@ -10,7 +10,7 @@ use kube::{Api, Client};
 
 use crate::apply::told;
 use crate::build::config::NodeFiles;
-use crate::build::{Context, names, pod};
+use crate::build::{Context, names, pod, push};
 use crate::ca::{CERTIFICATE, KEY};
 use crate::observe;
 
@@ -92,6 +92,9 @@ fn required_secrets(pod: &PodSpec) -> SecretKeys {
 fn provided_secrets(context: &Context<'_>, member: &MemberName, pod: &Pod) -> SecretKeys {
     let mut all = pod.spec.as_ref().map(required_secrets).unwrap_or_default();
     all.remove(&names::member_tls(member));
+    if let Some(name) = push::generated_secret(context) {
+        all.remove(&name);
+    }
     if let Some(serving) = &context.cluster.spec.tls.serving_certificate {
         let keys = all.entry(serving.secret.name.clone()).or_default();
         keys.extend([CERTIFICATE, KEY].map(str::to_owned));
@@ -336,6 +339,15 @@ mod tests {
                 "auth": {"jwks": {"name": "auth", "key": "a"}, "apiKeys": {"name": "auth", "key": "b"}},
                 "media": {"store": "s3://chat/media", "secret": {"name": "media"}},
                 "cold": {"store": "s3://chat/cold", "secret": {"name": "cold"}},
+                "push": {
+                    "web": {"subject": "mailto:ops@example.com"},
+                    "ca": {"name": "company", "key": "root"},
+                    "apps": [{
+                        "id": "com.example.chat",
+                        "apns": {"key": {"name": "push", "key": "apple"}, "keyId": "ABCDE12345", "teamId": "FGHIJ67890"},
+                        "fcm": {"serviceAccount": {"name": "push", "key": "google"}},
+                    }],
+                },
             },
         });
         let cluster: ImCluster = serde_json::from_value(cluster).expect("valid");
@@ -352,7 +364,9 @@ mod tests {
         let expected = json!({
             "auth": ["a", "b"],
             "cold": [],
+            "company": ["root"],
             "media": ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"],
+            "push": ["apple", "google"],
             "serving": ["tls.crt", "tls.key"],
         });
         assert_eq!(json!(provided_secrets(&context, &member, &pod)), expected);

@@ -85,6 +85,11 @@ pub fn create_ca(cluster: &str, now_s: i64) -> Result<IssuedCertificate, TlsErro
     })
 }
 
+/// Creates a key for Web Push: P-256, as PKCS#8 in PEM.
+pub fn create_vapid_key() -> Result<String, TlsError> {
+    Ok(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?.serialize_pem())
+}
+
 /// Issues a certificate for both sides of a connection.
 pub fn issue(
     ca: &IssuedCertificate,

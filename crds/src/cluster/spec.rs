@@ -13,6 +13,7 @@ use super::cold::{COLD_CHANGE_RULE, ColdTier};
 use super::media::Media;
 use super::placement::{Placement, REPLICATION_FACTOR_CHANGE_RULE};
 use super::pod_template::PodTemplate;
+use super::push::Push;
 use super::schema::yes;
 use super::security::{Auth, NetworkPolicySettings, SecretRef, Tls};
 use super::status::{AWAKE, Condition, HIBERNATED, ImClusterStatus};
@@ -60,6 +61,7 @@ use crate::limits::{NAME_BYTES_MAX, NODES_MAX};
 #[x_kube(
     validation = Rule::new("!has(self.promotion) || (has(self.restore) && has(self.restore.standby) && self.restore.standby)").message("spec.promotion needs spec.restore.standby: set it on the standby"),
     validation = Rule::new("!has(self.demoted) || !self.demoted || (has(self.backups) && has(self.backups.logArchive))").message("spec.demoted needs spec.backups.logArchive: a standby takes over from the log archive"),
+    validation = Rule::new("has(self.push) || !has(self.webhooks) || !('NotificationCreated' in self.webhooks.events)").message("spec.webhooks.events: NotificationCreated needs spec.push, which may be {}"),
     validation = Rule::new("self.nodes >= self.replicationFactor").message("spec.nodes must be at least spec.replicationFactor: each replica of a shard needs its own node"),
     validation = Rule::new("!has(self.shards) || !has(self.placement) || !has(self.placement.splitting) || !has(self.placement.splitting.maxShards) || self.shards <= self.placement.splitting.maxShards").message("spec.placement.splitting.maxShards must be at least spec.shards")
 )]
@@ -137,6 +139,9 @@ pub struct ImClusterSpec {
     /// Webhook events for your backend. If unset, the nodes send none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub webhooks: Option<Webhooks>,
+    /// Push notifications. If unset, the nodes send none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub push: Option<Push>,
     /// Object store for uploaded files. If unset, clients cannot upload files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub media: Option<Media>,

@@ -7,8 +7,7 @@ use super::schema::DURATION_PATTERN;
 use super::security::SecretKey;
 use crate::duration::Duration;
 
-/// Posts events to your backend, for example missed messages for push notifications. A change
-/// restarts the nodes one by one.
+/// Posts events to your backend, for example new messages. A change restarts the nodes one by one.
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Webhooks {
@@ -21,9 +20,10 @@ pub struct Webhooks {
     /// Events to send. MessageCreated: each entry of a conversation. MessageMissed: messages that
     /// no device of a user has received. MessageRead: read positions. PresenceChanged: devices that
     /// connect and disconnect. MessageAnnotated: reactions and pins. The last three are sent
-    /// at most once.
+    /// at most once. NotificationCreated: notifications that your backend passes to a provider; it
+    /// needs spec.push.
     #[serde(default = "usual")]
-    #[schemars(length(max = 5))]
+    #[schemars(length(max = 6))]
     pub events: Vec<WebhookEvent>,
     /// Timeout of a request. If unset: the node's default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -63,6 +63,7 @@ pub enum WebhookEvent {
     MessageRead,
     PresenceChanged,
     MessageAnnotated,
+    NotificationCreated,
 }
 
 fn usual() -> Vec<WebhookEvent> {

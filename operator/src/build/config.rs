@@ -11,7 +11,7 @@ use carillon_operator_plan::MemberName;
 use serde_json::{Map, Value, json};
 
 use super::settings::{NEW_SETTINGS, remove_newer};
-use super::{ADMIN_PORT, CLIENT_PORT, Context, HTTP_PORT, PEER_PORT, WEB_PORT, names};
+use super::{ADMIN_PORT, CLIENT_PORT, Context, HTTP_PORT, PEER_PORT, WEB_PORT, names, push};
 
 pub const DATA_DIR: &str = "/var/lib/carillon";
 /// Mount path of the second volume.
@@ -162,6 +162,9 @@ fn common(context: &Context<'_>) -> Map<String, Value> {
     if let Some(webhooks) = &spec.webhooks {
         set("webhooks", self::webhooks(webhooks));
     }
+    if let Some(section) = spec.push.as_ref().map(push::section) {
+        set("push", section);
+    }
     if let Some(media) = &spec.media {
         set("media", self::media(media));
     }
@@ -207,6 +210,7 @@ fn webhooks(webhooks: &Webhooks) -> Value {
         WebhookEvent::MessageAnnotated => "message_annotated",
         WebhookEvent::MessageRead => "message_read",
         WebhookEvent::PresenceChanged => "presence_changed",
+        WebhookEvent::NotificationCreated => "notification_created",
     });
     let mut table = json!({
         "url": webhooks.url,
@@ -335,7 +339,8 @@ fn without_nulls<'a>(
         .collect()
 }
 
-fn clean(value: &Value) -> Value {
+/// Removes all nulls, which TOML cannot express.
+pub(super) fn clean(value: &Value) -> Value {
     match value {
         Value::Object(table) => Value::Object(without_nulls(table)),
         Value::Array(all) => {

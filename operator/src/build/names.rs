@@ -65,6 +65,10 @@ pub fn ca(cluster: &str) -> String {
     format!("{cluster}-ca")
 }
 
+pub fn vapid(cluster: &str) -> String {
+    format!("{cluster}-vapid")
+}
+
 pub fn admin_tls(cluster: &str) -> String {
     format!("{cluster}-admin-tls")
 }

@@ -16,7 +16,7 @@ use super::{
     HTTP_PORT, LEAVING_LABEL, MANAGED_BY_LABEL, MEMBER_LABEL, NODE_CONTAINER, NODE_POOL_ANNOTATION,
     PEER_PORT, PLACEMENT_ANNOTATION, PREFLIGHT_LABEL, RESTORE_ANNOTATION, REVISION_ANNOTATION,
     SECRET_MODE, SPEC_ANNOTATION, START_ANNOTATION, VERSION_ANNOTATION, WEB_PORT,
-    ZONE_KEY_ANNOTATION, claim_metadata, names, stores,
+    ZONE_KEY_ANNOTATION, claim_metadata, names, push, stores,
 };
 
 /// The container of `kubectl logs` and `kubectl exec`.
@@ -514,6 +514,7 @@ fn mounts(context: &Context<'_>) -> Value {
     if spec.webhooks.is_some() {
         all.push(read("webhooks", WEBHOOKS_DIR));
     }
+    all.extend(push::volume(context).map(|_| read(push::VOLUME, push::PUSH_DIR)));
     all.extend(stores::mounts(spec));
     Value::Array(all)
 }
@@ -567,6 +568,7 @@ fn volumes(context: &Context<'_>, files: &NodeFiles, member: &MemberName) -> Val
             },
         }));
     }
+    all.extend(push::volume(context));
     all.extend(stores::volumes(spec));
     Value::Array(all)
 }

@@ -7,11 +7,11 @@ use serde_json::json;
 
 use super::{Observation, ReconcileError, Reconciler};
 use crate::apply_cache::ApplyCache;
-use crate::build::Context;
-use crate::build::kinds::{Object, POD_MONITOR};
+use crate::build::kinds::{Object, POD_MONITOR, SECRET};
 use crate::build::objects::{self, ObjectInputs};
+use crate::build::{Context, push};
 use crate::cluster::{Admin as _, Connect};
-use crate::secrets;
+use crate::secrets::{self, SecretsError};
 
 /// Time for which a reconciliation waits for the object store of the log archive.
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -30,8 +30,9 @@ impl<C: Connect> Reconciler<C> {
         // The certificates depend on these.
         let spec = &context.cluster.spec;
         let (tls, per_member) = (&spec.tls, &spec.service.per_member);
+        let vapid = push::generated_secret(context);
         let hash = crate::build::hash(
-            json!([bodies, observation.kubernetes.files, tls, per_member])
+            json!([bodies, observation.kubernetes.files, tls, per_member, vapid])
                 .to_string()
                 .as_bytes(),
         );
@@ -71,7 +72,7 @@ impl<C: Connect> Reconciler<C> {
             return certificates;
         }
         self.must_lead()?;
-        let mut first_error = None;
+        let mut first_error = self.create_vapid_key(context).await.err();
         for object in all {
             match self.applier.apply(context.cluster, object).await {
                 Err(error) if object.kind == POD_MONITOR && error.is_overtaken() => {
@@ -111,6 +112,24 @@ impl<C: Connect> Reconciler<C> {
             self.applier.prune(context.cluster, kind, kept).await?;
         }
         cache.applied(hash);
+        Ok(())
+    }
+
+    /// Creates the VAPID key if the spec needs it and it does not exist. It is never replaced: all
+    /// subscriptions of browsers depend on it.
+    async fn create_vapid_key(&self, context: &Context<'_>) -> Result<(), ReconcileError> {
+        let Some(name) = push::generated_secret(context) else {
+            return Ok(());
+        };
+        let cluster = context.cluster;
+        if self.applier.check(cluster, SECRET, &name).await?.is_some() {
+            return Ok(());
+        }
+        let key = crate::tls::create_vapid_key().map_err(SecretsError::from)?;
+        let secret = push::vapid_secret(context, &key);
+        self.applier.create(cluster, &secret).await?;
+        let note = format!("created a key for Web Push in the Secret {name}");
+        self.events.normal(cluster, "VapidKeyCreated", &note).await;
         Ok(())
     }
 

@@ -239,6 +239,17 @@ fn write_credentials(etc: &Path) {
     };
     let node = tls::issue(&ca, &subject, now_s).expect("a certificate");
     let jwks = json!({"keys": [{"kty": "oct", "k": "A".repeat(43)}]}).to_string();
+    let p256 = tls::create_vapid_key().expect("a key");
+    let rsa = rcgen::KeyPair::generate_for(&rcgen::PKCS_RSA_SHA256).expect("a key");
+    let account = json!({
+        "type": "service_account",
+        "project_id": "chat",
+        "private_key_id": "1",
+        "private_key": rsa.serialize_pem(),
+        "client_email": "push@chat.iam.gserviceaccount.com",
+        "token_uri": "https://oauth2.googleapis.com/token",
+    });
+    let account = account.to_string();
     for (path, text) in [
         ("tls/ca.crt", ca.certificate.as_str()),
         ("tls/tls.crt", &node.certificate),
@@ -247,6 +258,10 @@ fn write_credentials(etc: &Path) {
         ("client-tls/tls.key", &node.key),
         ("auth/jwks", &jwks),
         ("auth/api-keys", ""),
+        ("push/ca.pem", &ca.certificate),
+        ("push/vapid.pem", &p256),
+        ("push/apps/com.example.chat/apns.p8", &p256),
+        ("push/apps/com.example.chat/fcm.json", &account),
     ] {
         let path = etc.join(path);
         std::fs::create_dir_all(path.parent().expect("a parent")).expect("made");
@@ -258,6 +273,7 @@ fn write_credentials(etc: &Path) {
 fn node_accepts_the_generated_configuration() {
     let tracing = json!({"otlp_endpoint": "http://collector:4317", "sample_ratio": 0.01});
     let cluster = cluster(|object| {
+        object["spec"]["webhooks"]["events"] = json!(["NotificationCreated"]);
         let config = &mut object["spec"]["config"];
         config["tracing"] = tracing.clone();
         config["search"] = json!({"memory_bytes": 20_000_000});

@@ -8,6 +8,31 @@ use carillon_operator::build::{Context, pod};
 use carillon_operator_plan::{MemberName, NodeId, Start, Volume};
 use serde_json::{Value, json};
 
+fn push() -> Value {
+    json!({
+        "delay": "5s",
+        "delayWhileActive": "1m",
+        "sendsPerSecond": 200,
+        "allowedPrivateHosts": ["ntfy.prod.svc", "10.1.0.0/16"],
+        "ca": {"name": "company", "key": "root.pem"},
+        "web": {"subject": "mailto:ops@example.com"},
+        "apps": [{
+            "id": "com.example.chat",
+            "apns": {
+                "key": {"name": "push", "key": "apple"},
+                "keyId": "ABCDE12345",
+                "teamId": "FGHIJ67890",
+                "url": "https://apns.example.com",
+                "sandboxUrl": "https://sandbox.example.com"
+            },
+            "fcm": {
+                "serviceAccount": {"name": "push", "key": "google"},
+                "url": "https://fcm.example.com"
+            }
+        }]
+    })
+}
+
 pub(crate) fn cluster(change: impl Fn(&mut Value)) -> ImCluster {
     let mut object = json!({
         "apiVersion": "carillon.dev/v1alpha1",
@@ -87,6 +112,7 @@ pub(crate) fn cluster(change: impl Fn(&mut Value)) -> ImCluster {
             "imagePullSecrets": [{"name": "registry"}]
         }
     });
+    object["spec"]["push"] = push();
     change(&mut object);
     serde_json::from_value(object).expect("valid ImCluster")
 }

@@ -5,5 +5,6 @@ mod example;
 mod objects;
 mod observation;
 mod pods;
+mod push;
 mod shards;
 mod specs;

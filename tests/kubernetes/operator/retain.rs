@@ -180,11 +180,14 @@ async fn orphaned_cluster_is_adopted_and_deleted_cluster_leaves_no_objects() -> 
         "shards": 2,
         "version": format!("{series}.9999"),
         "podTemplate": {"serviceAccountName": "default"},
+        "push": {"web": {"subject": "mailto:ops@example.com"}},
     });
     let chat = ChatCluster::create(&cluster, "deleted", &wanted).await?;
     chat.ready().await?;
     let pods = chat.namespace.api::<Pod>();
     let before = pods.get("chat-0").await?;
+    let secrets = chat.namespace.api::<Secret>();
+    let vapid_key = secrets.get("chat-vapid").await?.data;
     let all = chat.namespace.api::<ImCluster>();
     all.delete(NAME, &DeleteParams::orphan()).await?;
     until_gone(&all, NAME, GONE_LIMIT).await?;
@@ -197,6 +200,8 @@ async fn orphaned_cluster_is_adopted_and_deleted_cluster_leaves_no_objects() -> 
         owners.map(|owner| &owner.uid).eq(&owner.metadata.uid),
         "the Pod was not adopted"
     );
+    let kept = secrets.get("chat-vapid").await?.data;
+    ensure!(kept == vapid_key, "the VAPID key was replaced");
     let account = after.spec.and_then(|spec| spec.service_account_name);
     ensure!(account.as_deref() == Some("default"), "{account:?}");
     let status = owner.status.context("no status")?;
@@ -210,7 +215,8 @@ async fn orphaned_cluster_is_adopted_and_deleted_cluster_leaves_no_objects() -> 
     set_reclaim_policy(&volume, "Retain").await?;
     deleted(&chat).await?;
     until_gone(&claims, CLAIM, GONE_LIMIT).await?;
-    until_gone(&chat.namespace.api::<Secret>(), "chat-ca", GONE_LIMIT).await?;
+    until_gone(&secrets, "chat-ca", GONE_LIMIT).await?;
+    until_gone(&secrets, "chat-vapid", GONE_LIMIT).await?;
     until_gone(&chat.namespace.api::<Service>(), "chat-client", GONE_LIMIT).await?;
 
     // Only the PersistentVolume is left.
