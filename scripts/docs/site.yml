@@ -128,6 +128,7 @@ nav:
           - kubernetes/create-cluster.md
           - kubernetes/expose.md
           - kubernetes/uploads-and-search.md
+          - kubernetes/push.md
           - kubernetes/pods.md
       - Run a cluster:
           - kubernetes/commands.md

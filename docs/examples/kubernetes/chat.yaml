@@ -8,4 +8,5 @@ spec:
   storage: {size: 5Gi}
   search: {enabled: true}
   web: {origins: ["http://localhost:7800"]}
+  push: {web: {subject: "mailto:demo@example.com"}}
   auth: {jwks: {name: chat-jwks, key: jwks.json}}
