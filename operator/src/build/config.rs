@@ -163,7 +163,7 @@ fn common(context: &Context<'_>) -> Map<String, Value> {
         set("webhooks", self::webhooks(webhooks));
     }
     if let Some(section) = spec.push.as_ref().map(push::section) {
-        set("push", section);
+        set("push", clean(&section));
     }
     if let Some(media) = &spec.media {
         set("media", self::media(media));
@@ -339,8 +339,7 @@ fn without_nulls<'a>(
         .collect()
 }
 
-/// Removes all nulls, which TOML cannot express.
-pub(super) fn clean(value: &Value) -> Value {
+fn clean(value: &Value) -> Value {
     match value {
         Value::Object(table) => Value::Object(without_nulls(table)),
         Value::Array(all) => {

@@ -5,7 +5,6 @@ use carillon_crds::cluster::{Push, PushApp, SecretKey};
 use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 
-use super::config::clean;
 use super::kinds::{Object, SECRET};
 use super::{Context, SECRET_MODE, names, owns_volumes};
 
@@ -27,7 +26,7 @@ fn path(file: &str) -> String {
     format!("{PUSH_DIR}/{file}")
 }
 
-/// The section of the configuration. It omits unset fields, so that the node's defaults apply.
+/// The section of the configuration. A setting is null where the node's default applies.
 pub(super) fn section(push: &Push) -> Value {
     let web = push
         .web
@@ -35,7 +34,7 @@ pub(super) fn section(push: &Push) -> Value {
         .map(|web| json!({"key_file": path(VAPID_FILE), "subject": web.subject}));
     let apps: Vec<Value> = push.apps.iter().map(app).collect();
     let hosts = &push.allowed_private_hosts;
-    clean(&json!({
+    json!({
         "delay": push.delay,
         "delay_while_active": push.delay_while_active,
         "sends_per_s": push.sends_per_second,
@@ -43,7 +42,7 @@ pub(super) fn section(push: &Push) -> Value {
         "ca_file": push.ca.as_ref().map(|_| path(CA_FILE)),
         "web": web,
         "apps": (!apps.is_empty()).then_some(apps),
-    }))
+    })
 }
 
 fn app(app: &PushApp) -> Value {
