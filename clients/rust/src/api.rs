@@ -11,6 +11,7 @@ use futures_util::{Stream, StreamExt};
 
 use crate::caller::Caller;
 use crate::connection::is_other_generation;
+use crate::diagnosis;
 use crate::error::ClientError;
 use crate::ids::{ClientMessageId, ConversationId};
 use crate::pending::SentMessage;
@@ -42,6 +43,13 @@ impl Api {
     pub fn as_user(&self, user: &str) -> Result<Self, ClientError> {
         let caller = self.caller.with_identity(USER_METADATA_KEY, user)?;
         Ok(Self { caller })
+    }
+
+    /// Finds out why no endpoint responds, with new connections and in at most 2 s. Returns the
+    /// cause and what to do, such as a wrong scheme, port, host name or certificate. Returns `None`
+    /// if an endpoint may be a node.
+    pub async fn diagnose(&self) -> Option<String> {
+        diagnosis::diagnose(self.caller.endpoints().configured()).await
     }
 
     /// Makes any unary call with its request, such as a [`v1::ListPinsRequest`]. The `wait_ms` of

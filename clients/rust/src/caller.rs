@@ -20,6 +20,7 @@ use tonic::{Code, Request, Response, Status};
 
 use crate::backoff::Backoff;
 use crate::cursor::Cursor;
+use crate::diagnosis::with_causes;
 use crate::endpoints::Endpoints;
 use crate::error::{ClientError, retry_delay};
 use crate::history::{is_change_at_seq, reply_to_seq};
@@ -254,21 +255,12 @@ fn is_out_of_time(status: &Status) -> bool {
 /// Formats a status with its causes in one line. For a refused connection, tonic's own message is
 /// only "transport error".
 pub(crate) fn describe(status: &Status) -> String {
-    let mut text = if status.message().is_empty() {
+    let text = if status.message().is_empty() {
         status.code().description().to_owned()
     } else {
         status.message().to_owned()
     };
-    let mut source = std::error::Error::source(status);
-    while let Some(error) = source {
-        let below = error.to_string();
-        if !text.contains(&below) {
-            text.push_str(": ");
-            text.push_str(&below);
-        }
-        source = error.source();
-    }
-    text
+    with_causes(text, status)
 }
 
 #[cfg(test)]

@@ -588,6 +588,14 @@ impl Client {
         let _ = self.0.commands.send(Command::EphemeralEvent(event)).await;
     }
 
+    /// Says whether the user is using the app. An active device gets no notifications, and delays
+    /// those of the user's other devices. A session starts as active, and keeps the value across
+    /// reconnects.
+    pub async fn set_active(&self, is_active: bool) {
+        // A session that has ended is not active.
+        let _ = self.0.commands.send(Command::SetActive(is_active)).await;
+    }
+
     /// Watches up to 10 conversations, instead of the earlier ones and of all entered rooms.
     /// [`crate::Event::MessagesUpdated`] and [`crate::Event::Ephemeral`] report what happens there,
     /// also after reconnects. Watching a room enters it. Each new conversation starts with a

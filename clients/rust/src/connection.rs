@@ -67,6 +67,8 @@ pub(crate) struct Connection {
     uplink: Uplink,
     probed: bool,
     nonce: u64,
+    /// Whether the node counts this device as active.
+    is_active: bool,
 }
 
 /// Connects to the endpoint `index` and sends `Hello`, with a cursor and its history generation.
@@ -166,6 +168,7 @@ pub(crate) async fn open(
         uplink: endpoints.uplink().clone(),
         probed: false,
         nonce: 0,
+        is_active: true,
     })
 }
 
@@ -215,6 +218,17 @@ impl Connection {
             self.awaiting_since.get_or_insert(self.sent_at);
         }
         true
+    }
+
+    /// Tells a node with the feature `push` whether the user is using the app, unless it knows. If
+    /// the queue is full, the next call does.
+    pub(crate) fn report_activity(&mut self, active: bool) {
+        if active != self.is_active
+            && self.has_feature("push")
+            && self.send(ClientFrame::Activity(v1::Activity { active }))
+        {
+            self.is_active = active;
+        }
     }
 
     /// Does what is due at `now`: sends a heartbeat or a probe, or reports the connection as lost.

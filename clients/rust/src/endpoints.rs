@@ -86,6 +86,15 @@ impl Endpoints {
         &self.credentials
     }
 
+    /// Returns the names and addresses of the configured endpoints.
+    pub(crate) fn configured(&self) -> Vec<(String, Endpoint)> {
+        let entries = self.entries.lock();
+        let configured = entries.iter().take(self.configured);
+        configured
+            .map(|entry| (entry.name.clone(), entry.endpoint.clone()))
+            .collect()
+    }
+
     /// Returns the uplink, which all endpoints share.
     pub(crate) fn uplink(&self) -> &Uplink {
         &self.uplink

@@ -20,8 +20,8 @@ use crate::error::ClientError;
 pub enum Event {
     /// A new message, or a message that the user has hidden, which has a `deletion`. Do not show
     /// `unlisted` messages: [`Message::changed_message`] returns the edited or deleted message.
-    /// This event, [`Event::ConversationState`] and [`Event::Contact`] arrive once each, in the
-    /// order of `inbox_seq` and without gaps.
+    /// This event, [`Event::ConversationState`], [`Event::Contact`] and [`Event::UnknownEntry`]
+    /// arrive once each, in the order of `inbox_seq` and without gaps.
     Message(InboxEntry),
     /// The user's own state of a conversation changed, here or on another device. `state` is the
     /// new state.
@@ -29,6 +29,8 @@ pub enum Event {
     /// The user's contact data changed, here or on another device. `contact` is the new state. A
     /// contact request and its acceptance arrive at both users as [`Event::Message`].
     Contact(InboxEntry),
+    /// An inbox entry of a kind that is newer than this library. It only moves the cursor.
+    UnknownEntry(InboxEntry),
     /// The current end of a large group's timeline. Messages of large groups are in no inbox; read
     /// earlier ones with [`crate::Api::list_messages`]. Arrives once for each group and session,
     /// and again in place of missed entries if the cold tier has lost some of them.
@@ -167,7 +169,10 @@ impl Events {
     fn note(&mut self, event: Option<&Event>) {
         self.delivered = match event {
             Some(
-                Event::Message(entry) | Event::ConversationState(entry) | Event::Contact(entry),
+                Event::Message(entry)
+                | Event::ConversationState(entry)
+                | Event::Contact(entry)
+                | Event::UnknownEntry(entry),
             ) => Some(entry.inbox_seq),
             Some(Event::HistoryChanged {
                 history_generation,

@@ -66,6 +66,7 @@ mod client;
 mod connection;
 mod credentials;
 mod cursor;
+mod diagnosis;
 mod endpoints;
 mod error;
 mod events;

@@ -57,6 +57,7 @@ pub(crate) enum Command {
     ),
     EphemeralEvent(v1::EphemeralEvent),
     Watch(Change, Option<WatchReply>),
+    SetActive(bool),
     Close(oneshot::Sender<()>),
 }
 
@@ -110,6 +111,7 @@ pub(crate) struct Session {
     /// The last cursor that was reported to the server.
     acked: u64,
     ack_due: Option<Instant>,
+    is_active: bool,
 }
 
 enum End {
@@ -145,6 +147,7 @@ impl Session {
             group_backoff: Backoff::default(),
             acked: 0,
             ack_due: None,
+            is_active: true,
             parts,
         };
         if let Some(connection) = connection {
@@ -185,6 +188,10 @@ impl Session {
                     }
                     Some(Command::Watch(change, reply)) => {
                         self.watch.change(change, reply);
+                        Ok(())
+                    }
+                    Some(Command::SetActive(is_active)) => {
+                        self.is_active = is_active;
                         Ok(())
                     }
                     Some(Command::Close(done)) => break End::Closed(Some(done)),
@@ -240,6 +247,7 @@ impl Session {
     fn advance(&mut self) -> Result<(), ClientError> {
         let now = Instant::now();
         if let Link::Up(connection) = &mut self.link {
+            connection.report_activity(self.is_active);
             for (request_id, send) in self.pending.next_frames(
                 now,
                 connection.sends_in_flight_max(),
@@ -290,10 +298,11 @@ impl Session {
             if let Some(event) = self.session_events.pop_front() {
                 permit.send(event);
             } else if let Some(entry) = self.inbox.next() {
-                permit.send(match (&entry.state, &entry.contact) {
-                    (Some(_), _) => Event::ConversationState(entry),
-                    (None, Some(_)) => Event::Contact(entry),
-                    (None, None) => Event::Message(entry),
+                permit.send(match (&entry.state, &entry.contact, &entry.message) {
+                    (Some(_), _, _) => Event::ConversationState(entry),
+                    (None, Some(_), _) => Event::Contact(entry),
+                    (None, None, Some(_)) => Event::Message(entry),
+                    (None, None, None) => Event::UnknownEntry(entry),
                 });
                 self.ack_due.get_or_insert(now + CURSOR_ACK_INTERVAL);
             } else if let Some(event) = self.groups.next().or_else(|| self.watch.events.next()) {
@@ -556,7 +565,10 @@ impl Session {
                     let _ = message.reply.send(Err(error.clone()));
                 }
                 Command::Watch(_, Some(reply)) => drop(reply.send(Err(error.clone()))),
-                Command::MarkRead(..) | Command::EphemeralEvent(_) | Command::Watch(_, None) => {}
+                Command::MarkRead(..)
+                | Command::EphemeralEvent(_)
+                | Command::SetActive(_)
+                | Command::Watch(_, None) => {}
                 Command::Close(done) => drop(done),
             }
         }

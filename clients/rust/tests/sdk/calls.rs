@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use crate::fake::FakeCluster;
 use carillon_client::{Api, Client, ClientError, ConversationId, Range, proto as v1, text};
 use futures_util::StreamExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 fn api(endpoints: Vec<String>) -> Api {
@@ -140,4 +141,36 @@ async fn following_inbox_survives_failures() {
         .collect()
         .await;
     assert_eq!(seqs, (8..=250).collect::<Vec<_>>());
+}
+
+/// Returns an endpoint that gives each request the same response.
+async fn responding(response: &'static [u8]) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let endpoint = listener.local_addr().expect("bound").to_string();
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            if stream.read(&mut [0; 4096]).await.is_ok_and(|size| size > 0) {
+                stream.write_all(response).await.expect("written");
+            }
+        }
+    });
+    endpoint
+}
+
+#[tokio::test]
+async fn diagnosis_names_the_cause_unless_an_endpoint_is_a_node() {
+    let cluster = FakeCluster::start(1).await;
+    let tls_alert = b"\x15\x03\x03\x00\x02\x02\x32";
+    for (endpoint, expected) in [
+        (unused_endpoint().await, "connection refused"),
+        (responding(b"HTTP/1.1 400 \r\n\r\n").await, "web port"),
+        (responding(tls_alert).await, "with https://"),
+    ] {
+        let cause = api(vec![endpoint.clone()]).diagnose().await;
+        let cause = cause.unwrap_or_default();
+        assert!(cause.contains(expected), "{expected}: {cause}");
+        assert!(cause.contains(&endpoint), "{endpoint}: {cause}");
+        let with_node = [vec![endpoint], cluster.endpoints()].concat();
+        assert_eq!(api(with_node).diagnose().await, None);
+    }
 }

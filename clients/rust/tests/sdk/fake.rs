@@ -61,6 +61,8 @@ pub struct RecordedCalls {
     pub watches: Vec<v1::Watch>,
     /// The positions of the `mark_read` frames.
     pub read_marks: Vec<u64>,
+    /// The values of the `activity` frames.
+    pub activities: Vec<bool>,
     /// The acknowledged cursors.
     pub cursors: Vec<u64>,
     /// The number of `Sync` calls.

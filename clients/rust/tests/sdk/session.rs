@@ -616,3 +616,36 @@ async fn read_mark_is_a_call_when_frame_is_unknown_or_fails() {
     assert_eq!(error.reason(), Some("SEQ_BEYOND_END"));
     assert_eq!(cluster.recorded(|all| all.read_marks.clone()), [2, 3]);
 }
+
+#[tokio::test]
+async fn activity_needs_the_feature_and_is_repeated_after_a_reconnect() {
+    let cluster = FakeCluster::start(1).await;
+    let (alice, _events) = connect(&cluster, "alice").await;
+    let activities = || cluster.recorded(|calls| calls.activities.clone());
+    alice.set_active(false).await;
+    alice.send(CONVERSATION, text("hi")).await.expect("stored");
+    assert!(activities().is_empty());
+    cluster.faults(|faults| faults.added_features = vec!["push"]);
+    for expected in [vec![false], vec![false, false]] {
+        cluster.break_streams(None);
+        until("reported after a reconnect", || activities() == expected).await;
+    }
+    alice.set_active(true).await;
+    until("reported a change", || activities() == [false, false, true]).await;
+}
+
+#[tokio::test]
+async fn inbox_entry_of_unknown_kind_is_no_message_and_moves_the_cursor() {
+    let cluster = FakeCluster::start(1).await;
+    let (_bob, mut events) = connect(&cluster, "bob").await;
+    while !matches!(next(&mut events).await, Event::CaughtUp) {}
+    let entry = v1::InboxEntry {
+        inbox_seq: 1,
+        ..Default::default()
+    };
+    cluster.push("bob", v1::server_frame::Frame::InboxEntry(entry));
+    let event = next(&mut events).await;
+    assert!(matches!(event, Event::UnknownEntry(_)), "{event:?}");
+    events.commit();
+    assert_eq!(events.cursor(), 1);
+}

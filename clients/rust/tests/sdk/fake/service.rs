@@ -160,6 +160,10 @@ impl FakeNode {
                         state.recorded.cursors.push(ack.inbox_seq);
                         None
                     }
+                    Some(FromClient::Activity(activity)) => {
+                        state.recorded.activities.push(activity.active);
+                        None
+                    }
                     Some(FromClient::MarkRead(mark)) => {
                         Some(state.mark_read(frame.request_id, mark.read_seq))
                     }
