@@ -1,14 +1,17 @@
 //! The handle of a chat.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use carillon_client::{ChatRequest, ConversationId};
 use carillon_proto::{json, v1};
 
 use crate::error::{Error, Result};
+use crate::incoming::Incoming;
 use crate::list::{ConversationList, PresenceList};
-use crate::model::{Status, Unsent};
+use crate::model::{Progress, PushStatus, PushTarget, Status, Unsent};
 use crate::options::Options;
+use crate::push::PushFiles;
 use crate::timeline::Timeline;
 use crate::updates::{StatusUpdates, Updates};
 use crate::worker::Worker;
@@ -76,8 +79,101 @@ impl Chat {
     }
 
     /// Counts what the outbox has in all conversations, for example before the app signs out.
+    /// After [`Chat::close`] it counts what has stayed there.
     pub async fn unsent(&self) -> Result<Unsent> {
-        self.worker.run(|engine| engine.unsent()).await
+        // A command reads the store again if the chat is suspended.
+        match self.worker.run(|_| Ok(())).await {
+            Err(error) if error.reason != Error::CLOSED => Err(error),
+            _ => Ok(self.worker.progress().borrow().unsent),
+        }
+    }
+
+    /// Waits until the cluster has stored or rejected each entry of the outbox. The result counts
+    /// the rejected messages.
+    ///
+    /// # Errors
+    /// `UNSENT` after `timeout`, or at once if the chat is suspended or closed. The message has the
+    /// cause. The entries stay in the outbox.
+    pub async fn flush(&self, timeout: Duration) -> Result<Unsent> {
+        self.unsent().await?;
+        let mut progress = self.worker.progress().clone();
+        let waiting = self.worker.spawn(async move {
+            let has_ended = |now: &Progress| {
+                now.unsent.waiting() == 0
+                    || matches!(now.status, Status::Suspended | Status::Closed { .. })
+            };
+            let ended = async { progress.wait_for(has_ended).await.is_ok() };
+            Ok(tokio::time::timeout(timeout, ended).await)
+        });
+        // The progress tells the result, also if the chat has closed.
+        let _ = waiting.await;
+        let Progress { status, unsent, .. } = self.worker.progress().borrow().clone();
+        let cause = match status {
+            _ if unsent.waiting() == 0 => return Ok(unsent),
+            Status::Connecting => format!("no node has responded within {timeout:?}"),
+            Status::Online => format!("the cluster has not confirmed them within {timeout:?}"),
+            Status::Offline { error } | Status::Closed { error: Some(error) } => error.message,
+            Status::Suspended => "the chat is suspended; resume it".to_owned(),
+            Status::Closed { error: None } => Error::closed("chat").message,
+        };
+        let message = format!(
+            "the outbox has unsent entries (messages: {}, changes: {}): {cause}",
+            unsent.messages, unsent.changes
+        );
+        Err(Error::new(Error::UNSENT, message))
+    }
+
+    /// Returns the messages of other users in all conversations, also those that arrive while the
+    /// program is down. Each conversation's come in order. Each new iterator starts with the
+    /// messages that are not acknowledged, so use one at a time.
+    ///
+    /// The first iterator of a store starts at the unread messages. Large groups are included;
+    /// rooms, broadcasts, system messages and edits are not. With 1,000 unacknowledged messages,
+    /// further ones wait in the cluster.
+    pub fn incoming(&self) -> Incoming {
+        Incoming::new(self.worker.clone())
+    }
+
+    /// Sets where this device's notifications go. The chat stores the target with a key for
+    /// [`decrypt_notification`](crate::decrypt_notification), and registers it until the cluster
+    /// has it, also after a restart. Unless the chat is offline, the call waits for the first attempt.
+    ///
+    /// # Errors
+    /// `INVALID_PUSH_TARGET`, `PUSH_NOT_CONFIGURED`, `FILE_FAILED`.
+    pub async fn set_push_target(&self, target: PushTarget) -> Result<()> {
+        let changed = self
+            .worker
+            .change_push_target(move |files| files.set(target));
+        check_accepted(changed.await?)
+    }
+
+    /// Deletes the push target and its key, also offline. The cluster learns it as in
+    /// [`Chat::set_push_target`].
+    pub async fn delete_push_target(&self) -> Result<()> {
+        check_accepted(self.worker.change_push_target(PushFiles::delete).await?)
+    }
+
+    /// Returns whether the cluster has the push target.
+    pub fn push_status(&self) -> PushStatus {
+        self.worker.push_status()
+    }
+
+    /// Says whether the user is using the app. An active device gets no notifications, and delays
+    /// those of the user's other devices. A chat starts as active.
+    pub fn set_active(&self, is_active: bool) {
+        self.worker.set_active(is_active);
+    }
+
+    /// Closes the chat, and deletes its push target, its key and its store with the outbox. It works
+    /// offline, and waits at most 5 s for the cluster.
+    ///
+    /// Returns false if the cluster may still have the target. No payload for it can be decrypted,
+    /// and the cluster deletes it when another user registers its address.
+    ///
+    /// # Errors
+    /// `CLOSED` after [`Chat::close`], `STORE_LOCKED`, `FILE_FAILED`.
+    pub async fn sign_out(&self) -> Result<bool> {
+        self.worker.sign_out().await
     }
 
     /// Opens a conversation at its newest messages. It has those of the store when the call
@@ -166,12 +262,20 @@ impl Chat {
     }
 
     /// Disconnects, closes all views, and releases the directory. Unsent messages stay in the
-    /// outbox.
-    pub async fn close(&self) {
+    /// outbox, and the result counts them. [`Chat::flush`] waits for them.
+    pub async fn close(&self) -> Unsent {
         self.worker.close().await;
+        self.worker.progress().borrow().unsent
     }
 
     fn full_id(&self, conversation: &str) -> String {
         ConversationId::named(self.user(), conversation).into()
+    }
+}
+
+fn check_accepted(status: PushStatus) -> Result<()> {
+    match status {
+        PushStatus::Rejected { error } => Err(error),
+        PushStatus::Absent | PushStatus::Pending | PushStatus::Registered => Ok(()),
     }
 }

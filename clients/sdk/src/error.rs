@@ -29,6 +29,8 @@ impl Error {
     pub const UNAVAILABLE: &str = "UNAVAILABLE";
     /// The token callback failed.
     pub const TOKEN_UNAVAILABLE: &str = "TOKEN_UNAVAILABLE";
+    /// [`Chat::flush`](crate::Chat::flush) has ended with entries in the outbox.
+    pub const UNSENT: &str = "UNSENT";
     /// The chat or the view is closed.
     pub const CLOSED: &str = "CLOSED";
     /// Another chat has the directory open.
@@ -43,6 +45,7 @@ impl Error {
             Self::OUTBOX_FULL,
             Self::UNAVAILABLE,
             Self::TOKEN_UNAVAILABLE,
+            Self::UNSENT,
             Self::STORE_LOCKED,
         ];
         Self {

@@ -4,6 +4,8 @@
 //! * [`Chat`] opens from its store without a network, and connects in the background.
 //! * [`ConversationList`], [`Timeline`] and [`PresenceList`] are live views. Each has its present
 //!   content, and [`Updates`] with [`Diff`]s.
+//! * [`Incoming`] gives a bot each message of other users, until the bot acknowledges it.
+//! * [`decrypt_notification`] reads the payload of a notification without opening the store.
 //!
 //! Only [`Chat::open`] needs a tokio runtime. All other futures run on any executor.
 //! `docs/sdks/rust.md` is the guide.
@@ -17,17 +19,19 @@
 //! # Structure
 //! `engine` decides: it owns the `store`, takes answers and events, and returns requests. It has no
 //! network and no clock. `worker` runs it on a thread of its own, and `network` executes its
-//! requests on the runtime.
+//! requests on the runtime. `push` has the files of the push target, which are not in the store.
 
 mod chat;
 mod diff;
 mod engine;
 mod error;
 mod files;
+mod incoming;
 mod list;
 mod model;
 mod network;
 mod options;
+mod push;
 mod store;
 mod timeline;
 mod updates;
@@ -41,12 +45,14 @@ pub use carillon_proto::v1 as proto;
 pub use chat::Chat;
 pub use diff::{Diff, Keyed};
 pub use error::Error;
+pub use incoming::{Incoming, IncomingMessage};
 pub use list::{ConversationList, PresenceList};
 pub use model::{
-    ConversationRow, Delivery, ItemKind, ListState, NewFile, NewMessage, Reaction, Status,
-    TimelineItem, TimelineState, Unsent, User,
+    ConversationRow, Delivery, ItemKind, ListState, NewFile, NewMessage, PushStatus, PushTarget,
+    PushTransport, Reaction, Status, TimelineItem, TimelineState, Unsent, User,
 };
 pub use options::{Limits, Options, TokenSource};
+pub use push::decrypt_notification;
 pub use timeline::Timeline;
 pub use updates::{StatusUpdates, Update, Updates};
 

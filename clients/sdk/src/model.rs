@@ -182,6 +182,69 @@ pub struct Unsent {
     pub changes: usize,
 }
 
+impl Unsent {
+    /// Returns the number of entries that the chat will still send.
+    pub(crate) fn waiting(self) -> usize {
+        self.messages + self.changes
+    }
+}
+
+/// What a chat has achieved, for the calls and tasks that wait for it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Progress {
+    pub(crate) status: Status,
+    /// The number of streams so far.
+    pub(crate) connections: u64,
+    pub(crate) history_generation: String,
+    pub(crate) unsent: Unsent,
+    /// The position of the last incoming message.
+    pub(crate) incoming_position: u64,
+}
+
+/// How notifications reach a device, and the kind of its address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PushTransport {
+    /// APNs, with the device token in hexadecimal digits.
+    Apns,
+    /// Apple's sandbox, with the device token of a development build.
+    ApnsSandbox,
+    /// FCM, with the Firebase installation id.
+    Fcm,
+    /// FCM, with the registration token.
+    FcmToken,
+    /// UnifiedPush or Web Push, with the URL of the endpoint.
+    WebPush,
+    /// The webhook event `notification_created`, with the token of any other provider.
+    Webhook,
+}
+
+/// Where the notifications of a device go.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PushTarget {
+    /// How they reach the device.
+    pub transport: PushTransport,
+    /// The token, id or URL that the provider has given to the app.
+    pub address: String,
+    /// The app in the cluster's configuration. APNs and FCM need it.
+    pub app_id: String,
+}
+
+/// Whether the cluster has the push target of a chat.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PushStatus {
+    /// The chat has no target.
+    Absent,
+    /// The cluster has not confirmed the target, or its deletion. The chat retries.
+    Pending,
+    /// The cluster has the target.
+    Registered,
+    /// The cluster has rejected the target. The chat retries on each new connection.
+    Rejected {
+        /// Why, for example `PUSH_NOT_CONFIGURED`.
+        error: Error,
+    },
+}
+
 /// A message to send. A text or a [`v1::Content`] converts into it.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct NewMessage {

@@ -18,13 +18,17 @@ use crate::diff::Keyed;
 use crate::engine::{Engine, Input, Now, ViewId};
 use crate::error::{Error, Result};
 use crate::files::{FileKind, Files, OutboxFile};
-use crate::model::{NewFile, Status};
-use crate::network::{self, Cluster, Network};
+use crate::model::{NewFile, Progress, PushStatus, Status};
+use crate::network::{self, Cluster, Network, Registration};
 use crate::options::Options;
+use crate::push::{self, PushFiles};
+use crate::store::Store;
 use crate::updates::{Reader, Snapshot, Updates};
 
 /// Jobs of one transaction.
 const JOBS_PER_TURN_MAX: usize = 256;
+/// How long a sign-out waits for the cluster to delete the push target.
+const SIGN_OUT_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Answers a command after the turn, with its own result or the turn's error.
 type Reply = Box<dyn FnOnce(Result<()>)>;
@@ -45,11 +49,14 @@ pub(crate) struct Worker(Arc<Shared>);
 struct Shared {
     user: String,
     device: String,
+    directory: PathBuf,
     runtime: Handle,
     cluster: Arc<Cluster>,
     files: Files,
     jobs: mpsc::Sender<Job>,
     status: watch::Receiver<Status>,
+    progress: watch::Receiver<Progress>,
+    registration: Arc<Registration>,
     /// Its sender is dropped when the thread has released the store.
     running: watch::Receiver<()>,
     last_view: AtomicU64,
@@ -97,6 +104,58 @@ impl Worker {
         &self.0.status
     }
 
+    pub(crate) fn progress(&self) -> &watch::Receiver<Progress> {
+        &self.0.progress
+    }
+
+    pub(crate) fn set_active(&self, is_active: bool) {
+        self.0.cluster.is_active.send_replace(is_active);
+    }
+
+    pub(crate) fn push_status(&self) -> PushStatus {
+        self.0.registration.status()
+    }
+
+    /// Changes the files of the push target. Unless the chat is offline, waits for the first attempt
+    /// to tell the cluster.
+    pub(crate) async fn change_push_target(
+        &self,
+        write: impl FnOnce(&PushFiles) -> Result<()> + Send + 'static,
+    ) -> Result<PushStatus> {
+        let registration = self.0.registration.clone();
+        // A command has the store's lock, and may block.
+        let change = self.run(move |_| registration.change(write)).await?;
+        let (registration, mut progress) = (self.0.registration.clone(), self.0.progress.clone());
+        self.spawn(async move {
+            let is_offline = |now: &Progress| matches!(now.status, Status::Offline { .. });
+            tokio::select! {
+                status = registration.attempted(change) => Ok(status),
+                _ = async { progress.wait_for(is_offline).await.is_ok() } => Ok(registration.status()),
+            }
+        })
+        .await
+    }
+
+    /// Deletes the push target, closes the chat, and deletes its files. Continues if the caller
+    /// stops waiting. Returns whether the cluster has no target of the chat.
+    pub(crate) async fn sign_out(&self) -> Result<bool> {
+        let worker = self.clone();
+        let signed_out = self.0.runtime.spawn(async move { worker.erase().await });
+        signed_out.await.map_err(|_| Error::closed("chat"))?
+    }
+
+    async fn erase(&self) -> Result<bool> {
+        let registration = self.0.registration.clone();
+        let deletion = self.run(move |_| registration.change(PushFiles::delete));
+        let attempt = self.0.registration.attempted(deletion.await?);
+        let status = tokio::time::timeout(SIGN_OUT_WAIT_MAX, attempt).await;
+        self.close().await;
+        let store = Store::new(&self.0.directory, &self.0.user);
+        let erased = tokio::task::spawn_blocking(move || store.erase(&push::FILE_NAMES));
+        erased.await.map_err(|_| Error::closed("chat"))??;
+        Ok(matches!(status, Ok(PushStatus::Absent)))
+    }
+
     /// Runs a command. The result comes after its transaction, when the views show it.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
@@ -135,7 +194,13 @@ impl Worker {
 
     pub(crate) async fn call<R: ChatRequest>(&self, request: R) -> Result<R::Response> {
         let cluster = self.0.cluster.clone();
-        self.spawn(async move { cluster.call(request).await }).await
+        self.spawn(async move {
+            match cluster.call(request).await {
+                Ok(response) => Ok(response),
+                Err(error) => Err(cluster.explain(error).await),
+            }
+        })
+        .await
     }
 
     pub(crate) async fn download(&self, url: &str) -> Result<PathBuf> {
@@ -164,7 +229,7 @@ impl Worker {
     }
 
     /// Runs a task on the chat's runtime, until the chat closes or the caller stops waiting.
-    async fn spawn<T: Send + 'static>(
+    pub(crate) async fn spawn<T: Send + 'static>(
         &self,
         task: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Result<T> {
@@ -259,6 +324,7 @@ impl Thread {
         let user = options.user.clone();
         let device = options.device.as_deref().unwrap_or(engine.device());
         let device = device.to_owned();
+        let directory = options.directory.clone();
         let entered = runtime.enter();
         let cluster = Arc::new(Cluster::new(options, device.clone())?);
         drop(entered);
@@ -266,6 +332,19 @@ impl Thread {
         let inputs = sender.clone();
         let deliver = Arc::new(move |input, permit| drop(inputs.send(Job::Input(input, permit))));
         let (running, is_running) = watch::channel(());
+        let progress = engine.progress();
+        let registration = Arc::new(Registration::new(PushFiles::new(
+            &directory, &user, &device,
+        )));
+        let registering = registration.clone().run(cluster.clone(), progress.clone());
+        let mut closing = is_running.clone();
+        runtime.spawn(async move {
+            tokio::select! {
+                biased;
+                _ = closing.changed() => {}
+                () = registering => {}
+            }
+        });
         let thread = Self {
             engine,
             network: Network::new(runtime.clone(), cluster.clone(), files.clone(), deliver),
@@ -276,11 +355,14 @@ impl Thread {
         let shared = Shared {
             user,
             device,
+            directory,
             runtime,
             cluster,
             files,
             jobs: sender,
             status,
+            progress,
+            registration,
             running: is_running,
             last_view: AtomicU64::new(0),
         };

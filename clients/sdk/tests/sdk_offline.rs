@@ -1,8 +1,12 @@
 //! What a chat promises without a cluster. `clients/conformance` tests the rest.
 
 use std::path::Path;
+use std::time::Duration;
 
-use carillon_sdk::{Chat, Delivery, Error, NewFile, Options, Status, TokenSource};
+use carillon_sdk::{
+    Chat, Delivery, Error, NewFile, Options, PushStatus, PushTarget, PushTransport, Status,
+    TokenSource,
+};
 
 fn options(user: &str, directory: &Path) -> Options {
     // No node listens on this port.
@@ -162,4 +166,73 @@ async fn failed_token_callback_makes_chat_offline() {
     chat.close().await;
     options.endpoints = vec!["http://chat.example.com:7400".to_owned()];
     assert_eq!(reason(Chat::open(options).await), Error::INVALID_ARGUMENT);
+}
+
+#[tokio::test]
+async fn token_that_cannot_be_sent_does_not_close_the_chat() {
+    for token in ["", "<html>\n</html>"] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let mut options = options("alice", directory.path());
+        options.token = Some(TokenSource::new(move || {
+            std::future::ready(Ok(token.to_owned()))
+        }));
+        let chat = Chat::open(options).await.expect("opened");
+        assert_eq!(offline(&chat).await.reason, Error::TOKEN_UNAVAILABLE);
+    }
+}
+
+/// Waits until a chat is offline, and returns why.
+async fn offline(chat: &Chat) -> Error {
+    let mut statuses = chat.status_updates();
+    loop {
+        if let Status::Offline { error } = statuses.next().await.expect("not closed") {
+            return error;
+        }
+    }
+}
+
+#[tokio::test]
+async fn flush_and_close_say_what_is_unsent_and_why() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let chat = open(directory.path()).await;
+    chat.flush(Duration::MAX).await.expect("nothing waits");
+    let timeline = chat.timeline("@bob").await.expect("opened");
+    timeline.send("one").await.expect("queued");
+    while !offline(&chat).await.message.contains("connection refused") {
+        tokio::task::yield_now().await;
+    }
+    let error = chat.flush(Duration::ZERO).await.expect_err("unsent");
+    assert_eq!(error.reason, Error::UNSENT);
+    for part in ["messages: 1", "127.0.0.1:1", "connection refused"] {
+        assert!(error.message.contains(part), "{error}");
+    }
+    assert_eq!(chat.close().await.messages, 1);
+    assert_eq!(chat.unsent().await.expect("counted").messages, 1);
+}
+
+#[tokio::test]
+async fn push_target_survives_reopening_and_sign_out_deletes_everything() {
+    let parent = tempfile::tempdir().expect("a directory");
+    let directory = parent.path().join("alice");
+    let target = |address: &str| PushTarget {
+        transport: PushTransport::Apns,
+        address: address.to_owned(),
+        app_id: "com.example.chat".to_owned(),
+    };
+    let chat = open(&directory).await;
+    let invalid = chat.set_push_target(target("32 bytes")).await;
+    assert_eq!(reason(invalid), "INVALID_PUSH_TARGET");
+    assert_eq!(chat.push_status(), PushStatus::Absent);
+    chat.set_push_target(target("00ff")).await.expect("stored");
+    chat.close().await;
+
+    let chat = open(&directory).await;
+    assert_eq!(chat.push_status(), PushStatus::Pending);
+    let timeline = chat.timeline("@bob").await.expect("opened");
+    timeline.send("secret").await.expect("queued");
+    // No node will respond, so the wait for one need not take real time.
+    tokio::time::pause();
+    assert!(!chat.sign_out().await.expect("signed out"));
+    assert_eq!(chat.status(), Status::Closed { error: None });
+    assert!(!directory.exists());
 }

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use carillon_sdk::proto::attachment::Kind;
-use carillon_sdk::{Chat, Delivery, Keyed, NewFile, Options, Status, Timeline, Updates, proto};
+use carillon_sdk::{
+    Chat, Delivery, Keyed, NewFile, Options, PushStatus, PushTarget, PushTransport, Status,
+    Timeline, Updates, proto,
+};
 use tempfile::TempDir;
 use tokio::time::timeout;
 
@@ -236,4 +239,89 @@ async fn full_database_keeps_only_the_newest_messages() {
     let seqs: Vec<_> = timeline.items().iter().map(|item| item.seq).collect();
     assert_eq!(seqs, [10, 11, 12].map(Some));
     assert!(timeline.state().has_older);
+}
+
+#[tokio::test]
+#[ignore = "needs a node: clients/sdk/test.sh"]
+async fn target_that_was_set_offline_is_registered_after_a_restart_and_deleted_by_sign_out() {
+    let (desktop, _desktop) = online("pia").await;
+    let targets = async || {
+        let listed = desktop.call(proto::ListDevicesRequest {}).await;
+        let devices = listed.expect("listed").devices.into_iter();
+        devices.filter_map(|device| device.push_target).count()
+    };
+    let directory = tempfile::tempdir().expect("a directory");
+    let unreachable = Options::new(["http://127.0.0.1:1"], "pia", directory.path());
+    let phone = Chat::open(unreachable).await.expect("opened");
+    let target = PushTarget {
+        transport: PushTransport::WebPush,
+        address: "https://push.example.com/pia".to_owned(),
+        app_id: String::new(),
+    };
+    phone.set_push_target(target).await.expect("stored");
+    phone.close().await;
+
+    let phone = Chat::open(options("pia", &directory))
+        .await
+        .expect("opened");
+    // The status has no event.
+    let registered = async {
+        while phone.push_status() == PushStatus::Pending {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(SOON, registered).await.expect("registered in time");
+    assert_eq!(phone.push_status(), PushStatus::Registered);
+    assert_eq!(targets().await, 1);
+    assert!(phone.sign_out().await.expect("signed out"));
+    assert_eq!(targets().await, 0);
+}
+
+#[tokio::test]
+#[ignore = "needs a node: clients/sdk/test.sh"]
+async fn incoming_message_comes_again_until_it_is_acknowledged() {
+    let (writer, _writer) = online("quin").await;
+    let timeline = writer.timeline("@robot").await.expect("opened");
+    for text in ["one", "two"] {
+        timeline.send(text).await.expect("queued");
+    }
+    writer.flush(SOON).await.expect("sent");
+    let directory = tempfile::tempdir().expect("a directory");
+    for (expected, acks) in [("one", false), ("one", true), ("two", true)] {
+        let bot = Chat::open(options("robot", &directory))
+            .await
+            .expect("opened");
+        let mut incoming = bot.incoming();
+        let next = timeout(SOON, incoming.next()).await.expect("in time");
+        let next = next.expect("read").expect("open");
+        assert_eq!(next.conversation_id, timeline.id());
+        assert_eq!(next.message.text, expected);
+        if acks {
+            next.ack().await.expect("stored");
+        }
+        bot.close().await;
+        assert!(incoming.next().await.expect("read").is_none());
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs a node: clients/sdk/test.sh"]
+async fn wrong_scheme_and_web_port_are_named() {
+    let plain = std::env::var("CARILLON_ENDPOINT").expect("run clients/sdk/test.sh");
+    let web = std::env::var("CARILLON_WEB_ENDPOINT").expect("run clients/sdk/test.sh");
+    let encrypted = plain.replace("http://", "https://");
+    for (endpoint, cause) in [(encrypted, "does not use TLS"), (web, "web port")] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let chat = Chat::open(Options::new([endpoint], "lost", directory.path())).await;
+        let chat = chat.expect("opened");
+        let mut statuses = chat.status_updates();
+        let named = async {
+            while !matches!(
+                statuses.next().await.expect("open"),
+                Status::Offline { error } if error.message.contains(cause)
+            ) {}
+        };
+        let named = timeout(SOON, named).await;
+        assert!(named.is_ok(), "{cause}: {:?}", chat.status());
+    }
 }

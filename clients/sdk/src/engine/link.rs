@@ -184,6 +184,7 @@ impl Engine {
                 self.link = Link::Connected(session);
                 self.link_retry = Retry::default();
                 self.status = Status::Online;
+                self.connections += 1;
                 self.list_sync.connected();
                 self.people.connected();
                 self.outbox
@@ -201,10 +202,14 @@ impl Engine {
                 self.cancel_stream_requests();
                 self.connection_lost();
             }
-            Event::Message(entry) | Event::ConversationState(entry) | Event::Contact(entry) => {
+            Event::Message(entry)
+            | Event::ConversationState(entry)
+            | Event::Contact(entry)
+            | Event::UnknownEntry(entry) => {
                 self.apply_entry_to_row(&entry)?;
                 self.account.inbox_cursor = self.account.inbox_cursor.max(Some(entry.inbox_seq));
                 if let Some(message) = entry.message {
+                    self.follow_entry(&message)?;
                     self.apply_entry(message, true)?;
                 }
             }
@@ -218,6 +223,7 @@ impl Engine {
             Event::TimelineMessage(message) => {
                 self.apply_head_to_broadcasts(&message.conversation_id, message.seq);
                 self.apply_timeline_message_to_row(&message)?;
+                self.follow_entry(&message)?;
                 // A large group costs no space until the user opens it.
                 let id = &message.conversation_id;
                 let is_wanted = self.conversations.contains_key(id)

@@ -7,6 +7,7 @@
 mod change;
 mod fetch;
 mod ids;
+mod incoming;
 mod io;
 mod link;
 mod lists;
@@ -31,6 +32,8 @@ use rand::rngs::StdRng;
 use tokio::sync::watch;
 
 use self::fetch::PageCall;
+use self::incoming::IncomingQueue;
+pub(crate) use self::incoming::NextIncoming;
 pub(crate) use self::io::{CallId, Effect, Input, Request, Response};
 use self::link::Link;
 use self::lists::ListView;
@@ -44,9 +47,9 @@ use self::timelines::OpenConversation;
 pub(crate) use self::window::Scroll;
 use crate::error::{Error, Result};
 use crate::files;
-use crate::model::Status;
+use crate::model::{Progress, Status, Unsent};
 use crate::options::{Limits, Options};
-use crate::store::{Account, Store};
+use crate::store::{Account, IncomingCursor, Store};
 use crate::updates::Publisher;
 
 /// Rows or items by which a window grows.
@@ -62,6 +65,8 @@ pub(crate) type ViewId = u64;
 enum Purpose {
     List(Listing),
     Page(String, PageCall),
+    /// For the queue of incoming messages, with the conversation's cursor at the call's start.
+    Incoming(String, IncomingCursor),
     Receipts(String),
     Profiles(Vec<String>),
     Watch,
@@ -89,6 +94,10 @@ pub(crate) struct Engine {
     status: Status,
     /// Dropped after the status `Closed`.
     status_sender: Option<watch::Sender<Status>>,
+    /// The number of streams so far.
+    connections: u64,
+    progress: watch::Sender<Progress>,
+    incoming: IncomingQueue,
     list_sync: ListSync,
     lists: HashMap<ViewId, ListView>,
     broadcasts: Publisher<v1::TimelineHead, ()>,
@@ -124,6 +133,15 @@ impl Engine {
             is_suspended: false,
             status: Status::Connecting,
             status_sender: Some(status_sender),
+            connections: 0,
+            progress: watch::Sender::new(Progress {
+                status: Status::Connecting,
+                connections: 0,
+                history_generation: String::new(),
+                unsent: Unsent::default(),
+                incoming_position: 0,
+            }),
+            incoming: IncomingQueue::default(),
             list_sync: ListSync::default(),
             lists: HashMap::new(),
             broadcasts: Publisher::new().0,
@@ -134,6 +152,7 @@ impl Engine {
             refresh_at_ms: 0,
         };
         engine.load()?;
+        engine.publish_progress()?;
         Ok((engine, status))
     }
 
@@ -149,12 +168,18 @@ impl Engine {
         self.outbox = entries
             .map(|(at, entry)| (at, Pending::new(entry)))
             .collect();
+        self.incoming = IncomingQueue::load(&self.store)?;
         self.touch_all();
         Ok(())
     }
 
     pub(crate) fn device(&self) -> &str {
         &self.account.device
+    }
+
+    /// Returns the progress after each turn. It keeps its last value when the chat closes.
+    pub(crate) fn progress(&self) -> watch::Receiver<Progress> {
+        self.progress.subscribe()
     }
 
     /// Starts a turn. One with commands is durable, and changes the views at once.
@@ -193,6 +218,9 @@ impl Engine {
                     None => Ok(()),
                     Some(Purpose::List(listing)) => self.listed(listing, result),
                     Some(Purpose::Page(id, call)) => self.fetched(&id, call, result),
+                    Some(Purpose::Incoming(id, cursor)) => {
+                        self.incoming_fetched(&id, cursor, result)
+                    }
                     Some(Purpose::Outbox(position)) => self.answered(position, result),
                     Some(Purpose::Profiles(users)) => self.profiles_fetched(users, result),
                     Some(Purpose::Receipts(id)) => {
@@ -213,6 +241,7 @@ impl Engine {
         self.advance_link();
         self.advance_list();
         self.advance_outbox()?;
+        self.advance_incoming()?;
         self.advance_pruning()?;
         if self.account != self.saved_account {
             self.store.save_account(&self.account)?;
@@ -223,6 +252,7 @@ impl Engine {
         self.advance_fetches()?;
         self.advance_people();
         self.publish_status();
+        self.publish_progress()?;
         if self.is_suspended() {
             self.store.release();
         }
@@ -246,6 +276,9 @@ impl Engine {
         self.store.release();
         self.status = Status::Closed { error };
         self.publish_status();
+        let status = self.status.clone();
+        self.progress
+            .send_modify(|progress| progress.status = status);
     }
 
     fn refresh_views(&mut self) -> Result<()> {
@@ -270,6 +303,20 @@ impl Engine {
         if matches!(self.status, Status::Closed { .. }) {
             self.status_sender = None;
         }
+    }
+
+    fn publish_progress(&self) -> Result<()> {
+        let progress = Progress {
+            status: self.status.clone(),
+            connections: self.connections,
+            history_generation: self.account.history_generation.clone(),
+            unsent: self.unsent()?,
+            incoming_position: self.incoming.last_position,
+        };
+        if *self.progress.borrow() != progress {
+            self.progress.send_replace(progress);
+        }
+        Ok(())
     }
 
     /// Makes all views read the store again.

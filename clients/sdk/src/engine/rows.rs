@@ -99,7 +99,8 @@ impl Engine {
         if self.status == Status::Connecting
             && self.clock.has_reached(self.list_sync.login_deadline_ms)
         {
-            let error = Error::new(Error::UNAVAILABLE, "no node responds; will retry");
+            let message = "no node responds in time; check the endpoints and the network";
+            let error = Error::new(Error::UNAVAILABLE, message);
             self.status = Status::Offline { error };
             self.touch_timelines();
         }
@@ -252,6 +253,7 @@ impl Engine {
         if !row.state.hidden {
             self.entry_exists(&id, row.state.last_seq);
         }
+        self.follow_row(&row, self.account.is_list_complete)?;
         let unread = self.with_outbox(row.clone()).state.unread;
         self.store.save_row(row, unread)?;
         self.lists.values_mut().for_each(|list| list.touch(&id));
@@ -344,7 +346,7 @@ impl Engine {
         self.save_row(row)
     }
 
-    fn counts_as_unread(&self, message: &v1::Message) -> bool {
+    pub(super) fn counts_as_unread(&self, message: &v1::Message) -> bool {
         message.content().is_some() && message.sender_id != self.user
     }
 

@@ -86,7 +86,7 @@ impl Engine {
             && self.store.row(&entry.conversation)?.is_none())
     }
 
-    pub(crate) fn unsent(&self) -> Result<Unsent> {
+    pub(super) fn unsent(&self) -> Result<Unsent> {
         let mut unsent = Unsent::default();
         for pending in self.outbox.values() {
             match pending.outgoing() {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use carillon_client::{Api, ChatRequest, Client, ClientBuilder, ClientError, Credentials};
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use crate::error::{Error, Result};
 use crate::options::Options;
@@ -19,6 +20,8 @@ pub(crate) struct Cluster {
     pub(super) options: Options,
     /// The endpoint of the last stream.
     pub(crate) endpoint: Mutex<String>,
+    /// Whether the user is using the app.
+    pub(crate) is_active: watch::Sender<bool>,
     device: String,
     token: Arc<Mutex<String>>,
     needs_token: AtomicBool,
@@ -35,6 +38,7 @@ impl Cluster {
             needs_token: AtomicBool::new(options.token.is_some()),
             options,
             endpoint: Mutex::default(),
+            is_active: watch::Sender::new(true),
             device,
             token: Arc::default(),
             renewal: tokio::sync::Mutex::default(),
@@ -97,7 +101,7 @@ impl Cluster {
         };
         let fetched = tokio::time::timeout(TOKEN_TIMEOUT, source.fetch()).await;
         let token = fetched.unwrap_or_else(|_| Err(format!("no result after {TOKEN_TIMEOUT:?}")));
-        *self.token.lock() = token.map_err(|cause| {
+        *self.token.lock() = token.and_then(checked_token).map_err(|cause| {
             Error::new(
                 Error::TOKEN_UNAVAILABLE,
                 format!("the token callback failed: {cause}"),
@@ -134,4 +138,30 @@ impl Cluster {
         };
         self.with_api(call).await
     }
+
+    /// Returns why no endpoint can work, if a check finds that out.
+    pub(super) async fn diagnose(&self) -> Option<String> {
+        let api = self.api().ok()?;
+        Box::pin(api.diagnose()).await
+    }
+
+    /// Gives the error that no node responds its cause.
+    pub(crate) async fn explain(&self, error: Error) -> Error {
+        if error.reason != Error::UNAVAILABLE {
+            return error;
+        }
+        match self.diagnose().await {
+            Some(cause) => Error::new(Error::UNAVAILABLE, cause),
+            None => error,
+        }
+    }
+}
+
+/// Rejects what cannot be a token. Sending it would close the chat, although the next one may work.
+fn checked_token(token: String) -> Result<String, String> {
+    let text = token.trim();
+    if text.is_empty() || text.bytes().any(|byte| !(b' '..=b'~').contains(&byte)) {
+        return Err("its result is empty, or has characters that no token has".to_owned());
+    }
+    Ok(token)
 }

@@ -1,10 +1,12 @@
 //! Executes the engine's effects on the tokio runtime. It decides nothing.
 
 mod cluster;
+mod registration;
 mod transfer;
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use carillon_client::{Client, ClientError, Event, MemoryCursor};
 use carillon_proto::v1;
@@ -13,6 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;
 
 pub(crate) use self::cluster::Cluster;
+pub(crate) use self::registration::Registration;
 pub(crate) use self::transfer::download;
 use crate::engine::{CallId, Effect, Input, Request, Response};
 use crate::error::{Error, Result};
@@ -21,6 +24,8 @@ use crate::store::Action;
 
 /// Events that wait for the engine. At the limit, the session reads the inbox later.
 const EVENTS_WAITING_MAX: usize = 512;
+/// Time without a response at the first login after which the chat checks its endpoints.
+const DIAGNOSIS_DELAY: Duration = Duration::from_secs(1);
 
 /// Gives an input to the engine, which drops the permit after the turn.
 pub(crate) type Deliver = Arc<dyn Fn(Input, Option<OwnedSemaphorePermit>) + Send + Sync>;
@@ -137,13 +142,34 @@ impl Context {
         self.cluster.set_api(Some(client.api().clone()));
         self.client.get_or_init(|| client);
         let permits = Arc::new(Semaphore::new(EVENTS_WAITING_MAX));
-        while let Some(event) = events.next().await {
+        let mut activity = self.cluster.is_active.subscribe();
+        activity.mark_changed();
+        let mut is_first = true;
+        loop {
+            let event = tokio::select! {
+                event = events.next() => event,
+                Ok(()) = activity.changed() => {
+                    let is_active = *activity.borrow_and_update();
+                    self.client()?.set_active(is_active).await;
+                    continue;
+                }
+            };
+            let Some(mut event) = event else {
+                return Ok(());
+            };
             if let Event::Disconnected {
                 error,
                 reconnecting: false,
             } = event
             {
                 return Err(error.into());
+            }
+            if std::mem::take(&mut is_first)
+                && let Event::Disconnected { error, .. } = &mut event
+                && let ClientError::Unavailable { message, .. } = error
+                && let Some(cause) = self.cluster.diagnose().await
+            {
+                *message = cause;
             }
             if let Event::Connected { endpoint, .. } = &event {
                 self.cluster.endpoint.lock().clone_from(endpoint);
@@ -157,7 +183,18 @@ impl Context {
                 std::future::pending::<()>().await;
             }
         }
-        Ok(())
+    }
+
+    /// Completes only if the chat has no session, and no endpoint can work. The call of the login
+    /// would retry for much longer, and not name the cause.
+    async fn login_failure(&self) -> Error {
+        if self.client.get().is_none() {
+            tokio::time::sleep(DIAGNOSIS_DELAY).await;
+            if let Some(cause) = self.cluster.diagnose().await {
+                return Error::new(Error::UNAVAILABLE, cause);
+            }
+        }
+        std::future::pending().await
     }
 
     fn client(&self) -> Result<&Client> {
@@ -176,9 +213,10 @@ impl Context {
     async fn request(&self, call: CallId, request: Request) -> Result<Response> {
         let cluster = &self.cluster;
         Ok(match request {
-            Request::Conversations(request) => {
-                Response::Conversations(cluster.call(request).await?)
-            }
+            Request::Conversations(request) => tokio::select! {
+                page = cluster.call(request) => Response::Conversations(page?),
+                error = self.login_failure() => return Err(error),
+            },
             Request::Messages(request) => Response::Messages(cluster.call(request).await?),
             Request::Profiles(request) => Response::Profiles(cluster.call(request).await?.profiles),
             Request::Receipts(request) => Response::Receipts(cluster.call(request).await?.receipts),

@@ -1,20 +1,25 @@
 //! The SQLite database of a chat. One thread uses it, and a file lock keeps other chats out.
 
 mod conversations;
+mod incoming;
 mod messages;
 mod outbox;
 
 use std::fs::{self, File, TryLockError};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use rusqlite::{Connection, OptionalExtension, Params, Row, params};
 
 pub(crate) use self::conversations::StoredRow;
+pub(crate) use self::incoming::IncomingCursor;
 pub(crate) use self::messages::{Order, Span, Stored};
 pub(crate) use self::outbox::{Action, OutboxEntry, Outgoing};
 use crate::error::{Error, Result};
 
-const SCHEMA_VERSION: u32 = 2;
+const SCHEMA_VERSION: u32 = 3;
+/// The version of `schema.sql`.
+const FIRST_SCHEMA_VERSION: u32 = 2;
 /// Upgrades a database of version 1.
 const UPGRADE_TO_2: &str = "BEGIN;
     ALTER TABLE account ADD COLUMN history_generation TEXT NOT NULL DEFAULT '';
@@ -70,23 +75,27 @@ impl Store {
         database.set_prepared_statement_cache_capacity(STATEMENTS_MAX);
         // `secure_delete` overwrites deleted messages, where that costs no further writes.
         database.execute_batch("PRAGMA journal_mode = WAL; PRAGMA secure_delete = FAST")?;
-        match database.pragma_query_value(None, "user_version", |row| row.get(0))? {
+        let version: u32 = database.pragma_query_value(None, "user_version", |row| row.get(0))?;
+        match version {
             0 => {
                 let creation = database.transaction()?;
                 creation.execute_batch(include_str!("schema.sql"))?;
                 let device = format!("{:032x}", rand::random::<u128>());
                 let insert = "INSERT INTO account (user, device) VALUES (?, ?)";
                 creation.execute(insert, [&self.user, &device])?;
-                creation.pragma_update(None, "user_version", SCHEMA_VERSION)?;
+                creation.pragma_update(None, "user_version", FIRST_SCHEMA_VERSION)?;
                 creation.commit()?;
             }
             1 => database.execute_batch(UPGRADE_TO_2)?,
-            SCHEMA_VERSION => {}
+            FIRST_SCHEMA_VERSION | SCHEMA_VERSION => {}
             newer => {
                 return Err(Error::store(format!(
                     "a newer SDK wrote its version {newer}"
                 )));
             }
+        }
+        if version < SCHEMA_VERSION {
+            database.execute_batch(include_str!("incoming.sql"))?;
         }
         let owner: String = database.query_row("SELECT user FROM account", [], |row| row.get(0))?;
         if owner != self.user {
@@ -113,6 +122,36 @@ impl Store {
                 Err(Error::new(Error::STORE_LOCKED, message))
             }
         }
+    }
+
+    /// Deletes the database and the files of a released store, and the directory if it is then
+    /// empty. `others` names further files to delete under the lock.
+    pub(crate) fn erase(&self, others: &[&str]) -> Result<()> {
+        let _lock = self.lock()?;
+        let own = [
+            "chat.sqlite",
+            "chat.sqlite-wal",
+            "chat.sqlite-shm",
+            "outbox",
+            "files",
+            "lock",
+        ];
+        for name in others.iter().copied().chain(own) {
+            let path = self.directory.join(name);
+            let deleted = if path.is_dir() {
+                fs::remove_dir_all(&path)
+            } else {
+                fs::remove_file(&path)
+            };
+            if let Err(error) = deleted
+                && error.kind() != ErrorKind::NotFound
+            {
+                return Err(Error::file("delete", &path, error));
+            }
+        }
+        // The app may have files of its own there.
+        let _ = fs::remove_dir(&self.directory);
+        Ok(())
     }
 
     /// Closes the database and releases all locks. An open transaction is rolled back.
@@ -166,11 +205,13 @@ impl Store {
         )
     }
 
-    /// Deletes all that came from the cluster. The outbox stays.
+    /// Deletes all that came from the cluster. The outbox and the incoming messages stay.
     pub(crate) fn clear(&self) -> Result<()> {
         Ok(self.database()?.execute_batch(
             "DELETE FROM conversation; DELETE FROM timeline; DELETE FROM message; DELETE FROM span;
-            DELETE FROM profile; UPDATE account SET unread_total = 0",
+            DELETE FROM profile; UPDATE account SET unread_total = 0;
+            UPDATE incoming_cursor SET seq = NULL, last_seq = 0, unread = 0,
+                skipped_through_ms = sent_at_ms",
         )?)
     }
 

@@ -3,6 +3,7 @@
 
 mod cluster;
 mod device;
+mod incoming;
 mod live;
 
 use std::collections::HashMap;

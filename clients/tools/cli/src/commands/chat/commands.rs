@@ -5,7 +5,6 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use carillon_client::{Api, ClientMessageId};
 use carillon_sdk::{Chat, ItemKind, Status, Timeline, TimelineItem, proto as v1};
-use tokio::time::{sleep, timeout};
 
 use crate::commands::chat::slash::Call;
 use crate::commands::group::all_members;
@@ -19,8 +18,6 @@ const SEARCH_RESULTS_MAX: u32 = 30;
 const NAMED_MEMBERS_MAX: u32 = 6;
 /// How long a command waits until the messages before it are stored.
 pub const STORE_LIMIT: Duration = Duration::from_secs(5);
-/// Interval of the check whether the outbox is empty.
-const OUTBOX_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// What a command has to show.
 #[derive(Debug)]
@@ -175,15 +172,7 @@ impl Commands {
 /// Waits until the cluster has stored or rejected the user's messages, changes and read positions,
 /// or until the session has ended. Returns false after `limit`.
 pub async fn wait_for_outbox(chat: &Chat, limit: Duration) -> bool {
-    let waiting = async {
-        while let Ok(unsent) = chat.unsent().await
-            && unsent.messages + unsent.changes > 0
-            && !matches!(chat.status(), Status::Closed { .. })
-        {
-            sleep(OUTBOX_CHECK_INTERVAL).await;
-        }
-    };
-    timeout(limit, waiting).await.is_ok()
+    chat.flush(limit).await.is_ok() || matches!(chat.status(), Status::Closed { .. })
 }
 
 /// Returns the position of the newest stored message with content that matches.

@@ -114,8 +114,7 @@ pub async fn run(
     };
     let outcome = signals.interrupt(chatting).await;
     let waited = signals.interrupt(leave(&chat)).await;
-    let unsent = chat.unsent().await.unwrap_or_default();
-    chat.close().await;
+    let unsent = chat.close().await;
     match unsent.messages + unsent.rejected {
         0 => outcome.and(waited),
         1 => bail!("1 message may not be stored"),

@@ -1,0 +1,180 @@
+//! Turns a payload into a notification, unless it is outdated or for another user.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{ErrorKind, Read};
+use std::path::Path;
+
+use carillon_proto::v1;
+use carillon_proto::v1::notification::Kind;
+use serde_json::Value;
+
+use super::key::Key;
+use super::{KEY_FILE, TIMES_FILE};
+use crate::error::{Error, Result};
+
+/// The number of times that the file keeps. Beyond it, the oldest one is dropped.
+const TIMES_MAX: usize = 256;
+/// The name of the time of the newest badge. All other names have a space.
+const BADGE: &str = "badge";
+
+/// Decrypts the payload of a notification for the chat in `directory`. It does not open the store,
+/// so another process may have the chat open. It blocks for a few small file operations.
+///
+/// Returns `None` if the app must show nothing: the payload is for another user or an earlier key,
+/// is older than the last one of its conversation, or has an unknown kind. An outdated `badge` is
+/// left out.
+///
+/// # Errors
+/// `FILE_FAILED` if the key cannot be read.
+pub fn decrypt_notification(
+    directory: impl AsRef<Path>,
+    payload: &[u8],
+) -> Result<Option<v1::Notification>> {
+    let path = directory.as_ref().join(KEY_FILE);
+    let failed = |error| Error::file("read", &path, error);
+    let mut file = match File::open(&path) {
+        Ok(file) => file,
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(failed(error)),
+    };
+    // The lock protects the times against other threads and processes.
+    file.lock().map_err(failed)?;
+    let mut stored = Vec::new();
+    file.read_to_end(&mut stored).map_err(failed)?;
+    let notification = Key::parse(&stored).and_then(|(key, user)| {
+        parse(&key.decrypt(payload)?).filter(|parsed| parsed.user_id.as_bytes() == user)
+    });
+    let Some(mut notification) = notification else {
+        return Ok(None);
+    };
+    let path = directory.as_ref().join(TIMES_FILE);
+    // Without the times the app may show an outdated notification, which is better than none.
+    let bytes = fs::read(&path).unwrap_or_default();
+    let mut times = Times(serde_json::from_slice(&bytes).unwrap_or_default());
+    let name = format!(
+        "{} {}",
+        notification.conversation_id, notification.notification_id
+    );
+    if !times.advance(name, notification.created_at_ms) {
+        return Ok(None);
+    }
+    if notification.badge.is_some() && !times.advance(BADGE.to_owned(), notification.created_at_ms)
+    {
+        notification.badge = None;
+    }
+    if let Err(error) = fs::write(&path, serde_json::to_vec(&times.0).unwrap_or_default()) {
+        tracing::warn!(%error, "cannot store the time of a notification");
+    }
+    Ok(Some(notification))
+}
+
+/// The time of the newest notification of each conversation and each custom id.
+struct Times(BTreeMap<String, i64>);
+
+impl Times {
+    /// Records a time. Returns false if the name has a later one.
+    fn advance(&mut self, name: String, at_ms: i64) -> bool {
+        if self.0.get(&name).is_some_and(|last_ms| *last_ms > at_ms) {
+            return false;
+        }
+        self.0.insert(name, at_ms);
+        if self.0.len() > TIMES_MAX
+            && let Some((oldest, _)) = self.0.iter().min_by_key(|(_, at_ms)| **at_ms)
+        {
+            let oldest = oldest.clone();
+            self.0.remove(&oldest);
+        }
+        true
+    }
+}
+
+/// Reads the JSON form. The parser of the contract would reject the fields of newer nodes.
+fn parse(json: &[u8]) -> Option<v1::Notification> {
+    let fields: Value = serde_json::from_slice(json).ok()?;
+    let text = |name: &str| fields[name].as_str().unwrap_or_default().to_owned();
+    let number = |name: &str| fields[name].as_u64().or_else(|| text(name).parse().ok());
+    let kind = Kind::from_str_name(&text("kind")).filter(|kind| *kind != Kind::Unspecified)?;
+    let conversation_kind = v1::ConversationKind::from_str_name(&text("conversation_kind"));
+    Some(v1::Notification {
+        kind: kind.into(),
+        conversation_id: text("conversation_id"),
+        seq: number("seq").unwrap_or(0),
+        conversation_name: text("conversation_name"),
+        sender_name: text("sender_name"),
+        text: text("text"),
+        badge: number("badge"),
+        quiet: fields["quiet"].as_bool().unwrap_or(false),
+        created_at_ms: number("created_at_ms").unwrap_or(0).cast_signed(),
+        user_id: text("user_id"),
+        sender_id: text("sender_id"),
+        conversation_kind: conversation_kind.unwrap_or_default().into(),
+        attachment_kind: text("attachment_kind"),
+        notification_id: text("notification_id"),
+        data: text("data"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use carillon_proto::json;
+
+    use super::*;
+    use crate::model::{PushTarget, PushTransport};
+    use crate::push::PushFiles;
+
+    #[test]
+    fn only_current_payloads_of_the_user_become_notifications() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let files = PushFiles::new(directory.path(), "ann", "phone");
+        let target = PushTarget {
+            transport: PushTransport::Webhook,
+            address: "token".to_owned(),
+            app_id: String::new(),
+        };
+        files.set(target.clone()).expect("stored");
+        let stored = fs::read(directory.path().join(KEY_FILE)).expect("read");
+        let (key, _) = Key::parse(&stored).expect("a key");
+        let first = v1::Notification {
+            kind: Kind::Mention.into(),
+            conversation_id: "team".to_owned(),
+            seq: 7,
+            conversation_name: "Team".to_owned(),
+            sender_name: "Bob".to_owned(),
+            text: "héllo".to_owned(),
+            badge: Some(0),
+            quiet: true,
+            created_at_ms: 100,
+            user_id: "ann".to_owned(),
+            sender_id: "bob".to_owned(),
+            conversation_kind: v1::ConversationKind::Group.into(),
+            attachment_kind: "image".to_owned(),
+            notification_id: "id".to_owned(),
+            data: "data".to_owned(),
+        };
+        let receive = |changes: Value| {
+            let mut fields = json::to_value(&first);
+            for (name, value) in changes.as_object().expect("an object") {
+                fields[name.as_str()] = value.clone();
+            }
+            let payload = key.encrypt(fields.to_string().as_bytes());
+            decrypt_notification(directory.path(), &payload).expect("read")
+        };
+        files.set(target.clone()).expect("stored with the same key");
+        let whole = receive(serde_json::json!({"newer_field": 1}));
+        assert_eq!(whole.as_ref(), Some(&first));
+        for ignored in [
+            serde_json::json!({"created_at_ms": 99}),
+            serde_json::json!({"user_id": "bob"}),
+            serde_json::json!({"kind": "NEWER_KIND"}),
+        ] {
+            assert_eq!(receive(ignored.clone()), None, "{ignored}");
+        }
+        let other = receive(serde_json::json!({"conversation_id": "zoo", "created_at_ms": 99}));
+        assert_eq!(other.expect("of another conversation").badge, None);
+        files.delete().expect("deleted");
+        assert_eq!(receive(serde_json::json!({})), None);
+        files.set(target).expect("stored with a new key");
+        assert_eq!(receive(serde_json::json!({})), None);
+    }
+}
