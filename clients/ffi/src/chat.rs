@@ -1,17 +1,19 @@
 //! The handle of a chat. `carillon_sdk::Chat` documents the calls.
 
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use carillon_sdk as sdk;
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::{Mutex, mpsc};
 
 use crate::error::{HandleError, Result};
+use crate::incoming::IncomingHandle;
 use crate::input::{ChatOptions, unsigned};
 use crate::list::ListHandle;
-use crate::model::SearchPage;
+use crate::model::{SearchPage, Unsent};
+use crate::push::{PushStatus, PushTarget};
 use crate::timeline::TimelineHandle;
-use crate::token::{self, TokenRequest};
+use crate::token::{self, TokenRequests};
 use crate::updates::{PresenceHandle, StatusUpdates};
 
 /// The runtime only waits for the network: each chat has its own thread for the store.
@@ -29,7 +31,7 @@ static RUNTIME: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
 #[derive(uniffi::Object)]
 pub struct ChatHandle {
     chat: sdk::Chat,
-    token_requests: Mutex<mpsc::Receiver<Arc<TokenRequest>>>,
+    token_requests: Arc<TokenRequests>,
 }
 
 #[uniffi::export]
@@ -48,13 +50,12 @@ impl ChatHandle {
         };
         Ok(Self {
             chat: runtime.block_on(sdk::Chat::open(options))?,
-            token_requests: requests.into(),
+            token_requests: Arc::new(requests),
         })
     }
 
-    /// Waits until the chat needs a token. Returns nothing if it never will.
-    pub async fn next_token_request(&self) -> Option<Arc<TokenRequest>> {
-        self.token_requests.lock().await.recv().await
+    pub fn token_requests(&self) -> Arc<TokenRequests> {
+        self.token_requests.clone()
     }
 
     pub fn user(&self) -> String {
@@ -103,6 +104,40 @@ impl ChatHandle {
         Ok(self.chat.call_json(&method, &request_json).await?)
     }
 
+    pub fn incoming(&self) -> IncomingHandle {
+        self.chat.incoming().into()
+    }
+
+    pub async fn unsent(&self) -> Result<Unsent> {
+        Ok(self.chat.unsent().await?.into())
+    }
+
+    /// A time that is too long for a timer, such as infinity, is no limit.
+    pub async fn flush(&self, timeout_s: f64) -> Result<Unsent> {
+        let timeout = Duration::try_from_secs_f64(timeout_s.max(0.0)).unwrap_or(Duration::MAX);
+        Ok(self.chat.flush(timeout).await?.into())
+    }
+
+    pub async fn set_push_target(&self, target: PushTarget) -> Result<()> {
+        Ok(self.chat.set_push_target(target.into()).await?)
+    }
+
+    pub async fn delete_push_target(&self) -> Result<()> {
+        Ok(self.chat.delete_push_target().await?)
+    }
+
+    pub fn push_status(&self) -> PushStatus {
+        self.chat.push_status().into()
+    }
+
+    pub fn set_active(&self, is_active: bool) {
+        self.chat.set_active(is_active);
+    }
+
+    pub async fn sign_out(&self) -> Result<bool> {
+        Ok(self.chat.sign_out().await?)
+    }
+
     pub async fn suspend_chat(&self) -> Result<()> {
         Ok(self.chat.suspend().await?)
     }
@@ -112,7 +147,7 @@ impl ChatHandle {
     }
 
     /// Not `close`: the generated Kotlin has a method of that name, which frees the handle.
-    pub async fn close_chat(&self) {
-        self.chat.close().await;
+    pub async fn close_chat(&self) -> Unsent {
+        self.chat.close().await.into()
     }
 }

@@ -12,9 +12,11 @@
 
 mod chat;
 mod error;
+mod incoming;
 mod input;
 mod list;
 mod model;
+mod push;
 mod timeline;
 mod token;
 mod updates;

@@ -9,6 +9,19 @@ use tokio::sync::{mpsc, oneshot};
 /// Further requests wait until the SDK has taken this many.
 const WAITING_REQUESTS_MAX: usize = 1;
 
+/// The requests of a chat for tokens. It does not hold the chat, so a task may wait here without
+/// keeping a released chat open.
+#[derive(uniffi::Object)]
+pub struct TokenRequests(tokio::sync::Mutex<mpsc::Receiver<Arc<TokenRequest>>>);
+
+#[uniffi::export]
+impl TokenRequests {
+    /// Waits until the chat needs a token. Returns nothing once the chat is released.
+    pub async fn next_request(&self) -> Option<Arc<TokenRequest>> {
+        self.0.lock().await.recv().await
+    }
+}
+
 /// One request for the user's token. The first response counts.
 #[derive(uniffi::Object)]
 pub struct TokenRequest(Mutex<Option<oneshot::Sender<Result<String, String>>>>);
@@ -35,7 +48,7 @@ impl TokenRequest {
 }
 
 /// Returns a source of tokens, and the requests that it makes.
-pub(crate) fn source() -> (sdk::TokenSource, mpsc::Receiver<Arc<TokenRequest>>) {
+pub(crate) fn source() -> (sdk::TokenSource, TokenRequests) {
     let (requests, receiver) = mpsc::channel(WAITING_REQUESTS_MAX);
     let source = sdk::TokenSource::new(move || {
         let requests = requests.clone();
@@ -48,5 +61,5 @@ pub(crate) fn source() -> (sdk::TokenSource, mpsc::Receiver<Arc<TokenRequest>>) 
             response.await.unwrap_or_else(cancelled)
         }
     });
-    (source, receiver)
+    (source, TokenRequests(receiver.into()))
 }

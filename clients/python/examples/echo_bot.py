@@ -1,4 +1,4 @@
-"""A bot that replies to each unread message with its text, also to those sent while it was down.
+"""A bot that replies to each message with its text, also to those sent while it was down.
 
 python echo_bot.py http://127.0.0.1:7401 ./echo-store
 """
@@ -6,30 +6,23 @@ python echo_bot.py http://127.0.0.1:7401 ./echo-store
 import asyncio
 import sys
 
-from carillon import Chat, ItemKind, NewMessage, Timeline
+from carillon import Chat, NewMessage
 
-
-async def reply(timeline: Timeline) -> None:
-    """Replies to the unread messages among the newest 50."""
-    async for snapshot in timeline:
-        if not snapshot.state.is_loading:
-            break
-    read_before = timeline.state.read_seq
-    await timeline.mark_read()
-    now = timeline.snapshot
-    for item in now.items:
-        is_new = read_before < (item.seq or 0) <= now.state.read_seq
-        if is_new and item.kind is ItemKind.CONTENT and not item.is_own:
-            await timeline.send(NewMessage(text=f"You said: {item.text}", reply_to_seq=item.seq))
+# A quote of a very long text would exceed the size of a message.
+QUOTE_LENGTH_MAX = 1_000
 
 
 async def main(endpoint: str, directory: str) -> None:
     async with await Chat.open([endpoint], "echo", directory) as chat:
-        async for snapshot in await chat.conversations():
-            for row in snapshot.rows:
-                if row.unread:
-                    with await chat.timeline(row.id) as timeline:
-                        await reply(timeline)
+        async for incoming in chat.incoming():
+            message = incoming.message
+            text = f"You said: {message.text[:QUOTE_LENGTH_MAX]}"
+            with await chat.timeline(incoming.conversation_id) as timeline:
+                await timeline.send(NewMessage(text=text, reply_to_seq=message.seq))
+            # The reply is on disk. After a crash before this line, the bot replies again.
+            await incoming.ack()
+            # Otherwise a long backlog would fill the outbox.
+            await chat.flush(timeout=None)
 
 
 asyncio.run(main(*sys.argv[1:]))

@@ -1,6 +1,8 @@
 """Tests of the layer above the core, against a real node. The scenarios test the core."""
 
 import asyncio
+import contextlib
+import gc
 import json
 import os
 import re
@@ -9,7 +11,7 @@ import sys
 import tempfile
 import unittest
 import uuid
-from collections.abc import AsyncIterable, Callable
+from collections.abc import AsyncIterable, AsyncIterator, Callable
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -43,7 +45,8 @@ class ChatTest(unittest.IsolatedAsyncioTestCase):
 
     async def open(self, user: str, endpoint: str = ENDPOINT, **options: Any) -> Chat:
         chat = await Chat.open([endpoint], user, self.directory / user, **options)
-        return await self.enterAsyncContext(chat)
+        self.addAsyncCleanup(chat.close)
+        return chat
 
     async def assert_fails(self, reason: str, call: Any) -> ChatError:
         with self.assertRaises(ChatError) as caught:
@@ -163,22 +166,126 @@ class ChatTest(unittest.IsolatedAsyncioTestCase):
         (row,) = (await until(archived, lambda now: now.rows)).rows
         self.assertEqual(json.loads(row.summary_json)["conversation_id"], timeline.id)
 
-    async def test_example_replies_to_old_and_new_messages(self) -> None:
-        timeline = await (await self.open(self.ann)).timeline("@echo")
-        await timeline.send("one")
-        await until(timeline, sent)
-        example = PACKAGE / "examples/echo_bot.py"
+    async def write(self, user: str, conversation: str, *texts: str) -> None:
+        """Sends as a script does: it leaves its block without waiting."""
+        async with await Chat.open(
+            [ENDPOINT], user, self.directory / user, flush_seconds=WAIT_SECONDS_MAX
+        ) as chat:
+            timeline = await chat.timeline(conversation)
+            for text in texts:
+                await timeline.send(text)
+
+    async def test_leaving_a_block_delivers_or_says_what_is_unsent(self) -> None:
+        texts = [str(number) for number in range(10)]
+        await self.write(self.ann, f"@{self.ben}", *texts)
+        timeline = await (await self.open(self.ben)).timeline(f"@{self.ann}")
+        await until(timeline, lambda now: sent(now) == texts)
+        with self.assertLogs("carillon") as logs:
+            async with await Chat.open(
+                [UNREACHABLE], self.ann, self.directory / self.ann, flush_seconds=0
+            ) as chat:
+                await (await chat.timeline(f"@{self.ben}")).send("late")
+                await until(chat.status_updates(), lambda now: "connection refused" in str(now))
+        self.assertRegex(logs.output[0], "messages: 1.*connection refused")
+        self.assertEqual((await chat.close()).messages, 1)
+
+    async def test_released_chat_unlocks_its_store(self) -> None:
+        class App:
+            chat: Chat
+
+            async def token(self) -> str:
+                return "token"
+
+        app = App()
+        app.chat = await Chat.open([ENDPOINT], self.ann, self.directory / self.ann, token=app.token)
+        await until(app.chat.status_updates(), lambda now: now.state is ConnectionState.ONLINE)
+        del app
+        # The chat closes in the background.
+        async with asyncio.timeout(WAIT_SECONDS_MAX):
+            while True:
+                gc.collect()
+                with contextlib.suppress(ChatError):
+                    await self.open(self.ann)
+                    break
+
+    async def test_incoming_has_what_a_large_group_got_since_the_user_joined(self) -> None:
+        owner = await self.open(self.ann)
+        created = await owner.call("CreateConversation", name="Large", request_id=self.ann)
+        group = created["conversation"]["conversation_id"]
+        await owner.call(
+            "UpdateConversation", conversation_id=group, update={"large_group_threshold": 0}
+        )
+        timeline = await owner.timeline(group)
+        await timeline.send("before the join")
+        await owner.flush(WAIT_SECONDS_MAX)
+        await owner.call("AddMembers", conversation_id=group, member_ids=[self.ben])
+        for text in "one", "two":
+            await timeline.send(text)
+            await owner.flush(WAIT_SECONDS_MAX)
+            bot = await self.open(self.ben)
+            async with asyncio.timeout(WAIT_SECONDS_MAX):
+                incoming = await anext(bot.incoming())
+            self.assertEqual((incoming.conversation_id, incoming.message.text), (group, text))
+            await incoming.ack()
+            await bot.close()
+
+    async def test_notification_of_a_node_decrypts_until_the_user_signs_out(self) -> None:
+        payloads: asyncio.Queue[bytes] = asyncio.Queue()
+
+        async def receive(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            head = await reader.readuntil(b"\r\n\r\n")
+            (size,) = re.findall(rb"(?i)content-length: (\d+)", head)
+            payloads.put_nowait(await reader.readexactly(int(size)))
+            writer.write(b"HTTP/1.1 201 Created\r\nconnection: close\r\ncontent-length: 0\r\n\r\n")
+            writer.close()
+
+        server = await self.enterAsyncContext(await asyncio.start_server(receive, "127.0.0.1"))
+        url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/push"
+        phone = await self.open(self.ben)
+        phone.set_active(False)
+        await until(phone.status_updates(), lambda now: now.state is ConnectionState.ONLINE)
+        target = carillon.PushTarget(transport=carillon.PushTransport.WEB_PUSH, address=url)
+        await phone.set_push_target(target)
+        self.assertIs(phone.push_status.state, carillon.PushState.REGISTERED)
+        await self.write(self.ann, f"@{self.ben}", "héllo")
+        payload = await asyncio.wait_for(payloads.get(), WAIT_SECONDS_MAX)
+        shown = carillon.decrypt_notification(self.directory / self.ben, payload)
+        assert shown is not None
+        self.assertEqual((shown.sender_id, shown.text, shown.is_direct), (self.ann, "héllo", True))
+        self.assertIsNone(carillon.decrypt_notification(self.directory / self.ann, payload))
+        self.assertTrue(await phone.sign_out())
+        self.assertIsNone(carillon.decrypt_notification(self.directory / self.ben, payload))
+        self.assertFalse((self.directory / self.ben).exists())
+
+    @contextlib.asynccontextmanager
+    async def running_example(self) -> AsyncIterator[None]:
         bot = await asyncio.create_subprocess_exec(
-            sys.executable, example, ENDPOINT, self.directory / "echo"
+            sys.executable, PACKAGE / "examples/echo_bot.py", ENDPOINT, self.directory / "bot"
         )
         try:
-            await until(timeline, lambda now: len(sent(now)) >= 2)
-            await timeline.send("two")
-            last = await until(timeline, lambda now: len(sent(now)) >= 4)
+            yield
         finally:
             bot.kill()
             await bot.wait()
+
+    async def test_example_replies_to_all_users_who_wrote_while_it_was_down(self) -> None:
+        timeline = await (await self.open(self.ann)).timeline("@echo")
+        await timeline.send("one")
+        await until(timeline, sent)
+        async with self.running_example():
+            await until(timeline, lambda now: len(sent(now)) >= 2)
+            await timeline.send("two")
+            last = await until(timeline, lambda now: len(sent(now)) >= 4)
         self.assertEqual(sent(last), ["one", "You said: one", "two", "You said: two"])
+
+        users = [f"{self.ben}-{number}" for number in range(70)]
+        for user in users:
+            await self.write(user, "@echo", user)
+        replies = {f"You said: {user}" for user in users}
+        conversations = await (await self.open("echo")).conversations()
+        await conversations.load_more()
+        async with self.running_example():
+            await until(conversations, lambda now: replies <= {row.preview for row in now.rows})
 
     def test_page_runs(self) -> None:
         page = (PACKAGE / "../../docs/sdks/python.md").read_text()

@@ -64,6 +64,17 @@ pub struct ListState {
     pub has_more: bool,
 }
 
+/// The numbers of entries in the outbox.
+#[derive(uniffi::Record)]
+pub struct Unsent {
+    /// The messages that wait or are in flight.
+    pub messages: i32,
+    /// The messages that the cluster has rejected.
+    pub rejected: i32,
+    /// The edits, deletions, reactions, read positions and drafts.
+    pub changes: i32,
+}
+
 /// Whether a user is online.
 #[derive(uniffi::Record)]
 pub struct Presence {
@@ -106,7 +117,7 @@ pub(crate) fn int(value: impl TryInto<i32>) -> i32 {
 }
 
 /// Like [`int`], for 64 bits.
-fn long(value: u64) -> i64 {
+pub(crate) fn long(value: u64) -> i64 {
     value.try_into().unwrap_or(i64::MAX)
 }
 
@@ -146,6 +157,16 @@ impl From<sdk::ListState> for ListState {
         Self {
             unread_total: long(state.unread_total),
             has_more: state.has_more,
+        }
+    }
+}
+
+impl From<sdk::Unsent> for Unsent {
+    fn from(unsent: sdk::Unsent) -> Self {
+        Self {
+            messages: int(unsent.messages),
+            rejected: int(unsent.rejected),
+            changes: int(unsent.changes),
         }
     }
 }

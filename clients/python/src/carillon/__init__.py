@@ -1,7 +1,8 @@
 """The Carillon chat SDK for asyncio. Start with `Chat.open`, or with docs/sdks/python.md."""
 
-from ._chat import Chat
+from ._chat import Chat, IncomingMessage
 from ._errors import ChatError
+from ._push import decrypt_notification
 from ._timeline import Timeline, TimelineSnapshot
 from ._views import ConversationList, ListSnapshot, PresenceList
 from .carillon_ffi import (
@@ -18,7 +19,13 @@ from .carillon_ffi import (
     ListState,
     Media,
     NewMessage,
+    NotificationKind,
     Presence,
+    PushNotification,
+    PushState,
+    PushStatus,
+    PushTarget,
+    PushTransport,
     Reaction,
     Receipt,
     SearchHit,
@@ -26,6 +33,7 @@ from .carillon_ffi import (
     Status,
     TimelineItem,
     TimelineState,
+    Unsent,
     User,
 )
 
@@ -41,14 +49,21 @@ __all__ = [
     "DeliveryState",
     "ErrorInfo",
     "Expiry",
+    "IncomingMessage",
     "ItemKind",
     "Limits",
     "ListSnapshot",
     "ListState",
     "Media",
     "NewMessage",
+    "NotificationKind",
     "Presence",
     "PresenceList",
+    "PushNotification",
+    "PushState",
+    "PushStatus",
+    "PushTarget",
+    "PushTransport",
     "Reaction",
     "Receipt",
     "SearchHit",
@@ -58,5 +73,7 @@ __all__ = [
     "TimelineItem",
     "TimelineSnapshot",
     "TimelineState",
+    "Unsent",
     "User",
+    "decrypt_notification",
 ]

@@ -1,6 +1,7 @@
 """The exception of all calls."""
 
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Iterator
+from contextlib import contextmanager
 from typing import TypeVar
 
 from . import carillon_ffi as ffi
@@ -25,11 +26,18 @@ class ChatError(Exception):
         return str(self.args[0])
 
 
-async def checked(call: Awaitable[T]) -> T:
-    """Awaits a call of the library, and raises its error as a `ChatError`."""
+@contextmanager
+def converted_errors() -> Iterator[None]:
+    """Raises an error of the library as a `ChatError`."""
     try:
-        return await call
+        yield
     except ffi.HandleError as error:
         # The generated code adds the only variant at run time, where a type checker cannot see it.
         info: ffi.ErrorInfo = error.info  # type: ignore[attr-defined]
         raise ChatError(info.message, info.reason, info.is_transient) from None
+
+
+async def checked(call: Awaitable[T]) -> T:
+    """Awaits a call of the library, and raises its error as a `ChatError`."""
+    with converted_errors():
+        return await call

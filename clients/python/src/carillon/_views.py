@@ -42,6 +42,9 @@ class View(ABC, Generic[T]):
     `with` closes it at the end of the block.
     """
 
+    # The view keeps its chat alive, and with it the token callback.
+    _chat: object = None
+
     @property
     @abstractmethod
     def snapshot(self) -> T:

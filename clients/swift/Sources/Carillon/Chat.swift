@@ -1,8 +1,8 @@
-// Never run, and never compiled.
 import Foundation
 import Observation
 
-/// One user's chat on one device. It stays open until `close`. Calls that fail throw a `ChatError`.
+/// One user's chat on one device. It stays open until `close`, or until the app has released it and
+/// all its views. Calls that fail throw a `ChatError`.
 @MainActor @Observable
 public final class Chat {
     /// The status of the connection.
@@ -10,11 +10,16 @@ public final class Chat {
 
     private let handle: ChatHandle
     private let updates: StatusUpdates
+    #if os(iOS)
+        private let lifecycle: Lifecycle
+    #endif
 
     /// The user's id.
     public var user: String { handle.user() }
     /// The device's id, which is generated once and stored.
     public var device: String { handle.device() }
+    /// Whether the cluster has the push target.
+    public var pushStatus: PushStatus { handle.pushStatus() }
 
     /// Opens the store, and starts to connect in the background. Blocks while it opens the
     /// database, but needs no network.
@@ -32,7 +37,8 @@ public final class Chat {
     ///   - zone: The zone whose nodes the chat prefers. Default: the nearest zones.
     ///   - limits: The limits of memory and disk.
     ///   - token: Returns the user's token. The chat calls it before it connects, and again when
-    ///     the cluster rejects the token. Development mode needs none.
+    ///     the cluster rejects the token. Development mode needs none. Capture the owner of the
+    ///     chat weakly, or it is never released.
     /// - Throws: `INVALID_ARGUMENT`, `STORE_LOCKED`, `STORE_FAILED`.
     public init(
         endpoints: [String],
@@ -66,12 +72,17 @@ public final class Chat {
         let updates = handle.statusUpdates()
         self.handle = handle
         self.updates = updates
+        #if os(iOS)
+            lifecycle = Lifecycle(handle)
+        #endif
         refresh()
         Task { [weak self] in
             while await updates.changed() { self?.refresh() }
         }
         if let token {
-            Task { await Self.serveTokens(handle, token) }
+            // The task must not hold the handle, which keeps the store locked.
+            let requests = handle.tokenRequests()
+            Task { await Chat.serveTokens(requests, token) }
         }
     }
 
@@ -108,6 +119,54 @@ public final class Chat {
         try await checked { try await handle.call(method: method, requestJson: requestJson) }
     }
 
+    /// Returns the messages of other users in all conversations, until the chat closes. It includes
+    /// those that arrived while the program was down, and starts with those that are not
+    /// acknowledged. The first iteration of a store starts at the unread messages. With 1,000
+    /// unacknowledged messages, further ones wait in the cluster.
+    public func incoming() -> Incoming {
+        Incoming(handle: handle.incoming())
+    }
+
+    /// Counts what the outbox has in all conversations.
+    public func unsent() async throws -> Unsent {
+        try await checked { try await handle.unsent() }
+    }
+
+    /// Waits until the cluster has stored or rejected each entry of the outbox. The result counts
+    /// the rejected messages.
+    ///
+    /// - Throws: `UNSENT` with the cause, after `timeout` seconds or if the chat is suspended.
+    @discardableResult
+    public func flush(timeout: TimeInterval = 10) async throws -> Unsent {
+        try await checked { try await handle.flush(timeoutS: timeout) }
+    }
+
+    /// Sets where this device's notifications go. The chat retries until the cluster has it.
+    ///
+    /// - Throws: `INVALID_PUSH_TARGET`, `PUSH_NOT_CONFIGURED`.
+    public func setPushTarget(_ target: PushTarget) async throws {
+        try await checked { try await handle.setPushTarget(target: target) }
+    }
+
+    /// Deletes the push target and its key, also offline.
+    public func deletePushTarget() async throws {
+        try await checked { try await handle.deletePushTarget() }
+    }
+
+    /// Says whether the user is using the app. An active device gets no notifications. On iOS the
+    /// chat follows the state of the app.
+    public func setActive(_ isActive: Bool) {
+        handle.setActive(isActive: isActive)
+    }
+
+    /// Closes the chat, and deletes its push target, its key and its store, also offline. Returns
+    /// false if the cluster may still have the target.
+    @discardableResult
+    public func signOut() async throws -> Bool {
+        defer { refresh() }
+        return try await checked { try await handle.signOut() }
+    }
+
     /// Disconnects, and releases the database and all locks. Call it when the app goes to the
     /// background: iOS ends a suspended app that holds a lock in a shared container.
     public func suspend() async throws {
@@ -121,10 +180,11 @@ public final class Chat {
         refresh()
     }
 
-    /// Disconnects, and closes all views. Unsent messages stay in the outbox.
-    public func close() async {
-        await handle.closeChat()
-        refresh()
+    /// Disconnects at once, and closes all views. Returns what stays in the outbox.
+    @discardableResult
+    public func close() async -> Unsent {
+        defer { refresh() }
+        return await handle.closeChat()
     }
 
     private func refresh() {
@@ -132,9 +192,9 @@ public final class Chat {
     }
 
     private static func serveTokens(
-        _ handle: ChatHandle, _ token: @escaping @Sendable () async throws -> String
+        _ requests: TokenRequests, _ token: @escaping @Sendable () async throws -> String
     ) async {
-        while let request = await handle.nextTokenRequest() {
+        while let request = await requests.nextRequest() {
             // In a task of its own, so that a callback that hangs does not block the next attempt.
             Task {
                 do {

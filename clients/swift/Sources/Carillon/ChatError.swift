@@ -1,4 +1,3 @@
-// Never run, and never compiled.
 import Foundation
 
 /// Why a call failed.

@@ -1,4 +1,3 @@
-// Never run, and never compiled.
 import Observation
 
 extension ConversationRow: Identifiable {}

@@ -1,4 +1,3 @@
-// Never run, and never compiled.
 import Observation
 
 /// A live view of who is online. It closes when the app releases it.

@@ -1,4 +1,3 @@
-// Never run, and never compiled.
 import Foundation
 import Observation
 

@@ -1,16 +1,21 @@
 package dev.carillon
 
 import java.io.File
+import java.util.logging.Logger
+import kotlin.time.Duration
 import kotlin.time.Duration.Companion.seconds
+import kotlin.time.DurationUnit
 import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.Dispatchers
 import kotlinx.coroutines.Job
 import kotlinx.coroutines.NonCancellable
 import kotlinx.coroutines.SupervisorJob
 import kotlinx.coroutines.ensureActive
+import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.flow.MutableStateFlow
 import kotlinx.coroutines.flow.StateFlow
 import kotlinx.coroutines.flow.asStateFlow
+import kotlinx.coroutines.flow.flow
 import kotlinx.coroutines.launch
 import kotlinx.coroutines.withContext
 import kotlinx.coroutines.withTimeout
@@ -26,10 +31,7 @@ class Chat private constructor(private val handle: ChatHandle, token: (suspend (
     // Nothing cancels this scope: each coroutine ends when the library closes its view.
     internal val scope = CoroutineScope(SupervisorJob() + Dispatchers.Default)
     private val mutableStatus = MutableStateFlow(Status(ConnectionState.CONNECTING, null))
-    private val statusFollower =
-        Follower(handle.statusUpdates().let { Reader(it::take, it::changed) }) {
-            mutableStatus.value = it
-        }
+    private val statusFollower = followStatus(handle.statusUpdates(), mutableStatus)
     private val active by lazy { ConversationList(scope) { handle.conversations(false) } }
     private val archived by lazy { ConversationList(scope) { handle.conversations(true) } }
 
@@ -42,11 +44,16 @@ class Chat private constructor(private val handle: ChatHandle, token: (suspend (
     /** The status of the connection. */
     val status: StateFlow<Status> = mutableStatus.asStateFlow()
 
-    private val tokens: Job? = token?.let { scope.launch { serveTokens(it) } }
+    /** Whether the cluster has the push target. */
+    val pushStatus: PushStatus
+        get() = handle.pushStatus()
+
+    private val tokens: Job? = token?.let { scope.serveTokens(handle.tokenRequests(), it) }
 
     init {
-        statusFollower.refresh()
-        scope.launch { statusFollower.follow() }
+        val follower = statusFollower
+        follower.refresh()
+        scope.launch { follower.follow() }
     }
 
     /** Returns the list of conversations. Each call returns the same object. */
@@ -82,6 +89,59 @@ class Chat private constructor(private val handle: ChatHandle, token: (suspend (
         handle.call(method, requestJson)
     }
 
+    /**
+     * Emits the messages of other users in all conversations, until the chat closes. It includes
+     * those that arrived while the program was down, and starts with those that are not
+     * acknowledged. The first collection of a store starts at the unread messages. With 1,000
+     * unacknowledged messages, further ones wait in the cluster.
+     */
+    fun incoming(): Flow<IncomingMessage> = flow {
+        handle.incoming().use { incoming ->
+            while (true) {
+                val next = checked { incoming.nextMessage() } ?: break
+                emit(IncomingMessage(next))
+            }
+        }
+    }
+
+    /** Counts what the outbox has in all conversations, also after [close]. */
+    suspend fun unsent(): Unsent = checked { handle.unsent() }
+
+    /**
+     * Waits until the cluster has stored or rejected each entry of the outbox. The result counts
+     * the rejected messages.
+     *
+     * @throws ChatException `UNSENT` with the cause, after [timeout] or if the chat is suspended.
+     */
+    suspend fun flush(timeout: Duration = 10.seconds): Unsent = checked {
+        handle.flush(timeout.toDouble(DurationUnit.SECONDS))
+    }
+
+    /**
+     * Sets where this device's notifications go. The chat retries until the cluster has it.
+     *
+     * @throws ChatException `INVALID_PUSH_TARGET`, `PUSH_NOT_CONFIGURED`.
+     */
+    suspend fun setPushTarget(target: PushTarget): Unit = checked { handle.setPushTarget(target) }
+
+    /** Deletes the push target and its key, also offline. */
+    suspend fun deletePushTarget(): Unit = checked { handle.deletePushTarget() }
+
+    /** Says whether the user is using the app. An active device gets no notifications. */
+    fun setActive(isActive: Boolean): Unit = handle.setActive(isActive)
+
+    /**
+     * Closes the chat, and deletes its push target, its key and its store, also offline. Returns
+     * false if the cluster may still have the target.
+     */
+    suspend fun signOut(): Boolean =
+        withContext(NonCancellable) {
+            val isDeleted = checked { handle.signOut() }
+            tokens?.cancel()
+            statusFollower.refresh()
+            isDeleted
+        }
+
     /** Disconnects, and releases the database and all locks. Views keep their content. */
     suspend fun suspend() {
         checked { handle.suspendChat() }
@@ -95,29 +155,18 @@ class Chat private constructor(private val handle: ChatHandle, token: (suspend (
     }
 
     /**
-     * Disconnects, and closes all views. Unsent messages stay in the outbox. It also works in a
-     * cancelled coroutine.
+     * Disconnects at once, and closes all views. Unsent messages stay in the outbox: it logs a
+     * warning, and [unsent] counts them. It also works in a cancelled coroutine.
      */
     suspend fun close(): Unit =
         withContext(NonCancellable) {
-            handle.closeChat()
+            val unsent = handle.closeChat()
+            if (unsent.messages + unsent.rejected > 0) {
+                Logger.getLogger("dev.carillon").warning("the chat closed with $unsent")
+            }
             tokens?.cancel()
             statusFollower.refresh()
         }
-
-    private suspend fun CoroutineScope.serveTokens(token: suspend () -> String) {
-        while (true) {
-            val request = handle.nextTokenRequest() ?: return
-            request.use {
-                try {
-                    request.succeed(withTimeout(TOKEN_TIME_MAX) { token() })
-                } catch (error: Exception) {
-                    ensureActive()
-                    request.fail(error.toString())
-                }
-            }
-        }
-    }
 
     companion object {
         /**
@@ -157,3 +206,23 @@ class Chat private constructor(private val handle: ChatHandle, token: (suspend (
         }
     }
 }
+
+// A waiting coroutine is never collected, so these two functions must not capture the chat.
+
+private fun followStatus(updates: StatusUpdates, status: MutableStateFlow<Status>) =
+    Follower(Reader(updates::take, updates::changed)) { status.value = it }
+
+private fun CoroutineScope.serveTokens(requests: TokenRequests, token: suspend () -> String) =
+    launch {
+        while (true) {
+            val request = requests.nextRequest() ?: break
+            request.use {
+                try {
+                    request.succeed(withTimeout(TOKEN_TIME_MAX) { token() })
+                } catch (error: Exception) {
+                    ensureActive()
+                    request.fail(error.toString())
+                }
+            }
+        }
+    }

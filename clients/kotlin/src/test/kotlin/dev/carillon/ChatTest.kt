@@ -1,9 +1,11 @@
 package dev.carillon
 
+import com.sun.net.httpserver.HttpServer
 import java.io.ByteArrayOutputStream
 import java.io.File
 import java.io.IOException
 import java.io.PrintStream
+import java.net.InetSocketAddress
 import java.util.UUID
 import java.util.concurrent.atomic.AtomicBoolean
 import kotlin.test.*
@@ -136,6 +138,53 @@ class ChatTest {
         users.first { it.singleOrNull()?.online == false }
         open(ben)
         assertEquals(listOf("jvm"), users.first { it.single().online }.single().platforms)
+    }
+
+    @Test
+    fun `incoming message comes again until it is acknowledged`() = test {
+        val writer = open(ann)
+        writer.timeline("@$ben").apply { listOf("one", "two").forEach { send(it) } }
+        writer.flush(WAIT_TIME_MAX)
+        val bot = open(ben)
+        assertEquals("one", bot.incoming().first().message.text)
+        bot.incoming().first().ack()
+        bot.close()
+        assertEquals("two", open(ben).incoming().first().message.text)
+    }
+
+    @Test
+    fun `flush and close say what is unsent`() = test {
+        val chat = open(ann, UNREACHABLE)
+        chat.timeline("@$ben").send("one")
+        assertReason("UNSENT") { chat.flush(0.seconds) }
+        chat.close()
+        assertEquals(1, chat.unsent().messages)
+    }
+
+    @Test
+    fun `notification of a node decrypts until the user signs out`() = test {
+        val payload = CompletableDeferred<ByteArray>()
+        val server = HttpServer.create(InetSocketAddress("127.0.0.1", 0), 0)
+        server.createContext("/") { exchange ->
+            payload.complete(exchange.requestBody.readBytes())
+            exchange.sendResponseHeaders(201, -1)
+            exchange.close()
+        }
+        server.start()
+        try {
+            val phone = open(ben)
+            phone.setActive(false)
+            val url = "http://127.0.0.1:${server.address.port}/push"
+            phone.setPushTarget(PushTarget(PushTransport.WEB_PUSH, url))
+            assertEquals(PushState.REGISTERED, phone.pushStatus.state)
+            open(ann).timeline("@$ben").send("héllo")
+            val shown = decryptNotification(File(directory, ben), payload.await())
+            assertEquals("héllo", shown?.text)
+            assertTrue(phone.signOut())
+            assertNull(decryptNotification(File(directory, ben), payload.await()))
+        } finally {
+            server.stop(0)
+        }
     }
 
     @Test

@@ -1,7 +1,8 @@
-// Compiled against Android's classes, but never run on Android.
 package dev.carillon.android
 
 import android.app.Activity
+import android.app.ActivityManager
+import android.app.ActivityManager.RunningAppProcessInfo
 import android.app.Application
 import android.content.Context
 import android.os.Bundle
@@ -11,6 +12,7 @@ import dev.carillon.Chat
 import dev.carillon.ChatException
 import dev.carillon.ConnectionState
 import dev.carillon.Limits
+import dev.carillon.PushNotification
 import java.io.File
 import java.net.URLEncoder
 import kotlin.time.Duration.Companion.seconds
@@ -31,7 +33,8 @@ private val CA_DIRECTORIES =
  * Like `Chat.open` with a directory, for Android. The store is in the app's private files, which
  * are not backed up: a restored copy would have the id of another device.
  *
- * The chat suspends 10 s after the app's last activity stops, and resumes when one starts.
+ * The chat is active while an activity is started. It suspends after 10 s without one, also if none
+ * ever started, and resumes when one starts.
  */
 fun Chat.Companion.open(
     context: Context,
@@ -45,12 +48,26 @@ fun Chat.Companion.open(
     // The library reads the system's CAs from this variable's directory.
     CA_DIRECTORIES.firstOrNull { File(it).isDirectory }
         ?.let { Os.setenv("SSL_CERT_DIR", it, false) }
-    val directory = File(context.noBackupFilesDir, "carillon-" + URLEncoder.encode(user, "UTF-8"))
+    val directory = directoryOf(context, user)
     val version = context.packageManager.getPackageInfo(context.packageName, 0).versionName
     val app = listOfNotNull(context.packageName, version).joinToString("/")
     return open(endpoints, user, directory, caPem, "android", app, zone, limits, token).also {
         it.followLifecycle(context.applicationContext as Application)
     }
+}
+
+/** Like `decryptNotification` with a directory, for the chat that [open] gives to [user]. */
+fun decryptNotification(context: Context, user: String, payload: ByteArray): PushNotification? =
+    dev.carillon.decryptNotification(directoryOf(context, user), payload)
+
+private fun directoryOf(context: Context, user: String) =
+    File(context.noBackupFilesDir, "carillon-" + URLEncoder.encode(user, "UTF-8"))
+
+/** Whether the user sees the app. Android does not list the activities that have started. */
+private fun isVisible(): Boolean {
+    val process = RunningAppProcessInfo()
+    ActivityManager.getMyMemoryState(process)
+    return process.importance == RunningAppProcessInfo.IMPORTANCE_FOREGROUND
 }
 
 private fun Chat.followLifecycle(application: Application) {
@@ -59,9 +76,13 @@ private fun Chat.followLifecycle(application: Application) {
     val following = scope.launch {
         activities.isInForeground.collectLatest { isInForeground ->
             try {
-                if (isInForeground) {
+                if (isInForeground == true) {
+                    setActive(true)
                     resume()
                 } else {
+                    // An activity may have started before the chat opened.
+                    while (isInForeground == null && isVisible()) delay(BACKGROUND_TIME_MAX)
+                    setActive(false)
                     delay(BACKGROUND_TIME_MAX)
                     suspend()
                 }
@@ -81,7 +102,9 @@ private fun Chat.followLifecycle(application: Application) {
 private class StartedActivities : Application.ActivityLifecycleCallbacks {
     // A set and no counter: an activity may have started before the chat opened.
     private val started = mutableSetOf<Activity>()
-    val isInForeground = MutableStateFlow(true)
+
+    /** Null until an activity starts or stops. */
+    val isInForeground = MutableStateFlow<Boolean?>(null)
 
     override fun onActivityStarted(activity: Activity) {
         started += activity

@@ -1,0 +1,168 @@
+//! Push targets and notifications.
+
+use carillon_sdk::proto::notification::Kind;
+use carillon_sdk::{self as sdk, proto};
+
+use crate::error::{ErrorInfo, Result};
+use crate::model::long;
+
+/// How notifications reach a device, and the kind of its address.
+#[derive(uniffi::Enum)]
+pub enum PushTransport {
+    /// APNs, with the device token in hexadecimal digits.
+    Apns,
+    /// Apple's sandbox, with the device token of a development build.
+    ApnsSandbox,
+    /// FCM, with the Firebase installation id.
+    Fcm,
+    /// FCM, with the registration token.
+    FcmToken,
+    /// UnifiedPush or Web Push, with the URL of the endpoint.
+    WebPush,
+    /// The webhook event `notification_created`, with the token of any other provider.
+    Webhook,
+}
+
+/// Where the notifications of a device go.
+#[derive(uniffi::Record)]
+pub struct PushTarget {
+    pub transport: PushTransport,
+    /// The token, id or URL that the provider has given to the app.
+    pub address: String,
+    /// The app in the cluster's configuration. APNs and FCM need it.
+    #[uniffi(default = "")]
+    pub app_id: String,
+}
+
+/// The step that the registration of a push target has reached.
+#[derive(uniffi::Enum)]
+pub enum PushState {
+    /// The chat has no target.
+    Absent,
+    /// The cluster has not confirmed the target, or its deletion. The chat retries.
+    Pending,
+    /// The cluster has the target.
+    Registered,
+    /// The cluster has rejected the target. The chat retries on each new connection.
+    Rejected,
+}
+
+/// Whether the cluster has the push target of a chat.
+#[derive(uniffi::Record)]
+pub struct PushStatus {
+    pub state: PushState,
+    /// Why the target is rejected.
+    pub error: Option<ErrorInfo>,
+}
+
+/// What a notification is about.
+#[derive(uniffi::Enum)]
+pub enum NotificationKind {
+    Message,
+    /// A message that mentions the user.
+    Mention,
+    /// A contact request, or an invitation to a group.
+    Request,
+    /// A customer waits for an agent of the user's support team.
+    Support,
+    /// From the application backend.
+    Custom,
+    /// Remove the conversation's notification, and set the badge.
+    Clear,
+}
+
+/// A decrypted notification. Android and Foundation each have a type named `Notification`.
+#[derive(uniffi::Record)]
+pub struct PushNotification {
+    pub kind: NotificationKind,
+    /// The recipient.
+    pub user_id: String,
+    /// The conversation to open; empty for a custom notification.
+    pub conversation_id: String,
+    /// Whether that is a direct conversation.
+    pub is_direct: bool,
+    /// The message to open.
+    pub seq: i64,
+    /// The name of the group, or the title of a custom notification; may be empty.
+    pub conversation_name: String,
+    pub sender_id: String,
+    /// The sender's name, else the id.
+    pub sender_name: String,
+    /// The start of the text. Empty if the message has none, has a spoiler, or expires.
+    pub text: String,
+    /// The kind of the first attachment, such as `image`; may be empty.
+    pub attachment_kind: String,
+    /// The number for the app's badge. Without one, leave the badge unchanged.
+    pub badge: Option<i64>,
+    /// Whether to notify without a sound.
+    pub quiet: bool,
+    /// When the cluster created it, in milliseconds since the Unix epoch.
+    pub created_at_ms: i64,
+    /// The id of a custom notification.
+    pub notification_id: String,
+    /// The data of a custom notification.
+    pub data: String,
+}
+
+/// `carillon_sdk::decrypt_notification`. Each SDK has that name for its own function.
+#[uniffi::export]
+pub fn decrypt_payload(directory: String, payload: Vec<u8>) -> Result<Option<PushNotification>> {
+    Ok(sdk::decrypt_notification(directory, &payload)?.and_then(notification))
+}
+
+fn notification(all: proto::Notification) -> Option<PushNotification> {
+    Some(PushNotification {
+        kind: match all.kind() {
+            Kind::Unspecified => return None,
+            Kind::Message => NotificationKind::Message,
+            Kind::Mention => NotificationKind::Mention,
+            Kind::Request => NotificationKind::Request,
+            Kind::Support => NotificationKind::Support,
+            Kind::Custom => NotificationKind::Custom,
+            Kind::Clear => NotificationKind::Clear,
+        },
+        is_direct: all.conversation_kind() == proto::ConversationKind::Direct,
+        user_id: all.user_id,
+        conversation_id: all.conversation_id,
+        seq: long(all.seq),
+        conversation_name: all.conversation_name,
+        sender_id: all.sender_id,
+        sender_name: all.sender_name,
+        text: all.text,
+        attachment_kind: all.attachment_kind,
+        badge: all.badge.map(long),
+        quiet: all.quiet,
+        created_at_ms: all.created_at_ms,
+        notification_id: all.notification_id,
+        data: all.data,
+    })
+}
+
+impl From<PushTarget> for sdk::PushTarget {
+    fn from(target: PushTarget) -> Self {
+        Self {
+            transport: match target.transport {
+                PushTransport::Apns => sdk::PushTransport::Apns,
+                PushTransport::ApnsSandbox => sdk::PushTransport::ApnsSandbox,
+                PushTransport::Fcm => sdk::PushTransport::Fcm,
+                PushTransport::FcmToken => sdk::PushTransport::FcmToken,
+                PushTransport::WebPush => sdk::PushTransport::WebPush,
+                PushTransport::Webhook => sdk::PushTransport::Webhook,
+            },
+            address: target.address,
+            app_id: target.app_id,
+        }
+    }
+}
+
+impl From<sdk::PushStatus> for PushStatus {
+    fn from(status: sdk::PushStatus) -> Self {
+        let (state, error) = match status {
+            sdk::PushStatus::Absent => (PushState::Absent, None),
+            sdk::PushStatus::Pending => (PushState::Pending, None),
+            sdk::PushStatus::Registered => (PushState::Registered, None),
+            sdk::PushStatus::Rejected { error } => (PushState::Rejected, Some(error.into())),
+        };
+        Self { state, error }
+    }
+}
