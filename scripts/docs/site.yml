@@ -9,6 +9,7 @@ nav:
       - start/first-steps.md
       - start/concepts.md
       - start/tutorial.md
+      - start/notifications.md
   - Chat:
       - chat/README.md
       - chat/ids.md
