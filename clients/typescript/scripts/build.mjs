@@ -1,6 +1,7 @@
 // Bundles each export of package.json into dist. The exports share their common code.
 import { build } from "esbuild";
 import { globSync, readFileSync } from "node:fs";
+import { shrink } from "./shrink.mjs";
 
 const { exports } = JSON.parse(readFileSync("package.json"));
 const entryPoints = Object.values(exports).flatMap(target =>
@@ -13,6 +14,7 @@ await build({
   bundle: true,
   splitting: true,
   format: "esm",
+  ...shrink,
   target: "es2022",
   packages: "external",
   chunkNames: "chunks/[hash]",

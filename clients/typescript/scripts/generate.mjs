@@ -7,7 +7,7 @@ const { paths, components } = JSON.parse(
   readFileSync(new URL("../../../docs/reference/openapi.json", import.meta.url)),
 );
 /** The names of the schemas to write. It grows while they are written. */
-const used = new Set(["ClientFrame", "ServerFrame"]);
+const used = new Set(["ClientFrame", "ServerFrame", "Notification"]);
 
 const comment = text => (text ? `/** ${text.replaceAll("*/", "*\\/")} */\n` : "");
 

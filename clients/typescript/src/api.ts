@@ -87,8 +87,30 @@ export interface Chat {
   /** Disconnects until `resume`. Views and the outbox still work. */
   suspend(): Promise<void>;
   resume(): void;
-  /** Disconnects permanently, and closes the store. Unsent changes stay in it. */
-  close(): Promise<void>;
+  /**
+   * Whether the user is using the app. An active device gets no notifications, and delays those of the others.
+   * A page is active while it is visible and focused, for 60 s after each input. Other platforms are active.
+   */
+  readonly active: View<boolean>;
+  /** Replaces the automatic value of `active`. `undefined` restores it. */
+  setActive(active: boolean | undefined): void;
+  /**
+   * Disconnects permanently, and closes the store. Resolves with the unsent changes, which stay in the store.
+   * The list is empty, too, if the store cannot be read. `flush` of @carillon/client/bot sends them.
+   */
+  close(): Promise<Unsent[]>;
+}
+
+/** A change that the cluster has not confirmed. */
+export interface Unsent {
+  /** The conversation's full id. */
+  readonly conversation: string;
+  readonly kind: "send" | "edit" | "delete" | "react" | "unreact" | "read" | "draft" | "state";
+  /** For `send`: the id of the item. */
+  readonly id?: string;
+  readonly content?: contract.Content;
+  /** Set if the cluster has rejected it. */
+  readonly rejection?: { readonly reason: string; readonly message: string };
 }
 
 export interface Status {

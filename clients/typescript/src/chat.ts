@@ -1,4 +1,5 @@
 import type { Chat, ChatOptions, Limits } from "./api.ts";
+import { areEndpoints } from "./connection/wire.ts";
 import { Device } from "./device.ts";
 import { CarillonError } from "./errors.ts";
 import { readFile, upload } from "./files.ts";
@@ -7,7 +8,7 @@ import { indexedDbStore } from "./store/indexeddb.ts";
 import { enqueue } from "./store/outbox.ts";
 import { ListView } from "./views/list.ts";
 import { TimelineView } from "./views/timeline.ts";
-import { MediaUrlView, PresenceView, ProfileView, SignedUrls, StatusView } from "./views/values.ts";
+import { KnownView, MediaUrlView, PresenceView, ProfileView, SignedUrls } from "./views/values.ts";
 
 const DEFAULT_LIMITS: Limits = {
   syncEntriesMax: 2_000,
@@ -57,21 +58,21 @@ export async function openChat(options: ChatOptions): Promise<Chat> {
   if (!options.store && !globalThis.indexedDB) {
     throw new TypeError("cannot open the chat: this platform has no IndexedDB; set `store` to a sqliteStore");
   }
-  if (!(options.endpoints?.length ?? globalThis.location))
-    throw new TypeError("cannot open the chat: set `endpoints`");
+  if (!(options.endpoints ? areEndpoints(options.endpoints) : globalThis.location))
+    throw new TypeError("cannot open the chat: set `endpoints` to http:// or https:// URLs");
   const store = options.store ?? indexedDbStore(`carillon/${user}`);
   const device = await Device.open(options, store, limits).catch(async error => {
     await store.close().catch(() => {});
     throw error;
   });
-  const { call, suspend, resume, close } = device;
+  const { call, suspend, resume, setActive, close } = device;
   const signedUrls = new SignedUrls(device);
   const fullId = (id: string) =>
     checked(id.startsWith("@") ? direct(user, id.slice(1)) : id, CONVERSATION_ID);
   return {
     user,
     device: device.id,
-    status: new StatusView(device, device.status),
+    status: new KnownView(device, () => device.status),
     conversations: ({ archived } = {}) => new ListView(device, archived ? "archived" : "listed"),
     timeline: (id, { around } = {}) => new TimelineView(device, fullId(id), around),
     profile: userId => new ProfileView(device, checked(userId, USER_ID)),
@@ -98,6 +99,8 @@ export async function openChat(options: ChatOptions): Promise<Chat> {
     },
     suspend,
     resume,
+    active: new KnownView(device, () => device.isActive),
+    setActive,
     close,
   };
 }

@@ -18,8 +18,8 @@ export type PlainStatus = Omit<Status, "error"> & {
 /** What the parts of a device tell each other, in all its tabs. The leading tab has the stream. */
 export type Signal =
   | { type: "changed"; changes: Changes }
-  /** To the leading tab: what a tab has on its screen. The answer is the status. */
-  | { type: "watch"; tab: string; conversations: string[]; users: string[] }
+  /** To the leading tab: what a tab has on its screen, and whether it is in use. The answer is the status. */
+  | { type: "watch"; tab: string; conversations: string[]; users: string[]; isActive: boolean }
   /** To the leading tab: a frame for the stream. */
   | { type: "frame"; frame: contract.ClientFrame }
   /** A tab has begun to lead, and needs the others' `watch`. */

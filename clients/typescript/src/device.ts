@@ -1,5 +1,6 @@
 // One tab's part of a device: its store, its status, and its turn to lead.
-import type { ChatOptions, Limits, Status } from "./api.ts";
+import { watchActivity } from "./activity.ts";
+import type { ChatOptions, Limits, Status, Unsent } from "./api.ts";
 import type { ConnectionOptions } from "./connection/api.ts";
 import { Connection } from "./connection/connection.ts";
 import type { Context, Signal } from "./context.ts";
@@ -34,7 +35,7 @@ export class Device implements Context {
   readonly user: string;
   readonly limits: Limits;
   status: Status = { state: "connecting", features: [] };
-  readonly #store: Store;
+  readonly store: Store;
   readonly #record: DeviceRecord;
   readonly #options: ConnectionOptions;
   readonly #onError: (error: Error) => void;
@@ -48,7 +49,12 @@ export class Device implements Context {
   /** Set while this tab leads, or waits for its turn. */
   #turn: AbortController | undefined;
   #turnEnded: Promise<void> = Promise.resolve();
-  #closing: Promise<void> | undefined;
+  /** Once it is set, reads, writes and calls fail. */
+  closing: Promise<Unsent[]> | undefined;
+  /** Aborts when the status becomes `closed`. */
+  readonly ended = new AbortController();
+  #isInUse = true;
+  #chosenActive: boolean | undefined;
 
   /** Opens the store, and connects in the background. */
   static async open(options: ChatOptions, store: Store, limits: Limits) {
@@ -67,6 +73,8 @@ export class Device implements Context {
     }
     const device = new Device(options, store, limits, { ...initial, device: record.device });
     await device.#tabs.ready;
+    if (globalThis.document)
+      watchActivity(isInUse => device.#setActivity(isInUse, device.#chosenActive), device.ended.signal);
     device.#start();
     return device;
   }
@@ -74,7 +82,7 @@ export class Device implements Context {
   private constructor(options: ChatOptions, store: Store, limits: Limits, record: DeviceRecord) {
     this.user = options.user;
     this.limits = limits;
-    this.#store = store;
+    this.store = store;
     this.#record = record;
     this.#onError = options.onError ?? console.error;
     this.#options = { ...options, device: record.device, ...cachedToken(options.token) };
@@ -86,21 +94,32 @@ export class Device implements Context {
     return this.#record.device;
   }
 
+  get isActive() {
+    return this.#chosenActive ?? this.#isInUse;
+  }
+
+  setActive = (active: boolean | undefined) => this.#setActivity(this.#isInUse, active);
+
+  #setActivity(isInUse: boolean, chosen: boolean | undefined) {
+    const before = this.isActive;
+    this.#isInUse = isInUse;
+    this.#chosenActive = chosen;
+    if (before !== this.isActive) this.#postWatch();
+  }
+
   call: Context["call"] = (method, request, generation) =>
-    this.#closing ? Promise.reject(closedError()) : this.#calls.call(method, request, generation);
+    this.closing ? Promise.reject(closedError()) : this.#calls.call(method, request, generation);
 
   read: Context["read"] = async work => {
-    if (this.#closing) throw closedError();
+    if (this.closing) throw closedError();
     return (
-      await this.#store.transaction("read", transaction =>
-        Records.run(transaction, this.#record, work, false),
-      )
+      await this.store.transaction("read", transaction => Records.run(transaction, this.#record, work, false))
     )[0];
   };
 
   write: Context["write"] = async (work, mode) => {
-    if (this.#closing) throw closedError();
-    const [result, changes] = await this.#store.transaction(mode ?? "write", transaction =>
+    if (this.closing) throw closedError();
+    const [result, changes] = await this.store.transaction(mode ?? "write", transaction =>
       Records.run(transaction, this.#record, work, true),
     );
     if (Object.values(changes).some(ids => ids === true || ids.size)) this.post({ type: "changed", changes });
@@ -139,7 +158,7 @@ export class Device implements Context {
 
   report = (error: unknown) => {
     try {
-      if (!this.#closing) this.#onError(error as Error);
+      if (!this.closing) this.#onError(error as Error);
     } catch (thrown) {
       // The callers are loops that must continue.
       console.error(thrown);
@@ -155,15 +174,20 @@ export class Device implements Context {
     if (this.status.state === "suspended") this.#start();
   };
 
-  close = () => {
+  close = () => this.closeAfter(this.read(records => records.outbox()).catch(() => []));
+
+  /** Rejects further work at once, and ends the running calls and the store after `last`. */
+  closeAfter(last: Promise<Unsent[]>) {
     if (this.status.state !== "closed") this.#stop("closed");
-    this.#calls.close();
-    return (this.#closing ??= this.#store.close().finally(() => this.#tabs.close()));
-  };
+    return (this.closing ??= last
+      .finally(() => (this.#calls.close(), this.store.close()))
+      .finally(() => this.#tabs.close()));
+  }
 
   #receive(signal: Signal) {
     if (signal.type === "leading") this.#postWatch();
-    if (signal.type === "status" && this.#turn) {
+    // A suspended tab follows only a sign-out.
+    if (signal.type === "status" && (this.#turn || signal.status.error?.[2] === "SIGNED_OUT")) {
       const { error } = signal.status;
       const status = { ...signal.status, error: error && new CarillonError(...error) };
       if (status.state === "closed") this.#stop("closed", status.error);
@@ -193,6 +217,7 @@ export class Device implements Context {
         tab: this.#tabs.id,
         conversations: ids("conversations"),
         users: ids("users"),
+        isActive: Boolean(this.#turn) && this.isActive,
       });
     });
   }
@@ -207,7 +232,7 @@ export class Device implements Context {
         this.#tabs.lead(signal, async () => {
           if (signal.aborted) return;
           // The previous leader may have ended between a transaction and its signal.
-          if (this.#store.sharedName) this.post({ type: "changed", changes: { ...noChanges(), all: true } });
+          if (this.store.sharedName) this.post({ type: "changed", changes: { ...noChanges(), all: true } });
           await new Leader(this, this.#options, signal, onTabClosed).run();
         }),
       )
@@ -217,6 +242,7 @@ export class Device implements Context {
   #stop(state: "suspended" | "closed", error?: CarillonError) {
     this.#turn?.abort();
     this.#turn = undefined;
+    if (state === "closed") this.ended.abort();
     this.#postWatch();
     this.#setStatus({ state, error, features: this.status.features });
   }

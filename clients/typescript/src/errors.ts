@@ -6,13 +6,13 @@ const RETRY_MS_MAX = 5_000;
 export class CarillonError extends Error {
   override name = "CarillonError";
   /** The gRPC code, such as `not_found`. */
-  readonly code: string;
+  declare readonly code: string;
   /** The stable reason, such as `CONVERSATION_NOT_FOUND`. Empty if the network failed. */
-  readonly reason: string;
+  declare readonly reason: string;
   /** Details by name, such as the exceeded limit or the invalid id. */
-  readonly metadata: Record<string, string>;
+  declare readonly metadata: Record<string, string>;
   /** How long to wait before a retry. Unset if a retry fails, too. */
-  readonly retryDelayMs: number | undefined;
+  declare readonly retryDelayMs: number | undefined;
 
   constructor(
     code: string,
@@ -30,8 +30,8 @@ export class CarillonError extends Error {
 
   /** Whether a retry can succeed. */
   get isTransient() {
-    // After TOKEN_EXPIRED a retry has a new token.
-    return this.retryDelayMs !== undefined || this.reason === "TOKEN_EXPIRED";
+    // After these reasons a retry has a new token. A key rotation makes a token invalid before it expires.
+    return this.retryDelayMs !== undefined || ["TOKEN_EXPIRED", "CREDENTIAL_INVALID"].includes(this.reason);
   }
 }
 

@@ -1,6 +1,7 @@
 // The module that nodes serve at /carillon.js: the connection without a store. docs/sdks/http.md is its guide.
 import type { ConnectionOptions } from "./connection/api.ts";
 import { Connection } from "./connection/connection.ts";
+import { areEndpoints } from "./connection/wire.ts";
 import type { Content, Media } from "./contract.ts";
 import { CarillonError, transientError } from "./errors.ts";
 
@@ -12,8 +13,10 @@ export const text = (body: string): Content => ({ text: body });
 
 export class Chat extends Connection {
   constructor(options: ConnectionOptions) {
-    if (!options.user || options.endpoints?.length === 0) {
-      throw new TypeError("cannot create a Chat: set `user` and at least one endpoint");
+    if (!options.user || (options.endpoints && !areEndpoints(options.endpoints))) {
+      throw new TypeError(
+        "cannot create a Chat: set `user` and at least one endpoint with http:// or https://",
+      );
     }
     const cursor = options.cursor === "now" ? 0 : Number(options.cursor ?? 0);
     if (!Number.isSafeInteger(cursor) || cursor < 0) {

@@ -71,7 +71,7 @@ async function begin() {
   const chat = await openChat({ endpoints: ["http://node"], user: "alice", store: memoryStore(), onError });
   const timeline = chat.timeline(id);
   onTestFinished(timeline.subscribe(() => {}));
-  onTestFinished(chat.close);
+  onTestFinished(async () => void (await chat.close()));
   await until(timeline, snapshot => texts(snapshot) === "lost 1,lost 2");
   const receive = (frame: ServerFrame) => streams.at(-1)!.receive(frame);
   return { node, chat, timeline, calls, sent, errors, receive };

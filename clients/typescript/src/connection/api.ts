@@ -71,8 +71,8 @@ export type ConnectionEvent =
   | { type: "connected"; data: Connected }
   // The connection reconnects by itself.
   | { type: "disconnected"; data: CarillonError }
-  // The next inbox entry, by its content.
-  | { type: "message" | "state" | "contact"; data: contract.InboxEntry }
+  // The next inbox entry, by its content. An `unknown` one is of a kind that a newer release has added.
+  | { type: "message" | "state" | "contact" | "unknown"; data: contract.InboxEntry }
   // The reader has all entries that existed when the stream began.
   | { type: "caught_up"; data: object }
   // Entries expired while the device was offline. ListConversations returns the changed conversations.

@@ -6,7 +6,7 @@ import type { ConnectionEvent, ConnectionOptions, SendOptions } from "./api.ts";
 import { Endpoints } from "./endpoints.ts";
 import { HELD_MAX, ReorderBuffer } from "./reorder.ts";
 import { Sends } from "./sends.ts";
-import { errorOf, openStream, type Stream, type StreamEnd } from "./stream.ts";
+import { errorOf, noConnection, openStream, type Stream, type StreamEnd } from "./stream.ts";
 import { ATTEMPT_MS, urlOfNode, withoutReply, type Reply } from "./wire.ts";
 
 /** The name and version of this client. node/gateway/src/web/mod.rs checks the version. */
@@ -20,6 +20,7 @@ const MEASURED_MS = 600_000;
 /** The shortest interval between two cursor acknowledgements. */
 const CURSOR_ACK_MS = 1_000;
 const PAGE_ENTRIES = 100;
+const ENTRY_KINDS = ["message", "state", "contact"] as const;
 
 /** Whether two history generations differ. An empty one is not known, and differs from none. */
 const isOtherGeneration = (first?: string, second?: string) => Boolean(first && second && first !== second);
@@ -34,6 +35,8 @@ const isOtherGeneration = (first?: string, second?: string) => Boolean(first && 
  * - Every inbox entry after the cursor arrives once and in order, also after reconnects. Memory is bounded:
  *   entries that the application does not read in time are fetched again later.
  * - A restore from a backup can undo all this. The event `history_changed` then says to read again.
+ *
+ * The package leaves out the statements with the label `STANDALONE`, because a chat with a store needs none.
  */
 export class Connection {
   readonly #options: ConnectionOptions;
@@ -44,6 +47,8 @@ export class Connection {
   /** Closes the current stream, or ends the wait for the next one. */
   #hangUp = () => {};
   #requests = 0;
+  #hadWelcome = false;
+  #isActive = true;
   /** The features of the last welcome. */
   #features: string[] = [];
   /** Ends the wait for each unanswered `mark_read` frame, by request id. */
@@ -82,7 +87,7 @@ export class Connection {
 
   constructor(options: ConnectionOptions) {
     const { endpoints = [globalThis.location?.origin], device = randomId(), cursor, stream = true } = options;
-    if (!globalThis.WebSocket) {
+    STANDALONE: if (!globalThis.WebSocket) {
       throw new Error("cannot create a Chat: it needs Node.js 22 or later, or a global WebSocket");
     }
     // localStorage returns a string or null.
@@ -154,6 +159,17 @@ export class Connection {
     return this.#stream !== undefined;
   }
 
+  /** Says whether the user is using the app, also on later streams. An active device gets no notifications. */
+  setActive(active: boolean) {
+    if (active === this.#isActive) return;
+    this.#isActive = active;
+    this.#sendActivity();
+  }
+
+  #sendActivity() {
+    if (this.#features.includes("push")) this.#stream?.send({ activity: { active: this.#isActive } });
+  }
+
   /** Makes the next calls at this endpoint first. */
   prefer(endpoint: string) {
     this.#endpoints.prefer(endpoint);
@@ -178,7 +194,7 @@ export class Connection {
   }
 
   async #next(): Promise<IteratorResult<ConnectionEvent, undefined>> {
-    this.#hasReader = true;
+    STANDALONE: this.#hasReader = true;
     await this.#commitCursor();
     for (;;) {
       const value = this.#nextEvent();
@@ -196,7 +212,7 @@ export class Connection {
     const inbox = this.#inbox;
     const generation = (this.#seenGeneration = this.#generation);
     this.#given = undefined;
-    await this.#options.saveCursor?.(cursor, generation);
+    STANDALONE: await this.#options.saveCursor?.(cursor, generation);
     this.#savedGeneration = generation;
     // The history has changed meanwhile.
     if (inbox !== this.#inbox) return;
@@ -211,7 +227,7 @@ export class Connection {
   }
 
   #nextEvent(): ConnectionEvent | undefined {
-    if (this.#catchUpTo !== undefined && this.#catchUpTo <= this.#inbox.position) {
+    STANDALONE: if (this.#catchUpTo !== undefined && this.#catchUpTo <= this.#inbox.position) {
       this.#catchUpTo = undefined;
       this.#queue({ type: "caught_up", data: {} });
     }
@@ -224,7 +240,7 @@ export class Connection {
     if (entry) {
       this.#given = this.#inbox.position;
       this.#fillGaps();
-      return { type: entry.state ? "state" : entry.contact ? "contact" : "message", data: entry };
+      return { type: ENTRY_KINDS.find(kind => entry[kind]) ?? "unknown", data: entry };
     }
     for (const group of this.#groups.values()) {
       const data = group.next();
@@ -324,6 +340,9 @@ export class Connection {
       const { urls } = endpoints;
       const endpoint = urls[endpoints.index % urls.length]!;
       const { error, disconnect } = await this.#runStream(endpoint).catch((error): StreamEnd => ({ error }));
+      // A WebSocket does not tell why it cannot open, but a call does. A wrong endpoint never has a welcome.
+      if (!this.#hadWelcome && error.message === noConnection(endpoint))
+        error.message = await endpoints.diagnose(endpoint);
       if (this.isClosed) return;
       if (error.code === "unauthenticated" || error.reason === "CREDENTIAL_INVALID")
         this.#options.onTokenRejected?.();
@@ -384,6 +403,7 @@ export class Connection {
   #onWelcome(welcome: contract.Welcome, stream: Stream, endpoint: string) {
     const { inbox_head: head = 0, history_generation, session_id, features = [], server_time_ms } = welcome;
     this.#stream = stream;
+    this.#hadWelcome = true;
     this.#features = features;
     this.#handoverUntil = 0;
     this.#endpoints.prefer(endpoint);
@@ -395,7 +415,8 @@ export class Connection {
     }
     if (isOtherGeneration(history_generation, this.#generation)) this.#startOver(welcome);
     this.#generation = history_generation || this.#generation;
-    if (!this.#hasReader || !this.#seenGeneration) this.#seenGeneration = this.#generation;
+    STANDALONE: if (!this.#hasReader) this.#seenGeneration = this.#generation;
+    this.#seenGeneration ||= this.#generation;
     if (this.#cursor === undefined) {
       this.#cursor = this.#options.cursor === "now" ? head : (welcome.inbox_cursor ?? 0);
       this.#inbox = new ReorderBuffer(this.#cursor);
@@ -405,9 +426,10 @@ export class Connection {
       this.#cursor = head;
     }
     this.#inbox.exists(head);
-    this.#catchUpTo = head;
+    STANDALONE: this.#catchUpTo = head;
     this.#rooms.clear();
     this.#watching.clear();
+    if (!this.#isActive) this.#sendActivity();
     this.#sendWatch();
     const clockOffsetMs = server_time_ms ? server_time_ms - Date.now() : 0;
     const position = { inbox_cursor: this.#cursor, history_generation };
@@ -441,9 +463,9 @@ export class Connection {
     else if (frame.watch_ack) this.#onWatchAck(frame.watch_ack);
     else if (frame.timeline_head) this.#onTimelineHead(frame.timeline_head);
     else if (frame.timeline_message) this.#onTimelineMessage(frame.timeline_message);
-    else if (frame.room_messages_skipped) this.#onSkipped(frame.room_messages_skipped);
     else if (frame.messages_updated) this.#onUpdate(frame.messages_updated);
     else if (frame.ephemeral_event) this.#onEphemeralEvent(frame.ephemeral_event);
+    STANDALONE: if (frame.room_messages_skipped) this.#onSkipped(frame.room_messages_skipped);
   }
 
   #onError(data: contract.RequestError) {
@@ -497,7 +519,7 @@ export class Connection {
     if (group) group.add(seq, data);
     else if (this.#events.size < HELD_MAX)
       this.#queue({ type: "timeline_message", data }, conversation_id, seq);
-    else this.#onSkipped({ conversation_id });
+    else STANDALONE: this.#onSkipped({ conversation_id });
   }
 
   /** Drops the message if too many events are unread: the inbox has it, too. */
@@ -505,10 +527,13 @@ export class Connection {
     if (this.#events.size < HELD_MAX) this.#queue({ type: "live_message", data }, this.#updates++);
   }
 
-  #onSkipped({ conversation_id, skipped_count = 1 }: contract.RoomMessagesSkipped) {
-    const data = { conversation_id, skipped_count };
-    const unread = this.#queue({ type: "room_messages_skipped", data }, conversation_id);
-    data.skipped_count += unread?.skipped_count ?? 0;
+  #onSkipped(skipped: contract.RoomMessagesSkipped) {
+    STANDALONE: {
+      const { conversation_id, skipped_count = 1 } = skipped;
+      const data = { conversation_id, skipped_count };
+      const unread = this.#queue({ type: "room_messages_skipped", data }, conversation_id);
+      data.skipped_count += unread?.skipped_count ?? 0;
+    }
   }
 
   /** Emits changes as they arrive. If too many are unread, it only tells that some were missed, as a node does. */
@@ -522,6 +547,6 @@ export class Connection {
 
   #onEphemeralEvent(data: contract.EphemeralEvent) {
     if (this.#options.onEphemeralEvent) this.#options.onEphemeralEvent(data);
-    else if (!this.#events.size) this.#queue({ type: "ephemeral_event", data });
+    else STANDALONE: if (!this.#events.size) this.#queue({ type: "ephemeral_event", data });
   }
 }

@@ -11,6 +11,15 @@ const CHANGES_AT_SEQ = /^((Edit|Delete|Pin|Unpin)Message|(Add|Delete)Reaction|Hi
 /** The characters that a WebSocket protocol, and so a token, may have. */
 const TOKEN = /^[\w.~+-]+$/;
 
+/** A call that only explains an error must not delay the next attempt for long. */
+const DIAGNOSIS_MS = 1_000;
+
+/** Why `fetch` has failed. Node.js tells the cause, and browsers tell it only to their console. */
+function causeOf({ cause, message }: Error) {
+  const { code, reason, message: text } = (cause ?? {}) as Record<string, string>;
+  return `${reason || text || code || message}; check the scheme, the host, the web port and web.origins`;
+}
+
 /** The body of a failed call in the Connect protocol. */
 interface ErrorBody {
   code?: string;
@@ -71,6 +80,14 @@ export class Endpoints {
       }
     }
     return zones;
+  }
+
+  /** Says why no stream opens at an endpoint. */
+  diagnose(endpoint: string): Promise<string> {
+    return this.#attempt(endpoint, "GetServerInfo", {}, DIAGNOSIS_MS).then(
+      () => `only the WebSocket at ${endpoint} fails: check the proxy`,
+      error => error.message,
+    );
   }
 
   async call(method: string, request: Reply, generation?: string): Promise<object> {
@@ -142,7 +159,11 @@ export class Endpoints {
     } catch (error) {
       // No response, or one of a proxy.
       const code = attempt.signal.aborted ? "deadline_exceeded" : "unavailable";
-      const why = attempt.signal.aborted ? "timed out" : (response?.status ?? (error as Error).message);
+      const why = attempt.signal.aborted
+        ? "timed out"
+        : response
+          ? `status ${response.status} is not from a web port`
+          : causeOf(error as Error);
       throw transientError(code, `${method} at ${endpoint}: ${why}`);
     } finally {
       clearTimeout(timer);

@@ -78,14 +78,16 @@ export class Sends {
 
   /** Fails a send that the node has rejected, or retries it after a delay. */
   onRejected(send: Send, error: CarillonError) {
-    if (!error.isTransient || !send.retriesErrors) return send.reject(error);
-    send.state = "delayed";
-    const retry = () => {
-      if (send.state === "delayed") send.state = "queued";
-      this.#flush();
-    };
-    setTimeout(retry, retryMs(send.tried++, error));
-    this.#flush();
+    STANDALONE: if (error.isTransient && send.retriesErrors) {
+      send.state = "delayed";
+      const retry = () => {
+        if (send.state === "delayed") send.state = "queued";
+        this.#flush();
+      };
+      setTimeout(retry, retryMs(send.tried++, error));
+      return this.#flush();
+    }
+    send.reject(error);
   }
 
   /** Sends as many messages as the node's limit allows, in order. */
@@ -99,9 +101,9 @@ export class Sends {
     for (const [request_id, send] of this.pending) {
       const { message, state } = send;
       if (room <= 0) return;
-      const mustWait = delayed.has(message.conversation_id);
-      if (send.tried > 0) delayed.add(message.conversation_id);
-      if (state !== "queued" || mustWait) continue;
+      STANDALONE: if (delayed.has(message.conversation_id)) continue;
+      STANDALONE: if (send.tried > 0) delayed.add(message.conversation_id);
+      if (state !== "queued") continue;
       room--;
       send.state = "sent";
       const request = { ...message, first_attempt_ms: message.first_attempt_ms! + clockOffsetMs };

@@ -18,6 +18,9 @@ const CODES = ["ok", "canceled", "unknown", "invalid_argument", "deadline_exceed
 export const errorOf = ({ code = 0, reason, message, metadata, retry_delay_ms }: RequestError) =>
   new CarillonError(CODES[code]!, message, reason, metadata, retry_delay_ms);
 
+/** The message of a stream that has ended without a reason. */
+export const noConnection = (endpoint: string) => `no connection to ${endpoint}`;
+
 /** Why a stream has ended, and the node's last frame if it has ended the stream. */
 export type StreamEnd = { error: CarillonError; disconnect?: Disconnect };
 
@@ -72,9 +75,7 @@ export function openStream(endpoint: string, token: string | undefined, owner: S
   const onTimeout = () => end(transientError("unavailable", `${endpoint} does not respond`));
   // The last frame before a close code from 4000 on is an `error` with the reason.
   const onClose = ({ code = 1006, reason = "" } = {}) =>
-    end(
-      (code >= 4_000 && lastError) || transientError("unavailable", reason || `no connection to ${endpoint}`),
-    );
+    end((code >= 4_000 && lastError) || transientError("unavailable", reason || noConnection(endpoint)));
 
   after(ATTEMPT_MS, onTimeout);
   socket.onopen = () => send({ hello: owner.hello() });

@@ -7,6 +7,8 @@ export const ATTEMPT_MS = 3_000;
 const UPLINK_BYTES_PER_S = 8_000;
 const UPLOAD_MS_MAX = 16_000;
 
+export const areEndpoints = (urls: string[]) => urls.length && urls.every(url => /^https?:\/\//i.test(url));
+
 /** The URL of a call. It keeps the path of the endpoint, which a proxy may need. */
 export const urlOf = (endpoint: string, method: string) =>
   new URL("carillon.v1.Chat/" + method, String(endpoint).replace(/\/?$/, "/"));

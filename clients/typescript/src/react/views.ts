@@ -10,6 +10,7 @@ import type {
   View,
 } from "../api.ts";
 import type { Presence, Profile } from "../contract.ts";
+import type { WebPush, WebPushSnapshot } from "../push/web.ts";
 
 /** A view's snapshot together with its functions. The functions keep their identity. */
 type Live<Source, Snapshot> = Snapshot & Omit<Source, keyof View<Snapshot>>;
@@ -27,6 +28,11 @@ export function useView<Snapshot>(view: Source<Snapshot>): Snapshot {
 /** Returns the state of the connection. */
 export function useStatus(chat: Chat): Status {
   return useView(chat.status);
+}
+
+/** Returns whether this browser notifies the user, and the functions that change it. */
+export function usePush(push: WebPush): Live<WebPush, WebPushSnapshot> {
+  return { ...useView(push), enable: push.enable, disable: push.disable };
 }
 
 /** Returns the conversation list, or its archived part. */

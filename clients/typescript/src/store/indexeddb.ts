@@ -33,7 +33,7 @@ function wrap(table: IDBObjectStore): Transaction {
   };
 }
 
-/** A store in the browser's IndexedDB. To erase it, close its chats and delete the database `name`. */
+/** A store in the browser's IndexedDB. */
 export function indexedDbStore(name: string): Store {
   let database: Promise<IDBDatabase> | undefined;
   async function open() {
@@ -69,6 +69,7 @@ export function indexedDbStore(name: string): Store {
       working.catch(() => transaction.abort()).catch(() => {});
       return (await Promise.all([working, committed]))[0];
     },
+    erase: () => result(indexedDB.deleteDatabase(name)),
     async close() {
       (await database?.catch(() => undefined))?.close();
     },

@@ -53,6 +53,7 @@ export function memoryStore(): Store {
           throw error;
         }
       }),
+    erase: () => inTurn(async () => (entries.length = 0)),
     close: () => inTurn(async () => {}),
   };
 }

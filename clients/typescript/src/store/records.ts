@@ -8,6 +8,8 @@
 //     o CONVERSATION PLACE        an outbox entry
 //     f ID                        the file of an outbox entry
 //     u USER                      a profile
+//     i, j, k                     see ../bot/incoming.ts
+//     p                           see ../push/target.ts
 import type { Profile } from "../contract.ts";
 import type { DeviceRecord, History, OutboxEntry, StoredMessage, Summary } from "../core/model.ts";
 import { unreadOf } from "../core/rows.ts";
@@ -18,9 +20,9 @@ export const END = Number.MAX_SAFE_INTEGER;
 /** The limit of a scan whose range has a limit of its own. */
 const UNLIMITED = 2 ** 31 - 1;
 
-const digits = (number: number) => String(number).padStart(16, "0");
-const only = (key: string): KeyRange => [key, key];
-const under = (prefix: string): KeyRange => [`${prefix} `, `${prefix}!`];
+export const digits = (number: number) => String(number).padStart(16, "0");
+export const only = (key: string): KeyRange => [key, key];
+export const under = (prefix: string): KeyRange => [`${prefix} `, `${prefix}!`];
 const messageKey = (id: string, seq: number) => `m ${id} ${digits(seq)}`;
 const outboxKey = (entry: OutboxEntry) => `o ${entry.conversation} ${digits(entry.place)}`;
 
@@ -53,10 +55,11 @@ export class Records {
   readonly changes = noChanges();
   /** Changes of it are stored at the end of a transaction that writes. */
   readonly device: DeviceRecord;
-  readonly #transaction: Transaction;
+  /** For the keys that other entry points own. */
+  readonly untyped: Transaction;
 
   private constructor(transaction: Transaction, device: DeviceRecord) {
-    this.#transaction = transaction;
+    this.untyped = transaction;
     this.device = device;
   }
 
@@ -74,71 +77,67 @@ export class Records {
   }
 
   async row(id: string) {
-    const key = await this.#transaction.get<string>(`c ${id}`);
-    return key ? this.#transaction.get<Summary>(key) : undefined;
+    const key = await this.untyped.get<string>(`c ${id}`);
+    return key ? this.untyped.get<Summary>(key) : undefined;
   }
 
   /** The rows of a part in their order, from the start or after a `rowKey`. */
   rows(part: ListPart, limit: number, afterKey?: string) {
     const [from, to] = under(`r ${part}`);
-    return this.#transaction.scan<Summary>([afterKey ? `${afterKey} ` : from, to], limit);
+    return this.untyped.scan<Summary>([afterKey ? `${afterKey} ` : from, to], limit);
   }
 
   /** Stores a row instead of `stored`, its present copy. */
   putRow(row: Summary, stored: Summary | undefined) {
     const key = rowKey(row);
     if (!stored || rowKey(stored) !== key) {
-      if (stored) this.#transaction.delete(only(rowKey(stored)));
-      this.#transaction.put(`c ${row.conversation_id}`, key);
+      if (stored) this.untyped.delete(only(rowKey(stored)));
+      this.untyped.put(`c ${row.conversation_id}`, key);
     }
-    this.#transaction.put(key, row);
+    this.untyped.put(key, row);
     this.device.unreadTotal += unreadOf(row) - unreadOf(stored);
     this.changes.rows.add(row.conversation_id);
   }
 
   history(id: string) {
-    return this.#transaction.get<History>(`t ${id}`);
+    return this.untyped.get<History>(`t ${id}`);
   }
 
   histories(limit: number, afterId = "") {
-    return this.#transaction.scan<History>([`t ${afterId} `, "t!"], limit);
+    return this.untyped.scan<History>([`t ${afterId} `, "t!"], limit);
   }
 
   putHistory(history: History) {
-    this.#transaction.put(`t ${history.id}`, history);
+    this.untyped.put(`t ${history.id}`, history);
     this.changes.timelines.add(history.id);
   }
 
   message(id: string, seq: number) {
-    return this.#transaction.get<StoredMessage>(messageKey(id, seq));
+    return this.untyped.get<StoredMessage>(messageKey(id, seq));
   }
 
   /** The first messages from `from` through `to`, or with `newestFirst` the last ones. */
   messages(id: string, from: number, to: number, limit = UNLIMITED, newestFirst = false) {
-    return this.#transaction.scan<StoredMessage>(
-      [messageKey(id, from), messageKey(id, to)],
-      limit,
-      newestFirst,
-    );
+    return this.untyped.scan<StoredMessage>([messageKey(id, from), messageKey(id, to)], limit, newestFirst);
   }
 
   putMessage(id: string, message: StoredMessage) {
-    this.#transaction.put(messageKey(id, message.seq), message);
+    this.untyped.put(messageKey(id, message.seq), message);
     this.device.storedSincePrune++;
   }
 
   deleteMessages(id: string, from: number, to: number) {
-    this.#transaction.delete([messageKey(id, from), messageKey(id, to)]);
+    this.untyped.delete([messageKey(id, from), messageKey(id, to)]);
   }
 
   /** The outbox of one conversation in its order, or those of all conversations. */
   async outbox(id?: string) {
     if (!this.device.outboxCount) return [];
-    return this.#transaction.scan<OutboxEntry>(under(id ? `o ${id}` : "o"), UNLIMITED);
+    return this.untyped.scan<OutboxEntry>(under(id ? `o ${id}` : "o"), UNLIMITED);
   }
 
   outboxEntry(entry: OutboxEntry) {
-    return this.#transaction.get<OutboxEntry>(outboxKey(entry));
+    return this.untyped.get<OutboxEntry>(outboxKey(entry));
   }
 
   /** Stores a changed entry, or with `isNew` adds it at the end. */
@@ -147,28 +146,28 @@ export class Records {
       entry = { ...entry, place: ++this.device.outboxPlace };
       this.device.outboxCount++;
     }
-    this.#transaction.put(outboxKey(entry), entry);
+    this.untyped.put(outboxKey(entry), entry);
     this.changes.outboxes.add(entry.conversation);
   }
 
   /** Deletes an entry that exists, and its file unless `keepsFile`. */
   deleteOutboxEntry(entry: OutboxEntry, keepsFile = false) {
-    this.#transaction.delete(only(outboxKey(entry)));
-    if (entry.kind === "send" && entry.upload && !keepsFile) this.#transaction.delete(only(`f ${entry.id}`));
+    this.untyped.delete(only(outboxKey(entry)));
+    if (entry.kind === "send" && entry.upload && !keepsFile) this.untyped.delete(only(`f ${entry.id}`));
     this.device.outboxCount--;
     this.changes.outboxes.add(entry.conversation);
   }
 
   file(id: string) {
-    return this.#transaction.get<Uint8Array<ArrayBuffer>>(`f ${id}`);
+    return this.untyped.get<Uint8Array<ArrayBuffer>>(`f ${id}`);
   }
 
   putFile(id: string, bytes: Uint8Array) {
-    this.#transaction.put(`f ${id}`, bytes);
+    this.untyped.put(`f ${id}`, bytes);
   }
 
   profile(userId: string) {
-    return this.#transaction.get<Profile>(`u ${userId}`);
+    return this.untyped.get<Profile>(`u ${userId}`);
   }
 
   /** Stores the profiles that are newer. Pages and rows have no attributes, so `isComplete` wins a tie. */
@@ -177,7 +176,7 @@ export class Records {
     profiles.forEach((profile, index) => {
       const age = stored[index] ? (stored[index].changed_at_ms ?? 0) - (profile.changed_at_ms ?? 0) : -1;
       if (age >= 0 && !isComplete) return;
-      this.#transaction.put(`u ${profile.user_id}`, profile);
+      this.untyped.put(`u ${profile.user_id}`, profile);
       this.changes.profiles.add(profile.user_id!);
     });
   }
@@ -189,7 +188,7 @@ export class Records {
 
   /** Deletes all that came from the cluster. The outbox and the device's id stay. */
   clearCache() {
-    for (const letter of "crtmu") this.#transaction.delete(under(letter));
+    for (const letter of "crtmu") this.untyped.delete(under(letter));
     const { device } = this;
     device.cursor = device.changeToken = device.isListComplete = device.listHead = undefined;
     device.unreadTotal = 0;

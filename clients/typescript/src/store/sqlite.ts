@@ -69,6 +69,14 @@ export function sqliteDriverStore(driver: SqliteDriver): Store {
           throw error;
         }
       }),
+    erase: () =>
+      inTurn(async () => {
+        await query("DROP TABLE IF EXISTS records");
+        isReady = false;
+        // Free pages and the log would keep the messages.
+        await query("VACUUM");
+        await query("PRAGMA wal_checkpoint(TRUNCATE)");
+      }),
     close: () => inTurn(async () => driver.close()),
   };
 }

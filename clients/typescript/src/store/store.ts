@@ -25,4 +25,6 @@ export interface Store {
   ): Promise<Result>;
   /** Closes the store after its running transactions. */
   close(): Promise<void>;
+  /** Deletes all data after the running transactions. Only `close` follows. */
+  erase(): Promise<unknown>;
 }

@@ -219,7 +219,7 @@ export class Leader {
       // That call may wait for the broken network for long.
       this.#firstPage = undefined;
       this.#setStatus("offline", data);
-    } else if (type === "message" || type === "state" || type === "contact") {
+    } else if (type === "message" || type === "state" || type === "contact" || type === "unknown") {
       await write(records => this.#storeInboxEntry(records, data));
       const { conversation_id: id = "", system } = data.message ?? {};
       const mayHaveJoined = this.#notFound.includes(id) || (system?.members_added && this.#watches.has(id));

@@ -26,8 +26,9 @@ export class Watches {
     this.#tabs.delete(tab);
   }
 
-  /** Sends the lists if they have changed, or `always`. */
+  /** Sends the lists if they have changed, or `always`. The device is active if any tab is. */
   send(connection: Connection, always = false) {
+    connection.setActive([...this.#tabs.values()].some(lists => lists.isActive));
     const [conversation_ids, user_ids] = (["conversations", "users"] as const).map(kind => {
       const newestFirst = [...this.#tabs.values()].flatMap(lists => lists[kind]).reverse();
       return [...new Set(newestFirst)].slice(0, WATCHED_MAX[kind]).sort();

@@ -1,5 +1,4 @@
 // The views of single values.
-import type { Status } from "../api.ts";
 import type { Context, Signal } from "../context.ts";
 import type { Presence, Profile } from "../contract.ts";
 import { OUTBOX_SCHEME } from "../core/model.ts";
@@ -15,11 +14,15 @@ const RENEWAL_FRACTION = 0.8;
 /** The default life of a URL. It also applies if this device's clock makes the life longer, or negative. */
 const URL_LIFE_MS_MAX = 15 * 60_000;
 
-export class StatusView extends LiveView<Status> {
-  // The status is known without the store, so it is current also without a subscriber.
-  override getSnapshot = () => this.context.status;
-  protected onSignal = (signal: Signal) => signal.type === "statusChanged";
-  protected compute = async () => this.context.status;
+/** A value that is known without the store, so it is current also without a subscriber. */
+export class KnownView<Value> extends LiveView<Value> {
+  constructor(context: Context, get: () => Value) {
+    super(context, get());
+    this.getSnapshot = get;
+  }
+
+  protected onSignal = (signal: Signal) => signal.type === "statusChanged" || signal.type === "watch";
+  protected compute = async () => this.getSnapshot();
 }
 
 export class ProfileView extends LiveView<Profile | undefined> {

@@ -6,5 +6,6 @@ export { ConversationView, type ConversationViewProps } from "./conversation.tsx
 export { Icon, IconButton } from "./icons.tsx";
 export { ConversationListView, type ConversationListViewProps } from "./list.tsx";
 export { safeLink } from "./markup.ts";
+export { PushBanner, type PushBannerProps } from "./push.tsx";
 export { ENGLISH, type Texts } from "./texts.ts";
 export { TimelineView, type TimelineHandle, type TimelineViewProps } from "./timeline.tsx";

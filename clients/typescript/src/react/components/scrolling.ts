@@ -1,8 +1,9 @@
 // Where a timeline scrolls to, when it loads pages, and when it counts as read.
 import { useVirtualizer } from "@tanstack/react-virtual";
-import { useCallback, useEffect, useLayoutEffect, useRef, useState, useSyncExternalStore } from "react";
+import { useCallback, useEffect, useLayoutEffect, useRef, useState } from "react";
 import type { TimelineItem } from "../../api.ts";
-import type { LiveTimeline } from "../views.ts";
+import { useView, type LiveTimeline } from "../views.ts";
+import { useChat } from "./context.tsx";
 
 const ITEM_HEIGHT_PX = 48;
 /** Space for the toolbar of the first message, and for the typing line below the last one. */
@@ -144,23 +145,17 @@ export function useScrolling(timeline: LiveTimeline, firstUnread: number, around
   };
 }
 
-function subscribeToVisibility(listener: () => void) {
-  document.addEventListener("visibilitychange", listener);
-  return () => document.removeEventListener("visibilitychange", listener);
-}
-
-/** Moves the read position to the last message on the screen, while the page is visible. */
+/**
+ * Moves the read position to the last message on the screen, while the user is active. An idle page that read
+ * messages would cancel the notifications of the user's phone.
+ */
 export function useMarkRead(
   { row, readSeq, markRead }: LiveTimeline,
   seenSeq = 0,
   onError: (error: Error) => void,
 ) {
-  const hidden = useSyncExternalStore(
-    subscribeToVisibility,
-    () => document.hidden,
-    () => true,
-  );
-  const isDue = !hidden && row !== undefined && seenSeq > readSeq;
+  const isActive = useView(useChat().active);
+  const isDue = isActive && row !== undefined && seenSeq > readSeq;
   const seen = useRef(seenSeq);
   useEffect(() => void (seen.current = seenSeq));
   // The timer does not restart for each message, or a busy conversation would never count as read.

@@ -53,6 +53,9 @@ export const ENGLISH = {
   error: (error: Error & { reason?: string }) => error.message,
   notLoaded: "The messages load when the connection is back.",
 
+  enableNotifications: "Turn on notifications",
+  notNow: "Not now",
+
   created: (actor: string) => `${actor} created the group`,
   joined: (actor: string) => `${actor} joined`,
   added: (actor: string, users: string) => `${actor} added ${users}`,

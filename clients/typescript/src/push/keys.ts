@@ -1,0 +1,103 @@
+// The device's key, and the decryption of RFC 8291. Browsers do both themselves.
+import type { Notification } from "../contract.ts";
+import { CarillonError } from "../errors.ts";
+import { fromBase64, toBase64, type Bytes } from "./base64.ts";
+
+const CURVE = { name: "ECDH", namedCurve: "P-256" };
+const AUTH_SECRET_BYTES = 16;
+/** The header of RFC 8188: a salt, the size of a record, the length of the sender's key, and that key. */
+const SALT_BYTES = 16;
+const SENDER_KEY_START = 21;
+const HEADER_BYTES = 86;
+/** Ends the text of the last record. Only zeros follow it. */
+const DELIMITER = 2;
+
+/** Keeps one text outside of the store, where the code that gets a notification can read it. */
+export interface KeyStorage {
+  get(): Promise<string | null | undefined>;
+  set(text: string): Promise<unknown>;
+  delete(): Promise<unknown>;
+}
+
+interface Key {
+  public_key: string;
+  auth_secret: string;
+  /** PKCS #8. All three are in Base64. */
+  private_key: string;
+  /** The user who has created it. */
+  user: string;
+}
+
+async function readKey(storage: KeyStorage): Promise<Key | undefined> {
+  const text = await storage.get();
+  return text ? JSON.parse(text) : undefined;
+}
+
+/** Returns the user's key. It replaces that of another user, whose notifications then become unreadable. */
+export async function keyOf(storage: KeyStorage, user: string): Promise<Key> {
+  const stored = await readKey(storage);
+  if (stored?.user === user) return stored;
+  const { publicKey, privateKey } = await crypto.subtle.generateKey(CURVE, true, ["deriveBits"]);
+  const key = {
+    public_key: toBase64(await crypto.subtle.exportKey("raw", publicKey)),
+    auth_secret: toBase64(crypto.getRandomValues(new Uint8Array(AUTH_SECRET_BYTES))),
+    private_key: toBase64(await crypto.subtle.exportKey("pkcs8", privateKey)),
+    user,
+  };
+  await storage.set(JSON.stringify(key));
+  return key;
+}
+
+const utf8 = (text: string) => new TextEncoder().encode(text);
+
+async function hkdf(secret: BufferSource, salt: Bytes, info: Bytes, bytes: number) {
+  const key = await crypto.subtle.importKey("raw", secret, "HKDF", false, ["deriveBits"]);
+  return crypto.subtle.deriveBits({ name: "HKDF", hash: "SHA-256", salt, info }, key, 8 * bytes);
+}
+
+/** Returns the plain text of a payload, or throws. */
+export async function decrypt(payload: Bytes, key: Omit<Key, "user">) {
+  const { subtle } = crypto;
+  const salt = payload.slice(0, SALT_BYTES);
+  const senderKey = payload.slice(SENDER_KEY_START, HEADER_BYTES);
+  const shared = await subtle.deriveBits(
+    { name: "ECDH", public: await subtle.importKey("raw", senderKey, CURVE, false, []) },
+    await subtle.importKey("pkcs8", fromBase64(key.private_key), CURVE, false, ["deriveBits"]),
+    256,
+  );
+  const info = Uint8Array.of(...utf8("WebPush: info\0"), ...fromBase64(key.public_key), ...senderKey);
+  const secret = await hkdf(shared, fromBase64(key.auth_secret), info, 32);
+  const contentKey = await hkdf(secret, salt, utf8("Content-Encoding: aes128gcm\0"), 16);
+  const iv = await hkdf(secret, salt, utf8("Content-Encoding: nonce\0"), 12);
+  const aes = await subtle.importKey("raw", contentKey, "AES-GCM", false, ["decrypt"]);
+  const padded = new Uint8Array(
+    await subtle.decrypt({ name: "AES-GCM", iv }, aes, payload.slice(HEADER_BYTES)),
+  );
+  return new TextDecoder().decode(padded.subarray(0, padded.lastIndexOf(DELIMITER)));
+}
+
+/**
+ * Decrypts a payload, as bytes or as the Base64 in the field `carillon` of APNs and FCM. It needs no chat and
+ * no store. Resolves with `undefined` if the payload is not for this key, for example after `signOut`. Fails
+ * with `NOT_SUPPORTED` on a platform without WebCrypto.
+ */
+export async function decryptNotification(
+  payload: string | Uint8Array,
+  storage: KeyStorage,
+): Promise<Notification | undefined> {
+  requireWebCrypto();
+  const key = await readKey(storage);
+  try {
+    const bytes = typeof payload === "string" ? fromBase64(payload) : new Uint8Array(payload);
+    return key && JSON.parse(await decrypt(bytes, key));
+  } catch {
+    return undefined;
+  }
+}
+
+export function requireWebCrypto() {
+  if (globalThis.crypto?.subtle) return;
+  const message =
+    "cannot use push keys: this platform has no `crypto.subtle`; install a polyfill of WebCrypto";
+  throw new CarillonError("unimplemented", message, "NOT_SUPPORTED");
+}

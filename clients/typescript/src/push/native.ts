@@ -1,0 +1,53 @@
+import type { Chat } from "../api.ts";
+import type { SetPushTargetRequest } from "../contract.ts";
+import { CarillonError, closedError } from "../errors.ts";
+import { deviceOf } from "../internals.ts";
+import { serial } from "../tasks.ts";
+import { keyOf, requireWebCrypto, type KeyStorage } from "./keys.ts";
+import { onSignOut } from "./sign-out.ts";
+import { TargetSync, whenOnline } from "./target.ts";
+
+const TRANSPORTS = ["apns", "fcm", "web_push_url", "webhook_token"] as const;
+
+/** `app_id` and one transport. `web_push_url` is an endpoint of UnifiedPush. */
+export type NativeTarget = Pick<SetPushTargetRequest, "app_id" | (typeof TRANSPORTS)[number]>;
+
+/**
+ * Both functions store the change, and send it when the chat is online. While it is online they fail with the
+ * cluster's rejection, such as `PUSH_NOT_CONFIGURED`. Later rejections go to `onError`.
+ */
+export interface NativePush {
+  /** Sets where this device's notifications go. Call it whenever the platform reports its token. */
+  setPushTarget(target: NativeTarget): Promise<void>;
+  /** Deletes the push target and its key. */
+  deletePushTarget(): Promise<void>;
+}
+
+/** The push target of an app that decrypts itself. Create it once for each chat: `signOut` then deletes the key. */
+export function nativePush(chat: Chat, keys: KeyStorage): NativePush {
+  const device = deviceOf(chat);
+  const sync = new TargetSync(device);
+  const inTurn = serial();
+  // `signOut` waits for a key that is being created, but for no call.
+  const keyTurn = serial();
+  onSignOut(device, () => keyTurn(() => keys.delete()));
+  whenOnline(device, () => sync.send());
+  return {
+    setPushTarget: target =>
+      inTurn(async () => {
+        requireWebCrypto();
+        if (TRANSPORTS.filter(name => target[name]).length !== 1) {
+          const message = `cannot set the push target: pass one of ${TRANSPORTS.join(", ")}`;
+          throw new CarillonError("invalid_argument", message, "INVALID_PUSH_TARGET");
+        }
+        if (device.ended.signal.aborted) throw closedError();
+        const { public_key, auth_secret } = await keyTurn(() => keyOf(keys, device.user));
+        await sync.set({ ...target, public_key, auth_secret });
+      }),
+    deletePushTarget: () =>
+      inTurn(async () => {
+        await sync.set({});
+        await keyTurn(() => keys.delete());
+      }),
+  };
+}

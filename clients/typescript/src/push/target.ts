@@ -1,0 +1,93 @@
+// Keeps the cluster's push target of this device equal to the wanted one. The key `p` of the store has the
+// wanted one, so that a change survives a time without a network, and a restart.
+import type { SetPushTargetRequest } from "../contract.ts";
+import type { Device } from "../device.ts";
+import { CarillonError, retryMs } from "../errors.ts";
+import { only } from "../store/records.ts";
+import { isRejection, pause, serial } from "../tasks.ts";
+
+/** A request without its device. An empty one deletes the target. */
+export type Target = Omit<SetPushTargetRequest, "device_id">;
+
+export const notConfigured = (what: string) =>
+  new CarillonError(
+    "failed_precondition",
+    `cannot set the push target: the cluster has no ${what}; see docs/operate/push.md`,
+    "PUSH_NOT_CONFIGURED",
+  );
+
+export class TargetSync {
+  readonly #device: Device;
+  readonly #inTurn = serial();
+  /** What this process has sent. Each start sends the target again, because the cluster may have deleted it. */
+  #sent = "";
+  #isRetrying = false;
+
+  constructor(device: Device) {
+    this.#device = device;
+  }
+
+  /** The wanted target, unless notifications are off. */
+  async wanted() {
+    const target = await this.#device.read(({ untyped }) => untyped.get<Target>("p"));
+    return target?.public_key ? target : undefined;
+  }
+
+  /** Stores a target, and sends it if the chat is online. Throws a rejection; retries all else later. */
+  async set(target: Target) {
+    await this.#device.write(async ({ untyped }) => untyped.put("p", target), "durable");
+    await this.#attempt().catch(error => {
+      if (isRejection(error)) throw error;
+      this.send();
+    });
+  }
+
+  /** Sends the stored target in the background, unless the cluster has it. */
+  async send() {
+    if (this.#isRetrying) return;
+    this.#isRetrying = true;
+    const device = this.#device;
+    for (let tried = 0; ; tried++) {
+      try {
+        await this.#attempt();
+        break;
+      } catch (error) {
+        if (!(error as CarillonError).isTransient) {
+          device.report(error);
+          break;
+        }
+        await pause(retryMs(tried, error as CarillonError), device.ended.signal);
+      }
+    }
+    this.#isRetrying = false;
+  }
+
+  #attempt() {
+    const device = this.#device;
+    return this.#inTurn(async () => {
+      if (device.status.state !== "online") return;
+      const [target, generation] = await device.read(
+        async records => [await records.untyped.get<Target>("p"), records.device.historyGeneration] as const,
+      );
+      // A restore may have lost the target.
+      const sent = JSON.stringify([target, generation]);
+      if (!target || sent === this.#sent) return;
+      const isDeletion = !target.public_key;
+      if (device.status.features.includes("push"))
+        await device.call("SetPushTarget", { ...target, device_id: device.id });
+      else if (!isDeletion) throw notConfigured("section [push]");
+      this.#sent = sent;
+      if (!isDeletion) return;
+      await device.write(async ({ untyped }) => {
+        if (!(await untyped.get<Target>("p"))?.public_key) untyped.delete(only("p"));
+      });
+    });
+  }
+}
+
+/** Calls back now if the chat is online, and after each new stream. */
+export function whenOnline(device: Device, callback: () => void) {
+  const check = () => device.status.state === "online" && callback();
+  device.listen(signal => signal.type === "statusChanged" && check());
+  check();
+}

@@ -1,0 +1,51 @@
+import type { Notification } from "../contract.ts";
+
+const ATTACHMENTS: Record<string, string> = {
+  image: "Picture",
+  file: "File",
+  audio: "Audio",
+  video: "Video",
+  sticker: "Sticker",
+  location: "Location",
+  contact: "Contact",
+};
+
+/** The default texts of notifications. */
+export const ENGLISH = {
+  /** Stands for a message without a text, and for a payload that this version does not know. */
+  newMessage: "New message",
+  /** `kind` is a field of `Attachment`, such as "image". */
+  attachment: (kind: string) => ATTACHMENTS[kind] ?? "Attachment",
+  inGroup: (sender: string, text: string) => `${sender}: ${text}`,
+  mention: (sender: string, text: string) => `${sender} mentioned you: ${text}`,
+  contactRequest: "Wants to add you as a contact",
+  invitation: (sender: string) => `${sender} invites you`,
+  support: (customer: string) => `${customer} is waiting for an agent`,
+};
+
+export type NotificationTexts = typeof ENGLISH;
+
+/**
+ * Words a notification. Those with the same `tag` replace each other. Returns `undefined` for the kind `CLEAR`,
+ * and for kinds of newer releases.
+ */
+export function describeNotification(notification: Notification, replacements?: Partial<NotificationTexts>) {
+  const texts = { ...ENGLISH, ...replacements };
+  const { kind, conversation_name: name, text, attachment_kind, conversation_kind } = notification;
+  const sender = notification.sender_name || notification.sender_id || "";
+  const content = text || (attachment_kind ? texts.attachment(attachment_kind) : texts.newMessage);
+  const isDirect = conversation_kind === "CONVERSATION_KIND_DIRECT";
+  const bodies: Record<string, string | undefined> = {
+    MESSAGE: name ? texts.inGroup(sender, content) : content,
+    MENTION: name ? texts.mention(sender, content) : content,
+    REQUEST: isDirect ? texts.contactRequest : texts.invitation(sender),
+    SUPPORT: texts.support(sender),
+    CUSTOM: text ?? "",
+  };
+  const body = bodies[kind!];
+  return body === undefined ? undefined : { title: name || sender, body, tag: tagOf(notification) };
+}
+
+/** Ids have no spaces. */
+export const tagOf = ({ user_id = "", conversation_id = "", notification_id = "" }: Notification) =>
+  `carillon ${user_id} ${conversation_id} ${notification_id}`;
