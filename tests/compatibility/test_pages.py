@@ -13,14 +13,16 @@ GENERATED = pathlib.Path(__file__).parents[2] / "node/gateway/src/web/generated"
 @pytest.mark.parametrize(
     ("path", "file", "content_type"),
     [
-        ("", "index.html", "text/html"),
-        ("service-worker.js", "service-worker.js", "text/javascript"),
-        ("carillon.js", "carillon.js", "text/javascript"),
+        ("", "index.html", "text/html; charset=utf-8"),
+        ("service-worker.js", "service-worker.js", "text/javascript; charset=utf-8"),
+        ("manifest.webmanifest", "manifest.webmanifest", "application/manifest+json"),
+        ("icon.png", "icon.png", "image/png"),
+        ("carillon.js", "carillon.js", "text/javascript; charset=utf-8"),
     ],
 )
 def test_node_serves_built_files(cluster, path, file, content_type):
     answer = requests.get(f"http://{cluster.nodes[0].web}/{path}", timeout=10)
-    assert answer.headers["content-type"] == f"{content_type}; charset=utf-8"
+    assert answer.headers["content-type"] == content_type
     assert answer.content == (GENERATED / file).read_bytes()
 
 

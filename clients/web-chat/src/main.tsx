@@ -1,4 +1,5 @@
-// Starts the chat. The address names the user: ?as=alice, and optionally &with=bob.
+// Starts the chat. The address names the user: ?as=alice, and optionally &with=bob. The installed
+// app starts at ?last.
 import { direct, openChat } from "@carillon/client";
 import { ChatProvider } from "@carillon/client/react/components";
 import "@carillon/client/react/styles.css";
@@ -6,9 +7,11 @@ import { StrictMode } from "react";
 import { createRoot } from "react-dom/client";
 import { App } from "./app.tsx";
 import { reportError } from "./errors.tsx";
+import { PushContext, startPush } from "./push.tsx";
 import { navigate } from "./route.ts";
 import { applyTheme } from "./settings.tsx";
-import { SignIn } from "./sign-in.tsx";
+import { LAST_USER_KEY, SignIn } from "./sign-in.tsx";
+import { readSetting, writeSetting } from "./storage.ts";
 import "./style.css";
 
 const parameters = new URLSearchParams(location.search);
@@ -35,17 +38,20 @@ async function start(user: string) {
   // Only the first endpoint is known to exist. The nodes spread their clients later.
   const connection = { endpoints: endpoints(), preferFirst: true };
   const chat = await openChat({ ...connection, user, token, app: "web-chat", onError: reportError });
+  writeSetting(LAST_USER_KEY, user);
   const other = parameters.get("with");
   if (other && !location.hash) navigate({ id: direct(user, other) }, { replace: true });
   return (
     <ChatProvider chat={chat}>
-      <App />
+      <PushContext value={startPush(chat)}>
+        <App />
+      </PushContext>
     </ChatProvider>
   );
 }
 
 applyTheme();
-const user = parameters.get("as");
+const user = parameters.get("as") ?? (parameters.has("last") && readSetting(LAST_USER_KEY));
 const page = user ? await start(user).catch(error => <SignIn error={error} />) : <SignIn />;
 createRoot(document.getElementById("root")!).render(<StrictMode>{page}</StrictMode>);
 // Only https and localhost have service workers. Without one, the page needs a network to open.

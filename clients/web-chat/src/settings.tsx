@@ -1,22 +1,20 @@
 import type { contract } from "@carillon/client";
+import { signOut } from "@carillon/client/push";
 import { useProfile } from "@carillon/client/react";
 import { useChat } from "@carillon/client/react/components";
 import { useEffect, useState } from "react";
 import { ErrorLine } from "./errors.tsx";
 import { Dialog, Field, Form, PictureField, Switch, useAction } from "./forms.tsx";
-import { switchUser } from "./sign-in.tsx";
+import { PushSetting } from "./push.tsx";
+import { LAST_USER_KEY, switchUser } from "./sign-in.tsx";
+import { readSetting, writeSetting } from "./storage.ts";
 
 const THEME_KEY = "carillon-theme";
 
 /** Applies a theme and stores it. Default: the stored one. */
 export function applyTheme(theme?: string) {
-  try {
-    if (theme) localStorage.setItem(THEME_KEY, theme);
-    else theme = localStorage.getItem(THEME_KEY) ?? undefined;
-  } catch {
-    // The browser blocks the storage, or it is full. The theme lasts until the next page load.
-  }
-  document.documentElement.dataset.theme = theme ?? "system";
+  if (theme) writeSetting(THEME_KEY, theme);
+  document.documentElement.dataset.theme = theme ?? readSetting(THEME_KEY) ?? "system";
 }
 
 export function Settings({ onClose }: { onClose(): void }) {
@@ -45,12 +43,32 @@ export function Settings({ onClose }: { onClose(): void }) {
             <option value="dark">Dark</option>
           </select>
         </label>
+        <PushSetting />
         <Privacy />
       </div>
       <button className="carillon-link-button" onClick={() => switchUser()}>
         Switch the user
       </button>
+      <SignOut />
     </Dialog>
+  );
+}
+
+function SignOut() {
+  const chat = useChat();
+  const { run, busy, error } = useAction();
+  async function leave() {
+    writeSetting(LAST_USER_KEY, "");
+    await signOut(chat);
+    switchUser();
+  }
+  return (
+    <>
+      <button className="carillon-link-button" disabled={busy} onClick={() => run(leave)}>
+        Sign out, and erase this browser's messages
+      </button>
+      <ErrorLine error={error} />
+    </>
   );
 }
 

@@ -3,6 +3,7 @@ import { Avatar, ConversationListView, Icon, IconButton, useChat } from "@carill
 import { useState } from "react";
 import { ICONS } from "./icons.ts";
 import { NewChat } from "./new-chat.tsx";
+import { PushOffer } from "./push.tsx";
 import { navigate } from "./route.ts";
 import { SearchResults } from "./search.tsx";
 import { Settings } from "./settings.tsx";
@@ -56,6 +57,7 @@ export function Sidebar({ selectedId }: { selectedId: string | undefined }) {
       ) : (
         <ConversationListView archived={archived} selectedId={selectedId} onSelect={id => navigate({ id })} />
       )}
+      <PushOffer />
       <p id="state" role="status" data-state={status.state} dir="auto">
         {describeStatus(status)}
       </p>

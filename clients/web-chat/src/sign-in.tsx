@@ -1,10 +1,14 @@
 import { ErrorLine } from "./errors.tsx";
 import { Field, Form } from "./forms.tsx";
 
+/** The installed app opens the chat of this user. */
+export const LAST_USER_KEY = "carillon-last-user";
+
 /** Opens the page as another user, or without one. */
 export function switchUser(user?: string) {
   const parameters = new URLSearchParams(location.search);
   parameters.delete("with");
+  parameters.delete("last");
   if (user) parameters.set("as", user);
   else parameters.delete("as");
   location.assign(`?${parameters}`);

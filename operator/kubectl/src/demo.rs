@@ -40,6 +40,9 @@ use super::pods::{CLIENT_PORT, WEB_PORT};
 
 const PAGE: &str = include_str!("../../../node/gateway/src/web/generated/index.html");
 const WORKER: &str = include_str!("../../../node/gateway/src/web/generated/service-worker.js");
+const MANIFEST: &[u8] =
+    include_bytes!("../../../node/gateway/src/web/generated/manifest.webmanifest");
+const ICON: &[u8] = include_bytes!("../../../node/gateway/src/web/generated/icon.png");
 /// Tells the page where it gets tokens.
 const HEAD: &str = r#"<head><meta name="token-url" content="token/" />"#;
 /// The only key that this command signs with. So it cannot add users to a cluster in production.
@@ -122,6 +125,11 @@ fn routes(backend: Arc<Backend>) -> Router {
             "/service-worker.js",
             file("text/javascript", WORKER.as_bytes()),
         )
+        .route(
+            "/manifest.webmanifest",
+            file("application/manifest+json", MANIFEST),
+        )
+        .route("/icon.png", file("image/png", ICON))
         .route(&picture_path, file(demo::PICTURE_TYPE, demo::PICTURE))
         .route("/token/{user}", get(token))
         .fallback(proxy)

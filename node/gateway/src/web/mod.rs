@@ -44,11 +44,16 @@ use carillon_base::listen::GuardedListener;
 
 /// The demo chat page, built from `clients/web-chat`.
 const CHAT: &str = include_str!("generated/index.html");
-/// Lets the demo chat page open without a network.
+/// Shows the demo chat's notifications, and lets its page open without a network.
 const CHAT_WORKER: &str = include_str!("generated/service-worker.js");
+/// Makes the demo chat installable.
+const CHAT_MANIFEST: &str = include_str!("generated/manifest.webmanifest");
+const CHAT_ICON: &[u8] = include_bytes!("generated/icon.png");
 /// The JavaScript client, built from `clients/typescript`. Pages load it from their cluster.
 const CLIENT: &str = include_str!("generated/carillon.js");
 const JAVASCRIPT: (HeaderName, &str) = (header::CONTENT_TYPE, "text/javascript; charset=utf-8");
+const MANIFEST: (HeaderName, &str) = (header::CONTENT_TYPE, "application/manifest+json");
+const PNG: (HeaderName, &str) = (header::CONTENT_TYPE, "image/png");
 /// How long browsers may cache the answer to a preflight request.
 const ALLOWED_FOR: Duration = Duration::from_secs(60 * 60);
 /// Headers that pages may send in addition to the CORS-safelisted ones.
@@ -125,10 +130,17 @@ pub async fn serve(
         .max_age(ALLOWED_FOR);
     // The demo chat page is served only without authentication.
     let page = if origins_are_local {
-        Router::new().route("/", get(async || Html(CHAT))).route(
-            "/service-worker.js",
-            get(async || ([JAVASCRIPT], CHAT_WORKER)),
-        )
+        Router::new()
+            .route("/", get(async || Html(CHAT)))
+            .route(
+                "/service-worker.js",
+                get(async || ([JAVASCRIPT], CHAT_WORKER)),
+            )
+            .route(
+                "/manifest.webmanifest",
+                get(async || ([MANIFEST], CHAT_MANIFEST)),
+            )
+            .route("/icon.png", get(async || ([PNG], CHAT_ICON)))
     } else {
         Router::new()
     };

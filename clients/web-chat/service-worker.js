@@ -1,9 +1,10 @@
-// Keeps a copy of the page, so that it opens without a network. The SDK's store has the messages.
+// Shows notifications, and keeps a copy of the page, so that it opens without a network.
+import { handleNotifications } from "@carillon/client/push/worker";
 
 const CACHE = "carillon-web-chat";
 /** After this time without an answer, the copy is shown. */
 const NETWORK_WAIT_MS_MAX = 3000;
-const PAGE = self.registration.scope;
+const PAGE = new URL(".", location.href).href;
 
 /** Returns the present page, and stores it. Returns the copy if the node does not answer. */
 async function loadPage() {
@@ -21,6 +22,14 @@ async function loadPage() {
 }
 
 self.addEventListener("install", event => event.waitUntil(loadPage().then(() => self.skipWaiting())));
+
+handleNotifications({
+  icon: "icon.png",
+  url({ user_id, conversation_id: conversation, seq }) {
+    const route = new URLSearchParams({ ...(conversation && { conversation }), ...(seq && { seq }) });
+    return user_id ? `.?${new URLSearchParams({ as: user_id })}#${route}` : ".?last";
+  },
+});
 
 self.addEventListener("fetch", event => {
   const { origin, pathname } = new URL(event.request.url);

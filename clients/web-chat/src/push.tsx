@@ -1,0 +1,47 @@
+import type { Chat } from "@carillon/client";
+import { webPush, type WebPush } from "@carillon/client/push";
+import { usePush } from "@carillon/client/react";
+import { PushBanner } from "@carillon/client/react/components";
+import { createContext, use, useState } from "react";
+import { ErrorLine } from "./errors.tsx";
+import { Switch } from "./forms.tsx";
+import { navigate } from "./route.ts";
+import { readSetting, writeSetting } from "./storage.ts";
+
+const DISMISSED_KEY = "carillon-push-dismissed";
+
+export const PushContext = createContext<WebPush>(undefined!);
+
+export function startPush(chat: Chat): WebPush {
+  // A scope has one subscription. With a scope for each user, alice and bob can share a browser.
+  const scope = `push/${btoa(chat.user)}/`;
+  return webPush(chat, navigator.serviceWorker?.register("service-worker.js", { scope }), {
+    onClick: ({ conversation_id: id, seq }) => id && navigate({ id, seq }),
+  });
+}
+
+export function PushOffer() {
+  const [isDismissed, setDismissed] = useState(() => Boolean(readSetting(DISMISSED_KEY)));
+  const push = use(PushContext);
+  function dismiss() {
+    writeSetting(DISMISSED_KEY, "true");
+    setDismissed(true);
+  }
+  return !isDismissed && <PushBanner push={push} onDismiss={dismiss} />;
+}
+
+export function PushSetting() {
+  const { state, error, enable, disable } = usePush(use(PushContext));
+  if (state === "unavailable") return <ErrorLine error={error} />;
+  if (state === "blocked") return <p className="setting">The browser's settings block notifications.</p>;
+  return (
+    <>
+      <Switch
+        label="Notify me in this browser"
+        on={state !== "off"}
+        onChange={on => (on ? enable() : disable())}
+      />
+      <ErrorLine error={error} />
+    </>
+  );
+}
