@@ -87,6 +87,10 @@ if [ "$what" = clients ]; then
         }
         packages+=(chromium)
     fi
+    command -v firefox-esr >/dev/null || packages+=(firefox-esr)
+    # This package brings WebKit's MiniBrowser, which needs a display.
+    compgen -G '/usr/lib/*/webkit2gtk-*/MiniBrowser' >/dev/null || packages+=(webkit2gtk-driver)
+    command -v Xvfb >/dev/null || packages+=(xvfb)
 fi
 # A local Kubernetes cluster with several nodes needs these, and root. Without root, or with KUBECONFIG,
 # they are not needed.

@@ -1,4 +1,4 @@
-// The page of the runner `chromium`. `printLine` writes to the runner's output.
+// The page of the runners in browsers. `printLine` writes to the runner's output.
 import { commands } from "./commands.ts";
 
 declare const printLine: (line: string) => void;
