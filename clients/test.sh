@@ -8,7 +8,10 @@ cd "$(dirname "$0")/.."
 # scripts/build/install-tools.sh puts Go there if the machine has none.
 PATH=$CARILLON_CACHE/go/bin:$PATH
 
-PARTS=(sdk typescript web-chat python kotlin swift backend conformance)
+PARTS=(sdk typescript web-chat python kotlin android swift old_node backend conformance)
+declare -A SCRIPTS=([android]=clients/kotlin/robolectric/test.sh [old_node]=clients/conformance/old-client.sh)
+# A part exits with this status if the machine cannot build its runner, which has the same name.
+SKIPPED=77
 runners=()
 if [ "${SUITE:-}" = short ]; then
     PARTS=(sdk typescript) runners=(--runner rust --runner node)
@@ -20,24 +23,37 @@ if [[ $# != 0 && ($* != --write-table || ${SUITE:-} = short) ]]; then
 fi
 results=$(mktemp -d)
 trap 'rm -rf "$results"' EXIT
-passed=() failed=() durations=()
+passed=() failed=() skipped=() durations=()
 
 # step NAME COMMAND...: runs a command, and records its result.
 step() {
-    local name=$1 started=$SECONDS
+    local name=$1 started=$SECONDS status=0
     echo "== clients: $name"
-    if "${@:2}"; then passed+=("$name"); else failed+=("$name"); fi
+    "${@:2}" || status=$?
+    case $status in
+    0) passed+=("$name") ;;
+    "$SKIPPED")
+        skipped+=("$name")
+        # CI expects no skip here.
+        [ -z "${CARILLON_EXPECTED_SKIPS:-}" ] || failed+=("$name")
+        ;;
+    *) failed+=("$name") ;;
+    esac
     durations+=("$name: $((SECONDS - started)) s")
     echo "== clients: ${durations[-1]}"
 }
 
 for part in "${PARTS[@]}"; do
-    step "$part" "clients/$part/test.sh"
+    step "$part" "${SCRIPTS[$part]:-clients/$part/test.sh}"
 done
-step scenarios clients/conformance/run.sh --quiet --junit-xml "$results/scenarios.xml" "${runners[@]}" test_scenarios.py
-[ "${SUITE:-}" = short ] || step platforms clients/conformance/platforms.py "$@" "$results/scenarios.xml" "${passed[@]}"
+without=("${skipped[@]/#/--skip-runner=}")
+step scenarios clients/conformance/run.sh --quiet --junit-xml "$results/scenarios.xml" "${runners[@]}" \
+    "${without[@]}" test_scenarios.py
+[ "${SUITE:-}" = short ] ||
+    step platforms clients/conformance/platforms.py "$@" "${without[@]}" "$results/scenarios.xml" "${passed[@]}"
 
 printf '== clients: %s\n' "${durations[@]}" "all parts: $SECONDS s"
+[ ${#skipped[@]} = 0 ] || echo "skipped, for the reasons above: ${skipped[*]}" >&2
 if [ ${#failed[@]} != 0 ]; then
     echo "error: these parts failed: ${failed[*]}" >&2
     exit 1

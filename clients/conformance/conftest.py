@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from driver import scenario
+from driver import scenario, selection
 from driver.device import RUNNERS
 from driver.play import Timing
 from driver.schedule import Schedule
@@ -15,6 +15,7 @@ from driver.schedule import Schedule
 def pytest_addoption(parser: pytest.Parser) -> None:
     add = parser.addoption
     add("--runner", action="append", choices=list(RUNNERS), help="use this runner; default: all")
+    add("--skip-runner", action="append", choices=list(RUNNERS), default=[], help="leave it out")
     add("--wait-seconds", type=float, default=60, help="time limit of a step")
     add("--plays-max", type=int, default=6, help="plays that run at the same time")
     add("--delay-ms-max", type=float, default=0, help="delay the devices' packets at random")
@@ -25,7 +26,9 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     if "play" in metafunc.fixturenames:
         option = metafunc.config.getoption
         scenarios = sorted(scenario.load(option("seed")), key=lambda one: one.disturbs_nodes)
-        plays = [(one, runner) for one in scenarios for runner in option("runner") or RUNNERS]
+        runners = [one for one in option("runner") or RUNNERS if one not in option("skip_runner")]
+        plays = [(one, runner) for one in scenarios for runner in runners]
+        plays = [(one, runner) for one, runner in plays if selection.plays(runner, one.name)]
         metafunc.parametrize("play", plays, ids=[f"{runner}-{one.name}" for one, runner in plays])
 
 

@@ -1,5 +1,6 @@
 # Sourced by the scripts of the Kotlin package, in the root of the clone, after scripts/environment.sh.
 KOTLIN_DEBUG=$CARILLON_CACHE/clients/kotlin-debug
+ROBOLECTRIC=$CARILLON_CACHE/clients/robolectric
 # These programs run for seconds, so the JVM's optimizing compiler costs more than it saves.
 JVM_OPTIONS=(-XX:TieredStopAtLevel=1 -XX:+UseSerialGC)
 

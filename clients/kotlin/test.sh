@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Tests the package on the JVM. Its Android part is compiled, but never run.
+# Tests the package on the JVM. robolectric/test.sh builds the runner of its Android part.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . clients/ffi/environment.sh

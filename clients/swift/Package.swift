@@ -1,12 +1,20 @@
 // swift-tools-version: 5.9
-// Never run, and never compiled. build.sh creates the XCFramework and the generated sources.
+// build.sh creates the XCFramework and the generated sources. Only the part for Linux has run.
 import PackageDescription
 
-let package = Package(
-    name: "Carillon",
-    platforms: [.iOS(.v17), .macOS(.v14)],
-    products: [.library(name: "Carillon", targets: ["Carillon"])],
-    targets: [
+#if os(Linux)
+    // For the tests: `build.sh --debug` creates the module and links the shared library.
+    let targets: [Target] = [
+        .systemLibrary(name: "CarillonFFI"),
+        .target(
+            name: "Carillon",
+            dependencies: ["CarillonFFI"],
+            linkerSettings: [.linkedLibrary("carillon_ffi")]
+        ),
+        .executableTarget(name: "ConformanceRunner", dependencies: ["Carillon"]),
+    ]
+#else
+    let targets: [Target] = [
         .binaryTarget(name: "CarillonFFI", path: "CarillonFFI.xcframework"),
         .target(
             name: "Carillon",
@@ -14,4 +22,11 @@ let package = Package(
             linkerSettings: [.linkedFramework("CoreFoundation"), .linkedFramework("Security")]
         ),
     ]
+#endif
+
+let package = Package(
+    name: "Carillon",
+    platforms: [.iOS(.v17), .macOS(.v14)],
+    products: [.library(name: "Carillon", targets: ["Carillon"])],
+    targets: targets
 )

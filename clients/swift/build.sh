@@ -1,10 +1,40 @@
 #!/usr/bin/env bash
-# Never run: the project has no Mac. Builds CarillonFFI.xcframework and the bindings of this package.
-# Needs macOS with Xcode, rustup and Python 3.
+# Builds the library and the bindings of this package.
+#   clients/swift/build.sh           CarillonFFI.xcframework. Needs macOS with Xcode, rustup and Python 3.
+#                                    Never run: the project has no Mac.
+#   clients/swift/build.sh --debug   on Linux, with the library of `make build`: the package and its runner
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . clients/ffi/environment.sh
+. clients/swift/environment.sh
 package=clients/swift
+
+if [ $# != 0 ]; then
+    select_library "$@"
+    out=$SWIFT_DEBUG
+    rm -rf "$out"/{generated,package}
+    generate_bindings swift "$out/generated"
+    copy_library "$out/native"
+    mkdir -p "$out/package/Sources/CarillonFFI"
+    cp -R "$package"/{Package.swift,Sources} "$out/package/"
+    rm -rf "$out/package/Sources/Carillon/Generated"
+    mv "$out/generated/Carillon.swift" "$out/package/Sources/Carillon/"
+    mv "$out/generated/CarillonFFI.h" "$out/package/Sources/CarillonFFI/"
+    mv "$out/generated/CarillonFFI.modulemap" "$out/package/Sources/CarillonFFI/module.modulemap"
+
+    # The compiler takes long, so it runs only if its inputs have changed.
+    inputs=$(fingerprint "$out/package" "$package"/*.sh && { command -v swift || true; })
+    if [ "$(cat "$out/inputs" 2>/dev/null)" != "$inputs" ]; then
+        rm -f "$out/inputs"
+        # The Observation library of Swift 6.0 names a symbol that no library has.
+        run_swift build --package-path "$out/package" --scratch-path "$out/build" \
+            --disable-index-store -debug-info-format none -Xlinker --allow-shlib-undefined \
+            -Xlinker -L"$out/native" -Xlinker -rpath="$out/native" >&2
+        echo "$inputs" >"$out/inputs"
+    fi
+    exit
+fi
+
 out=$CARILLON_CACHE/clients/swift
 # iPhones, the simulator, and Macs; the last two with Apple's processors.
 TARGETS=(aarch64-apple-ios aarch64-apple-ios-sim aarch64-apple-darwin)

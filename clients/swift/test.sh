@@ -1,17 +1,13 @@
 #!/usr/bin/env bash
-# Swift is never run, and never compiled. This only checks that the bindings can be generated.
+# Compiles the package and its runner on Linux. Exits with 77 if this machine cannot run Swift.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-. clients/ffi/environment.sh
-select_library --debug
-out=$(mktemp -d)
-trap 'rm -rf "$out"' EXIT
-generate_bindings swift "$out"
-# The files that build.sh expects.
-for file in Carillon.swift CarillonFFI.h CarillonFFI.modulemap; do
-    [ -s "$out/$file" ] || {
-        echo "error: the generator wrote no $file" >&2
-        exit 1
-    }
-done
-echo "swift: the bindings are generated, but not compiled"
+. scripts/environment.sh
+. clients/swift/environment.sh
+obstacle=$(swift_obstacle)
+if [ -n "$obstacle" ]; then
+    printf 'skipped: Swift, because %s\n  do:  on Linux, install Swift 6, and put it on PATH\n' "$obstacle" >&2
+    exit 77
+fi
+clients/swift/install.sh
+clients/swift/build.sh --debug

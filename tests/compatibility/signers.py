@@ -5,10 +5,11 @@ import hashlib
 import hmac
 import json
 import pathlib
+import secrets
 
 from certificates import openssl
 
-SECRET = bytes(range(32))
+SECRET_BYTES = 32
 
 
 def base64url(data: bytes) -> str:
@@ -24,13 +25,18 @@ class Signers:
                 "-out", str(self.rsa))
         openssl("genpkey", "-algorithm", "ED25519", "-out", str(self.ed25519))
         self.scratch = directory / "message"
+        self.rotate()
+
+    def rotate(self) -> None:
+        """Replaces the secret of HS256."""
+        self.secret = secrets.token_bytes(SECRET_BYTES)
 
     def jwks(self) -> str:
         modulus = openssl("rsa", "-in", str(self.rsa), "-modulus", "-noout")
         modulus = bytes.fromhex(modulus.decode().strip().removeprefix("Modulus="))
         public = openssl("pkey", "-in", str(self.ed25519), "-pubout", "-outform", "DER")
         keys = [
-            {"kty": "oct", "kid": "HS256", "k": base64url(SECRET)},
+            {"kty": "oct", "kid": "HS256", "k": base64url(self.secret)},
             {"kty": "RSA", "kid": "RS256", "n": base64url(modulus), "e": "AQAB"},
             {"kty": "OKP", "crv": "Ed25519", "kid": "EdDSA", "x": base64url(public[-32:])},
         ]
@@ -42,7 +48,7 @@ class Signers:
         message = ".".join(parts).encode()
         match kind:
             case "HS256":
-                signature = hmac.digest(SECRET, message, hashlib.sha256)
+                signature = hmac.digest(self.secret, message, hashlib.sha256)
             case "RS256":
                 signature = openssl("dgst", "-sha256", "-sign", str(self.rsa), data=message)
             case "EdDSA":

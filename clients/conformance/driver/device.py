@@ -18,6 +18,9 @@ RUNNERS = {
     "rust": "client",
     "python": "client",
     "kotlin": "client",
+    "android": "client",
+    "swift": "client",
+    "old_node": "web",
     "node": "web",
     "chromium": "web",
 }
@@ -88,13 +91,17 @@ class Device:
         if code != 0:
             raise Failure(f"{self.name} exited with {code}")
 
-    async def command(self, op: str, error: str | None = None, **arguments: object) -> dict:
-        """Runs a command, which must succeed, or fail with the reason `error`."""
+    async def answer(self, op: str, **arguments: object) -> dict:
+        """Runs a command, and returns its answer."""
         assert self.running, f"{self.name} is not running"
         self._process.stdin.write(json.dumps({"op": op, **arguments}).encode() + b"\n")
         if not await self.wait(lambda: self._answers):
             raise Failure(f"{self.name} did not answer `{op}`")
-        answer = self._answers.pop(0)
+        return self._answers.pop(0)
+
+    async def command(self, op: str, error: str | None = None, **arguments: object) -> dict:
+        """Runs a command, which must succeed, or fail with the reason `error`."""
+        answer = await self.answer(op, **arguments)
         if answer.get("error", {}).get("reason") != error:
             raise Failure(f"{self.name} answered `{op}` with {answer}; expected {error or 'ok'}")
         return answer.get("ok", {})

@@ -20,7 +20,7 @@ POLL_SECONDS = 0.2
 POLL_SECONDS_MAX = 1.0
 REPEAT_SECONDS = 1.0
 # Commands of the runner protocol that need no more than their arguments.
-PLAIN_COMMANDS = {"suspend", "resume", "load_more"}
+PLAIN_COMMANDS = {"suspend", "resume", "load_more", "foreground", "background"}
 TIMELINE_COMMANDS = set(
     "load_older load_newer edit delete react unreact mark_read set_draft".split()
 )
@@ -145,19 +145,33 @@ class Play:
         checker = (await self._device(device)).checker
         return checker.timeline(self._conversation(conversation)).written
 
-    async def step_start(
-        self, device: str = "phone", token_seconds: int = TOKEN_SECONDS, **limits: dict
-    ) -> None:
-        one, user = await self._device(device), self._id(DEVICES[device])
-        await one.spawn()
+    def _start_arguments(self, device: Device, token_seconds: int = TOKEN_SECONDS) -> dict:
+        user = self._id(DEVICES[device.name])
         token = self._site.token(user, token_seconds)
-        await one.command(
-            "start",
-            endpoints=one.proxy.endpoints,
-            user=user,
-            directory=str(one.directory),
+        return {
+            "endpoints": device.proxy.endpoints,
+            "user": user,
+            "directory": str(device.directory),
             **({"token": token, "ca_pem": self._site.ca_pem()} if token else {}),
-            **limits,
+        }
+
+    async def step_start(
+        self, device: str = "phone", token_seconds: int = TOKEN_SECONDS, **rest: object
+    ) -> None:
+        one = await self._device(device)
+        await one.spawn()
+        await one.command("start", **self._start_arguments(one, token_seconds), **rest)
+
+    async def step_release_and_start(self, device: str = "phone") -> None:
+        one = await self._device(device)
+        await one.command("release")
+        one.checker.views.clear()
+        one.open_conversations.clear()
+        # The released chat closes in the background.
+        await self._poll(
+            lambda: one.answer("start", **self._start_arguments(one)),
+            lambda answer: "ok" in answer,
+            "the store to open again",
         )
 
     async def step_set_token(self, token_seconds: int, device: str = "phone") -> None:
@@ -316,6 +330,9 @@ class Play:
 
     async def step_back_up(self) -> None:
         await self._disturb("back_up", None)
+
+    async def step_rotate_key(self) -> None:
+        await self._disturb("rotate_key", None)
 
     async def step_restore(self, loses: object) -> None:
         lost = set(expand(loses))

@@ -46,9 +46,12 @@ COMMAND = "conversation device error"
 NODE_STEPS = dict.fromkeys(
     ["kill_node", "drain_node", "start_node", "pause_node", "resume_node"], "node!"
 )
-CLUSTER_STEPS = {"back_up": "", "restore": "loses!"}
+CLUSTER_STEPS = {"back_up": "", "restore": "loses!", "rotate_key": ""}
 STEPS = {
-    "start": "device limits token_seconds",
+    "start": "device limits token_seconds in_background",
+    "release_and_start": "device",
+    "foreground": "device",
+    "background": "device",
     "kill": "device",
     "stop": "device",
     "set_token": "token_seconds! device",

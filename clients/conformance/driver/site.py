@@ -70,11 +70,12 @@ class Site:
             certificate, key = self._ca.issue("carillon://compatibility/node/n1", "IP:127.0.0.1")
             self._chain, self._key = directory / "chain.pem", key
             self._chain.write_text(certificate.read_text() + self.ca_pem())
-            (directory / "jwks.json").write_text(self._signers.jwks())
+            self._jwks = directory / "jwks.json"
+            self._jwks.write_text(self._signers.jwks())
             sections = (
                 f'[tls]\nca = "{self._ca.certificate}"\n'
                 f'certificate = "{certificate}"\nkey = "{key}"\n'
-                f'[auth]\njwks = "{directory}/jwks.json"\nclock_skew = "0s"\n'
+                f'[auth]\njwks = "{self._jwks}"\nclock_skew = "0s"\n'
                 f'[web]\norigins = ["{ORIGIN}"]\n'
             )
             extra = SETTINGS + SECURED_CLIENTS + sections
@@ -185,7 +186,7 @@ class Site:
     async def disturb(self, action: str, number: int | None) -> None:
         """Runs one of the steps that act on a node, or without a number on the cluster."""
         if number is None:
-            await {"back_up": self._back_up, "restore": self._restore}[action]()
+            await getattr(self, f"_{action}")()
             return
         node = self.cluster.nodes[number - 1]
         match action:
@@ -204,6 +205,22 @@ class Site:
             case "resume_node":
                 node.signal(signal.SIGCONT)
                 self._paused.discard(number)
+
+    async def _rotate_key(self) -> None:
+        """Replaces the key of the tokens, and waits until the node has reloaded it."""
+        self._signers.rotate()
+        written = self._jwks.with_suffix(".new")
+        written.write_text(self._signers.jwks())
+        written.replace(self._jwks)
+        deadline = time.monotonic() + self._wait_seconds
+        while True:
+            try:
+                await self.call("driver", "ListDevices")
+                return
+            except Rejected:
+                if time.monotonic() > deadline:
+                    raise
+            await asyncio.sleep(RETRY_SECONDS)
 
     async def _back_up(self) -> None:
         """Creates a backup in development mode, instead of any earlier one."""

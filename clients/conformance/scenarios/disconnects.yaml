@@ -65,6 +65,23 @@ token_expires:
     - set_token: 3600
     - timeline: [one, two]
 
+key_rotation:
+  about: A device that sleeps through a key rotation asks for a fresh token.
+  cluster: secured
+  steps:
+    - start
+    - open
+    - send: one
+    - timeline: [one]
+    # Not `suspend`: after it, some SDKs ask for a token in any case.
+    - network: offline
+    - status: offline
+    - send: two
+    - rotate_key
+    - set_token: 3600
+    - network: online
+    - timeline: [one, two]
+
 protocol_error:
   about: A device does not reconnect after `PROTOCOL_ERROR`, and keeps its outbox for the next start.
   steps:

@@ -68,7 +68,28 @@ private fun toJson(item: TimelineItem) = buildJsonObject {
     put("reason", item.delivery.error?.reason.orEmpty())
 }
 
-private class Runner(private val scope: CoroutineScope) {
+/** The parts of the runner that Android replaces. */
+open class Platform {
+    open fun open(
+        command: JsonObject,
+        endpoints: List<String>,
+        user: String,
+        directory: File,
+        caPem: String?,
+        limits: Limits,
+        token: (suspend () -> String)?,
+    ): Chat = Chat.open(endpoints, user, directory, caPem, limits = limits, token = token)
+
+    open suspend fun send(timeline: Timeline, file: NewFile, caption: NewMessage): String =
+        if (file.isImage) timeline.sendImage(file, caption) else timeline.sendFile(file, caption)
+
+    open fun setForeground(isInForeground: Boolean): Unit = error("the JVM has no activities")
+
+    protected val NewFile.isImage: Boolean
+        get() = mimeType.startsWith("image/")
+}
+
+private class Runner(private val scope: CoroutineScope, private val platform: Platform) {
     var chat: Chat? = null
     @Volatile private var token: String? = null
     private val timelines = mutableMapOf<String, Pair<Timeline, Job>>()
@@ -81,10 +102,12 @@ private class Runner(private val scope: CoroutineScope) {
             "set_token" -> token = command.text("token")
             "suspend" -> chat!!.suspend()
             "resume" -> chat!!.resume()
+            "foreground" -> platform.setForeground(true)
+            "background" -> platform.setForeground(false)
             "load_more" -> chat!!.conversations().loadMore()
             "open" -> open(conversation, command.number("around"))
             "close" -> close(conversation)
-            else -> return timelines.getValue(conversation).first.execute(command)
+            else -> return timelines.getValue(conversation).first.execute(command, platform)
         }
         return null
     }
@@ -93,7 +116,8 @@ private class Runner(private val scope: CoroutineScope) {
         token = command.text("token")
         val limits = command["limits"]?.jsonObject
         val chat =
-            Chat.open(
+            platform.open(
+                command,
                 command.getValue("endpoints").jsonArray.map { it.jsonPrimitive.content },
                 command.text("user")!!,
                 File(command.text("directory")!!),
@@ -126,15 +150,13 @@ private class Runner(private val scope: CoroutineScope) {
     }
 }
 
-private suspend fun Timeline.execute(command: JsonObject): String? {
+private suspend fun Timeline.execute(command: JsonObject, platform: Platform): String? {
     val text = command.text("text").orEmpty()
     when (val op = command.text("op")) {
         "send" -> return send(NewMessage(text, replyToSeq = command.number("reply_to")))
         "send_file" -> {
             val file = NewFile(command.text("path")!!, command.text("mime_type")!!)
-            val isImage = file.mimeType.startsWith("image/")
-            return if (isImage) sendImage(file, NewMessage(text))
-            else sendFile(file, NewMessage(text))
+            return platform.send(this, file, NewMessage(text))
         }
         "load_older" -> loadOlder()
         "load_newer" -> loadNewer()
@@ -152,8 +174,11 @@ private suspend fun Timeline.execute(command: JsonObject): String? {
     return null
 }
 
-fun main() = runBlocking {
-    val runner = Runner(this)
+fun main() = serve(Platform())
+
+/** Runs the commands of stdin until it closes. */
+fun serve(platform: Platform) = runBlocking {
+    val runner = Runner(this, platform)
     val input = System.`in`.bufferedReader(Charsets.UTF_8)
     while (true) {
         val line = withContext(Dispatchers.IO) { input.readLine() } ?: break
