@@ -34,7 +34,16 @@ PLATFORMS = [
     Platform("Swift", "run on Linux", f"{BINDINGS}, with Swift 6", "swift", "swift"),
     Platform("Node.js", "tested", SCENARIOS, "typescript", "node"),
     Platform("Chromium", "tested", SCENARIOS, "typescript", "chromium"),
-    Platform("Other browsers", "never run", "none; the code is that of Chromium"),
+    Platform(
+        "Firefox", "tested", "the scenarios about storage, and Web Push", "web-chat", "firefox"
+    ),
+    Platform(
+        "WebKit",
+        "run on Linux",
+        "the scenarios about storage, in WebKitGTK",
+        "typescript",
+        "webkit",
+    ),
     Platform("React Native", "never run", "none on a phone or in Hermes"),
     Platform("Backend in Python", "tested", BACKEND, "backend"),
     Platform("Backend in Go", "tested", BACKEND, "backend"),

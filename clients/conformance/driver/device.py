@@ -23,6 +23,8 @@ RUNNERS = {
     "old_node": "web",
     "node": "web",
     "chromium": "web",
+    "firefox": "web",
+    "webkit": "web",
 }
 LINE_BYTES_MAX = 16 << 20
 LOG_LINES_SHOWN = 30

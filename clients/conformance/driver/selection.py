@@ -1,5 +1,10 @@
 """Which runner plays which scenario."""
 
+# What IndexedDB must keep over a kill: messages, a file and changes; and its scans.
+STORAGE = """
+    outbox.queued_survives_a_kill outbox.preparing_survives_a_kill outbox.changes_survive_a_kill
+    windows.scroll_back
+    """.split()
 # These runners play only these scenarios. The others play all but those of OWN_FILES.
 SELECTED = {
     # What the bindings add to the library: each call, each kind of view change, errors and tokens.
@@ -11,6 +16,8 @@ SELECTED = {
         """.split(),
     # What Android adds to `kotlin`: content URIs, the store's place, and the token and the CA.
     "android": "basics.files outbox.queued_survives_a_kill disconnects.key_rotation".split(),
+    "firefox": STORAGE,
+    "webkit": STORAGE,
     # Each kind of frame and inbox entry that a newer node sends.
     "old_node": """
         basics.send_and_receive basics.changes_of_others basics.two_devices basics.typing

@@ -2,11 +2,8 @@
 import { build } from "esbuild";
 import { shrink } from "./shrink.mjs";
 
-const common = { bundle: true, ...shrink, outdir: "build/runner", logLevel: "warning" };
-await build({ ...common, entryPoints: ["test/runner/page.ts"] });
-await build({
-  ...common,
-  entryPoints: ["test/runner/node.ts", "test/runner/chromium.ts", "test/runner/browser.ts"],
-  platform: "node",
-  format: "esm",
-});
+const common = { bundle: true, outdir: "build/runner", logLevel: "warning" };
+const program = { ...common, platform: "node", format: "esm" };
+await build({ ...common, ...shrink, entryPoints: ["test/runner/page.ts"] });
+await build({ ...program, ...shrink, entryPoints: ["test/runner/node.ts"] });
+await build({ ...program, entryPoints: ["test/runner/chromium.ts", "test/runner/browser.ts"] });

@@ -16,7 +16,7 @@ let cluster: Cluster, browser: Browser, site: Awaited<ReturnType<typeof servePag
 
 beforeAll(() =>
   Promise.all([
-    startCluster().then(one => (cluster = one)),
+    startCluster("[push]").then(one => (cluster = one)),
     launch().then(one => (browser = one)),
     servePage().then(one => (site = one)),
   ]),
@@ -103,6 +103,43 @@ test("a message is sent also if its tab closes before it can tell the leading on
     await Promise.all([chat.close(), sent]);
   });
   await shows(first, "last words");
+  await context.close();
+});
+
+test("a device is active while any tab is in use, and an idle tab is not", async () => {
+  const context = await browser.newContext();
+  await context.clock.install();
+  const said: boolean[] = [];
+  context.on("page", tab =>
+    tab.on("websocket", socket =>
+      socket.on("framesent", ({ payload }) =>
+        said.push(...[JSON.parse(String(payload)).activity?.active ?? []].flat()),
+      ),
+    ),
+  );
+  const [first, second] = [await openTab(context, "frank"), await openTab(context, "frank")];
+  const becomes = (active: boolean) => expect.poll(() => said.at(-1), POLL).toBe(active);
+  await context.clock.fastForward(61_000);
+  await becomes(false);
+  await second.keyboard.press("a");
+  await becomes(true);
+  await second.evaluate(() => chat.setActive(false));
+  await becomes(false);
+  await second.evaluate(() => chat.setActive(undefined));
+  await becomes(true);
+  await second.close();
+  await becomes(false);
+  expect(await first.evaluate(() => chat.active.getSnapshot())).toBe(false);
+  await context.close();
+});
+
+test("signing out closes all tabs and deletes the store", async () => {
+  const context = await browser.newContext();
+  const [first, second] = [await openTab(context, "grace"), await openTab(context, "grace")];
+  await first.evaluate(() => chat.suspend());
+  expect(await second.evaluate(() => sdk.signOut(chat))).toBe(true);
+  await first.evaluate(() => sdk.until(chat.status, ({ error }) => error?.reason === "SIGNED_OUT"));
+  expect(await first.evaluate(() => indexedDB.databases())).toEqual([]);
   await context.close();
 });
 

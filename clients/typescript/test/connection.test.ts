@@ -412,6 +412,8 @@ test("client reconnects after errors that allow a retry and stops after any othe
   const ends: ((stream: Stream) => void)[] = [
     stream => stream.fail(14, { reason: "NEW_REASON", retry_delay_ms: 10 }),
     stream => stream.fail(16, { reason: "TOKEN_EXPIRED" }),
+    // The key of the token was replaced while the device slept.
+    stream => stream.fail(16, { reason: "CREDENTIAL_INVALID" }),
     stream => stream.drop(),
     stream => stream.fail(14, { reason: "NEW_REASON" }),
   ];
@@ -432,6 +434,30 @@ test("frames of unknown kinds are ignored", async () => {
   const seen = [];
   for await (const { type } of chat) if (seen.push(type) && type === "message") break;
   assert.deepEqual(seen, ["connected", "caught_up", "message"]);
+  chat.close();
+});
+
+test("an inbox entry of an unknown kind is no message", async () => {
+  const [chat, stream] = await begin({ cursor: 0 });
+  stream.welcome(0, 0);
+  stream.receive({ inbox_entry: { inbox_seq: 1, invented_later: {} } } as ServerFrame);
+  stream.deliver(2);
+  assert.deepEqual(await entries(chat, 1), [2]);
+  chat.close();
+});
+
+test("each stream with the feature push learns that the user is inactive", async () => {
+  const [chat] = await begin();
+  chat.setActive(false);
+  for (const [index, features] of [["push"], [], ["push"]].entries()) {
+    const stream = await opened(index);
+    stream.receive({ welcome: { heartbeat_interval_ms: 60_000, limits: {}, features } });
+    assert.deepEqual(
+      stream.said.flatMap(frame => frame.activity ?? []),
+      features.map(() => ({ active: false })),
+    );
+    stream.drop();
+  }
   chat.close();
 });
 

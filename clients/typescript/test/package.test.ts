@@ -1,6 +1,6 @@
 // The built package as a user gets it: packed, and installed in an empty project.
 import { execFile } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -16,9 +16,15 @@ const HOOKS_BYTES_MAX = 15_000;
 const DECLARATIONS = `
 declare const chat: import("@carillon/client").Chat;
 declare const timeline: import("@carillon/client").Timeline;
+declare const token: string, data: { carillon: string };
 declare function paint(what: unknown): void;
 declare module "expo-sqlite" {
   export function openDatabaseAsync(name: string): Promise<import("@carillon/client/react-native").ExpoDatabase>;
+}
+declare module "expo-secure-store" {
+  export function getItemAsync(key: string): Promise<string | null>;
+  export function setItemAsync(key: string, value: string): Promise<void>;
+  export function deleteItemAsync(key: string): Promise<void>;
 }
 declare module "react-native" {
   export const AppState: { addEventListener(type: "change", listener: (state: string) => void): void };
@@ -57,6 +63,17 @@ test("the bundles are within their limits", async () => {
   expect(withHooks - core).toBeLessThanOrEqual(HOOKS_BYTES_MAX);
 });
 
+test("the build shortens no name of the platform or of the public interfaces", () => {
+  const own = ["api", "contract", "core/model", "store/store"].map(name => `src/${name}.ts`);
+  const libraries = globSync("node_modules/@typescript/*/lib/lib.{dom,es}*.d.ts", { cwd: root });
+  expect(libraries.length).toBeGreaterThan(0);
+  const members = [...own, ...libraries].flatMap(file =>
+    [...read(file).matchAll(/^ +(?:readonly )?(\w+)\??[:(<]/gm)].map(match => match[1]!),
+  );
+  const shortened = new Set(/NAMES = `([^`]*)`/.exec(read("scripts/shrink.mjs"))![1]!.split(/\s+/));
+  expect(members.filter(name => shortened.has(name))).toEqual([]);
+});
+
 test("the examples of the guide compile", async () => {
   expect(examples.length).toBeGreaterThan(0);
   examples.forEach((code, index) => writeFileSync(join(project, `example-${index}.mts`), code));
@@ -66,9 +83,22 @@ test("the examples of the guide compile", async () => {
   await run(join(root, "node_modules/.bin/tsc"));
 });
 
-test("the first chat of the guide sends its message, and exits", async ({ onTestFinished }) => {
+test("the first chat of the guide sends its message, its bot answers, and both exit", async ({
+  onTestFinished,
+}) => {
   const cluster = await startCluster();
   onTestFinished(async () => void (await cluster.stop()));
   writeFileSync(join(project, "first.mts"), examples[0]!.replace("http://127.0.0.1:7801", cluster.endpoint));
   expect(await run("node", "first.mts")).toMatch(/Hello! sent\n$/);
+
+  // The other entry points share the package's short names.
+  const bot = examples.find(code => code.includes("incoming(chat)"))!;
+  const once = bot.replace(
+    "await ack();",
+    "await ack(); await flush(chat); console.log(message.content.text); break;",
+  );
+  const source = `import { flush } from "@carillon/client/bot"; import { signOut } from "@carillon/client/push";
+    ${once.replace('"bot"', '"bob"')} console.log(await signOut(chat));`;
+  writeFileSync(join(project, "bot.mts"), source.replace("http://127.0.0.1:7801", cluster.endpoint));
+  expect(await run("node", "bot.mts")).toBe("Hello!\ntrue\n");
 });

@@ -57,14 +57,14 @@ def consecutive_ports(count: int) -> range:
 class Site:
     """Nodes with search, a media store and consecutive web ports, and the URL of their web chat."""
 
-    def __init__(self, nodes: int, media: pathlib.Path) -> None:
+    def __init__(self, nodes: int, media: pathlib.Path, sections: str = "") -> None:
         # Each node has four ports, and its web port is the last. The others come from the start of the range.
         free = consecutive_ports(4 * nodes + 2 * NEIGHBOURS + 1)
         web = free[3 * nodes + NEIGHBOURS + 1 :]
         ports = [port for index in range(nodes) for port in (*free[3 * index : 3 * index + 3], web[index])]
         with mock.patch.object(clusters, "free_ports", return_value=ports):
             self.cluster = clusters.Cluster(
-                nodes, shards=4, extra=f'[search]\n[media]\nstore = "file://{media}"\n'
+                nodes, shards=4, extra=f'[search]\n[media]\nstore = "file://{media}"\n{sections}'
             )
         self.nodes = self.cluster.nodes
         self._page_port = web[0] - 1 if IS_PAGE_FROM_FILES else web[0]

@@ -82,7 +82,7 @@ class WebPushView extends LiveView<WebPushSnapshot> implements WebPush {
   readonly #sync: TargetSync;
   readonly #inTurn = serial();
   /** The cluster's key in Base64; empty if it has none. Unset until it has answered. */
-  #serverKey: string | undefined;
+  #vapidKey: string | undefined;
   #isEnabling = false;
   #error: Error | undefined;
   #tidyTimer: Timer;
@@ -102,7 +102,7 @@ class WebPushView extends LiveView<WebPushSnapshot> implements WebPush {
     });
     const renew = () => this.#run(() => this.#renew());
     whenOnline(device, () => {
-      this.#serverKey = undefined;
+      this.#vapidKey = undefined;
       renew();
     });
     const { signal } = device.ended;
@@ -150,7 +150,7 @@ class WebPushView extends LiveView<WebPushSnapshot> implements WebPush {
     if (this.#isEnabling) return { state: "enabling" };
     const { permission } = Notification;
     const isOn = permission === "granted" && !error && (await this.#sync.wanted());
-    if (this.#serverKey === "" || !(isOn || this.#serverKey || error)) return { state: "unavailable", error };
+    if (this.#vapidKey === "" || !(isOn || this.#vapidKey || error)) return { state: "unavailable", error };
     return { state: isOn ? "on" : permission === "denied" ? "blocked" : "off", error };
   }
 
@@ -159,15 +159,15 @@ class WebPushView extends LiveView<WebPushSnapshot> implements WebPush {
     await this.refresh();
   }
 
-  async #fetchServerKey() {
-    return (this.#serverKey ??= (await this.#device.call("GetServerInfo", {})).web_push_public_key ?? "");
+  async #fetchVapidKey() {
+    return (this.#vapidKey ??= (await this.#device.call("GetServerInfo", {})).web_push_public_key ?? "");
   }
 
   /** Follows a change of the cluster's key, of the subscription, or of the permission. */
   async #renew() {
     if (!(await this.#registration) || this.#device.status.state !== "online") return;
     try {
-      if (!(await this.#fetchServerKey())) return;
+      if (!(await this.#fetchVapidKey())) return;
     } catch (error) {
       // The next stream or focus asks again.
       if ((error as CarillonError).isTransient) return;
@@ -182,14 +182,14 @@ class WebPushView extends LiveView<WebPushSnapshot> implements WebPush {
     const { pushManager } = (await this.#registration) ?? {};
     if (!pushManager)
       throw new CarillonError("unimplemented", "this page has no Web Push: it needs HTTPS", "NOT_SUPPORTED");
-    const serverKey = await this.#fetchServerKey();
-    if (!serverKey) throw notConfigured("key for Web Push");
+    const vapidKey = await this.#fetchVapidKey();
+    if (!vapidKey) throw notConfigured("key for Web Push");
     const subscribe = async () => {
       const old = await pushManager.getSubscription();
       const oldKey = old?.options.applicationServerKey;
-      if (old && oldKey && toBase64(oldKey) === serverKey) return old;
+      if (old && oldKey && toBase64(oldKey) === vapidKey) return old;
       await old?.unsubscribe();
-      return pushManager.subscribe({ userVisibleOnly: true, applicationServerKey: fromBase64(serverKey) });
+      return pushManager.subscribe({ userVisibleOnly: true, applicationServerKey: fromBase64(vapidKey) });
     };
     const subscription = await within(SUBSCRIBE_TIMEOUT_MS, subscribe()).catch(error => {
       const message = `cannot subscribe at the browser's push service: ${error.message}; check the network and the browser's settings`;
@@ -215,7 +215,10 @@ class WebPushView extends LiveView<WebPushSnapshot> implements WebPush {
       navigator.clearAppBadge?.().catch(() => {});
       await (await (await this.#registration)?.pushManager.getSubscription())?.unsubscribe();
     };
-    await within(UNSUBSCRIBE_TIMEOUT_MS, unsubscribe());
+    await within(UNSUBSCRIBE_TIMEOUT_MS, unsubscribe()).catch(error => {
+      const message = `cannot unsubscribe at the browser's push service: ${error.message}; block notifications in the browser's settings`;
+      throw new CarillonError("unavailable", message, "SUBSCRIPTION_FAILED");
+    });
   }
 
   /** Closes the notifications of read messages, and lowers the badge. Web Push has no `CLEAR` that would. */
@@ -230,8 +233,7 @@ class WebPushView extends LiveView<WebPushSnapshot> implements WebPush {
           const row = id ? await records.row(id) : undefined;
           return row && withOutbox(row, await records.outbox(id)).state;
         });
-        const isRead = seq ? (state?.read_seq ?? 0) >= seq : state && !state.invited && !state.unread;
-        if (isRead) one.close();
+        if (state && !state.invited && (seq ? (state.read_seq ?? 0) >= seq : !state.unread)) one.close();
       }
       const total = await read(async records => records.device.unreadTotal);
       if (total < this.#unreadTotal && navigator.setAppBadge) {

@@ -8,10 +8,11 @@ import { chromium, type BrowserContext } from "playwright-core";
 import type { View } from "../../src/api.ts";
 
 declare global {
-  /** In a page: the package, and `until`. */
-  const sdk: typeof import("../../src/index.ts") & {
-    until<Snapshot>(view: View<Snapshot>, holds: (snapshot: Snapshot) => unknown): Promise<Snapshot>;
-  };
+  /** In a page: the package with its notifications, and `until`. */
+  const sdk: typeof import("../../src/index.ts") &
+    typeof import("../../src/push/index.ts") & {
+      until<Snapshot>(view: View<Snapshot>, holds: (snapshot: Snapshot) => unknown): Promise<Snapshot>;
+    };
 }
 
 export const launchOptions = () => ({
@@ -26,7 +27,8 @@ export const launch = () => chromium.launch(launchOptions());
 export async function servePage() {
   const { outputFiles } = await build({
     stdin: {
-      contents: 'export * from "../../src/index.ts"; export * from "./until.ts";',
+      contents:
+        'export * from "../../src/index.ts"; export * from "../../src/push/index.ts"; export * from "./until.ts";',
       resolveDir: fileURLToPath(new URL(".", import.meta.url)),
     },
     bundle: true,

@@ -21,7 +21,7 @@ load_shedding_delay = "0s"
 
 os.environ.setdefault("CARILLON_NODE_BIN", f"{os.environ['CARILLON_BIN_DIR']}/carillon-node")
 with tempfile.TemporaryDirectory() as media:
-    extra = f'{CLIENTS}[media]\nstore = "file://{media}"\n[search]\n'
+    extra = f'{CLIENTS}[media]\nstore = "file://{media}"\n[search]\n{sys.argv[1]}'
     with Cluster(nodes=1, shards=2, extra=extra) as cluster:
         print(f"http://{cluster.nodes[0].web}", flush=True)
         sys.stdin.read()

@@ -12,10 +12,10 @@ export interface Cluster {
   stop(): Promise<unknown>;
 }
 
-/** Starts a real node. Needs `CARILLON_BIN_DIR`, which scripts/environment.sh sets. */
-export async function startCluster(): Promise<Cluster> {
+/** Starts a real node. Needs `CARILLON_BIN_DIR`, which scripts/environment.sh sets. `sections` extend its configuration. */
+export async function startCluster(sections = ""): Promise<Cluster> {
   const script = fileURLToPath(new URL("cluster.py", import.meta.url));
-  const child = spawn("python3", ["-B", script], { stdio: ["pipe", "pipe", "inherit"] });
+  const child = spawn("python3", ["-B", script, sections], { stdio: ["pipe", "pipe", "inherit"] });
   const exited = once(child, "exit");
   for await (const endpoint of createInterface({ input: child.stdout })) {
     return {
