@@ -23,13 +23,15 @@ use carillon_proto::internal::peer_server::Peer;
 use carillon_proto::internal::{
     BackupCommand, BackupEvent, ChangeReplicasRequest, ChangeReplicasResponse, ChecksumRequest,
     ChecksumResponse, CopySourceFileRequest, CopySourceFileResponse, FlushRequest, FlushResponse,
-    GetLastLogPositionRequest, GetLastLogPositionResponse, IdentifyRequest, IdentifyResponse,
-    InstallSnapshotResponse, JoinRequest, JoinResponse, KnownNode, MergeRequest, MergeResponse,
-    Packet, RecoverMetaGroupRequest, RecoverMetaGroupResponse, RestartRequest, RestartResponse,
-    SnapshotChunk, SplitShardRequest, SplitShardResponse, StatusRequest, StatusResponse,
-    TransferLeaderRequest, TransferLeaderResponse, UpdateAccountRequest, UpdateAccountResponse,
+    GetActivityRequest, GetActivityResponse, GetLastLogPositionRequest, GetLastLogPositionResponse,
+    IdentifyRequest, IdentifyResponse, InstallSnapshotResponse, JoinRequest, JoinResponse,
+    KnownNode, MergeRequest, MergeResponse, Packet, RecoverMetaGroupRequest,
+    RecoverMetaGroupResponse, RestartRequest, RestartResponse, SnapshotChunk, SplitShardRequest,
+    SplitShardResponse, StatusRequest, StatusResponse, TransferLeaderRequest,
+    TransferLeaderResponse, UpdateAccountRequest, UpdateAccountResponse,
 };
 use carillon_raft::{MembershipChange, TransferError};
+use carillon_routing::activity;
 use carillon_routing::convert::{
     log_position_from_proto, log_position_to_proto, replica_from_proto,
 };
@@ -499,6 +501,15 @@ impl Peer for PeerService {
         let user = user.ok_or_else(|| Status::invalid_argument("user is missing"))?;
         self.node.update_account(user).await?;
         Ok(Response::new(UpdateAccountResponse {}))
+    }
+
+    async fn get_activity(
+        &self,
+        request: Request<GetActivityRequest>,
+    ) -> Result<Response<GetActivityResponse>, Status> {
+        let (_, request) = self.admitted(request)?;
+        let sessions = &*self.peers.sessions;
+        Ok(Response::new(activity::answer(sessions, &request)))
     }
 
     async fn flush(

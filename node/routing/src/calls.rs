@@ -44,7 +44,7 @@ pub enum CallError {
 
 /// Clients for the services of other nodes.
 pub struct PeerCalls {
-    cluster: Arc<Cluster>,
+    pub(crate) cluster: Arc<Cluster>,
     identity: Arc<Identity>,
     clients: Mutex<HashMap<NodeId, (String, Client)>>,
 }

@@ -9,6 +9,7 @@
 //!   references point to.
 //! - [`first_message`]: the send that begins a direct conversation, which needs up to three shards.
 //! - `push`, [`notifications`]: the steps across shards of push targets and notifications.
+//!   [`activity`]: asks nodes for their active devices.
 //! - [`local`]: the shards of this node, and [`sessions`]: its clients. Upper layers implement
 //!   these traits.
 //! - [`frames`]: the frames of the links between nodes. [`pushes`]: those for subscribed nodes.
@@ -20,6 +21,7 @@
 //! Services, shards, the gateway and all layers above them use this crate. It uses only the
 //! configuration, `carillon-base`, and the libraries below.
 
+pub mod activity;
 pub mod calls;
 pub mod cluster;
 pub mod convert;

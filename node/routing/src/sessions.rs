@@ -3,7 +3,7 @@
 //! Has no state: the gateway implements [`Sessions`].
 
 use bytes::Bytes;
-use carillon_core::ids::{NodeId, ShardId};
+use carillon_core::ids::{NodeId, ShardId, TimestampMs};
 use carillon_raft::FrameKind;
 
 use crate::pushes::Push;
@@ -22,4 +22,8 @@ pub trait Sessions: Send + Sync {
 
     /// Handles another node's report of its streams.
     fn on_streams_frame(&self, node: NodeId, body: Bytes);
+
+    /// The cluster time of a device's last frame, if it has a stream on this node and is active. It
+    /// is 0 after the hello: a device in the background has had no chance to say so.
+    fn last_active_frame(&self, user: &str, device: &str) -> Option<TimestampMs>;
 }

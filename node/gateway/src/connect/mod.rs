@@ -378,6 +378,7 @@ impl Reader {
             match std::future::poll_fn(|cx| self.poll_wake(cx)).await {
                 Wake::Frame(Some(Ok(mut frame))) => {
                     self.heard_at = Instant::now();
+                    self.session.on_frame(&frame, self.heard_at);
                     direct::resolve_in_frame(&identity.user, &mut frame);
                     if !self.has_broadcasts && matches!(frame.frame, Some(Frame::Heartbeat(_))) {
                         Box::pin(self.join_broadcasts(identity)).await;
@@ -451,7 +452,7 @@ impl Reader {
                 redirects.set_round_trips(self.number, &round_trips);
             }
             // `live` handles these frames.
-            Some(Frame::Send(_) | Frame::Watch(_)) => {}
+            Some(Frame::Send(_) | Frame::Watch(_) | Frame::Activity(_)) => {}
             Some(Frame::Hello(_)) => {
                 let message = "hello may be sent only once";
                 return Err(Failure::new(Reason::HelloRepeated, message));

@@ -42,7 +42,11 @@ pub(crate) fn resolve_in_frame(caller: &UserId, frame: &mut ClientFrame) {
             ids.for_each(|id| resolve(caller, id));
         }
         Some(
-            Frame::Hello(_) | Frame::CursorAck(_) | Frame::Heartbeat(_) | Frame::RoundTrips(_),
+            Frame::Hello(_)
+            | Frame::Activity(_)
+            | Frame::CursorAck(_)
+            | Frame::Heartbeat(_)
+            | Frame::RoundTrips(_),
         )
         | None => {}
     }

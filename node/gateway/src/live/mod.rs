@@ -29,7 +29,7 @@ use carillon_base::clock::now;
 use carillon_base::convert::Envelope;
 use carillon_base::error::Failure;
 use carillon_base::trace::Tracer;
-use carillon_core::{NodeId, ShardId, UserId};
+use carillon_core::{NodeId, ShardId, TimestampMs, UserId};
 use carillon_proto::v1;
 use carillon_raft::FrameKind;
 use carillon_routing::cluster::Cluster;
@@ -247,5 +247,10 @@ impl Sessions for Live {
 
     fn on_streams_frame(&self, node: NodeId, body: Bytes) {
         self.redirects.record(node, &body);
+    }
+
+    fn last_active_frame(&self, user: &str, device: &str) -> Option<TimestampMs> {
+        let session = self.registry.session(user.as_bytes(), device.as_bytes())?;
+        session.last_active_frame()
     }
 }

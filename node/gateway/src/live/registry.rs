@@ -172,20 +172,22 @@ impl Registry {
         )
     }
 
+    /// The stream of a device, if it has one on this node.
+    pub fn session(&self, user: &[u8], device: &[u8]) -> Option<Arc<Session>> {
+        let stripe = self.stripe(user).lock();
+        let mut listeners = stripe.get(user).into_iter().flatten();
+        listeners.find_map(|listener| match listener {
+            Listener::Session {
+                device: same,
+                session,
+            } if same.as_bytes() == device => Some(session.clone()),
+            _ => None,
+        })
+    }
+
     /// Ends the stream of a device, if it has one on this node.
     pub fn end_device(&self, user: &[u8], device: &[u8]) {
-        let session = {
-            let stripe = self.stripe(user).lock();
-            let mut listeners = stripe.get(user).into_iter().flatten();
-            listeners.find_map(|listener| match listener {
-                Listener::Session {
-                    device: same,
-                    session,
-                } if same.as_bytes() == device => Some(session.clone()),
-                _ => None,
-            })
-        };
-        if let Some(session) = session {
+        if let Some(session) = self.session(user, device) {
             session.remove("the device was removed, or replaced by another device");
         }
     }

@@ -29,7 +29,7 @@ const ENTRY_CONTACT: u8 = 6 << 3 | 2;
 pub(crate) struct ClientFrame {
     #[prost(uint64, tag = "1")]
     pub request_id: u64,
-    #[prost(oneof = "Frame", tags = "2, 3, 5, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "Frame", tags = "2, 3, 5, 6, 7, 8, 9, 10, 11")]
     pub frame: Option<Frame>,
 }
 
@@ -43,6 +43,8 @@ pub(crate) enum Frame {
     Send(Send),
     #[prost(message, tag = "5")]
     Watch(v1::Watch),
+    #[prost(message, tag = "6")]
+    Activity(v1::Activity),
     #[prost(message, tag = "7")]
     EphemeralEvent(v1::EphemeralEvent),
     #[prost(message, tag = "8")]

@@ -3,11 +3,13 @@
 //!
 //! - [`queue`]: the stream's state machine, without I/O. [`rooms`] is a part of it.
 //! - [`frames`]: the wire format. [`frame_decoder`]: decodes the frames of a client.
+//! - [`activity`]: whether the user is using the device.
 //! - [`SessionTable`]: all sessions of this node, and draining. [`permits`]: limits their number.
 //!
 //! Owner of the state: the mutex around the queue. It is held while one frame is encoded; wakers
 //! are called after it is released.
 
+mod activity;
 pub(crate) mod frame_decoder;
 pub(crate) mod frames;
 pub(crate) mod permits;
@@ -35,6 +37,7 @@ use tonic::{Code, Status};
 
 use crate::admission::budget::{Charge, Permit};
 use crate::metrics::{DisconnectReason, GatewayMetrics, ResyncReason};
+use crate::session::activity::DeviceActivity;
 use crate::session::frames::Entry;
 use crate::session::permits::SessionPermit;
 use crate::session::queue::{End, NextFrame, PushOutcome, ReadGate, SessionQueue};
@@ -51,6 +54,7 @@ struct Inner {
     body: Option<Waker>,
     /// The reader waits until the queue is shorter.
     reader_waits: bool,
+    activity: DeviceActivity,
 }
 
 /// One `Connect` stream: the state that its reader task and its response body share.
@@ -80,6 +84,7 @@ impl Session {
                 queue: SessionQueue::new(queue_bytes_max),
                 body: None,
                 reader_waits: false,
+                activity: DeviceActivity::default(),
             }),
             reader: AtomicWaker::new(),
             metrics,
