@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use carillon_core::push::APP_ID_BYTES_MAX;
 use http::Uri;
 use serde::Deserialize;
 
@@ -12,8 +13,6 @@ use crate::webhooks::{WebhookEventKind, WebhooksConfig};
 
 /// Maximum of both delays. A later notification is of no use.
 const DELAY_MAX: Duration = Duration::from_secs(60 * 60);
-/// Maximum length of an app id, in bytes.
-pub const APP_ID_BYTES_MAX: usize = 255;
 
 /// Notifications for devices whose app is closed. The same on all nodes.
 #[derive(Debug, Clone, Deserialize)]

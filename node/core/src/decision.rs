@@ -1,11 +1,11 @@
 //! Decides what the targets of a pending notification get now.
 
-use crate::ids::{DeviceId, MessageId, NodeId, Seq, TimestampMs, UserId};
+use crate::ids::{DeviceId, NodeId, Seq, TimestampMs, UserId};
 use crate::notifications::{
     AttemptId, Candidate, CustomContent, EXPIRY_MS, NotificationKind, NotificationStep, PushReport,
     RETENTION_MS, SourceQuery, Subject, TargetStep,
 };
-use crate::push::{Destination, PushResult};
+use crate::push::PushResult;
 use crate::records::{NotificationRecord, PushTargetRecord, TargetProgress};
 use crate::user_settings::UserSettings;
 
@@ -60,9 +60,8 @@ pub struct Outgoing {
     pub user: UserId,
     /// The device.
     pub device: DeviceId,
-    /// Where it goes.
-    pub destination: Destination,
-    registration: MessageId,
+    /// The device's target.
+    pub target: PushTargetRecord,
     subject: Subject,
     attempt: AttemptId,
 }
@@ -94,14 +93,13 @@ impl Pending {
             self.target_step(progress, wanted, active, delays)
         });
         let outgoing = step.targets.iter().filter_map(|(device, target_step)| {
-            let TargetStep::Attempt(registration) = *target_step else {
+            let TargetStep::Attempt(_) = *target_step else {
                 return None;
             };
             Some(Outgoing {
                 user: self.user.clone(),
                 device: device.clone(),
-                destination: self.target(device)?.destination.clone(),
-                registration,
+                target: self.target(device)?.clone(),
                 subject: self.subject.clone(),
                 attempt: step.attempt_id(),
             })
@@ -217,7 +215,7 @@ impl Outgoing {
         PushReport {
             user: self.user,
             device: self.device,
-            registration: self.registration,
+            registration: self.target.registration,
             attempt: Some((self.subject, self.attempt)),
             result,
         }

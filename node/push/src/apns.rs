@@ -7,6 +7,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use carillon_base::clock;
 use carillon_config::push::ApnsConfig;
+use carillon_core::TimestampMs;
+use carillon_core::records::PushTargetRecord;
 use carillon_proto::v1::push_result::Outcome::{Rejected, Unavailable, Unregistered};
 use http::{Request, header};
 use serde_json::json;
@@ -15,7 +17,6 @@ use crate::client::HttpClient;
 use crate::keys::{JwtCache, KeyFile, parse_p256};
 use crate::outcome::{Cause, Response, SendResult, usual_meaning};
 use crate::payload::{Payload, TIME_TO_LIVE};
-use crate::target::Target;
 
 const PROVIDER: &str = "APNs";
 /// The key of the alert that iOS shows unless the app decrypts the payload. If the app has no text
@@ -42,7 +43,7 @@ impl Apns {
         &self,
         (client, jwt): (&HttpClient, &JwtCache),
         key: &Arc<EcdsaKeyPair>,
-        target: &Target,
+        target: &PushTargetRecord,
         (token, sandbox): (&str, bool),
         payload: &Payload,
     ) -> SendResult {
@@ -68,7 +69,7 @@ impl Apns {
         };
         let request = Request::post(format!("{}/3/device/{token}", url.trim_end_matches('/')))
             .header(header::AUTHORIZATION, format!("bearer {jwt}"))
-            .header("apns-topic", &target.app_id)
+            .header("apns-topic", target.destination.app_id.as_str())
             .header("apns-push-type", push_type)
             .header("apns-priority", priority)
             .header(
@@ -79,7 +80,7 @@ impl Apns {
         let response = client
             .send(PROVIDER, request, body.to_string().into())
             .await?;
-        classify(&response, sandbox, target.registered_at_ms)
+        classify(&response, sandbox, target.registered_at.0)
     }
 }
 
@@ -146,7 +147,9 @@ fn classify(response: &Response, sandbox: bool, registered_at_ms: i64) -> SendRe
         ),
         (status, _) => usual_meaning(status),
     };
-    Err(response.error(PROVIDER, reason, meaning))
+    let mut error = response.error(PROVIDER, reason, meaning);
+    error.unregistered_since = invalid_since_ms.map(TimestampMs);
+    Err(error)
 }
 
 #[cfg(test)]
@@ -196,14 +199,7 @@ mod tests {
                 Cause::Target,
                 "retries",
             ),
-            (
-                503,
-                "Shutdown",
-                0,
-                Unavailable,
-                Cause::Destination,
-                "retries",
-            ),
+            (503, "Shutdown", 0, Unavailable, Cause::Upstream, "retries"),
         ] {
             let response = Response {
                 status,

@@ -1,4 +1,4 @@
-//! The HTTP client for one destination. It follows no redirect and uses no proxy.
+//! The HTTP client for one upstream. It follows no redirect and uses no proxy.
 
 use std::error::Error;
 use std::net::{SocketAddr, ToSocketAddrs as _};
@@ -42,7 +42,7 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(2);
 const RESPONSE_BYTES_MAX: u16 = 32 << 10;
 /// Time after which an unused connection is closed: before a NAT drops it.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(200);
-/// Maximum number of unused connections to one destination. HTTP/2 needs only one.
+/// Maximum number of unused connections to one upstream. HTTP/2 needs only one.
 const IDLE_CONNECTIONS_MAX: usize = 4;
 /// Time without a frame after which a request causes a ping, which finds a dead connection.
 const PING_AFTER: Duration = Duration::from_secs(5);
@@ -55,7 +55,7 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(60 * 60);
 type BoxError = Box<dyn Error + Send + Sync>;
 type BoxFuture<T> = Pin<Box<dyn Future<Output = Result<T, BoxError>> + Send>>;
 
-/// Creates the clients of all destinations.
+/// Creates the clients of all upstreams.
 pub struct Clients {
     /// For the URLs of the configuration: only HTTP/2, to any address.
     configured: Connector,
@@ -93,7 +93,7 @@ impl Clients {
         })
     }
 
-    /// A client with connections of its own. `is_guarded`: a user has named the destination.
+    /// A client with connections of its own. `is_guarded`: a user has named the upstream.
     pub fn create(&self, is_guarded: bool) -> HttpClient {
         let connector = if is_guarded {
             &self.guarded
@@ -115,7 +115,7 @@ impl Clients {
     }
 }
 
-/// The connections to one destination. They are closed when it is dropped.
+/// The connections to one upstream. They are closed when it is dropped.
 pub struct HttpClient(Client<Connector, Body>);
 
 impl HttpClient {
@@ -160,7 +160,7 @@ pub fn unreachable(provider: &str, cause: &str) -> SendError {
         "cannot reach {provider}; the node retries for 24 hours; check its DNS, its firewall and \
          its CAs: {cause}"
     );
-    SendError::new(Outcome::Unavailable, Cause::Destination, message)
+    SendError::new(Outcome::Unavailable, Cause::Upstream, message)
 }
 
 fn request_error(provider: &str, error: &anyhow::Error) -> SendError {

@@ -262,7 +262,7 @@ mod tests {
             (401, Some("THIRD_PARTY_AUTH_ERROR"), Rejected, Cause::Target),
             (401, None, Rejected, Cause::Key),
             (400, Some("INVALID_ARGUMENT"), Rejected, Cause::Target),
-            (429, Some("QUOTA_EXCEEDED"), Unavailable, Cause::Destination),
+            (429, Some("QUOTA_EXCEEDED"), Unavailable, Cause::Upstream),
         ] {
             let response = Response {
                 status,

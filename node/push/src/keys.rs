@@ -117,7 +117,7 @@ impl<K> KeyFile<K> {
             Some((key, _)) => Ok(key.clone()),
             None => Err(SendError::new(
                 Outcome::Unavailable,
-                Cause::Destination,
+                Cause::Upstream,
                 format!(
                     "the node cannot read {}; `carillon admin status` shows why",
                     self.name
@@ -202,7 +202,7 @@ pub fn jwt(
     Ok(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)))
 }
 
-/// The ES256 JWT of one destination.
+/// The ES256 JWT of one upstream.
 #[derive(Default)]
 pub struct JwtCache(Mutex<Option<CachedJwt>>);
 

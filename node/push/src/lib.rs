@@ -4,14 +4,14 @@
 //! This crate makes single attempts. Its caller stores the pending notifications, and retries them.
 //!
 //! Code map:
-//! - `providers`: [`Providers`], the entry point. `target`: push targets and their validation.
+//! - `providers`: [`Providers`], the entry point. `target`: the validation of push targets.
 //! - `payload`: the JSON of a notification, and its encryption.
 //! - `apns`, `fcm`, `web`, `webhook`: the request of each transport, and the meaning of its answers.
 //!   `outcome`: the form of that meaning.
 //! - `limiter`: requests in flight, and back-offs. `keys`: key files and their problems.
 //! - `client`: HTTP. `address`: the URLs and addresses that a user may name.
 //!
-//! Invariants: no destination or target waits for another one. No message or log line has a token,
+//! Invariants: no upstream or target waits for another one. No message or log line has a token,
 //! a Web Push URL or a key.
 
 mod address;
@@ -29,6 +29,5 @@ mod webhook;
 
 pub use crate::keys::KeyProblem;
 pub use crate::limiter::Wait;
-pub use crate::outcome::Attempt;
-pub use crate::providers::{Permit, Providers};
-pub use crate::target::{Address, Destination, Target, TargetError};
+pub use crate::providers::{Permit, Prepared, Providers};
+pub use crate::target::{TargetError, Upstream};

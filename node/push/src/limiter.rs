@@ -1,4 +1,4 @@
-//! Limits the requests in flight, and pauses destinations that fail, so that none delays another.
+//! Limits the requests in flight, and pauses upstreams that fail, so that none delays another.
 //!
 //! No I/O; the caller passes the time. Owner of the state: [`crate::Providers`], under a mutex that
 //! is held for one call. Invariant: the state grows only with the requests in flight, and with the
@@ -11,12 +11,12 @@ use tokio::time::Instant;
 
 use crate::client::IDLE_TIMEOUT;
 use crate::outcome::FailedUsers;
-use crate::target::Destination;
+use crate::target::Upstream;
 
 /// Maximum number of requests in flight for one target, and for one user.
 const TARGET_REQUESTS_MAX: usize = 2;
 const USER_REQUESTS_MAX: usize = 8;
-/// Bounds of a destination's window: its maximum number of requests in flight. Each response adds
+/// Bounds of an upstream's window: its maximum number of requests in flight. Each response adds
 /// one.
 const WINDOW_MIN: usize = 16;
 const WINDOW_MAX: usize = 256;
@@ -35,41 +35,41 @@ const BACK_OFF_MAX: Duration = Duration::from_secs(60);
 pub enum Wait {
     /// This target or its user has too many requests in flight. Other targets are not affected.
     TargetBusy,
-    /// The destination has too many requests in flight.
-    DestinationBusy,
-    /// The destination has failed, and gets no request before this time.
-    DestinationDown(Instant),
+    /// The upstream has too many requests in flight.
+    UpstreamBusy,
+    /// The upstream has failed, and gets no request before this time.
+    UpstreamDown(Instant),
 }
 
-/// What a request has shown about its destination.
+/// What a request has shown about its upstream.
 #[derive(Debug, Clone, Copy)]
 pub enum Health {
     /// Nothing: the request was cancelled, or never sent.
     Unknown,
-    /// The destination works, even if it has rejected the request.
+    /// The upstream works, even if it has rejected the request.
     Responded,
-    /// The destination may be down. It may have named a time for the retry.
+    /// The upstream may be down. It may have named a time for the retry.
     Failed(Option<Duration>),
 }
 
 /// One request.
 #[derive(Debug)]
 pub struct Ticket {
-    pub destination: Destination,
+    pub upstream: Upstream,
     pub user_id: String,
     pub device_id: String,
     pub started_at: Instant,
 }
 
-/// The state of all destinations. Each has a link `L`: its connections.
+/// The state of all upstreams. Each has a link `L`: its connections.
 pub struct Limiter<L> {
-    destinations: HashMap<Destination, DestinationState<L>>,
+    upstreams: HashMap<Upstream, UpstreamState<L>>,
     /// The device of each request in flight, by user.
     users: HashMap<String, Vec<String>>,
     web_in_flight: usize,
 }
 
-struct DestinationState<L> {
+struct UpstreamState<L> {
     link: L,
     in_flight: usize,
     window: usize,
@@ -81,14 +81,14 @@ struct DestinationState<L> {
     back_off: Option<(Instant, Duration)>,
 }
 
-fn is_web(destination: &Destination) -> bool {
-    matches!(destination, Destination::WebPush(_))
+fn is_web(upstream: &Upstream) -> bool {
+    matches!(upstream, Upstream::WebPush(_))
 }
 
 impl<L> Default for Limiter<L> {
     fn default() -> Self {
         Self {
-            destinations: HashMap::new(),
+            upstreams: HashMap::new(),
             users: HashMap::new(),
             web_in_flight: 0,
         }
@@ -98,11 +98,11 @@ impl<L> Default for Limiter<L> {
 impl<L: Clone> Limiter<L> {
     /// Checks whether the limits allow a request.
     pub fn check(&self, ticket: &Ticket) -> Result<(), Wait> {
-        let state = self.destinations.get(&ticket.destination);
+        let state = self.upstreams.get(&ticket.upstream);
         if let Some((until, _)) = state.and_then(|state| state.back_off)
             && ticket.started_at < until
         {
-            return Err(Wait::DestinationDown(until));
+            return Err(Wait::UpstreamDown(until));
         }
         let (in_flight, window, has_responded) = state.map_or((0, WINDOW_MIN, false), |state| {
             (state.in_flight, state.window, state.has_responded)
@@ -114,8 +114,8 @@ impl<L: Clone> Limiter<L> {
             WEB_REQUESTS_RESERVED
         };
         let free = WEB_REQUESTS_MAX.saturating_sub(self.web_in_flight + reserved);
-        if in_flight >= window || (is_web(&ticket.destination) && in_flight >= free) {
-            return Err(Wait::DestinationBusy);
+        if in_flight >= window || (is_web(&ticket.upstream) && in_flight >= free) {
+            return Err(Wait::UpstreamBusy);
         }
         if let Some(devices) = self.users.get(&ticket.user_id) {
             let of_target = devices.iter().filter(|id| **id == ticket.device_id).count();
@@ -126,11 +126,11 @@ impl<L: Clone> Limiter<L> {
         Ok(())
     }
 
-    /// Counts a request, and returns the link of its destination. [`Self::end`] must follow.
+    /// Counts a request, and returns the link of its upstream. [`Self::end`] must follow.
     pub fn begin(&mut self, ticket: &Ticket, new_link: impl FnOnce() -> L) -> L {
         let now = ticket.started_at;
-        let entry = self.destinations.entry(ticket.destination.clone());
-        let state = entry.or_insert_with(|| DestinationState {
+        let entry = self.upstreams.entry(ticket.upstream.clone());
+        let state = entry.or_insert_with(|| UpstreamState {
             link: new_link(),
             in_flight: 0,
             window: WINDOW_MIN,
@@ -145,7 +145,7 @@ impl<L: Clone> Limiter<L> {
         }
         state.used_at = now;
         state.in_flight += 1;
-        self.web_in_flight += usize::from(is_web(&ticket.destination));
+        self.web_in_flight += usize::from(is_web(&ticket.upstream));
         let devices = self.users.entry(ticket.user_id.clone()).or_default();
         devices.push(ticket.device_id.clone());
         state.link.clone()
@@ -153,7 +153,7 @@ impl<L: Clone> Limiter<L> {
 
     /// Records the end of a request.
     pub fn end(&mut self, ticket: &Ticket, health: Health, now: Instant) {
-        self.web_in_flight -= usize::from(is_web(&ticket.destination));
+        self.web_in_flight -= usize::from(is_web(&ticket.upstream));
         if let Some(devices) = self.users.get_mut(&ticket.user_id) {
             if let Some(index) = devices.iter().position(|id| *id == ticket.device_id) {
                 devices.swap_remove(index);
@@ -162,29 +162,29 @@ impl<L: Clone> Limiter<L> {
                 self.users.remove(&ticket.user_id);
             }
         }
-        if let Some(state) = self.destinations.get_mut(&ticket.destination) {
+        if let Some(state) = self.upstreams.get_mut(&ticket.upstream) {
             state.in_flight -= 1;
             state.record(ticket, health, now);
         }
-        if self.destinations.len() > IDLE_HOSTS_MAX {
+        if self.upstreams.len() > IDLE_HOSTS_MAX {
             self.evict();
         }
     }
 
     /// Evicts the idle host with the oldest request, if too many are idle.
     fn evict(&mut self) {
-        let all = self.destinations.iter();
-        let idle = all.filter(|(destination, state)| is_web(destination) && state.in_flight == 0);
+        let all = self.upstreams.iter();
+        let idle = all.filter(|(upstream, state)| is_web(upstream) && state.in_flight == 0);
         if idle.clone().count() > IDLE_HOSTS_MAX
             && let Some((oldest, _)) = idle.min_by_key(|(_, state)| state.used_at)
         {
             let oldest = oldest.clone();
-            self.destinations.remove(&oldest);
+            self.upstreams.remove(&oldest);
         }
     }
 }
 
-impl<L> DestinationState<L> {
+impl<L> UpstreamState<L> {
     fn record(&mut self, ticket: &Ticket, health: Health, now: Instant) {
         match health {
             Health::Unknown => {}
@@ -218,7 +218,7 @@ mod tests {
 
     fn ticket(host: usize, user: usize, started_at: Instant) -> Ticket {
         Ticket {
-            destination: Destination::WebPush(host.to_string()),
+            upstream: Upstream::WebPush(host.to_string()),
             user_id: user.to_string(),
             device_id: format!("at-{host}"),
             started_at,
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_of_several_users_pause_only_their_destination() {
+    fn failures_of_several_users_pause_only_their_upstream() {
         let (mut limiter, mut now) = (Limiter::default(), Instant::now());
         for user in [1, 1, 1, 2, 2] {
             attempt(&mut limiter, &ticket(0, user, now), Health::Failed(None));
@@ -248,7 +248,7 @@ mod tests {
             let until = now + Duration::from_secs(length_s);
             assert_eq!(
                 limiter.check(&ticket(0, 4, now)),
-                Err(Wait::DestinationDown(until))
+                Err(Wait::UpstreamDown(until))
             );
             assert_eq!(limiter.check(&ticket(1, 4, now)), Ok(()));
             now = until;
@@ -284,7 +284,7 @@ mod tests {
         assert!(begun.len() < WEB_REQUESTS_MAX, "{}", begun.len());
         assert_eq!(
             limiter.check(&ticket(1, 9_000, now)),
-            Err(Wait::DestinationBusy)
+            Err(Wait::UpstreamBusy)
         );
         assert_eq!(limiter.check(&ticket(0, 9_000, now)), Ok(()));
         for ticket in &begun {
@@ -293,7 +293,7 @@ mod tests {
         for host in 0..1_000 {
             attempt(&mut limiter, &ticket(host, host, now), Health::Failed(None));
         }
-        assert_eq!(limiter.destinations.len(), IDLE_HOSTS_MAX);
+        assert_eq!(limiter.upstreams.len(), IDLE_HOSTS_MAX);
         assert_eq!((limiter.users.len(), limiter.web_in_flight), (0, 0));
     }
 }

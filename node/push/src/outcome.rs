@@ -2,30 +2,21 @@
 
 use std::time::Duration;
 
-use carillon_proto::v1::{self, push_result::Outcome};
+use carillon_core::TimestampMs;
+use carillon_core::push::{self, PushResult, RESULT_MESSAGE_BYTES_MAX};
+use carillon_core::text::Text;
+use carillon_proto::v1::push_result::Outcome;
 
-/// Maximum length of `PushResult.message`, in bytes.
-const MESSAGE_BYTES_MAX: usize = 512;
 /// Maximum length of an error code of a provider, in bytes.
 const CODE_BYTES_MAX: usize = 64;
-
-/// The result of one attempt to send a notification.
-#[derive(Debug, Clone)]
-pub struct Attempt {
-    /// The outcome, and its cause. Retry after `UNAVAILABLE`. Delete the target after
-    /// `UNREGISTERED`, unless the device has set it again meanwhile.
-    pub result: v1::PushResult,
-    /// With `UNAVAILABLE`: the minimum time until the retry, if the provider has named one.
-    pub retry_after: Option<Duration>,
-}
 
 /// What a failure says something about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cause {
     /// Only this target or notification.
     Target,
-    /// Perhaps the destination as a whole.
-    Destination,
+    /// Perhaps the upstream as a whole.
+    Upstream,
     /// The cluster's key. No user can cause this answer.
     Key,
     /// The cluster's key, or a target that belongs to another key.
@@ -42,6 +33,8 @@ pub struct SendError {
     /// The cause, and what to do.
     pub message: String,
     pub retry_after: Option<Duration>,
+    /// Since when the provider no longer knows the device, if it says so.
+    pub unregistered_since: Option<TimestampMs>,
 }
 
 /// The HTTP status with which a provider has accepted a notification, or why it has not.
@@ -51,13 +44,14 @@ impl SendError {
     /// An error without a response.
     pub fn new(outcome: Outcome, cause: Cause, message: impl Into<String>) -> Self {
         let mut message = message.into();
-        message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
+        message.truncate(message.floor_char_boundary(RESULT_MESSAGE_BYTES_MAX));
         Self {
             outcome,
             cause,
             status: 0,
             message,
             retry_after: None,
+            unregistered_since: None,
         }
     }
 
@@ -67,26 +61,29 @@ impl SendError {
     }
 }
 
-impl Attempt {
-    pub(crate) fn new(sent: SendResult, attempted_at_ms: i64) -> Self {
-        let (outcome, status, message, retry_after) = match sent {
-            Ok(status) => (Outcome::Accepted, status, String::new(), None),
-            Err(error) => (
-                error.outcome,
-                error.status,
-                error.message,
-                error.retry_after,
-            ),
-        };
-        Self {
-            result: v1::PushResult {
-                outcome: outcome.into(),
-                status: status.into(),
-                message,
-                attempted_at_ms,
-            },
-            retry_after: retry_after.filter(|_| outcome == Outcome::Unavailable),
+/// The result of an attempt that began `at` a time.
+pub fn result(sent: SendResult, at: TimestampMs) -> PushResult {
+    let (outcome, status, message) = match sent {
+        Ok(status) => (push::Outcome::Accepted, status, Text::default()),
+        Err(error) => {
+            let retry_after_ms = error.retry_after.unwrap_or_default().as_millis();
+            let outcome = match error.outcome {
+                Outcome::Unavailable => push::Outcome::Unavailable {
+                    retry_after_ms: u32::try_from(retry_after_ms).unwrap_or(u32::MAX),
+                },
+                Outcome::Unregistered => push::Outcome::Unregistered {
+                    since: error.unregistered_since,
+                },
+                _ => push::Outcome::Rejected,
+            };
+            (outcome, error.status, Text::cut(&error.message))
         }
+    };
+    PushResult {
+        outcome,
+        status,
+        message,
+        at,
     }
 }
 
@@ -98,7 +95,7 @@ pub fn usual_meaning(status: u16) -> Meaning {
     match status {
         408 | 429 | 500.. => (
             Outcome::Unavailable,
-            Cause::Destination,
+            Cause::Upstream,
             "the provider is overloaded or has failed; the node retries for 24 hours",
         ),
         300..400 => (
@@ -150,7 +147,7 @@ impl Response {
 }
 
 /// Counts the users whose attempts have failed since the last success. One user can make their own
-/// attempts fail, so only the failures of several say something about a key or a destination.
+/// attempts fail, so only the failures of several say something about a key or an upstream.
 #[derive(Debug, Default)]
 pub struct FailedUsers(Vec<String>);
 

@@ -11,11 +11,10 @@ use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use carillon_core::push::Destination;
 use carillon_proto::json;
 use carillon_proto::v1::{self, notification::Kind};
 use prost_reflect::{DynamicMessage, MessageDescriptor};
-
-use crate::target::Target;
 
 /// Time for which a provider keeps a notification for a device that is offline.
 pub const TIME_TO_LIVE: Duration = Duration::from_secs(24 * 60 * 60);
@@ -47,7 +46,7 @@ pub struct Payload {
 
 impl Payload {
     /// Cuts the notification to its maximum size, and encrypts it for the target.
-    pub fn new(target: &Target, notification: &v1::Notification) -> anyhow::Result<Self> {
+    pub fn new(target: &Destination, notification: &v1::Notification) -> anyhow::Result<Self> {
         let json = to_json(notification.clone())?;
         let encrypted = PrivateKey::generate(&ECDH_P256).and_then(|own| {
             let mut salt = [0; 16];

@@ -8,6 +8,9 @@ use bytes::Bytes;
 use carillon_base::{clock, grid};
 use carillon_config::push::{AllowedHosts, PushConfig};
 use carillon_config::{WebhookEventKind, WebhooksConfig};
+use carillon_core::push::{Address, Destination, PushResult};
+use carillon_core::records::PushTargetRecord;
+use carillon_core::{DeviceId, UserId};
 use carillon_proto::v1;
 use carillon_webhooks::client::WebhookClient;
 use carillon_webhooks::events;
@@ -20,9 +23,9 @@ use crate::client::{Clients, HttpClient};
 use crate::fcm::Fcm;
 use crate::keys::{JwtCache, KeyProblem};
 use crate::limiter::{Health, Limiter, Ticket, Wait};
-use crate::outcome::{Attempt, Cause, SendError, SendResult};
+use crate::outcome::{self, Cause, SendError, SendResult};
 use crate::payload::Payload;
-use crate::target::{Address, Destination, Target, TargetError};
+use crate::target::{self, TargetError, Upstream};
 use crate::web::WebPush;
 use crate::{address, webhook};
 
@@ -42,7 +45,7 @@ pub struct Providers {
     releases: watch::Sender<()>,
 }
 
-/// The connections and the JWT of one destination. APNs binds a connection to one JWT.
+/// The connections and the JWT of one upstream. APNs binds a connection to one JWT.
 struct Link {
     client: HttpClient,
     jwt: JwtCache,
@@ -115,37 +118,43 @@ impl Providers {
         key.unwrap_or_default()
     }
 
-    /// Returns the target of a request, or `None` if the request deletes the target. The caller
-    /// validates `device_id`.
+    /// Returns the destination of a request, or `None` if the request deletes the target. The
+    /// caller validates `device_id`.
     ///
     /// # Errors
     /// If a field is invalid, or if the configuration lacks the transport.
     pub fn validate(
         &self,
         request: &v1::SetPushTargetRequest,
-    ) -> Result<Option<Target>, TargetError> {
-        let Some(target) = Target::parse(request, &self.allowed, clock::now().0)? else {
+    ) -> Result<Option<Destination>, TargetError> {
+        let Some(destination) = target::parse(request, &self.allowed)? else {
             return Ok(None);
         };
-        let is_configured = match target.address {
-            Address::Apns { .. } => self.apns.contains_key(&target.app_id),
-            Address::FcmFid(_) | Address::FcmToken(_) => self.fcm.contains_key(&target.app_id),
+        let app_id = destination.app_id.as_str();
+        let is_configured = match destination.address {
+            Address::Apns { .. } => self.apns.contains_key(app_id),
+            Address::FcmFid(_) | Address::FcmToken(_) => self.fcm.contains_key(app_id),
             Address::WebPush(_) => self.web.is_some(),
             Address::Webhook(_) => self.webhook.is_some(),
         };
         if is_configured {
-            Ok(Some(target))
+            Ok(Some(destination))
         } else {
-            Err(TargetError::NotConfigured(not_configured(&target)))
+            Err(TargetError::NotConfigured(not_configured(&destination)))
         }
     }
 
-    /// Reserves one request to a user's target. It never waits.
+    /// Reserves one request to the target of a device. It never waits.
     ///
     /// # Errors
-    /// If the target or its destination is busy or down. Continue with other targets.
-    pub fn reserve(self: &Arc<Self>, user_id: &str, target: &Target) -> Result<Permit, Wait> {
-        let ticket = ticket(user_id, target);
+    /// If the target or its upstream is busy or down. Continue with other targets.
+    pub fn reserve(
+        self: &Arc<Self>,
+        user: &UserId,
+        device: &DeviceId,
+        target: &PushTargetRecord,
+    ) -> Result<Permit, Wait> {
+        let ticket = ticket(user, device, target);
         let mut limiter = self.limiter.lock();
         limiter.check(&ticket)?;
         Ok(self.begin(&mut limiter, ticket, target))
@@ -153,8 +162,14 @@ impl Providers {
 
     /// Like [`Self::reserve`], but ignores limits and back-offs, to show what the provider answers
     /// now. The caller limits the number of these permits.
-    pub fn reserve_for_test(self: &Arc<Self>, user_id: &str, target: &Target) -> Permit {
-        self.begin(&mut self.limiter.lock(), ticket(user_id, target), target)
+    pub fn reserve_for_test(
+        self: &Arc<Self>,
+        user: &UserId,
+        device: &DeviceId,
+        target: &PushTargetRecord,
+    ) -> Permit {
+        let ticket = ticket(user, device, target);
+        self.begin(&mut self.limiter.lock(), ticket, target)
     }
 
     /// A receiver that changes whenever a permit ends. Then a [`Wait`] may have ended, too.
@@ -166,10 +181,10 @@ impl Providers {
         self: &Arc<Self>,
         limiter: &mut Limiter<Arc<Link>>,
         ticket: Ticket,
-        target: &Target,
+        target: &PushTargetRecord,
     ) -> Permit {
         let link = limiter.begin(&ticket, || {
-            let is_guarded = matches!(ticket.destination, Destination::WebPush(_));
+            let is_guarded = matches!(ticket.upstream, Upstream::WebPush(_));
             Arc::new(Link {
                 client: self.clients.create(is_guarded),
                 jwt: JwtCache::default(),
@@ -185,25 +200,25 @@ impl Providers {
     }
 }
 
-fn ticket(user_id: &str, target: &Target) -> Ticket {
+fn ticket(user: &UserId, device: &DeviceId, target: &PushTargetRecord) -> Ticket {
     Ticket {
-        destination: target.destination(),
-        user_id: user_id.to_owned(),
-        device_id: target.device_id.clone(),
+        upstream: Upstream::of(&target.destination),
+        user_id: user.as_str().to_owned(),
+        device_id: device.as_str().to_owned(),
         started_at: Instant::now(),
     }
 }
 
 /// Says what the configuration lacks for a target.
-fn not_configured(target: &Target) -> String {
+fn not_configured(destination: &Destination) -> String {
     let of_app = |provider: &str, section: &str| {
         format!(
             "the cluster has no {provider} key for the app id {:?}; check app_id, or add the app \
              with [push.apps.{section}] to the configuration",
-            target.app_id
+            destination.app_id
         )
     };
-    match target.address {
+    match destination.address {
         Address::Apns { .. } => of_app("APNs", "apns"),
         Address::FcmFid(_) | Address::FcmToken(_) => of_app("FCM", "fcm"),
         Address::WebPush(_) => {
@@ -221,50 +236,87 @@ pub struct Permit {
     providers: Arc<Providers>,
     link: Arc<Link>,
     ticket: Ticket,
-    target: Target,
+    target: PushTargetRecord,
     health: Health,
 }
 
-impl Permit {
-    /// Cuts and encrypts a notification, and makes one attempt to send it. Each request has a
-    /// timeout. The event of the webhook gets `history_generation`.
-    pub async fn send(
-        mut self,
-        notification: &v1::Notification,
-        history_generation: &str,
-    ) -> Attempt {
-        let attempted_at_ms = clock::now().0;
-        let sent = self.attempt(notification, history_generation).await;
-        self.health = match &sent {
-            Err(error) if error.cause == Cause::Destination => Health::Failed(error.retry_after),
+/// A request whose payload is encrypted.
+pub struct Prepared {
+    permit: Permit,
+    payload: Result<Payload, SendError>,
+    created_at_ms: i64,
+}
+
+impl Prepared {
+    /// Makes one attempt. Each request has a timeout. The event of the webhook gets
+    /// `history_generation`.
+    pub async fn send(self, history_generation: &str) -> PushResult {
+        let at = clock::now();
+        let Self {
+            mut permit,
+            payload,
+            created_at_ms,
+        } = self;
+        let sent = match payload {
+            Ok(payload) => {
+                permit
+                    .attempt(payload, created_at_ms, history_generation)
+                    .await
+            }
+            Err(error) => Err(error),
+        };
+        permit.health = match &sent {
+            Err(error) if error.cause == Cause::Upstream => Health::Failed(error.retry_after),
             Err(error) if error.status == 0 => Health::Unknown,
             _ => Health::Responded,
         };
-        Attempt::new(sent, attempted_at_ms)
+        outcome::result(sent, at)
+    }
+}
+
+impl Permit {
+    /// Cuts and encrypts a notification. Call it on a blocking thread for more than a few.
+    pub fn prepare(self, notification: &v1::Notification) -> Prepared {
+        let payload = Payload::new(&self.target.destination, notification).map_err(|error| {
+            SendError::rejected(format!("cannot encode the notification: {error:#}"))
+        });
+        Prepared {
+            permit: self,
+            payload,
+            created_at_ms: notification.created_at_ms,
+        }
     }
 
-    async fn attempt(&self, notification: &v1::Notification, generation: &str) -> SendResult {
+    /// Calls [`Self::prepare`] and [`Prepared::send`].
+    pub async fn send(
+        self,
+        notification: &v1::Notification,
+        history_generation: &str,
+    ) -> PushResult {
+        self.prepare(notification).send(history_generation).await
+    }
+
+    async fn attempt(&self, payload: Payload, at_ms: i64, generation: &str) -> SendResult {
         let (providers, target, user_id) = (&self.providers, &self.target, &self.ticket.user_id);
-        let payload = Payload::new(target, notification).map_err(|error| {
-            SendError::rejected(format!("cannot encode the notification: {error:#}"))
-        })?;
-        if payload.is_clear && !target.accepts_clear() {
+        let destination = &target.destination;
+        let app_id = destination.app_id.as_str();
+        if payload.is_clear && !destination.address.can_clear() {
             return Err(SendError::rejected("Web Push carries no CLEAR"));
         }
         // The configuration may have changed since the device set the target.
-        let missing = || SendError::rejected(not_configured(target));
+        let missing = || SendError::rejected(not_configured(destination));
         let link = (&self.link.client, &self.link.jwt);
-        match &target.address {
-            Address::Apns { token, sandbox } => {
-                let apns = providers.apns.get(&target.app_id).ok_or_else(missing)?;
-                let (key, address) = (apns.key.current()?, (token.as_str(), *sandbox));
+        match &destination.address {
+            Address::Apns { token, is_sandbox } => {
+                let apns = providers.apns.get(app_id).ok_or_else(missing)?;
+                let (key, address) = (apns.key.current()?, (token.as_str(), *is_sandbox));
                 let sent = apns.send(link, &key, target, address, &payload).await;
                 apns.key.record(&key, user_id, &sent);
                 sent
             }
             Address::FcmFid(id) | Address::FcmToken(id) => {
-                let fcm = providers.fcm.get(&target.app_id).ok_or_else(missing)?;
-                let is_fid = matches!(target.address, Address::FcmFid(_));
+                let fcm = providers.fcm.get(app_id).ok_or_else(missing)?;
+                let is_fid = matches!(destination.address, Address::FcmFid(_));
                 let address = (if is_fid { "fid" } else { "token" }, id.as_str());
                 let key = fcm.key.current()?;
                 let sent = fcm.send(link.0, &key, address, &payload).await;
@@ -273,7 +325,7 @@ impl Permit {
             }
             Address::WebPush(url) => {
                 let web = providers.web.as_ref().ok_or_else(missing)?;
-                let uri = address::parse_url(url, &providers.allowed)
+                let uri = address::parse_url(url.as_str(), &providers.allowed)
                     .map_err(|problem| SendError::rejected(format!("web_push_url {problem}")))?;
                 let key = web.key.current()?;
                 let sent = web.send(link, &key, uri, &payload).await;
@@ -284,13 +336,13 @@ impl Permit {
                 let client = providers.webhook.as_ref().ok_or_else(missing)?;
                 let created = v1::NotificationCreated {
                     user_id: user_id.clone(),
-                    device_id: target.device_id.clone(),
-                    app_id: target.app_id.clone(),
-                    webhook_token: token.clone(),
+                    device_id: self.ticket.device_id.clone(),
+                    app_id: app_id.to_owned(),
+                    webhook_token: token.as_str().to_owned(),
                     payload: payload.bytes.clone(),
                     silent: payload.is_clear,
                 };
-                let (subject, at_ms) = (&payload.collapse_id, notification.created_at_ms);
+                let subject = &payload.collapse_id;
                 let mut event = events::notification_created(created, subject, at_ms);
                 events::set_generation(&mut event, generation);
                 webhook::send(client, event).await

@@ -31,7 +31,7 @@ pub async fn send(client: &WebhookClient, event: v1::WebhookEvent) -> SendResult
         ),
         PostOutcome::Retry(_) => (
             Outcome::Unavailable,
-            Cause::Destination,
+            Cause::Upstream,
             "the node retries for 24 hours; check webhooks.url, the secret, and the backend's log",
         ),
     };

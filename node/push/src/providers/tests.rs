@@ -1,6 +1,7 @@
 use axum::Router;
 use axum::extract::Request;
-use carillon_proto::v1::push_result::Outcome;
+use carillon_core::push::Outcome;
+use carillon_core::{MessageId, TimestampMs};
 use carillon_proto::v1::set_push_target_request::Transport;
 use http::StatusCode;
 use tokio::net::TcpListener;
@@ -31,9 +32,24 @@ fn request(transport: Transport) -> v1::SetPushTargetRequest {
     }
 }
 
-fn web_target(providers: &Providers, url: String) -> Target {
-    let target = providers.validate(&request(Transport::WebPushUrl(url)));
-    target.expect("valid").expect("a target")
+fn web_target(providers: &Providers, url: String) -> PushTargetRecord {
+    let destination = providers.validate(&request(Transport::WebPushUrl(url)));
+    PushTargetRecord {
+        registration: MessageId::default(),
+        is_confirmed: true,
+        registered_at: TimestampMs(0),
+        destination: destination.expect("valid").expect("a target"),
+        last_result: None,
+    }
+}
+
+fn reserve(
+    providers: &Arc<Providers>,
+    user_id: &str,
+    target: &PushTargetRecord,
+) -> Result<Permit, Wait> {
+    let user = UserId::copied(user_id).expect("valid");
+    providers.reserve(&user, &DeviceId::copied("phone").expect("valid"), target)
 }
 
 /// Starts a host that answers with the status in the path, or else never. Returns its port.
@@ -54,8 +70,8 @@ async fn host() -> u16 {
     port
 }
 
-async fn send(providers: &Arc<Providers>, user_id: &str, target: &Target) -> Attempt {
-    let permit = providers.reserve(user_id, target).expect("a permit");
+async fn send(providers: &Arc<Providers>, user_id: &str, target: &PushTargetRecord) -> PushResult {
+    let permit = reserve(providers, user_id, target).expect("a permit");
     permit.send(&v1::Notification::default(), "").await
 }
 
@@ -107,20 +123,22 @@ fn invalid_target_names_its_field() {
 async fn answers_for_single_targets_do_not_pause_their_host() {
     let (providers, port) = (providers("127.0.0.1"), host().await);
     let target = |path: &str| web_target(&providers, format!("http://127.0.0.1:{port}/{path}"));
-    let permit = providers.reserve("eve", &target("hang")).expect("a permit");
+    let permit = reserve(&providers, "eve", &target("hang")).expect("a permit");
     let hanging = tokio::spawn(async move { permit.send(&v1::Notification::default(), "").await });
+    let unavailable = Outcome::Unavailable {
+        retry_after_ms: 7_000,
+    };
     for (status, outcome) in [
-        (507, Outcome::Unavailable),
+        (507, unavailable),
         (307, Outcome::Rejected),
         (403, Outcome::Rejected),
-        (410, Outcome::Unregistered),
+        (410, Outcome::Unregistered { since: None }),
         (200, Outcome::Accepted),
     ] {
         for user_id in ["ann", "bob", "carol", "dave"] {
-            let Attempt { result, .. } =
-                send(&providers, user_id, &target(&status.to_string())).await;
+            let result = send(&providers, user_id, &target(&status.to_string())).await;
             assert_eq!(
-                (result.status, result.outcome()),
+                (result.status, result.outcome),
                 (status, outcome),
                 "{result:?}"
             );
@@ -129,10 +147,10 @@ async fn answers_for_single_targets_do_not_pause_their_host() {
     assert!(providers.problems().is_empty());
     for user_id in ["ann", "bob", "carol"] {
         let attempt = send(&providers, user_id, &target("503")).await;
-        assert_eq!(attempt.retry_after, Some(Duration::from_secs(7)));
+        assert_eq!(attempt.outcome, unavailable);
     }
-    let wait = providers.reserve("dave", &target("200")).err();
-    assert!(matches!(wait, Some(Wait::DestinationDown(_))), "{wait:?}");
+    let wait = reserve(&providers, "dave", &target("200")).err();
+    assert!(matches!(wait, Some(Wait::UpstreamDown(_))), "{wait:?}");
     hanging.abort();
 }
 
@@ -141,10 +159,10 @@ async fn name_of_a_private_address_gets_no_connection() {
     let providers = providers("127.0.0.2");
     for host in ["localhost", "0x7f000001"] {
         let target = web_target(&providers, format!("https://{host}:1/a"));
-        let Attempt { result, .. } = send(&providers, "eve", &target).await;
-        assert_eq!(result.outcome(), Outcome::Rejected, "{result:?}");
+        let result = send(&providers, "eve", &target).await;
+        assert_eq!(result.outcome, Outcome::Rejected, "{result:?}");
         assert!(
-            result.message.contains("allowed_private_hosts"),
+            result.message.as_str().contains("allowed_private_hosts"),
             "{result:?}"
         );
     }

@@ -62,6 +62,7 @@ use carillon_jobs::backup::{Archive, run_log_archiver, run_roles};
 use carillon_jobs::webhooks::{WebhookMetrics, Webhooks};
 use carillon_peer::Peers;
 use carillon_proto::admin::PlacementSummary;
+use carillon_push::Providers;
 use carillon_raft::{Group, GroupRegistry, LINK_BUFFER_BYTES_DEFAULT, Links};
 use carillon_routing::calls::PeerCalls;
 use carillon_routing::cluster::Cluster;
@@ -113,6 +114,7 @@ pub struct Node {
     services: Services,
     gateway: Arc<Gateway>,
     webhooks: Option<Arc<Webhooks>>,
+    providers: Option<Arc<Providers>>,
     identity: Arc<Identity>,
     watermarks: Arc<Watermarks>,
     security: Arc<Security>,
@@ -161,6 +163,7 @@ carillon_base::shareable! {
         services,
         gateway,
         webhooks,
+        providers,
         identity,
         watermarks,
         security,
@@ -409,6 +412,11 @@ impl Node {
         let media = config.media.as_ref();
         let media = media.map(|media| Media::open(media, config.listen.http, &mut metrics));
         let media = media.transpose().context("configuration section [media]")?;
+        let push = config.push.as_ref();
+        let providers = push.map(|push| Providers::load(push, config.webhooks.as_ref()));
+        let providers = providers
+            .transpose()
+            .context("configuration section [push]")?;
         let gateway = Gateway::new(GatewayOptions {
             node_id: config.node(),
             limits: limits(&config)?,
@@ -491,6 +499,7 @@ impl Node {
             },
             gateway,
             webhooks,
+            providers,
             disk_monitor,
             media,
             archive,
@@ -563,6 +572,9 @@ impl Node {
         tokio::spawn(self.disk_monitor.clone().run());
         tokio::spawn(data::exit_when_deleted(self.config.data_dir.clone()));
         tokio::spawn(self.security.clone().watch_files());
+        if let Some(providers) = self.providers.clone() {
+            tokio::spawn(providers.watch_files());
+        }
         let store = self.flusher.store().clone();
         tokio::spawn(flush::compact_within(self.disk_monitor.clone(), store));
         tokio::spawn(flush::run(
