@@ -72,6 +72,21 @@ impl Pending {
         self.record.custom.as_ref().map(|(_, content)| content)
     }
 
+    /// The time of its last news, or of the last change of what is unread.
+    pub fn changed_at(&self) -> TimestampMs {
+        self.record.changed_at
+    }
+
+    /// The number of targets that are due. A decision has at most as many sends.
+    pub fn due_targets(&self) -> usize {
+        let checks = self
+            .record
+            .targets
+            .iter()
+            .filter_map(TargetProgress::next_check);
+        checks.filter(|at| *at <= self.at).count()
+    }
+
     /// Decides for the targets that were due when the state was read.
     ///
     /// `found` is the answer to [`Pending::source_query`]. `active` has the user's active devices,

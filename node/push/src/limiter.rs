@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use carillon_core::notifications::Priority;
 use tokio::time::Instant;
 
 use crate::client::IDLE_TIMEOUT;
@@ -29,6 +30,8 @@ const IDLE_HOSTS_MAX: usize = 128;
 /// Bounds of a back-off, which doubles.
 const BACK_OFF_MIN: Duration = Duration::from_secs(1);
 const BACK_OFF_MAX: Duration = Duration::from_secs(60);
+/// Time after a back-off for which its upstream still counts as down. A retry comes within it.
+const OUTAGE_TTL: Duration = Duration::from_secs(6 * 60);
 
 /// Why a notification cannot be sent now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,6 +61,7 @@ pub struct Ticket {
     pub upstream: Upstream,
     pub user_id: String,
     pub device_id: String,
+    pub priority: Priority,
     pub started_at: Instant,
 }
 
@@ -107,6 +111,12 @@ impl<L: Clone> Limiter<L> {
         let (in_flight, window, has_responded) = state.map_or((0, WINDOW_MIN, false), |state| {
             (state.in_flight, state.window, state.has_responded)
         });
+        // A post to many users leaves room for the notifications that go first.
+        let window = match ticket.priority {
+            Priority::Direct => window,
+            Priority::Group => window - window / 8,
+            Priority::Bulk => window - window / 4,
+        };
         // A host gets fewer requests than remain free, so slow hosts always leave some to others.
         let reserved = if has_responded {
             0
@@ -171,6 +181,20 @@ impl<L: Clone> Limiter<L> {
         }
     }
 
+    /// The upstreams whose back-off has reached its maximum. Leaves out hosts of Web Push, because
+    /// users name them.
+    pub fn outages(&self, now: Instant) -> Vec<Upstream> {
+        let is_down = |(until, length): (Instant, Duration)| {
+            length == BACK_OFF_MAX && now < until + OUTAGE_TTL
+        };
+        let all = self.upstreams.iter();
+        let down = all
+            .filter(|(upstream, state)| !is_web(upstream) && state.back_off.is_some_and(is_down));
+        let mut down: Vec<Upstream> = down.map(|(upstream, _)| upstream.clone()).collect();
+        down.sort_unstable();
+        down
+    }
+
     /// Evicts the idle host with the oldest request, if too many are idle.
     fn evict(&mut self) {
         let all = self.upstreams.iter();
@@ -221,6 +245,7 @@ mod tests {
             upstream: Upstream::WebPush(host.to_string()),
             user_id: user.to_string(),
             device_id: format!("at-{host}"),
+            priority: Priority::Direct,
             started_at,
         }
     }
@@ -256,6 +281,34 @@ mod tests {
         attempt(&mut limiter, &ticket(0, 4, now), Health::Responded);
         attempt(&mut limiter, &ticket(0, 3, now), Health::Failed(None));
         assert_eq!(limiter.check(&ticket(0, 4, now)), Ok(()));
+    }
+
+    #[test]
+    fn post_to_many_users_leaves_room_for_direct_messages() {
+        let (mut limiter, now) = (Limiter::default(), Instant::now());
+        let bulk = |user: usize| Ticket {
+            priority: Priority::Bulk,
+            ..ticket(0, user, now)
+        };
+        let begun = (0..100).filter(|user| begin(&mut limiter, &bulk(*user)).is_ok());
+        assert_eq!(begun.count(), 12);
+        assert_eq!(limiter.check(&ticket(0, 100, now)), Ok(()));
+    }
+
+    #[test]
+    fn only_configured_upstreams_have_outages() {
+        let (mut limiter, now) = (Limiter::default(), Instant::now());
+        for user in 0..3 {
+            let webhook = Ticket {
+                upstream: Upstream::Webhook,
+                ..ticket(0, user, now)
+            };
+            for failing in [webhook, ticket(0, user, now)] {
+                attempt(&mut limiter, &failing, Health::Failed(Some(BACK_OFF_MAX)));
+            }
+        }
+        assert_eq!(limiter.outages(now), [Upstream::Webhook]);
+        assert!(limiter.outages(now + BACK_OFF_MAX + OUTAGE_TTL).is_empty());
     }
 
     #[test]

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use carillon_base::{clock, grid};
 use carillon_config::push::{AllowedHosts, PushConfig};
 use carillon_config::{WebhookEventKind, WebhooksConfig};
+use carillon_core::notifications::Priority;
 use carillon_core::push::{Address, Destination, PushResult};
 use carillon_core::records::PushTargetRecord;
 use carillon_core::{DeviceId, UserId};
@@ -112,6 +113,11 @@ impl Providers {
         web.chain(apns).chain(fcm).flatten().collect()
     }
 
+    /// The configured upstreams that keep failing.
+    pub fn outages(&self) -> Vec<Upstream> {
+        self.limiter.lock().outages(Instant::now())
+    }
+
     /// The public key for subscriptions of Web Push; empty without a usable key.
     pub fn web_push_public_key(&self) -> Bytes {
         let key = self.web.as_ref().and_then(WebPush::public_key);
@@ -153,8 +159,9 @@ impl Providers {
         user: &UserId,
         device: &DeviceId,
         target: &PushTargetRecord,
+        priority: Priority,
     ) -> Result<Permit, Wait> {
-        let ticket = ticket(user, device, target);
+        let ticket = ticket(user, device, target, priority);
         let mut limiter = self.limiter.lock();
         limiter.check(&ticket)?;
         Ok(self.begin(&mut limiter, ticket, target))
@@ -168,7 +175,7 @@ impl Providers {
         device: &DeviceId,
         target: &PushTargetRecord,
     ) -> Permit {
-        let ticket = ticket(user, device, target);
+        let ticket = ticket(user, device, target, Priority::Direct);
         self.begin(&mut self.limiter.lock(), ticket, target)
     }
 
@@ -200,11 +207,17 @@ impl Providers {
     }
 }
 
-fn ticket(user: &UserId, device: &DeviceId, target: &PushTargetRecord) -> Ticket {
+fn ticket(
+    user: &UserId,
+    device: &DeviceId,
+    target: &PushTargetRecord,
+    priority: Priority,
+) -> Ticket {
     Ticket {
         upstream: Upstream::of(&target.destination),
         user_id: user.as_str().to_owned(),
         device_id: device.as_str().to_owned(),
+        priority,
         started_at: Instant::now(),
     }
 }

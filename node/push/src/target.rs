@@ -1,5 +1,7 @@
 //! The validation of push targets, and their upstreams.
 
+use std::fmt;
+
 use aws_lc_rs::agreement::{ECDH_P256, ParsedPublicKey, UnparsedPublicKey};
 use bytes::Bytes;
 use carillon_config::push::AllowedHosts;
@@ -51,6 +53,20 @@ pub enum TargetError {
 
 fn invalid(field: &'static str, problem: &'static str) -> TargetError {
     TargetError::Invalid { field, problem }
+}
+
+impl fmt::Display for Upstream {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Apns { app_id, sandbox } => {
+                let environment = if *sandbox { " (sandbox)" } else { "" };
+                write!(formatter, "APNs{environment} for {app_id}")
+            }
+            Self::Fcm(app_id) => write!(formatter, "FCM for {app_id}"),
+            Self::WebPush(origin) => write!(formatter, "Web Push at {origin}"),
+            Self::Webhook => formatter.write_str("the application backend"),
+        }
+    }
 }
 
 impl Upstream {

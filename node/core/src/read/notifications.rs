@@ -2,8 +2,8 @@
 
 use super::notification_sources::newest_in_blocks;
 use super::{
-    ContactFilter, LargeGroupSummaries, RowFilter, RowsQuery, contact, contacts_page, devices,
-    large_rows, rows_page, user_settings,
+    ContactFilter, LargeGroupSummaries, RowFilter, RowsQuery, UserRows, contact, contacts_page,
+    devices, large_rows, page_of, user_settings,
 };
 use crate::contacts::ContactState;
 use crate::decision::Pending;
@@ -228,10 +228,11 @@ pub fn summary_queries(view: &impl ReadView, user: &UserId) -> Vec<SummaryQuery>
     .collect()
 }
 
-/// The badge of a user's conversation list. Reads all rows of the user.
+/// The badge of a user's conversation list.
 pub fn badge(
     view: &impl ReadView,
     user: &UserId,
+    rows: &UserRows,
     large_group_summaries: &LargeGroupSummaries,
     now: TimestampMs,
 ) -> u64 {
@@ -243,5 +244,5 @@ pub fn badge(
         now,
         large_group_summaries,
     };
-    rows_page(view, user, &totals).badge
+    page_of(view, user, rows, &totals).badge
 }

@@ -3,7 +3,7 @@
 //! Has no state.
 
 use carillon_base::clock::now;
-use carillon_core::read::{self, LargeGroupSummaries, MissedMessagesPage, RowFilter, RowsQuery};
+use carillon_core::read::{self, LargeGroupSummaries, MissedMessagesPage};
 use carillon_core::view::ReadView;
 use carillon_core::webhooks::{TimelineId, WebhookPosition};
 use carillon_core::{ConversationId, UserId};
@@ -156,14 +156,7 @@ fn inbox(replica: &Replica, user: UserId, round: &mut Round) {
 /// The user's current badge number.
 fn badge(view: &impl ReadView, lists: &ConversationListCache, user: &UserId) -> u64 {
     let summaries = LargeGroupSummaries::default();
-    let totals = RowsQuery {
-        filter: RowFilter::All,
-        after: None,
-        limit: 0,
-        bytes_max: 0,
-        now: now(),
-        large_group_summaries: &summaries,
-    };
-    let page = lists.with_rows(view, user, |rows| read::page_of(view, user, rows, &totals));
-    page.badge
+    lists.with_rows(view, user, |rows| {
+        read::badge(view, user, rows, &summaries, now())
+    })
 }

@@ -49,7 +49,12 @@ fn reserve(
     target: &PushTargetRecord,
 ) -> Result<Permit, Wait> {
     let user = UserId::copied(user_id).expect("valid");
-    providers.reserve(&user, &DeviceId::copied("phone").expect("valid"), target)
+    providers.reserve(
+        &user,
+        &DeviceId::copied("phone").expect("valid"),
+        target,
+        Priority::Direct,
+    )
 }
 
 /// Starts a host that answers with the status in the path, or else never. Returns its port.

@@ -1,12 +1,15 @@
 //! The parts of notifications that the shards of conversations know: the message, and the unread
 //! counts of large groups.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use carillon_base::convert;
 use carillon_core::notifications::{NotificationKind, SourceQuery, SummaryQuery};
 use carillon_core::read::{self, NotificationSource};
 use carillon_core::records::{MessageRecord, Record};
 use carillon_core::view::ReadView;
+use carillon_core::{ConversationId, Seq};
 use carillon_proto::v1::notification::Kind;
 use carillon_proto::v1::system_message::Change;
 use carillon_proto::v1::text_style::Style;
@@ -18,6 +21,9 @@ use crate::query::{Answerable, QueryError};
 /// The maximum length of a notification's text, in bytes. A lock screen shows less.
 const TEXT_BYTES_MAX: usize = 1_000;
 
+/// The results of [`preview`]. All recipients of a message in one query share it.
+type Previews = BTreeMap<(ConversationId, Seq), (String, &'static str)>;
+
 fn decoded<R: Record>(query: &Bytes) -> Result<R, QueryError> {
     R::decode(query).map_err(|_| QueryError::Malformed)
 }
@@ -25,17 +31,22 @@ fn decoded<R: Record>(query: &Bytes) -> Result<R, QueryError> {
 impl Answerable for internal::NotificationSourcesQuery {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let mut answer = internal::NotificationSourcesAnswer::default();
+        let mut previews = Previews::new();
         for query in &self.queries {
             let query: SourceQuery = decoded(query)?;
             let source = read::notification_source(reader, &query);
-            let found = source.map(|source| notification(&query, source));
+            let found = source.map(|source| notification(&query, source, &mut previews));
             answer.notifications.push(found.unwrap_or_default());
         }
         Ok(answer)
     }
 }
 
-fn notification(query: &SourceQuery, source: NotificationSource) -> v1::Notification {
+fn notification(
+    query: &SourceQuery,
+    source: NotificationSource,
+    previews: &mut Previews,
+) -> v1::Notification {
     let (candidate, info) = (source.candidate, source.info);
     let kind = match candidate.kind {
         NotificationKind::Message => Kind::Message,
@@ -44,13 +55,18 @@ fn notification(query: &SourceQuery, source: NotificationSource) -> v1::Notifica
         NotificationKind::Support => Kind::Support,
         NotificationKind::Custom => Kind::Custom,
     };
-    let body = |record: MessageRecord| {
-        let expires = record.expires.is_some();
-        let body = convert::message(&query.conversation, candidate.seq, record).body?;
-        Some(preview(body, expires))
+    let shown = |record: MessageRecord| {
+        let known = previews.entry((query.conversation.clone(), candidate.seq));
+        let known = known.or_insert_with(|| {
+            let expires = record.expires.is_some();
+            let body = convert::message(&query.conversation, candidate.seq, record).body;
+            let (mut text, kind) = body.map(|body| preview(body, expires)).unwrap_or_default();
+            text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
+            (text, kind)
+        });
+        known.clone()
     };
-    let (mut text, attachment_kind) = source.message.and_then(body).unwrap_or_default();
-    text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
+    let (text, attachment_kind) = source.message.map(shown).unwrap_or_default();
     let sender_id = candidate.sender.map(|sender| sender.as_str().to_owned());
     v1::Notification {
         kind: kind.into(),

@@ -201,7 +201,14 @@ fn large_groups_notify_by_level_at_most_once_a_minute() {
         let summary = read::large_group_summary(&world.view, &group, &user, query.read_seq)?;
         Some((group, summary))
     });
-    let badge = read::badge(&world.view, &id("bo"), &summaries.collect(), world.now);
+    let rows = read::UserRows::read(&world.view, &id("bo"));
+    let badge = read::badge(
+        &world.view,
+        &id("bo"),
+        &rows,
+        &summaries.collect(),
+        world.now,
+    );
     assert_eq!(badge, 5);
 }
 
