@@ -260,6 +260,8 @@ pub struct MetricValues {
     pub deliveries_pending: u64,
     /// Age of the oldest event that the application backend has not accepted, in seconds.
     pub webhook_lag_seconds: u64,
+    /// Time for which the oldest due notification has waited for this node, in seconds.
+    pub notifications_lag_seconds: u64,
     /// Lag of the slowest replica of all shards whose leader is here, in log entries.
     pub replication_lag_entries_max: u64,
     /// Append streams opened to other replicas since the start.
@@ -346,7 +348,7 @@ impl MetricsPage {
 }
 
 fn register_gauges(registry: &mut Registry) -> Vec<(Gauge<u64, AtomicU64>, Read)> {
-    let described: [(&str, &str, Option<Unit>, Read); 21] = [
+    let described: [(&str, &str, Option<Unit>, Read); 22] = [
         ("replicas", "Replicas on this node", None, |o| o.replicas),
         (
             "shard_leaders",
@@ -377,6 +379,12 @@ fn register_gauges(registry: &mut Registry) -> Vec<(Gauge<u64, AtomicU64>, Read)
             "Age of the oldest event that the application backend has not accepted, in seconds",
             Some(Unit::Seconds),
             |o| o.webhook_lag_seconds,
+        ),
+        (
+            "notifications_lag",
+            "Time for which the oldest due notification has waited for this node, in seconds",
+            Some(Unit::Seconds),
+            |o| o.notifications_lag_seconds,
         ),
         (
             "replication_lag_entries_max",

@@ -4,11 +4,13 @@
 //! - [`backup`] creates and restores backups, writes the log archive, and runs standbys and
 //!   demotions.
 //! - [`webhooks`] sends events to the application backend.
+//! - [`notifications`] sends notifications to the providers of devices.
 //!
 //! The node's program starts the jobs. `carillon-peer` and `carillon-admin` call some of them for
 //! other nodes and for operators. Each module says which state it owns. All share [`JobContext`].
 
 pub mod backup;
+pub mod notifications;
 pub mod offload;
 pub mod webhooks;
 

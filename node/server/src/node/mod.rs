@@ -59,6 +59,7 @@ use carillon_gateway::limits::Limits;
 use carillon_gateway::{Features, Gateway, GatewayMetrics, GatewayOptions};
 use carillon_jobs::JobContext;
 use carillon_jobs::backup::{Archive, run_log_archiver, run_roles};
+use carillon_jobs::notifications::{NotificationContext, NotificationMetrics, Notifications};
 use carillon_jobs::webhooks::{WebhookMetrics, Webhooks};
 use carillon_peer::Peers;
 use carillon_proto::admin::PlacementSummary;
@@ -115,6 +116,7 @@ pub struct Node {
     gateway: Arc<Gateway>,
     webhooks: Option<Arc<Webhooks>>,
     providers: Option<Arc<Providers>>,
+    notifications: Option<Arc<Notifications>>,
     identity: Arc<Identity>,
     watermarks: Arc<Watermarks>,
     security: Arc<Security>,
@@ -164,6 +166,7 @@ carillon_base::shareable! {
         gateway,
         webhooks,
         providers,
+        notifications,
         identity,
         watermarks,
         security,
@@ -461,11 +464,27 @@ impl Node {
             ),
             None => None,
         };
-        let observers: Observers = webhooks
-            .clone()
-            .map(|webhooks| webhooks as Arc<dyn ShardObserver>)
-            .into_iter()
-            .collect();
+        let notifications = push.zip(providers.clone()).map(|(push, providers)| {
+            let context = NotificationContext {
+                providers,
+                replicas: replicas.clone(),
+                router: router.clone(),
+                cluster: cluster.clone(),
+                calls: calls.clone(),
+                sessions: gateway.live(),
+                metrics: NotificationMetrics::register(&mut metrics),
+            };
+            Notifications::new(push, context)
+        });
+        let observers = [
+            webhooks
+                .clone()
+                .map(|worker| worker as Arc<dyn ShardObserver>),
+            notifications
+                .clone()
+                .map(|worker| worker as Arc<dyn ShardObserver>),
+        ];
+        let observers: Observers = observers.into_iter().flatten().collect();
         let fanout = Fanout::new(
             config.raft.deferral_interval,
             cluster.clone(),
@@ -500,6 +519,7 @@ impl Node {
             gateway,
             webhooks,
             providers,
+            notifications,
             disk_monitor,
             media,
             archive,
@@ -574,6 +594,9 @@ impl Node {
         tokio::spawn(self.security.clone().watch_files());
         if let Some(providers) = self.providers.clone() {
             tokio::spawn(providers.watch_files());
+        }
+        if let Some(notifications) = self.notifications.clone() {
+            tokio::spawn(notifications.run());
         }
         let store = self.flusher.store().clone();
         tokio::spawn(flush::compact_within(self.disk_monitor.clone(), store));

@@ -34,6 +34,8 @@ const WRITE_TIME_MAX: Duration = Duration::from_secs(5);
 const LAG_MAX: Duration = Duration::from_secs(60);
 /// Maximum age of an event that the application backend has not accepted.
 const WEBHOOK_LAG_MAX: Duration = Duration::from_secs(300);
+/// Maximum time that a due notification waits for this node.
+const NOTIFICATION_LAG_MAX: Duration = Duration::from_secs(300);
 /// Minimum remaining lifetime of a certificate, in seconds.
 const CERTIFICATE_LIFETIME_S_MIN: i64 = 7 * 24 * 60 * 60;
 /// Maximum number of lost segments that a problem names.
@@ -170,6 +172,7 @@ impl Node {
         let node = self.config.node_id;
         let of_node = self.node_problems().into_iter().chain(self.job_problems());
         let mut problems: Vec<Problem> = of_node.flatten().collect();
+        problems.extend(self.push_problems());
         problems
             .iter_mut()
             .for_each(|problem| problem.node_ids = vec![node]);
@@ -307,6 +310,48 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
                 )
             }),
         ]
+    }
+
+    fn push_problems(&self) -> Vec<Problem> {
+        let (Some(providers), Some(notifications)) = (&self.providers, &self.notifications) else {
+            return Vec::new();
+        };
+        let mut problems = Vec::new();
+        for key in providers.problems() {
+            let action = "correct the key; then check it with carillon push test --user USER";
+            problems.push(Problem::new(
+                Kind::PushKeyInvalid,
+                Warning,
+                key.to_string(),
+                action,
+            ));
+        }
+        for upstream in providers.outages() {
+            let message = format!("notifications wait, because {upstream} keeps failing");
+            let action =
+                "carillon push test --user USER shows the cause; check the network to the provider";
+            problems.push(Problem::new(
+                Kind::NotificationBacklog,
+                Warning,
+                message,
+                action,
+            ));
+        }
+        let (node, lag) = (self.config.node_id, notifications.lag());
+        if lag > NOTIFICATION_LAG_MAX {
+            let message = format!(
+                "the notifications of node {node} are {}s behind",
+                lag.as_secs()
+            );
+            let action = "raise push.sends_per_s, or add nodes";
+            problems.push(Problem::new(
+                Kind::NotificationBacklog,
+                Warning,
+                message,
+                action,
+            ));
+        }
+        problems
     }
 
     fn lost_segments(&self) -> Option<Problem> {

@@ -195,6 +195,10 @@ impl Node {
             operations_in_flight: self.services.router.outstanding() as u64,
             deliveries_pending: self.services.fanout.undelivered(),
             webhook_lag_seconds: self.webhooks.as_ref().map_or(0, |all| all.lag().as_secs()),
+            notifications_lag_seconds: self
+                .notifications
+                .as_ref()
+                .map_or(0, |all| all.lag().as_secs()),
             replication_lag_entries_max: replicas.iter().map(lag).max().unwrap_or(0),
             append_streams: links.append_streams,
             link_frames: links.frames,

@@ -1,0 +1,228 @@
+//! Decides on a batch of pending notifications of one shard, records the attempts, and sends.
+//!
+//! Owner of the state: a task for each batch, and one for each send. Invariants: nothing is sent
+//! before the shard has accepted its attempt; no send waits for the provider of another one.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use carillon_base::clock;
+use carillon_core::command::BeginNotifications;
+use carillon_core::decision::{Decision, Outgoing, Pending};
+use carillon_core::{TimestampMs, UserId};
+use carillon_proto::v1;
+use carillon_push::{Permit, Prepared, Wait};
+use carillon_routing::notifications::{Source, Unanswered};
+use carillon_shard::Replica;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::due::Claim;
+use super::{COMMAND_TIMEOUT, Notifications, RETRY_INTERVAL, ROUND_INTERVAL, blocking};
+use super::{pace, payload};
+
+/// Maximum time that a notification waits in memory for a busy provider.
+const PERMIT_WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// A pending notification with its decision.
+struct Item {
+    claim: Claim,
+    pending: Pending,
+    decision: Decision,
+    /// What the conversation's shard has found.
+    source: Option<v1::Notification>,
+    /// One for each send of the decision, once they are reserved.
+    permits: Vec<Permit>,
+}
+
+/// A send whose attempt the shard has accepted.
+type Accepted = (Outgoing, Permit, v1::Notification);
+
+impl Notifications {
+    /// Runs the jobs of pending notifications. Those that have their permits go ahead of the others.
+    pub(super) async fn run_batch(
+        self: Arc<Self>,
+        replica: Arc<Replica>,
+        due: Vec<(Claim, Pending)>,
+    ) {
+        let mut waiting = self.decide(due).await;
+        let deadline = Instant::now() + PERMIT_WAIT_MAX;
+        let mut releases = self.context.providers.watch_releases();
+        loop {
+            let may_wait = Instant::now() < deadline;
+            let mut ready = Vec::new();
+            for mut item in std::mem::take(&mut waiting) {
+                if self.reserve(&mut item, may_wait) {
+                    ready.push(item);
+                } else {
+                    waiting.push(item);
+                }
+            }
+            if !ready.is_empty() {
+                tokio::spawn(self.clone().begin(replica.clone(), ready));
+            }
+            if waiting.is_empty() {
+                return;
+            }
+            // Without this pause, each released permit would cause a log entry of its own.
+            sleep(ROUND_INTERVAL).await;
+            let _ = timeout_at(deadline, releases.changed()).await;
+        }
+    }
+
+    async fn decide(&self, due: Vec<(Claim, Pending)>) -> Vec<Item> {
+        let (claims, all): (Vec<Claim>, Vec<Pending>) = due.into_iter().unzip();
+        let (sources, active) = tokio::join!(self.sources(&all), self.active_devices(&all));
+        let mut items = Vec::new();
+        let answers = sources.into_iter().zip(active);
+        for ((claim, pending), (found, active)) in claims.into_iter().zip(all).zip(answers) {
+            let (decision, source) = match found {
+                Ok(Some(Source {
+                    candidate,
+                    notification,
+                })) => (
+                    pending.decide(Some(candidate), &active, self.delays),
+                    Some(notification),
+                ),
+                Ok(None) => (pending.decide(None, &active, self.delays), None),
+                Err(Unanswered) => {
+                    self.context.metrics.count_postponed("shard_unavailable");
+                    (pending.postponed(retry_at(&pending, Duration::ZERO)), None)
+                }
+            };
+            items.push(Item {
+                claim,
+                pending,
+                decision,
+                source,
+                permits: Vec::new(),
+            });
+        }
+        items
+    }
+
+    /// Takes the permits for the sends of an item, and postpones those that get none. Returns false
+    /// and changes nothing if the item should wait instead.
+    fn reserve(&self, item: &mut Item, may_wait: bool) -> bool {
+        let (providers, priority) = (&self.context.providers, item.claim.job.due.priority);
+        let mut results = Vec::new();
+        for send in &item.decision.outgoing {
+            results.push(providers.reserve(&send.user, &send.device, &send.target, priority));
+        }
+        let is_busy = |result: &Result<Permit, Wait>| {
+            matches!(result, Err(Wait::TargetBusy | Wait::UpstreamBusy))
+        };
+        if may_wait && results.iter().all(Result::is_err) && results.iter().any(is_busy) {
+            return false;
+        }
+        let mut results = results.into_iter();
+        let (pending, permits) = (&item.pending, &mut item.permits);
+        item.decision.postpone(|_| {
+            let (reason, wait_min) = match results.next()? {
+                Ok(permit) => {
+                    permits.push(permit);
+                    return None;
+                }
+                Err(Wait::TargetBusy | Wait::UpstreamBusy) => ("provider_busy", Duration::ZERO),
+                Err(Wait::UpstreamDown(until)) => (
+                    "provider_unavailable",
+                    until.saturating_duration_since(Instant::now()),
+                ),
+            };
+            self.context.metrics.count_postponed(reason);
+            Some(retry_at(pending, wait_min))
+        });
+        true
+    }
+
+    /// Stores the decisions, and sends what the shard accepts.
+    async fn begin(self: Arc<Self>, replica: Arc<Replica>, mut items: Vec<Item>) {
+        let Some(slot) = items.first().map(|item| item.claim.job.slot) else {
+            return;
+        };
+        let (mut users, mut senders) = (BTreeSet::new(), BTreeSet::<UserId>::new());
+        let mut steps = Vec::new();
+        for item in &items {
+            let step = &item.decision.step;
+            if !item.permits.is_empty() {
+                users.insert(step.user.clone());
+                senders.extend(
+                    step.candidate
+                        .as_ref()
+                        .and_then(|found| found.sender.clone()),
+                );
+            }
+            steps.push(step.clone());
+        }
+        let (badges, names) = tokio::join!(self.badges(&replica, users), self.names(senders));
+        let (command, deadline) = (
+            BeginNotifications { steps },
+            Instant::now() + COMMAND_TIMEOUT,
+        );
+        let reply = self
+            .context
+            .router
+            .command_at(slot, &command, deadline)
+            .await;
+        let Ok(Ok(reply)) = reply else {
+            let shard = replica.shard().0;
+            tracing::debug!(shard, ?reply, "cannot begin notifications; will retry");
+            for item in &mut items {
+                item.permits.clear();
+            }
+            sleep(RETRY_INTERVAL).await;
+            return;
+        };
+        let mut answers = reply.accepted.into_iter();
+        let mut accepted: Vec<Accepted> = Vec::new();
+        for mut item in items {
+            if item.permits.is_empty() {
+                continue;
+            }
+            let (pending, step) = (&item.pending, &item.decision.step);
+            let content = payload::content(&step.subject, item.source, pending.custom(), &names);
+            let badge = badges.get(&step.user).copied();
+            let notification =
+                payload::addressed(content, &step.user, &pending.settings, badge, step.at);
+            for (outgoing, permit) in item.decision.outgoing.into_iter().zip(item.permits) {
+                if answers.next() == Some(true) {
+                    item.claim.sends += 1;
+                    accepted.push((outgoing, permit, notification.clone()));
+                }
+            }
+        }
+        if !accepted.is_empty() {
+            self.send_all(accepted).await;
+        }
+    }
+
+    async fn send_all(self: Arc<Self>, accepted: Vec<Accepted>) {
+        let prepared = blocking(move || prepare(accepted)).await;
+        for (outgoing, request) in prepared.unwrap_or_default() {
+            tokio::spawn(self.clone().send(outgoing, request));
+            // Clients get their turn between two requests.
+            tokio::task::yield_now().await;
+        }
+    }
+
+    async fn send(self: Arc<Self>, outgoing: Outgoing, request: Prepared) {
+        let generation = self.context.cluster.meta().history_generation();
+        let result = request.send(&generation).await;
+        let address = &outgoing.target.destination.address;
+        self.context.metrics.count_sent(address, result.outcome);
+        self.reports.add(outgoing.report(result));
+    }
+}
+
+/// Encrypts the payloads. Each needs a new key pair, which takes too long for the runtime's threads.
+fn prepare(accepted: Vec<Accepted>) -> Vec<(Outgoing, Prepared)> {
+    let all = accepted.into_iter();
+    all.map(|(outgoing, permit, notification)| (outgoing, permit.prepare(&notification)))
+        .collect()
+}
+
+/// When to decide again on a notification that cannot be sent within `wait_min`.
+fn retry_at(pending: &Pending, wait_min: Duration) -> TimestampMs {
+    let age = super::between(pending.changed_at(), clock::now());
+    clock::after(pace::postponement(age, wait_min, rand::random()))
+}

@@ -1,0 +1,271 @@
+//! Finds the due jobs of a shard, and claims them while they run.
+//!
+//! Owner of the state: one [`ShardJobs`] for each shard that this node leads. Invariant: each job
+//! of the shard is claimed, or the schedule has its slot.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use carillon_base::clock;
+use carillon_core::decision::Pending;
+use carillon_core::notifications::{Due, DueJob, Job, JobSchedule, Priority, Wakeup};
+use carillon_core::{Slot, SlotRange, TimestampMs, read};
+use carillon_store::ShardReader;
+use hashbrown::HashSet;
+use parking_lot::Mutex;
+
+use super::{Notifications, ROUND_INTERVAL};
+
+/// Maximum number of slots that are read for one batch. Most slots of a new leader have no job.
+const SLOTS_MAX: usize = 512;
+
+/// The jobs of a shard that this node leads.
+#[derive(Default)]
+pub struct ShardJobs {
+    /// The state machine locks this, so it is never held during a read.
+    state: Mutex<State>,
+    /// The claimed jobs. Only [`ShardJobs::claim`] locks this.
+    claimed: Mutex<HashSet<Job>>,
+}
+
+#[derive(Default)]
+struct State {
+    schedule: JobSchedule,
+    /// The schedule may lack jobs, so all slots must be read.
+    is_incomplete: bool,
+    /// Jobs whose claims have ended. They count as claimed until the next scan begins, because a
+    /// running scan may still see their old keys.
+    ended: Vec<Job>,
+}
+
+/// How much a batch may take.
+#[derive(Clone, Copy)]
+pub struct Room {
+    /// The number of jobs.
+    pub jobs: usize,
+    /// The number of sends. The targets of the last job may exceed it.
+    pub sends: usize,
+}
+
+impl Room {
+    /// Whether no further job fits.
+    pub fn is_empty(self) -> bool {
+        self.jobs == 0 || self.sends == 0
+    }
+}
+
+/// The jobs that one read has claimed.
+#[derive(Default)]
+pub struct Claimed {
+    /// The pending notifications.
+    pub pending: Vec<(Claim, Pending)>,
+    /// The other jobs.
+    pub others: Vec<Claim>,
+}
+
+impl ShardJobs {
+    /// Makes the worker read all slots of the shard.
+    pub fn restart(&self) {
+        self.state.lock().is_incomplete = true;
+    }
+
+    /// Records new jobs. Returns whether one is due before all others of its priority.
+    pub fn note(&self, wakeups: &[Wakeup]) -> bool {
+        let schedule = &mut self.state.lock().schedule;
+        let mut is_first = false;
+        for wakeup in wakeups {
+            let next_at = schedule.next_at(wakeup.due.priority);
+            is_first |= next_at.is_none_or(|at| wakeup.due.at < at);
+            schedule.note(*wakeup);
+        }
+        is_first
+    }
+
+    /// When the next slot of a priority must be read.
+    pub fn next_at(&self, priority: Priority) -> Option<TimestampMs> {
+        let state = self.state.lock();
+        if state.is_incomplete {
+            return Some(TimestampMs(0));
+        }
+        state.schedule.next_at(priority)
+    }
+
+    /// Claims jobs that were due at `now`. Reads the store, so it may block.
+    pub fn claim(
+        self: &Arc<Self>,
+        worker: &Arc<Notifications>,
+        reader: &ShardReader,
+        priority: Priority,
+        now: TimestampMs,
+        mut room: Room,
+    ) -> Claimed {
+        self.complete_schedule(|| reader.slots());
+        let mut claimed = self.claimed.lock();
+        let mut found = Claimed::default();
+        for _ in 0..SLOTS_MAX {
+            if room.is_empty() {
+                break;
+            }
+            let Some(slot) = self.take_slot(priority, reader.slots(), now, &mut claimed) else {
+                break;
+            };
+            let is_claimed = |job: &Job| claimed.contains(job);
+            let due = read::due_jobs(reader, (slot, priority), now, room.jobs, is_claimed);
+            let mut next = due.next;
+            for job in due.jobs {
+                if room.is_empty() {
+                    next = Some(Wakeup { slot, due: job.due });
+                    break;
+                }
+                let pending = match &job.job {
+                    Job::Notify(user, subject) => {
+                        read::pending_notification(reader, user, subject, clock::now().max(now))
+                    }
+                    _ => None,
+                };
+                let sends = pending.as_ref().map_or(0, Pending::due_targets).max(1);
+                room.jobs -= 1;
+                room.sends = room.sends.saturating_sub(sends);
+                claimed.insert(job.job.clone());
+                let claim = Claim::new(worker, self, job, sends);
+                match pending {
+                    Some(pending) => found.pending.push((claim, pending)),
+                    None => found.others.push(claim),
+                }
+            }
+            self.note(next.as_slice());
+        }
+        found
+    }
+
+    /// Schedules all slots, if the schedule may lack jobs.
+    fn complete_schedule(&self, slots: impl FnOnce() -> SlotRange) {
+        let is_incomplete = std::mem::take(&mut self.state.lock().is_incomplete);
+        if is_incomplete {
+            // The slots are read after the flag, so that those of a merge are not missed.
+            let schedule = JobSchedule::new(slots().slots());
+            self.state.lock().schedule = schedule;
+        }
+    }
+
+    /// Takes the next slot to scan, and removes the ended claims from `claimed`.
+    fn take_slot(
+        &self,
+        priority: Priority,
+        slots: SlotRange,
+        now: TimestampMs,
+        claimed: &mut HashSet<Job>,
+    ) -> Option<Slot> {
+        let mut state = self.state.lock();
+        for job in state.ended.drain(..) {
+            claimed.remove(&job);
+        }
+        state.schedule.take(priority, slots, now)
+    }
+
+    /// Ends a claim. Scans have skipped the job, perhaps at a new place, so its slot is read again.
+    fn release(&self, job: &DueJob, at: TimestampMs) {
+        let mut state = self.state.lock();
+        state.ended.push(job.job.clone());
+        for priority in Priority::ALL {
+            state.schedule.note(Wakeup {
+                slot: job.slot,
+                due: Due { priority, at },
+            });
+        }
+    }
+}
+
+/// A running job, with its part of the node's limits. Dropping it returns what it has not used.
+pub struct Claim {
+    /// The job.
+    pub job: DueJob,
+    /// The number of notifications that it has sent.
+    pub sends: usize,
+    reserved_sends: usize,
+    shard: Arc<ShardJobs>,
+    worker: Arc<Notifications>,
+}
+
+impl Claim {
+    fn new(
+        worker: &Arc<Notifications>,
+        shard: &Arc<ShardJobs>,
+        job: DueJob,
+        reserved_sends: usize,
+    ) -> Self {
+        worker
+            .running(job.due.priority)
+            .fetch_add(1, Ordering::Relaxed);
+        worker.budget.lock().reserve(reserved_sends);
+        Self {
+            job,
+            sends: 0,
+            reserved_sends,
+            shard: shard.clone(),
+            worker: worker.clone(),
+        }
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        let worker = &self.worker;
+        worker
+            .running(self.job.due.priority)
+            .fetch_sub(1, Ordering::Relaxed);
+        worker.budget.lock().settle(self.reserved_sends, self.sends);
+        self.shard.release(&self.job, clock::after(ROUND_INTERVAL));
+        worker.wake.notify_one();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use carillon_core::MessageId;
+    use carillon_core::push::TokenHash;
+
+    use super::*;
+
+    const SLOTS: SlotRange = SlotRange {
+        first: Slot(4),
+        last: Slot(5),
+    };
+
+    fn wakeup(priority: Priority, at_ms: i64) -> Wakeup {
+        let at = TimestampMs(at_ms);
+        Wakeup {
+            slot: Slot(4),
+            due: Due { priority, at },
+        }
+    }
+
+    #[test]
+    fn new_leader_reads_each_slot_once_and_then_rests() {
+        let (jobs, mut claimed) = (ShardJobs::default(), HashSet::new());
+        jobs.restart();
+        assert_eq!(jobs.next_at(Priority::Bulk), Some(TimestampMs(0)));
+        jobs.complete_schedule(|| SLOTS);
+        for priority in Priority::ALL {
+            for slot in [Some(Slot(4)), Some(Slot(5)), None] {
+                let taken = jobs.take_slot(priority, SLOTS, TimestampMs(1), &mut claimed);
+                assert_eq!(taken, slot);
+            }
+            assert_eq!(jobs.next_at(priority), None);
+        }
+        assert!(jobs.note(&[wakeup(Priority::Direct, 9)]));
+        assert!(!jobs.note(&[wakeup(Priority::Direct, 10)]));
+        assert!(jobs.note(&[wakeup(Priority::Direct, 8)]));
+    }
+
+    #[test]
+    fn job_that_changed_its_priority_while_claimed_is_found_again() {
+        let Wakeup { slot, due } = wakeup(Priority::Bulk, 1);
+        let job = Job::Release(TokenHash(4), MessageId(1));
+        let (jobs, mut claimed) = (ShardJobs::default(), HashSet::new());
+        claimed.insert(job.clone());
+        jobs.release(&DueJob { slot, due, job }, TimestampMs(2));
+        let taken = jobs.take_slot(Priority::Direct, SLOTS, TimestampMs(2), &mut claimed);
+        assert_eq!((taken, claimed.len()), (Some(slot), 0));
+    }
+}

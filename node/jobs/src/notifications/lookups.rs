@@ -1,0 +1,180 @@
+//! The questions of a batch to other shards and nodes. Each has a short deadline, and a default.
+//!
+//! Has no state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use carillon_base::clock;
+use carillon_base::error::Failure;
+use carillon_core::decision::Pending;
+use carillon_core::notifications::{SourceQuery, SummaryQuery};
+use carillon_core::read::{self, LargeGroupSummaries};
+use carillon_core::{DeviceId, NodeId, Slot, TimestampMs, UserId};
+use carillon_proto::{internal, v1};
+use carillon_routing::notifications::{Source, Unanswered};
+use carillon_routing::operation::OperationError;
+use carillon_shard::Replica;
+use futures_util::future::join_all;
+use tokio::time::Instant;
+
+use super::payload::Names;
+use super::{Notifications, blocking};
+
+/// Time limit for the sources. Without its source a notification is postponed.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time limit for what a notification can do without: activity, names and badges.
+const DETAIL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum number of summaries of large groups that a batch asks for at once.
+const SUMMARIES_MAX: usize = 512;
+
+/// The active devices of a user, each with the time of its last frame.
+type Active = Vec<(DeviceId, TimestampMs)>;
+
+impl Notifications {
+    /// What notifies, for each pending notification.
+    pub(super) async fn sources(&self, all: &[Pending]) -> Vec<Result<Option<Source>, Unanswered>> {
+        let mut queries: Vec<SourceQuery> = Vec::new();
+        for pending in all {
+            queries.extend(pending.source_query.clone());
+        }
+        let (router, deadline) = (&self.context.router, Instant::now() + SOURCE_TIMEOUT);
+        let answers = router.notification_sources(&queries, deadline).await;
+        let mut answers = answers.into_iter();
+        let source = |pending: &Pending| match pending.source_query {
+            Some(_) => answers.next().unwrap_or(Err(Unanswered)),
+            None => Ok(None),
+        };
+        all.iter().map(source).collect()
+    }
+
+    /// The user's active devices, for each pending notification. Asks each node once.
+    pub(super) async fn active_devices(&self, all: &[Pending]) -> Vec<Active> {
+        let mut by_node: BTreeMap<NodeId, Vec<(usize, DeviceId)>> = BTreeMap::new();
+        for (position, pending) in all.iter().enumerate() {
+            // Otherwise it can only cause `CLEAR`, which active devices get, too.
+            if pending.source_query.is_some() || pending.custom().is_some() {
+                for (device, node) in &pending.connected {
+                    by_node
+                        .entry(*node)
+                        .or_default()
+                        .push((position, device.clone()));
+                }
+            }
+        }
+        let (context, deadline) = (&self.context, Instant::now() + DETAIL_TIMEOUT);
+        let mut calls = Vec::new();
+        for (node, devices) in &by_node {
+            let mut named = Vec::new();
+            for (position, device) in devices {
+                named.push((all[*position].user.clone(), device.clone()));
+            }
+            calls.push(
+                context
+                    .calls
+                    .active_devices(&*context.sessions, *node, named, deadline),
+            );
+        }
+        let answers = join_all(calls).await;
+        let mut active = vec![Active::new(); all.len()];
+        for (devices, frames) in by_node.into_values().zip(answers) {
+            for ((position, device), frame_at) in devices.into_iter().zip(frames) {
+                active[position].extend(frame_at.map(|at| (device, at)));
+            }
+        }
+        active
+    }
+
+    /// The names of users. Leaves out those whose shard does not answer.
+    pub(super) async fn names(&self, users: BTreeSet<UserId>) -> Names {
+        let (router, deadline) = (&self.context.router, Instant::now() + DETAIL_TIMEOUT);
+        let ask = |slot: Slot, users: Vec<UserId>| {
+            let query = internal::UsersQuery {
+                user_ids: users.iter().map(|user| user.as_str().to_owned()).collect(),
+                now_ms: clock::now().0,
+                is_brief: true,
+                reader_id: String::new(),
+            };
+            async move {
+                match router.query(slot, query, deadline).await {
+                    Ok(Ok(answer)) => Ok(answer.users),
+                    Err(OperationError::Moved) => Err(Failure::from(OperationError::Moved)),
+                    Ok(Err(_)) | Err(_) => Ok(Vec::<v1::User>::new()),
+                }
+            }
+        };
+        let users = Vec::from_iter(users);
+        let answers = router.ask_shards(&users, UserId::slot, deadline, ask).await;
+        let users = answers
+            .unwrap_or_default()
+            .into_iter()
+            .flat_map(|(_, users)| users);
+        let profiles = users.filter_map(|user| user.profile);
+        profiles
+            .map(|profile| (profile.user_id, profile.name))
+            .collect()
+    }
+
+    /// The badges of users of a shard. Leaves out those for which a shard does not answer.
+    pub(super) async fn badges(
+        &self,
+        replica: &Arc<Replica>,
+        users: BTreeSet<UserId>,
+    ) -> BTreeMap<UserId, u64> {
+        if users.is_empty() {
+            return BTreeMap::new();
+        }
+        let mut summaries = BTreeMap::new();
+        for user in &users {
+            summaries.insert(user.clone(), LargeGroupSummaries::new());
+        }
+        let reader = replica.reader().clone();
+        let queries = blocking(move || -> Vec<SummaryQuery> {
+            let of_user = |user: &UserId| read::summary_queries(&reader, user);
+            users.iter().flat_map(of_user).collect()
+        });
+        let Some(queries) = queries.await else {
+            return BTreeMap::new();
+        };
+        let deadline = Instant::now() + DETAIL_TIMEOUT;
+        for queries in queries.chunks(SUMMARIES_MAX) {
+            let answers = if Instant::now() < deadline {
+                self.context
+                    .router
+                    .member_summaries(queries, deadline)
+                    .await
+            } else {
+                vec![Err(Unanswered); queries.len()]
+            };
+            for (query, answer) in queries.iter().zip(answers) {
+                let Ok(summary) = answer else {
+                    summaries.remove(&query.user);
+                    continue;
+                };
+                if let (Some(known), Some(summary)) = (summaries.get_mut(&query.user), summary) {
+                    known.insert(query.conversation.clone(), summary);
+                }
+            }
+        }
+        let replica = replica.clone();
+        let badges = blocking(move || read_badges(&replica, summaries));
+        badges.await.unwrap_or_default()
+    }
+}
+
+/// Reads the store, so it may block.
+fn read_badges(
+    replica: &Replica,
+    summaries: BTreeMap<UserId, LargeGroupSummaries>,
+) -> BTreeMap<UserId, u64> {
+    let (view, now) = (replica.reader(), clock::now());
+    let mut badges = BTreeMap::new();
+    for (user, summaries) in summaries {
+        let badge = replica.lists().with_rows(view, &user, |rows| {
+            read::badge(view, &user, rows, &summaries, now)
+        });
+        badges.insert(user, badge);
+    }
+    badges
+}

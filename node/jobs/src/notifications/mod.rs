@@ -1,0 +1,284 @@
+//! Sends the pending notifications of the shards that this node leads. `docs/chat/push.md` has the
+//! rules, and `carillon_core::notifications` the steps.
+//!
+//! The jobs in a shard's state are the source of truth. One task takes the due jobs of all shards
+//! in rounds, by priority, as far as `push.sends_per_s` allows. Without due jobs it sleeps.
+//!
+//! Code map:
+//! - `due`: the schedule of a shard, and the claims on its running jobs.
+//! - `batch`: decides on pending notifications, and sends them. `lookups`: its questions to other
+//!   shards and nodes. `payload`: what it sends. `reports`: stores the results.
+//! - `pace`: the rates and delays. `metrics`: the counters.
+//!
+//! Owner of the state: [`Notifications`]. Invariant: a job that must wait longer than a second for
+//! a provider waits in the shard's state, and not in memory.
+
+mod batch;
+mod due;
+mod lookups;
+mod metrics;
+mod pace;
+mod payload;
+mod reports;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use carillon_base::clock;
+use carillon_config::push::PushConfig;
+use carillon_core::decision::Delays;
+use carillon_core::notifications::{JobStep, Priority, Wakeup};
+use carillon_core::{ShardId, TimestampMs, read};
+use carillon_push::Providers;
+use carillon_routing::calls::PeerCalls;
+use carillon_routing::cluster::Cluster;
+use carillon_routing::router::Router;
+use carillon_routing::sessions::Sessions;
+use carillon_shard::Replica;
+use carillon_shard::events::ShardObserver;
+use carillon_shard::replicas::Replicas;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use self::due::{Claim, Room, ShardJobs};
+pub use self::metrics::NotificationMetrics;
+use self::pace::{Budget, PagePace};
+use self::reports::Reports;
+
+/// Minimum time between two rounds. What becomes due meanwhile shares queries and log entries.
+const ROUND_INTERVAL: Duration = Duration::from_millis(50);
+/// Maximum number of jobs in a batch. Its shard applies nothing else during its command.
+const BATCH_JOBS_MAX: usize = 64;
+/// Maximum number of running jobs of one priority on this node.
+const RUNNING_JOBS_MAX: usize = 1_024;
+/// Time limit for commands.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time for which a job stays claimed after its command has failed.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What [`Notifications`] works with.
+pub struct NotificationContext {
+    /// The clients of the providers.
+    pub providers: Arc<Providers>,
+    /// The replicas of this node.
+    pub replicas: Arc<Replicas>,
+    /// The router for operations of this node.
+    pub router: Arc<Router>,
+    /// The cluster as this node knows it.
+    pub cluster: Arc<Cluster>,
+    /// The clients for calls to other nodes.
+    pub calls: Arc<PeerCalls>,
+    /// The sessions of this node.
+    pub sessions: Arc<dyn Sessions>,
+    /// The metrics.
+    pub metrics: NotificationMetrics,
+}
+
+/// The worker that sends the notifications of this node's shards.
+pub struct Notifications {
+    context: NotificationContext,
+    delays: Delays,
+    /// The shards that this node leads; none while the cluster is a standby or demoted.
+    shards: Mutex<BTreeMap<ShardId, Arc<ShardJobs>>>,
+    /// Notified when a job may be due earlier than before.
+    wake: Notify,
+    budget: Mutex<Budget>,
+    /// The number of claims, for each of [`Priority::ALL`].
+    running: [AtomicUsize; 3],
+    pages: Mutex<PagePace>,
+    reports: Reports,
+}
+
+/// A shard that this node leads.
+type LedShard = (Arc<ShardJobs>, Arc<Replica>);
+
+impl Notifications {
+    /// Creates the worker. It sends nothing before [`Self::run`].
+    pub fn new(config: &PushConfig, context: NotificationContext) -> Arc<Self> {
+        let millis = |delay: Duration| u32::try_from(delay.as_millis()).unwrap_or(u32::MAX);
+        let now = Instant::now();
+        Arc::new(Self {
+            context,
+            delays: Delays {
+                delay_ms: millis(config.delay),
+                while_active_ms: millis(config.delay_while_active),
+            },
+            shards: Mutex::default(),
+            wake: Notify::new(),
+            budget: Mutex::new(Budget::new(config.sends_per_s, now)),
+            running: Default::default(),
+            pages: Mutex::new(PagePace::new(now)),
+            reports: Reports::default(),
+        })
+    }
+
+    /// Runs the due jobs until the node stops.
+    pub async fn run(self: Arc<Self>) {
+        tokio::spawn(self.clone().store_reports());
+        loop {
+            let now = clock::now();
+            let next_at = self.next_times().into_iter().min();
+            match next_at {
+                None => self.wake.notified().await,
+                Some(at) if at > now => {
+                    let _ = timeout(between(now, at), self.wake.notified()).await;
+                }
+                Some(_) => {
+                    let end = Instant::now() + ROUND_INTERVAL;
+                    self.round(now).await;
+                    sleep_until(end).await;
+                }
+            }
+        }
+    }
+
+    /// How long the oldest due job has waited for this node.
+    pub fn lag(&self) -> Duration {
+        // A new leader does not know the times of its jobs yet.
+        let known = self.next_times().into_iter().filter(|at| at.0 > 0);
+        let oldest = known.min();
+        oldest.map_or(Duration::ZERO, |at| between(at, clock::now()))
+    }
+
+    fn led_shards(&self) -> Vec<LedShard> {
+        let shards = self.shards.lock().clone();
+        let led = shards.into_iter().filter_map(|(shard, jobs)| {
+            let replica = self.context.replicas.get(shard)?;
+            replica.is_active().then_some((jobs, replica))
+        });
+        led.collect()
+    }
+
+    /// When each shard must be read next, for each priority.
+    fn next_times(&self) -> Vec<TimestampMs> {
+        let mut times = Vec::new();
+        for (jobs, _) in self.led_shards() {
+            for priority in Priority::ALL {
+                times.extend(jobs.next_at(priority));
+            }
+        }
+        times
+    }
+
+    /// Starts the jobs that were due at `now`, as far as the limits allow.
+    async fn round(self: &Arc<Self>, now: TimestampMs) {
+        self.budget.lock().refill(Instant::now());
+        let shards = self.led_shards();
+        for priority in Priority::ALL {
+            while let Some(room) = self.room(priority)
+                && let Some((jobs, replica)) = longest_due(&shards, priority, now)
+            {
+                let (worker, reader) = (self.clone(), replica.reader().clone());
+                let claim = move || jobs.claim(&worker, &reader, priority, now, room);
+                let Some(claimed) = blocking(claim).await else {
+                    return;
+                };
+                for claim in claimed.others {
+                    tokio::spawn(self.clone().run_job(replica.clone(), claim));
+                }
+                if !claimed.pending.is_empty() {
+                    tokio::spawn(self.clone().run_batch(replica, claimed.pending));
+                }
+            }
+        }
+    }
+
+    fn running(&self, priority: Priority) -> &AtomicUsize {
+        &self.running[priority as usize - 1]
+    }
+
+    /// The limits of the next batch; none if no job may start.
+    fn room(&self, priority: Priority) -> Option<Room> {
+        let running = self.running(priority).load(Ordering::Relaxed);
+        let room = Room {
+            jobs: RUNNING_JOBS_MAX.saturating_sub(running).min(BATCH_JOBS_MAX),
+            sends: self.budget.lock().available(),
+        };
+        (!room.is_empty()).then_some(room)
+    }
+
+    /// Runs a job that is no pending notification. It goes through all pages of members, so that
+    /// the other nodes need not wait for this node's sends.
+    async fn run_job(self: Arc<Self>, replica: Arc<Replica>, claim: Claim) {
+        let mut previous = None;
+        while replica.is_active() && replica.reader().slots().contains(claim.job.slot) {
+            let (reader, job) = (replica.reader().clone(), claim.job.clone());
+            let plan = blocking(move || read::job_plan(&reader, &job)).await;
+            // The same plan again: another leader has moved the job.
+            let Some(plan) = plan
+                .flatten()
+                .filter(|plan| previous.as_ref() != Some(plan))
+            else {
+                return;
+            };
+            if let Some(notify) = &plan.notify
+                && notify.priority == Priority::Bulk
+            {
+                let at = self
+                    .pages
+                    .lock()
+                    .reserve(notify.users.len(), Instant::now());
+                sleep_until(at).await;
+            }
+            let deadline = Instant::now() + COMMAND_TIMEOUT;
+            let result = self.context.router.run_job(&plan, deadline).await;
+            if let Err(error) = result {
+                let shard = replica.shard().0;
+                tracing::debug!(shard, %error, "cannot run a job for notifications; will retry");
+                sleep(RETRY_INTERVAL).await;
+                return;
+            }
+            if !matches!(plan.advance.step, JobStep::Page { next: Some(_), .. }) {
+                return;
+            }
+            previous = Some(plan);
+        }
+    }
+}
+
+impl ShardObserver for Notifications {
+    fn push_delay_ms(&self) -> Option<u32> {
+        Some(self.delays.delay_ms)
+    }
+
+    fn on_leadership_change(&self, shard: ShardId, is_leader: bool) {
+        let mut shards = self.shards.lock();
+        if is_leader && shard != ShardId::META {
+            shards.entry(shard).or_default().restart();
+            self.wake.notify_one();
+        } else {
+            shards.remove(&shard);
+        }
+    }
+
+    fn on_jobs_set(&self, shard: ShardId, wakeups: &[Wakeup]) {
+        // A later leader needs no wake-ups: it reads all slots.
+        let jobs = self.shards.lock().get(&shard).cloned();
+        if jobs.is_some_and(|jobs| jobs.note(wakeups)) {
+            self.wake.notify_one();
+        }
+    }
+}
+
+/// The shard whose jobs of a priority have been due for the longest time.
+fn longest_due(shards: &[LedShard], priority: Priority, now: TimestampMs) -> Option<LedShard> {
+    let due = shards.iter().filter_map(|shard| {
+        let at = shard.0.next_at(priority)?;
+        (at <= now).then_some((at, shard))
+    });
+    due.min_by_key(|(at, _)| *at)
+        .map(|(_, shard)| shard.clone())
+}
+
+/// The time from one point to a later one; zero if it is not later.
+fn between(from: TimestampMs, to: TimestampMs) -> Duration {
+    Duration::from_millis(u64::try_from(to.0.saturating_sub(from.0)).unwrap_or(0))
+}
+
+/// Runs work that reads the store or needs much CPU on another thread. `None`: the node stops.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    tokio::task::spawn_blocking(work).await.ok()
+}

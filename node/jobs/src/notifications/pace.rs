@@ -1,0 +1,157 @@
+//! The rates and delays of the worker.
+//!
+//! No I/O; the caller passes the time and the random numbers.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// The time whose sends a node can save up. It covers late rounds, and allows no burst that clients
+/// would notice.
+const BURST: Duration = Duration::from_millis(200);
+/// The cost of a job that sends nothing, in sends. So a backlog for a dead provider is paced, too.
+const IDLE_JOB_SENDS: f64 = 0.25;
+/// The time for each member who is told of the messages of a large group: 6,400 in a second.
+const MEMBER_INTERVAL: Duration = Duration::from_nanos(156_250);
+/// Bounds of a postponement, before its jitter of up to a half.
+const POSTPONEMENT_MIN: Duration = Duration::from_secs(1);
+const POSTPONEMENT_MAX: Duration = Duration::from_secs(200);
+
+/// The token bucket of `push.sends_per_s`.
+pub struct Budget {
+    sends_per_s: f64,
+    /// Negative after a job with more targets than were available.
+    balance: f64,
+    refilled_at: Instant,
+}
+
+impl Budget {
+    /// A full bucket.
+    pub fn new(sends_per_s: u32, now: Instant) -> Self {
+        let sends_per_s = f64::from(sends_per_s);
+        Self {
+            sends_per_s,
+            balance: sends_per_s * BURST.as_secs_f64(),
+            refilled_at: now,
+        }
+    }
+
+    /// Adds the sends of the time since the last call.
+    pub fn refill(&mut self, now: Instant) {
+        let elapsed = now.saturating_duration_since(self.refilled_at);
+        self.refilled_at = now;
+        self.add(self.sends_per_s * elapsed.as_secs_f64());
+    }
+
+    /// The number of sends that may begin.
+    pub fn available(&self) -> usize {
+        self.balance.max(0.0).ceil() as usize
+    }
+
+    /// Takes the sends that a job may need. [`Self::settle`] must follow.
+    pub fn reserve(&mut self, sends: usize) {
+        self.balance -= sends as f64;
+    }
+
+    /// Returns what a job has not used.
+    pub fn settle(&mut self, reserved: usize, sent: usize) {
+        self.add(reserved as f64 - (sent as f64).max(IDLE_JOB_SENDS));
+    }
+
+    fn add(&mut self, sends: f64) {
+        self.balance = (self.balance + sends).min(self.sends_per_s * BURST.as_secs_f64());
+    }
+}
+
+/// Spreads the pages of members of all large groups that this node leads. Each member with a target
+/// causes a write.
+pub struct PagePace {
+    free_at: Instant,
+}
+
+impl PagePace {
+    /// A pace whose first page may run at once.
+    pub fn new(now: Instant) -> Self {
+        Self { free_at: now }
+    }
+
+    /// Returns when a page may run. Groups take turns, since each reserves one page at a time.
+    pub fn reserve(&mut self, members: usize, now: Instant) -> Instant {
+        let at = self.free_at.max(now);
+        self.free_at = at + MEMBER_INTERVAL * members as u32;
+        at
+    }
+}
+
+/// How long a notification waits if it cannot be attempted. Each postponement is a write, so the
+/// wait grows with the notification's `age`. `jitter`, from 0 to 1, spreads those of one outage.
+pub fn postponement(age: Duration, wait_min: Duration, jitter: f64) -> Duration {
+    let wait = (age / 4).clamp(POSTPONEMENT_MIN, POSTPONEMENT_MAX);
+    wait.max(wait_min).mul_f64(1.0 + jitter / 2.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The number of jobs that run in 100 s, if each reserves `targets` and sends to `sent`.
+    fn jobs(sends_per_s: u32, targets: usize, sent: usize) -> usize {
+        let start = Instant::now();
+        let (mut budget, mut jobs) = (Budget::new(sends_per_s, start), 0);
+        for round in 0..2_000 {
+            budget.refill(start + Duration::from_millis(50 * round));
+            while budget.available() > 0 {
+                budget.reserve(targets);
+                budget.settle(targets, sent);
+                jobs += 1;
+            }
+        }
+        jobs
+    }
+
+    #[test]
+    fn budget_limits_sends_and_jobs_without_sends() {
+        for (sends_per_s, targets, sent, expected) in [
+            (1_000, 1, 1, 100_000),
+            (1_000, 20, 20, 5_000),
+            (1_000, 20, 2, 50_000),
+            (1_000, 3, 0, 400_000),
+            (1, 1, 1, 100),
+            (1, 20, 20, 5),
+        ] {
+            let jobs = jobs(sends_per_s, targets, sent);
+            let allowed = expected..=expected + expected / 100 + 1;
+            assert!(allowed.contains(&jobs), "{jobs} are not in {allowed:?}");
+        }
+    }
+
+    #[test]
+    fn idle_node_saves_up_no_large_burst() {
+        let start = Instant::now();
+        let mut budget = Budget::new(1_000, start);
+        budget.refill(start + Duration::from_secs(3_600));
+        assert_eq!(budget.available(), 200);
+    }
+
+    #[test]
+    fn pages_share_one_rate() {
+        let (start, page) = (Instant::now(), Duration::from_millis(40));
+        let mut pace = PagePace::new(start);
+        assert_eq!(pace.reserve(256, start), start);
+        assert_eq!(pace.reserve(256, start), start + page);
+        assert_eq!(pace.reserve(256, start + page * 9), start + page * 9);
+    }
+
+    #[test]
+    fn outage_of_an_hour_causes_few_writes() {
+        let (mut age, mut writes) = (Duration::ZERO, 0);
+        while age < Duration::from_secs(3_600) {
+            age += postponement(age, Duration::ZERO, 0.0);
+            writes += 1;
+        }
+        assert!(writes < 50, "{writes}");
+        let minute = Duration::from_secs(60);
+        assert_eq!(postponement(age, minute, 1.0), minute * 5);
+        assert_eq!(postponement(Duration::ZERO, minute, 0.0), minute);
+    }
+}

@@ -1,0 +1,66 @@
+//! Stores the results of sends, many in one command.
+//!
+//! Owner of the state: [`Reports`], for one round interval. A result that cannot be stored is
+//! dropped, and the shard repeats its attempt.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use carillon_core::command::CompleteNotifications;
+use carillon_core::notifications::PushReport;
+use carillon_core::{ShardId, Slot};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+
+use super::{BATCH_JOBS_MAX, COMMAND_TIMEOUT, Notifications, ROUND_INTERVAL};
+
+/// The results that no command has yet.
+#[derive(Default)]
+pub struct Reports {
+    queue: Mutex<Vec<PushReport>>,
+    added: Notify,
+}
+
+impl Reports {
+    /// Adds a result.
+    pub fn add(&self, report: PushReport) {
+        self.queue.lock().push(report);
+        self.added.notify_one();
+    }
+}
+
+impl Notifications {
+    /// Stores the results until the node stops, also for shards that it no longer leads.
+    pub(super) async fn store_reports(self: Arc<Self>) {
+        loop {
+            self.reports.added.notified().await;
+            sleep(ROUND_INTERVAL).await;
+            let queue = std::mem::take(&mut *self.reports.queue.lock());
+            let mut by_shard: BTreeMap<ShardId, Vec<PushReport>> = BTreeMap::new();
+            for report in queue {
+                let shard = self.context.router.shard_of(report.user.slot());
+                by_shard.entry(shard).or_default().push(report);
+            }
+            for reports in by_shard.values() {
+                for reports in reports.chunks(BATCH_JOBS_MAX) {
+                    let slot = reports[0].user.slot();
+                    tokio::spawn(self.clone().complete(slot, reports.to_vec()));
+                }
+            }
+        }
+    }
+
+    async fn complete(self: Arc<Self>, slot: Slot, reports: Vec<PushReport>) {
+        let command = CompleteNotifications { reports };
+        let deadline = Instant::now() + COMMAND_TIMEOUT;
+        let reply = self
+            .context
+            .router
+            .command_at(slot, &command, deadline)
+            .await;
+        if let Err(error) = reply {
+            tracing::debug!(%error, "cannot store the results of notifications; will send again");
+        }
+    }
+}
