@@ -122,6 +122,16 @@ async fn credentials_grant_only_their_permissions() -> Result<()> {
     let claims = json!({"sub": "alice", "exp": ends_at_s, "device_id": "phone"});
     let phone = secured.anonymous().token(secured.sign("one", &claims)?);
     for (device, is_let_in) in [("phone", true), ("laptop", false)] {
+        let request = carillon_proto::v1::SetPushTargetRequest {
+            device_id: device.to_owned(),
+            ..Default::default()
+        };
+        let deleted = api(&cluster, "alice", phone.clone())?.call(request).await;
+        assert_eq!(
+            rejected(deleted).ok(),
+            (!is_let_in).then(denied),
+            "{device}"
+        );
         let connected = Client::builder(cluster.client_addresses())
             .user("alice")
             .device(device)

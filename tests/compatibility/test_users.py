@@ -66,6 +66,18 @@ def test_backend_can_manage_users(caller, channels):
     alice.ListDevices(chat.ListDevicesRequest())
 
 
+def test_cluster_without_push_only_deletes_targets(caller, channels):
+    alice, users = caller("alice"), backend_pb2_grpc.BackendStub(channels[0])
+    for call, request in [
+        (alice.SetPushTarget, chat.SetPushTargetRequest(device_id="phone", webhook_token="t")),
+        (users.SendNotification, backend.SendNotificationRequest(user_ids=[alice.user])),
+        (users.TestPushTargets, backend.TestPushTargetsRequest(user_id=alice.user)),
+    ]:
+        with rejected(grpc.StatusCode.FAILED_PRECONDITION, "PUSH_NOT_CONFIGURED"):
+            call(request)
+    alice.SetPushTarget(chat.SetPushTargetRequest(device_id="phone"))
+
+
 def test_backend_can_list_and_delete_dead_letters(channels):
     events = backend_pb2_grpc.BackendStub(channels[1])
     page = events.ListDeadLetters(backend.ListDeadLettersRequest())

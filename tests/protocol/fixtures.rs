@@ -33,7 +33,7 @@ pub struct Cast {
 impl Cast {
     pub async fn new() -> Result<Self> {
         let options = ClusterOptions {
-            extra_config: "\n[search]\n".to_owned(),
+            extra_config: "\n[search]\n\n[push]\n".to_owned(),
             ..ClusterOptions::default()
         };
         Ok(Self {

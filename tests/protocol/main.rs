@@ -24,6 +24,7 @@ mod name_search;
 mod pages;
 mod per_user_state;
 mod presence;
+mod push_requests;
 mod read_marks;
 mod restrictions;
 mod revisions;

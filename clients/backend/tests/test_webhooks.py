@@ -97,6 +97,14 @@ def test_unknown_events_fields_and_enum_values_are_ignored(events):
     ]
 
 
+def test_notification_keeps_its_payload(events):
+    created = {"payload": "/+8=", "silent": True}
+    event = {"id": "a", "notification_created": created | {"webhook_token": "t"}}
+    assert events(sign(json.dumps({"events": [event]}).encode())) == [
+        {"id": "a", "notificationCreated": created | {"webhookToken": "t"}}
+    ]
+
+
 @pytest.mark.parametrize("secrets", [[], [""], ["short"], ["whsec_" + "?" * 44]], ids=str)
 def test_missing_or_weak_secret_is_rejected(events, secrets):
     with fails("argument"):

@@ -47,7 +47,7 @@ pub mod web;
 
 use std::sync::Arc;
 
-use carillon_base::error::Failure;
+use carillon_base::error::{Failure, Reason};
 use carillon_base::overload::OverloadMonitor;
 use carillon_base::security::Security;
 use carillon_base::trace::Tracer;
@@ -55,6 +55,7 @@ use carillon_control::streams::Scheduler;
 use carillon_core::command::RoutedCommand;
 use carillon_core::{NodeId, Slot};
 use carillon_proto::methods::Method;
+use carillon_push::Providers;
 use carillon_routing::calls::PeerCalls;
 use carillon_routing::cluster::Cluster;
 use carillon_routing::query::TypedQuery;
@@ -63,7 +64,7 @@ use carillon_routing::sessions::Sessions;
 use carillon_services::media::Media;
 use carillon_webhooks::review::Review;
 use carillon_webhooks::transient::TransientEvents;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
 pub use crate::accounts::{ACCOUNT_CACHE_TTL, Accounts};
@@ -83,6 +84,10 @@ pub use crate::service::{
 };
 pub use crate::session::SessionTable;
 use crate::shards::Shards;
+
+/// Maximum number of `TestPushTargets` calls that run on a node. No other limit covers their requests
+/// to the providers.
+const PUSH_TESTS_CONCURRENT_MAX: usize = 16;
 
 /// The parts of a [`Gateway`].
 pub struct GatewayOptions {
@@ -112,6 +117,8 @@ pub struct GatewayOptions {
     pub transient_events: Option<TransientEvents>,
     /// The files that messages name, if `[media]` is configured.
     pub media: Option<Arc<Media>>,
+    /// The providers of notifications, if `[push]` is configured.
+    pub providers: Option<Arc<Providers>>,
     /// Decides which streams go to other nodes.
     pub scheduler: Scheduler,
 }
@@ -134,6 +141,9 @@ pub struct Gateway {
     accounts: Arc<Accounts>,
     read_marks: Arc<ReadMarks>,
     streams: Arc<Streams>,
+    providers: Option<Arc<Providers>>,
+    /// Each running `TestPushTargets` has a permit.
+    push_tests: Semaphore,
 }
 
 carillon_base::shareable! {
@@ -154,6 +164,8 @@ carillon_base::shareable! {
         accounts,
         read_marks,
         streams,
+        providers,
+        push_tests,
     }
 }
 
@@ -175,6 +187,7 @@ impl Gateway {
             transient_events,
             media,
             scheduler,
+            providers,
         } = options;
         let limits = Arc::new(limits);
         let transient_events = transient_events.map(Arc::new);
@@ -257,6 +270,8 @@ impl Gateway {
             accounts,
             read_marks,
             streams,
+            providers,
+            push_tests: Semaphore::new(PUSH_TESTS_CONCURRENT_MAX),
         })
     }
 
@@ -270,6 +285,14 @@ impl Gateway {
             Some(standby) if standby.replayed_through.is_none() => Err(Failure::standby_behind()),
             _ => Ok(()),
         }
+    }
+
+    /// The providers of notifications, for calls that need them.
+    fn providers(&self) -> Result<&Arc<Providers>, Failure> {
+        self.providers.as_ref().ok_or_else(|| {
+            let message = "the cluster sends no notifications; add [push] to its configuration";
+            Failure::new(Reason::PushNotConfigured, message)
+        })
     }
 
     /// The names of the features that clients can use now.

@@ -70,6 +70,8 @@ reasons! {
             "the request names no messages";
         InvalidTimeZone = "INVALID_TIME_ZONE": InvalidArgument, No,
             "a time zone that the IANA database does not have";
+        InvalidPushTarget = "INVALID_PUSH_TARGET": InvalidArgument, No,
+            "the token, URL, app id or key of a [push target](../chat/push.md) is invalid (`field`)";
         InvalidPageToken = "INVALID_PAGE_TOKEN": InvalidArgument, No,
             "a token that this call did not return";
         MemberIdsRequired = "MEMBER_IDS_REQUIRED": InvalidArgument, No,
@@ -171,6 +173,9 @@ reasons! {
             "the cluster has no object store for [files](../chat/files.md)";
         SearchNotConfigured = "SEARCH_NOT_CONFIGURED": FailedPrecondition, No,
             "the cluster has no full-text search";
+        PushNotConfigured = "PUSH_NOT_CONFIGURED": FailedPrecondition, No,
+            "the cluster sends no notifications, or has no [key](../operate/push.md) for this \
+             transport and app";
         SegmentLost = "SEGMENT_LOST": FailedPrecondition,
             Once("the operator has repaired or abandoned the segment"),
             "the [cold tier](../operate/cold-tier.md) has lost a file with these old messages. \

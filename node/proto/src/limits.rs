@@ -53,6 +53,8 @@ pub const BAN_SECONDS_MAX: u32 = MUTE_SECONDS_MAX;
 pub const SYNC_WAIT_MS_MAX: u32 = 30_000;
 /// Maximum number of users in a presence query.
 pub const PRESENCE_USERS_MAX: usize = 100;
+/// Maximum number of users in one `SendNotification` call.
+pub const NOTIFIED_USERS_MAX: usize = 100;
 /// Maximum number of users in any other call.
 pub const USERS_MAX: usize = 100;
 /// Maximum size of a unary request, in bytes.

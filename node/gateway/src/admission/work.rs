@@ -58,6 +58,9 @@ pub(crate) const MEMBER_PRICE: Duration = Duration::from_micros(20);
 const INDEXED_KIB_PRICE: Duration = Duration::from_micros(300);
 /// Size of the text of a message that is indexed for free, in bytes. The rate limits bound its sum.
 pub(crate) const INDEXED_BYTES_FREE: usize = 2 << 10;
+/// The price of setting a push target: up to five commands on all replicas, and a job that releases
+/// the previous token.
+pub(crate) const PUSH_TARGET_PRICE: Duration = Duration::from_millis(5);
 /// The price of opening a stream.
 pub(crate) const STREAM_PRICE: Duration = Duration::from_millis(2);
 /// The highest price of the time that one search takes, which may include an election.

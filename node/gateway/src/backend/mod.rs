@@ -1,10 +1,12 @@
-//! `carillon.v1.Backend`: the application backend's API for users, search, import and dead letters.
+//! `carillon.v1.Backend`: the application backend's API for users, search, import, dead letters and
+//! notifications.
 //!
 //! Owner of no state. Callers are authorized before the generated server runs. Account changes,
 //! such as bans, are logged under the target `audit`.
 
 mod dead_letters;
 mod import;
+mod push;
 mod search_names;
 
 use std::collections::BTreeSet;
@@ -258,6 +260,24 @@ impl backend_server::Backend for Users {
         let (call, request) = self.begin(request)?;
         call.delete_dead_letters(request.ids).await?;
         Ok(v1::DeleteDeadLettersResponse {}.into())
+    }
+
+    async fn send_notification(
+        &self,
+        request: tonic::Request<v1::SendNotificationRequest>,
+    ) -> Result<tonic::Response<v1::SendNotificationResponse>, Status> {
+        let (call, request) = self.begin(request)?;
+        call.send_notification(request).await?;
+        Ok(v1::SendNotificationResponse {}.into())
+    }
+
+    async fn test_push_targets(
+        &self,
+        request: tonic::Request<v1::TestPushTargetsRequest>,
+    ) -> Result<tonic::Response<v1::TestPushTargetsResponse>, Status> {
+        let (call, request) = self.begin(request)?;
+        let devices = call.test_push_targets(request.user_id).await?;
+        Ok(v1::TestPushTargetsResponse { devices }.into())
     }
 
     async fn update_users(

@@ -20,6 +20,7 @@ mod members;
 mod messages;
 pub(crate) mod page_token;
 mod profiles;
+mod push;
 mod rewind;
 mod schedule;
 mod search;
@@ -245,10 +246,13 @@ macro_rules! answer {
     // The only call without a user.
     ($unary:expr, $request:expr, get_server_info) => {{
         let v1::GetServerInfoRequest {} = $request.into_inner();
+        let providers = $unary.gateway.providers.as_ref();
+        let key = providers.map(|providers| providers.web_push_public_key());
         Ok(Response::new(v1::GetServerInfoResponse {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             features: $unary.gateway.features(),
             limits: Some(announced()),
+            web_push_public_key: key.unwrap_or_default(),
         }))
     }};
     ($unary:expr, $request:expr, $method:ident) => {{

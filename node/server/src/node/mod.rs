@@ -432,6 +432,7 @@ impl Node {
             transient_events,
             media: media.clone(),
             scheduler: scheduler(&config),
+            providers: providers.clone(),
         });
         let cold = config.cold.as_ref();
         let cold = cold.map(|cold| {

@@ -1,0 +1,61 @@
+//! `SetPushTarget`: where the notifications of a device go.
+
+use carillon_auth::caller::Access;
+use carillon_base::error::{Failure, Reason};
+use carillon_base::security::denied;
+use carillon_core::DeviceId;
+use carillon_core::command::{ChangePushTarget, SetPushTarget};
+use carillon_core::push::PushTargetChange;
+use carillon_proto::v1;
+use carillon_push::TargetError;
+
+use crate::admission::work::{self, PUSH_TARGET_PRICE};
+use crate::unary::Call;
+
+impl Call {
+    pub(super) async fn set_push_target(
+        self,
+        request: v1::SetPushTargetRequest,
+    ) -> Result<v1::SetPushTargetResponse, Failure> {
+        let (user, device) = (self.user.clone(), DeviceId::copied(&request.device_id)?);
+        self.caller
+            .may_chat_as(user.as_str(), Some(device.as_str()), Access::Write)
+            .map_err(|why| denied(&why))?;
+        // A deletion needs no `[push]`: the operator may have removed it since the registration.
+        let destination = match request.transport {
+            Some(_) => {
+                let providers = self.gateway.providers()?;
+                providers.validate(&request).map_err(target_failure)?
+            }
+            None => None,
+        };
+        if let Some(destination) = destination {
+            work::prepay(PUSH_TARGET_PRICE)?;
+            let command = SetPushTarget {
+                user,
+                device,
+                destination,
+            };
+            let router = &self.gateway.router;
+            router.set_push_target(&command, self.deadline).await??;
+        } else {
+            let command = ChangePushTarget {
+                user,
+                device,
+                change: PushTargetChange::Delete,
+            };
+            self.execute(&command).await?;
+        }
+        Ok(v1::SetPushTargetResponse {})
+    }
+}
+
+fn target_failure(error: TargetError) -> Failure {
+    let message = error.to_string();
+    match error {
+        TargetError::Invalid { field, .. } => {
+            Failure::new(Reason::InvalidPushTarget, message).with("field", field)
+        }
+        TargetError::NotConfigured(_) => Failure::new(Reason::PushNotConfigured, message),
+    }
+}
