@@ -16,9 +16,11 @@ use crate::stubs::BackendRequest;
 /// Time limit for all attempts of one call together.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Additional time for a test of push targets: a node waits up to 12 s for a provider.
+const PROVIDER_TIME: Duration = Duration::from_secs(10);
 
-/// The API for application backends: manages users, imports and searches messages, and lists
-/// rejected webhook events. Cheap to clone.
+/// The API for application backends: manages users, imports and searches messages, sends
+/// notifications, and lists rejected webhook events. Cheap to clone.
 ///
 /// To act as a user, use [`crate::Api`] with an API key.
 #[derive(Debug, Clone)]
@@ -70,6 +72,16 @@ impl BackendClient {
             reason: reason.to_owned(),
         };
         present(self.call(request).await?.user, "ban_user")
+    }
+
+    /// Sends a test notification to each push target of a user. Returns the devices that have one,
+    /// each with its provider's answer in `last_result`. It waits longer than other calls.
+    pub async fn test_push_targets(&self, user: &str) -> Result<Vec<v1::Device>, ClientError> {
+        let caller = self.caller.with_extra_time(PROVIDER_TIME);
+        let user_id = user.to_owned();
+        let request = v1::TestPushTargetsRequest { user_id };
+        let answer = request.send(&caller).await?;
+        Ok(answer.devices)
     }
 
     /// Imports up to 500 messages from another system into a conversation, starting at position

@@ -11,6 +11,7 @@ pub mod group;
 pub mod live_bench;
 pub mod media;
 pub mod messages;
+pub mod push;
 pub mod search;
 pub mod user;
 pub mod webhooks;
@@ -69,6 +70,12 @@ pub enum Command {
     /// events also `chat.read` (--token-file).
     #[command(subcommand)]
     Webhooks(webhooks::WebhooksCommand),
+    /// Test and send push notifications
+    ///
+    /// Outside of development mode this needs an API key (--token-file): with the scope `users` to
+    /// test and send, and with `chat.read` to list.
+    #[command(subcommand)]
+    Push(push::PushCommand),
     /// Manage groups and their members
     #[command(subcommand)]
     Group(group::GroupCommand),
@@ -114,6 +121,7 @@ pub async fn run(arguments: Arguments<Command>) -> anyhow::Result<ExitCode> {
         Command::Media(command) => media::run(command, &cluster, output).await?,
         Command::User(command) => user::run(command, &cluster, output).await?,
         Command::Webhooks(command) => webhooks::run(command, &cluster, output).await?,
+        Command::Push(command) => push::run(command, &cluster, output).await?,
         Command::Group(command) => group::run(command, &cluster, output).await?,
         Command::Call(arguments) => call::run(arguments, &cluster).await?,
         Command::ApiKey(command) => api_key::run(command, output)?,
