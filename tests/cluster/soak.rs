@@ -6,6 +6,7 @@
 
 mod features;
 mod lost_segment;
+mod notifications;
 mod plan;
 mod round;
 
@@ -18,6 +19,7 @@ use carillon_tests::harness::{
 };
 use carillon_tests::history::History;
 use carillon_tests::load::LoadOptions;
+use carillon_tests::push::FakeProviders;
 use carillon_tests::scenario::Scenario;
 use carillon_tests::verify::verify_again;
 
@@ -100,7 +102,9 @@ async fn run(mut scenario: Scenario, plan: &Plan) -> Result<()> {
     let seed = scenario.load.seed;
     let bucket = Bucket::start_at(&format!("{HUB}:0"), Duration::ZERO).await?;
     scenario.limit = RUN_LIMIT;
+    let providers = FakeProviders::start().await?;
     scenario.cluster = options(plan, &bucket);
+    scenario.cluster.extra_config += &providers.config(notifications::CONFIG);
     if plan.has_heavy_load {
         scenario.load = LoadOptions::heavy(seed);
     }
@@ -110,12 +114,13 @@ async fn run(mut scenario: Scenario, plan: &Plan) -> Result<()> {
     let mut features = None;
     let rounds = scenario.run_and_keep(async |cluster, load| {
         injector.prepare(cluster, plan).await?;
-        let features = features.insert(FeatureLoad::start(cluster, seed).await?);
+        let features = features.insert(FeatureLoad::start(cluster, &providers, seed).await?);
         for round in &plan.rounds {
             println!("{round:?}");
             features.during(injector.play(cluster, load, round)).await?;
         }
         features.check_pushes().await?;
+        features.notifications.check().await?;
         features.check(cluster).await
     });
     let (cluster, history) = rounds.await;

@@ -1,5 +1,6 @@
 //! The second load of a soak run: edits, deletions, reactions, pins, imports, offloaded messages,
-//! searches and a large group, through the Rust SDK. A model says what each message must look like.
+//! searches, a large group and notifications, through the Rust SDK. A model says what each message
+//! must look like.
 //!
 //! The load repeats each call until it succeeds, and no call undoes another. So an attempt that
 //! arrives late changes nothing, and the model is exact after each call.
@@ -12,6 +13,7 @@ use anyhow::{Context as _, Result, ensure};
 use carillon_client::{Api, BackendClient, Client, ClientError, Credentials, Event, Range, text};
 use carillon_proto::v1;
 use carillon_tests::harness::Cluster;
+use carillon_tests::push::FakeProviders;
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -19,6 +21,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::count;
+use super::notifications::NotificationLoad;
 use crate::tiers::{all_pages, api};
 
 const AUTHOR: &str = "author";
@@ -42,7 +45,7 @@ const SEARCH_LIMIT: Duration = Duration::from_secs(30);
 /// The same with lag. The indexers have a low priority, and a busy machine leaves them little time.
 const INDEX_LAG_LIMIT: Duration = Duration::from_secs(600);
 /// Time limit for a call with its retries, and until a change is pushed.
-const CALL_LIMIT: Duration = Duration::from_secs(150);
+pub const CALL_LIMIT: Duration = Duration::from_secs(150);
 
 /// A conversation and a `seq`.
 type Position = (String, u64);
@@ -76,7 +79,7 @@ impl MessageState {
 }
 
 /// Repeats a call until it succeeds, or fails with a permanent error.
-async fn retried<T>(what: &str, call: impl AsyncFn() -> Result<T, ClientError>) -> Result<T> {
+pub async fn retried<T>(what: &str, call: impl AsyncFn() -> Result<T, ClientError>) -> Result<T> {
     let deadline = Instant::now() + CALL_LIMIT;
     loop {
         match call().await {
@@ -99,11 +102,12 @@ pub struct FeatureLoad {
     pins: Vec<Position>,
     /// The `seq` of each text that the reader's session has received in the large group.
     pushed: watch::Receiver<Vec<u64>>,
+    pub notifications: NotificationLoad,
 }
 
 impl FeatureLoad {
     /// Creates the groups, and connects the reader.
-    pub async fn start(cluster: &Cluster, seed: u64) -> Result<Self> {
+    pub async fn start(cluster: &Cluster, providers: &FakeProviders, seed: u64) -> Result<Self> {
         let author = api(cluster, AUTHOR)?;
         for group in [SMALL_GROUP, LARGE_GROUP] {
             author
@@ -132,6 +136,7 @@ impl FeatureLoad {
             messages: BTreeMap::new(),
             pins: Vec::new(),
             pushed: receive_pushes(cluster).await?,
+            notifications: NotificationLoad::start(cluster, providers).await?,
         })
     }
 
@@ -161,10 +166,11 @@ impl FeatureLoad {
         let existing = existing
             .map(|(position, _)| position.clone())
             .choose(&mut self.rng);
-        match (self.rng.random_range(0..20), existing) {
+        match (self.rng.random_range(0..23), existing) {
             (0, _) => self.import().await,
             (1..=10, Some(position)) => self.change(position).await,
             (11..=14, _) => self.send(LARGE_GROUP, word).await,
+            (20.., _) => self.notifications.step(&mut self.rng, &word).await,
             _ => self.send(SMALL_GROUP, word).await,
         }
     }
