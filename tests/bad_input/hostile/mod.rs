@@ -149,17 +149,6 @@ impl Outcome {
     }
 }
 
-/// The processor time that a process has used, in seconds.
-fn cpu_s(pid: u32) -> Result<f64> {
-    /// The unit of `/proc` on Linux.
-    const TICKS_PER_S: f64 = 100.0;
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    let (_, fields) = stat.rsplit_once(')').context("no process name")?;
-    let user_and_system = fields.split_whitespace().skip(11).take(2);
-    let ticks: Result<f64, _> = user_and_system.map(str::parse::<f64>).sum();
-    Ok(ticks? / TICKS_PER_S)
-}
-
 /// Runs an attack for `duration`, or else until the node has reacted and served some visits.
 async fn suffer(
     cluster: &Cluster,
@@ -168,7 +157,7 @@ async fn suffer(
     duration: Option<Duration>,
 ) -> Result<Outcome> {
     let (addresses, process) = (cluster.node(1).addresses(), cluster.node(1).process()?);
-    let (before_bytes, before_s) = (process.resident_bytes()?, cpu_s(process.pid())?);
+    let (before_bytes, before_s) = (process.resident_bytes()?, process.cpu_s()?);
     let client = Hostile::new(addresses, secured, attack.user)?;
     // The attack has a thread of its own, so that it does not delay the clients of the visits.
     let (stop, stopped) = oneshot::channel::<()>();
@@ -206,7 +195,7 @@ async fn suffer(
         let grown = process.resident_bytes()?.saturating_sub(before_bytes);
         outcome.growth_bytes = outcome.growth_bytes.max(grown);
     }
-    outcome.cores = (cpu_s(process.pid())? - before_s) / began.elapsed().as_secs_f64();
+    outcome.cores = (process.cpu_s()? - before_s) / began.elapsed().as_secs_f64();
     drop(stop);
     // An attack may end with an error when the node closes its connection.
     if let Err(error) = attacker.await? {

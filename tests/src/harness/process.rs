@@ -151,6 +151,17 @@ impl Process {
         Ok(kilobytes.trim().parse::<u64>()? * 1024)
     }
 
+    /// Returns the CPU time that the process has used, in seconds.
+    pub fn cpu_s(&self) -> Result<f64> {
+        /// The unit of `/proc` on Linux.
+        const TICKS_PER_S: f64 = 100.0;
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid))?;
+        let (_, fields) = stat.rsplit_once(')').context("no process name")?;
+        let user_and_system = fields.split_whitespace().skip(11).take(2);
+        let ticks: Result<f64, _> = user_and_system.map(str::parse::<f64>).sum();
+        Ok(ticks? / TICKS_PER_S)
+    }
+
     /// Returns the number of files and sockets that the process has open.
     pub fn open_files(&self) -> Result<usize> {
         Ok(std::fs::read_dir(format!("/proc/{}/fd", self.pid))?.count())
