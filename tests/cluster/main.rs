@@ -17,6 +17,7 @@ mod large_groups;
 mod media;
 mod merges;
 mod node_failures;
+mod notifications;
 mod overload;
 mod partitions;
 mod placement;

@@ -154,7 +154,7 @@ impl ReceivedEvents {
     }
 
     /// Returns the next event of this kind.
-    async fn next_of(&mut self, kind: &str) -> Result<Value> {
+    pub(super) async fn next_of(&mut self, kind: &str) -> Result<Value> {
         loop {
             let event = self.next().await?;
             if !event[kind].is_null() {

@@ -1,0 +1,268 @@
+//! Measures the figures of notifications in `docs/internals/measured-operations.md`, which has the
+//! commands and the variables.
+
+use std::cell::Cell;
+use std::pin::pin;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use carillon_client::{Api, ConversationId, text};
+use carillon_proto::v1::notification::Kind;
+use carillon_tests::harness::{Cluster, ClusterOptions};
+use carillon_tests::push::{Answer, FakeProviders, Provider};
+use tokio::runtime::Runtime;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, interval, sleep};
+
+use super::{CHANNEL, DELAY, PUBLISHER, Setup, about, notified};
+use crate::tiers::api;
+
+/// The providers of the subscribers. The last one hangs on request.
+const PROVIDERS: [Provider; 3] = [Provider::Apns, Provider::Fcm, Provider::WebPush];
+/// Number of users who send direct messages, and have no targets.
+const SENDERS: usize = 200;
+/// Time in which the load runs unmeasured, and the duration of a measurement.
+const WARM_UP: Duration = Duration::from_secs(3);
+const MEASURED_FOR: Duration = Duration::from_secs(10);
+/// Number of measurements of the CPU time.
+const ROUNDS: u32 = 4;
+/// Time limit until all targets are served.
+const SERVED_LIMIT: Duration = Duration::from_secs(900);
+const LEADERS_LIMIT: Duration = Duration::from_secs(60);
+/// Intervals between samples of the memory, and of the number of served targets.
+const MEMORY_INTERVAL: Duration = Duration::from_millis(200);
+const SERVED_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Returns the number in an environment variable.
+fn variable(name: &str, default: u32) -> Result<u32> {
+    let Ok(text) = std::env::var(name) else {
+        return Ok(default);
+    };
+    let number = text.parse().ok();
+    number.with_context(|| format!("{name} is {text:?}; set it to a whole number"))
+}
+
+/// Returns the options of a cluster with the defaults that the harness would replace.
+fn options() -> ClusterOptions {
+    ClusterOptions {
+        extra_config: "\n[log]\nsegment_bytes = 67108864\n".to_owned(),
+        has_retrying_clients: true,
+        ..ClusterOptions::default()
+    }
+}
+
+/// The times from sends to their acknowledgements, in ascending order.
+struct Acks(Vec<Duration>);
+
+impl Acks {
+    fn percentile(&self, percent: usize) -> Duration {
+        let found = self.0.get(self.0.len() * percent / 100);
+        found.copied().unwrap_or_default()
+    }
+
+    fn print(&self, when: &str) {
+        let (count, p50, p99) = (self.0.len(), self.percentile(50), self.percentile(99));
+        println!("acks of other users {when}: p50 {p50:.1?}, p99 {p99:.1?}, of {count} sends");
+    }
+}
+
+/// Users who send at a steady rate, however long each send takes.
+struct Senders {
+    all: Vec<(Api, ConversationId)>,
+    pause: Duration,
+}
+
+impl Senders {
+    /// Creates their conversations, and warms up the nodes.
+    async fn start(cluster: &Cluster) -> Result<Self> {
+        let sends_per_s = variable("CARILLON_TEST_SENDS_PER_S", 200)?;
+        ensure!(sends_per_s > 0, "CARILLON_TEST_SENDS_PER_S must not be 0");
+        cluster.wait_preferred_leaders(LEADERS_LIMIT).await?;
+        let mut all = Vec::new();
+        for number in 0..SENDERS {
+            let user = format!("sender{number}");
+            let direct = ConversationId::direct(&user, &format!("reader{number}"));
+            let api = api(cluster, &user)?;
+            api.send(&direct, text("hello")).await?;
+            all.push((api, direct));
+        }
+        let pause = Duration::from_secs(1) / sends_per_s;
+        let senders = Self { all, pause };
+        senders.during(wait(WARM_UP)).await?;
+        Ok(senders)
+    }
+
+    /// Sends until the work has ended.
+    async fn during(&self, work: impl Future<Output = Result<()>>) -> Result<Acks> {
+        let (mut work, mut ticks, mut sends) = (pin!(work), interval(self.pause), JoinSet::new());
+        for (api, direct) in self.all.iter().cycle().cloned() {
+            tokio::select! {
+                ended = &mut work => {
+                    ended?;
+                    break;
+                }
+                _ = ticks.tick() => {}
+            }
+            sends.spawn(async move {
+                let began = Instant::now();
+                let sent = api.send(direct, text("hello")).await;
+                sent.map(|_| began.elapsed())
+            });
+        }
+        let times: Result<Vec<Duration>, _> = sends.join_all().await.into_iter().collect();
+        let mut times = times.context("a send of another user has failed")?;
+        times.sort_unstable();
+        Ok(Acks(times))
+    }
+}
+
+async fn wait(duration: Duration) -> Result<()> {
+    sleep(duration).await;
+    Ok(())
+}
+
+/// Returns the CPU time that all nodes have used, in seconds.
+fn cpu_s(cluster: &Cluster) -> Result<f64> {
+    let ids = cluster.node_ids().into_iter();
+    ids.map(|id| cluster.node(id).process()?.cpu_s()).sum()
+}
+
+/// Returns the memory of the node that uses the most, in MiB.
+fn memory_mib(cluster: &Cluster) -> Result<u64> {
+    let mut most = 0;
+    for id in cluster.node_ids() {
+        most = most.max(cluster.node(id).process()?.resident_bytes()? >> 20);
+    }
+    Ok(most)
+}
+
+/// Records the highest [`memory_mib`] until it is cancelled, or a node has exited.
+async fn watch_memory(cluster: &Cluster, peak_mib: &Cell<u64>) -> Result<()> {
+    loop {
+        peak_mib.set(peak_mib.get().max(memory_mib(cluster)?));
+        sleep(MEMORY_INTERVAL).await;
+    }
+}
+
+/// Posts to the channel, and measures until `served` notifications are accepted.
+async fn post(setup: &Setup, senders: &Senders, served: usize) -> Result<()> {
+    let phone = setup.target("bob", "phone", PROVIDERS[0]).await?;
+    let before = senders.during(wait(MEASURED_FOR)).await?;
+    before.print("before");
+    let (posted, before_s) = (Instant::now(), cpu_s(&setup.cluster)?);
+    setup.user(PUBLISHER)?.send(CHANNEL, text("news")).await?;
+    senders.during(setup.wait_accepted(1, SERVED_LIMIT)).await?;
+    let direct = async {
+        setup.wait_accepted(served / 10, SERVED_LIMIT).await?;
+        let began = Instant::now();
+        let sent = setup.greet("ann", "bob").await?;
+        notified(&phone, &about(Kind::Message, &sent), SERVED_LIMIT).await?;
+        let (after, others) = (
+            phone.received()[0].at - began,
+            setup.providers.accepted() - 1,
+        );
+        println!(
+            "direct notification: {after:.2?}, with the delay of {DELAY:?}; \
+             {others} of {served} targets were served by then"
+        );
+        anyhow::Ok(())
+    };
+    let all_served = async {
+        for tenth in 1..=10 {
+            let count = served * tenth / 10;
+            // Bob's notification counts once it has arrived.
+            while setup.providers.accepted() < count + phone.received().len() {
+                ensure!(
+                    posted.elapsed() < SERVED_LIMIT,
+                    "fewer than {count} are served"
+                );
+                sleep(SERVED_INTERVAL).await;
+            }
+            println!(
+                "{count} targets served {:.1?} after the post",
+                posted.elapsed()
+            );
+        }
+        anyhow::Ok(())
+    };
+    let (during, ()) = tokio::try_join!(senders.during(all_served), direct)?;
+    during.print("meanwhile");
+    let factor = during
+        .percentile(99)
+        .div_duration_f64(before.percentile(99));
+    let used_s = cpu_s(&setup.cluster)? - before_s;
+    println!("p99 meanwhile / before: {factor:.2}; CPU time of all nodes: {used_s:.1} s");
+    Ok(())
+}
+
+async fn measure_post(providers: FakeProviders) -> Result<()> {
+    let count = variable("CARILLON_TEST_TARGETS", 100_000)? as usize;
+    let is_hanging = variable("CARILLON_TEST_HANGING", 0)? != 0;
+    ensure!(count > 0, "CARILLON_TEST_TARGETS must not be 0");
+    let setup = Setup::start(providers, "", options()).await?;
+    let (cluster, began) = (&setup.cluster, Instant::now());
+    println!("setting {count} targets");
+    setup.fill_channel(count, &PROVIDERS).await?;
+    println!("they are set after {:.1?}", began.elapsed());
+    let senders = Senders::start(cluster).await?;
+    let mut served = count;
+    if is_hanging {
+        let [.., last] = PROVIDERS;
+        setup.providers.answer(last, Answer::Hang);
+        served -= count / PROVIDERS.len();
+        println!("the provider of {} targets hangs", count - served);
+    }
+    let before_mib = memory_mib(cluster)?;
+    let peak_mib = Cell::new(before_mib);
+    let measured = async {
+        post(&setup, &senders, served).await?;
+        // The nodes still retry at a hanging provider.
+        senders.during(wait(MEASURED_FOR)).await?.print("after");
+        anyhow::Ok(())
+    };
+    let outcome = tokio::select! {
+        outcome = measured => outcome,
+        failed = watch_memory(cluster, &peak_mib) => failed,
+    };
+    let peak_mib = peak_mib.get();
+    println!("memory of the largest node: {before_mib} MiB before, at most {peak_mib} MiB");
+    let failure = outcome.err().map(|error| format!("{error:#}"));
+    setup.finish(vec![failure]).await
+}
+
+#[test]
+#[ignore = "a measurement: see docs/internals/measured-operations.md"]
+fn post_to_a_large_channel_in_real_time() -> Result<()> {
+    // With threads of their own, the providers do not delay the clients that measure.
+    let of_providers = Runtime::new()?;
+    let providers = of_providers.block_on(FakeProviders::start())?;
+    Runtime::new()?.block_on(measure_post(providers))
+}
+
+/// Returns the CPU time of all nodes for a send, in microseconds.
+async fn send_cost_us(cluster: &Cluster, senders: &Senders) -> Result<f64> {
+    let before_s = cpu_s(cluster)?;
+    let acks = senders.during(wait(MEASURED_FOR)).await?;
+    Ok((cpu_s(cluster)? - before_s) * 1e6 / acks.0.len() as f64)
+}
+
+/// Both clusters run at the same time, so that a change of the machine's speed affects both.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "a measurement: see docs/internals/measured-operations.md"]
+async fn send_without_targets_in_real_time() -> Result<()> {
+    let off = Cluster::start(options()).await?;
+    let on = Setup::start(FakeProviders::start().await?, "", options()).await?;
+    let (to_off, to_on) = tokio::try_join!(Senders::start(&off), Senders::start(&on.cluster))?;
+    for round in 1..=ROUNDS {
+        let (off_us, on_us) = tokio::try_join!(
+            send_cost_us(&off, &to_off),
+            send_cost_us(&on.cluster, &to_on)
+        )?;
+        let percent = (on_us / off_us - 1.0) * 100.0;
+        println!(
+            "round {round}: CPU time for a send: {off_us:.0} µs without [push], \
+             {on_us:.0} µs with it, {percent:+.1} %"
+        );
+    }
+    Ok(())
+}
