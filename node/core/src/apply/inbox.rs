@@ -21,7 +21,8 @@ const LACKS_PUSH_TARGETS: u64 = 1 << 63;
 pub(super) struct CachedInbox {
     /// The last entry of the inbox.
     pub head: InboxSeq,
-    /// The user is known to have no push target.
+    /// The user is known to have no push target. Replicas differ in this, so it may only save reads:
+    /// code that skips a write because of it must also skip that write after reading the state.
     pub lacks_push_targets: bool,
 }
 

@@ -129,6 +129,11 @@ pub(super) fn changed(
     let Some(mut record) = keys.notifications().get(view, &subject) else {
         return;
     };
+    // A record outlives its targets. Replicas whose cache knows that have returned above, so the
+    // others must not change it either.
+    if view.get(&keys.push_devices()).is_none() {
+        return;
+    }
     match change {
         Change::Removed(first, last) => {
             let overlaps = |span: MessageSpan| first <= span.last && span.first <= last;
