@@ -31,9 +31,8 @@ impl Apply for SetPushTarget {
         read::user(view, &user).account.check(cx.at)?;
         let key = UserKeys::new(&user).push_targets().key(&device);
         let token = destination.address.token_hash();
-        let has_token = |known: &PushTargetRecord| {
-            known.is_confirmed && known.destination.address.token_hash() == token
-        };
+        // Concurrent calls of a device share one registration. Two could delete each other.
+        let has_token = |known: &PushTargetRecord| known.destination.address.token_hash() == token;
         let record = match key.get(view).filter(has_token) {
             Some(known) => PushTargetRecord {
                 registered_at: known.registered_at.max(cx.at),
