@@ -6,18 +6,20 @@ use carillon_core::contacts::{
     BlockMode, ContactChange, ContactState, ContactStatus, RelationChange,
 };
 use carillon_core::decision::Outgoing;
-use carillon_core::delivery::Mentions;
+use carillon_core::delivery::{DeliveryInfo, Mentions};
 use carillon_core::devices::{ConcurrentDevices, DeviceEvent};
 use carillon_core::notifications::{
-    CUSTOM_NOTIFICATIONS_MAX, CustomContent, EXPIRY_MS, Job, PushReport,
+    Announcement, CUSTOM_NOTIFICATIONS_MAX, CustomContent, EXPIRY_MS, Job, Priority, PushReport,
+    Subject,
 };
 use carillon_core::push::{Outcome, PUSH_TARGETS_MAX, PushResult};
 use carillon_core::records::ConversationKind::{Channel, Group, Room, SupportTeam};
+use carillon_core::reply::ItemsAccepted;
 use carillon_core::support::SupportChange;
 use carillon_core::text::Text;
 use carillon_core::user_settings::NotificationLevel;
 use carillon_core::users::AccountChange;
-use carillon_core::{MessageId, NodeId, Seq, TimestampMs, keys, read};
+use carillon_core::{MessageId, NodeId, Reply, Seq, SlotRange, TimestampMs, UserId, keys, read};
 
 use super::USERS;
 use super::world::{ACCEPTED, BROWSER, OVERLOADED, Registration, World, id};
@@ -408,4 +410,98 @@ fn unregistered_token_deletes_no_newer_registration() {
     assert_eq!(report(&mut world, None, before), 1);
     assert_eq!(report(&mut world, Some(before), after), 1);
     assert_eq!(report(&mut world, Some(after), after), 0);
+}
+
+#[test]
+fn replicas_agree_on_a_record_that_has_outlived_its_targets() {
+    let mut world = world();
+    world.say(DIRECT, "al");
+    assert_eq!(world.pass(MINUTE_MS).len(), 1);
+    world.change_account(AccountChange::SignOut);
+    // This delivery tells the cache that the user has no target.
+    let seq = world.say(DIRECT, "al");
+    world.read(DIRECT, "bo", seq);
+    assert_eq!(world.pass(MINUTE_MS), NOTHING);
+}
+
+#[test]
+fn device_keeps_its_target_if_one_of_its_calls_overtakes_another() {
+    let mut world = World::new();
+    let mut slow = Registration::new("bo", "phone", "token");
+    slow.step(&mut world);
+    world.register("bo", "phone", "token");
+    while slow.step(&mut world) {}
+    assert_eq!(world.targets("bo"), 1);
+}
+
+#[test]
+fn new_shard_repeats_an_attempt_from_before_its_split() {
+    let mut world = world();
+    world.say(DIRECT, "al");
+    world.now.0 += 3_000;
+    let bo: UserId = id("bo");
+    let decision = world.decide(&bo, &Subject::Conversation(id(DIRECT)));
+    let decision = decision.expect("a record");
+    let sending = world.begin(&decision).remove(0);
+    let reports = vec![world.transmit(sending, OVERLOADED)];
+
+    let (old, new) = SlotRange::ALL.split(bo.slot()).expect("two shards");
+    world.slots = old;
+    let before = world.view.clone();
+    assert!(world.begin(&decision).is_empty());
+    world.apply(CompleteNotifications { reports });
+    let notify = NotifyMembers {
+        conversation: id("support:desk,cy"),
+        announcement: Announcement {
+            waiting: Some((Seq(1), world.now)),
+            ..Announcement::default()
+        },
+        priority: Priority::Direct,
+        users: vec![bo],
+    };
+    let accepted = vec![false];
+    assert_eq!(
+        world.apply(notify),
+        Reply::ItemsAccepted(ItemsAccepted { accepted })
+    );
+    assert!(
+        world.view == before,
+        "the old shard has changed the new one"
+    );
+
+    world.slots = new;
+    world.change_leader();
+    assert_eq!(world.pass(MINUTE_MS), ["bo phone direct:al,bo Message 1"]);
+}
+
+#[test]
+fn message_at_the_position_of_a_lost_one_notifies() {
+    for is_noticed_by_a_read in [false, true] {
+        let mut world = world();
+        world.create("team", Group, false, &USERS);
+        let seq = world.say("team", "al");
+        assert_eq!(world.pass(MINUTE_MS), ["bo phone team Message 2"]);
+        if is_noticed_by_a_read {
+            let inbox_head = read::inbox_head(&world.view, &id("bo"));
+            world.apply(RewindInbox {
+                user: id("bo"),
+                conversation: id("team"),
+                end: seq.previous(),
+                inbox_head,
+            });
+            assert_eq!(world.pass(MINUTE_MS), ["bo phone team Clear"]);
+        }
+        let at = world.now;
+        world.apply(Deliver {
+            conversation: id("team"),
+            seq,
+            at,
+            sender: id("al"),
+            countable: true,
+            delivery_info: DeliveryInfo::default(),
+            users: vec![id("bo")],
+            leaving: Vec::new(),
+        });
+        assert_eq!(world.pass(MINUTE_MS), ["bo phone team Message 2"]);
+    }
 }

@@ -22,7 +22,7 @@ use carillon_core::text::Text;
 use carillon_core::user_settings::{NotificationLevel, NotificationSetting};
 use carillon_core::{
     ApplyContext, ConversationId, ConversationName, DeviceId, MESSAGE_ID_EPOCH_MS, Reply, Seq,
-    ShardId, SlotRange, TimestampMs, UserId, apply, keys, read,
+    ShardId, SlotRange, TimestampMs, UserId, View as _, apply, keys, read,
 };
 
 pub const DELAYS: Delays = Delays {
@@ -66,7 +66,10 @@ pub struct Sending {
 pub struct World {
     pub view: MemoryView,
     pub now: TimestampMs,
+    pub slots: SlotRange,
     clock: ShardClock,
+    /// The state and the clock of a replica whose cache is always empty.
+    replica: (MemoryView, ShardClock),
     /// The leader finds jobs only through it, so a missing wakeup loses a notification.
     schedule: JobSchedule,
     /// The active devices of users, with the time of their last frame.
@@ -83,7 +86,9 @@ impl World {
         World {
             view: MemoryView::new(),
             now: TimestampMs(MESSAGE_ID_EPOCH_MS + 1_000),
+            slots: SlotRange::ALL,
             clock: ShardClock::default(),
+            replica: (MemoryView::new(), ShardClock::default()),
             schedule: JobSchedule::default(),
             active: BTreeMap::new(),
             screens: BTreeMap::new(),
@@ -98,9 +103,15 @@ impl World {
             push_delay_ms: Some(DELAYS.delay_ms),
             ..BatchContext::default()
         };
-        let mut cx = ApplyContext::new(ShardId(1), SlotRange::ALL, self.now, &mut self.clock)
+        let command: Command = command.into();
+        let (view, clock) = &mut self.replica;
+        view.clear_cache();
+        let mut cx =
+            ApplyContext::new(ShardId(1), self.slots, self.now, clock).with_batch_context(batch);
+        apply(view, &mut cx, command.clone());
+        let mut cx = ApplyContext::new(ShardId(1), self.slots, self.now, &mut self.clock)
             .with_batch_context(batch);
-        let effects = apply(&mut self.view, &mut cx, command.into());
+        let effects = apply(&mut self.view, &mut cx, command);
         for wakeup in cx.wakeups() {
             self.schedule.note(*wakeup);
         }
@@ -240,7 +251,7 @@ impl World {
 
     /// A new leader reads all slots that have keys.
     pub fn change_leader(&mut self) {
-        let all = SlotRange::ALL;
+        let all = self.slots;
         self.schedule = JobSchedule::new(read::used_slots(&self.view, all, all.first));
     }
 
@@ -248,7 +259,7 @@ impl World {
     pub fn due_jobs(&mut self) -> Vec<DueJob> {
         let (mut jobs, mut wakeups) = (Vec::new(), Vec::new());
         for priority in Priority::ALL {
-            while let Some(slot) = self.schedule.take(priority, SlotRange::ALL, self.now) {
+            while let Some(slot) = self.schedule.take(priority, self.slots, self.now) {
                 let due = read::due_jobs(&self.view, (slot, priority), self.now, 3, |_| false);
                 wakeups.extend(due.next);
                 wakeups.extend(due.jobs.iter().map(|job| Wakeup { slot, due: job.due }));
@@ -332,6 +343,8 @@ impl World {
     /// Lets time pass while a healthy leader runs all jobs when they are due. Returns what devices
     /// have got since the last call, sorted.
     pub fn run(&mut self, for_ms: i64, provider: impl Fn(&Outgoing) -> Answer) -> Vec<String> {
+        let is_equal = self.view == self.replica.0 && self.clock == self.replica.1;
+        assert!(is_equal, "the state depends on the cache");
         let end = self.now.later(for_ms);
         for _ in 0..100_000 {
             let times = Priority::ALL.map(|priority| self.schedule.next_at(priority));
