@@ -10,7 +10,10 @@ use crate::duration::Duration;
 
 /// The IDs of Apple's keys and teams.
 const APPLE_ID_PATTERN: &str = "^[A-Z0-9]{10}$";
-const PROVIDER_URL_PATTERN: &str = r"^https://[^\s]+$";
+const PROVIDER_URL_PATTERN: &str = r"^https://[^\s?]+$";
+/// A host name, an address or a CIDR, without scheme and port.
+const HOST_PATTERN: &str =
+    "^([A-Za-z0-9._-]+|([0-9.]+|[0-9A-Fa-f:.]*:[0-9A-Fa-f]*:[0-9A-Fa-f:.]*)(/[0-9]{1,3})?)$";
 
 /// Notifies devices whose app is closed. The nodes use changed keys in the Secrets without a
 /// restart. A change of these fields restarts the nodes one by one.
@@ -24,11 +27,13 @@ pub struct Push {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["id"]))]
     pub apps: Vec<PushApp>,
-    /// How long a message must stay unread before it notifies. If unset: the node's default.
+    /// How long a message must stay unread before it notifies, at most 1h. If unset: the node's
+    /// default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = DURATION_PATTERN), length(max = 24))]
     pub delay: Option<Duration>,
-    /// The delay while another device of the user is active. If unset: the node's default.
+    /// The delay while another device of the user is active, at most 1h. If unset: the node's
+    /// default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = DURATION_PATTERN), length(max = 24))]
     pub delay_while_active: Option<Duration>,
@@ -40,10 +45,7 @@ pub struct Push {
     /// Host names and networks, such as ntfy.chat.svc or 10.1.0.0/16, that push targets may use
     /// although their addresses are private. A listed host may also use http://.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(
-        length(max = 32),
-        inner(regex(pattern = r"^[A-Za-z0-9.:-]+(/[0-9]{1,3})?$"), length(max = 253))
-    )]
+    #[schemars(length(max = 32), inner(regex(pattern = HOST_PATTERN), length(max = 253)))]
     pub allowed_private_hosts: Vec<String>,
     /// Certificates of private CAs (PEM) that the nodes trust for providers, besides the public ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -62,7 +64,10 @@ impl Push {
 #[serde(rename_all = "camelCase")]
 pub struct WebPush {
     /// Where providers can reach you: a mailto: or https:// URL.
-    #[schemars(regex(pattern = r"^(mailto:|https://)[^\s]+$"), length(max = 255))]
+    #[schemars(
+        regex(pattern = r"^(mailto:[^\s]+@|https://)[^\s]+$"),
+        length(max = 255)
+    )]
     pub subject: String,
     /// Private key of the curve P-256 (PEM). If unset, the operator creates one in the Secret
     /// NAME-vapid, which stays as long as the volumes. After a change of the key, each browser must
