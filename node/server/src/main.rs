@@ -94,6 +94,10 @@ fn main() -> anyhow::Result<ExitCode> {
     if arguments.check || arguments.check_stores || arguments.check_restore {
         let config = Config::load(&arguments.config, mode)?;
         carillon_base::security::Security::load(&config)?;
+        // An unusable `ca_file` stops a node, so it must stop a rollout before that.
+        if let Some(push) = &config.push {
+            carillon_push::Providers::load(push, None).context("configuration section [push]")?;
+        }
         let condition = match config.validate_new_cluster() {
             Ok(()) => String::new(),
             Err(error) if existing_cluster.is_none() && is_new_data_dir(&config) => {
