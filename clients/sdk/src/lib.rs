@@ -28,6 +28,7 @@ mod error;
 mod files;
 mod incoming;
 mod list;
+mod lock;
 mod model;
 mod network;
 mod options;

@@ -12,6 +12,7 @@ use serde_json::Value;
 use super::key::Key;
 use super::{KEY_FILE, TIMES_FILE};
 use crate::error::{Error, Result};
+use crate::lock::{IfLocked, lock_file};
 
 /// The number of times that the file keeps. Beyond it, the oldest one is dropped.
 const TIMES_MAX: usize = 256;
@@ -39,7 +40,7 @@ pub fn decrypt_notification(
         Err(error) => return Err(failed(error)),
     };
     // The lock protects the times against other threads and processes.
-    file.lock().map_err(failed)?;
+    lock_file(&file, IfLocked::Wait).map_err(failed)?;
     let mut stored = Vec::new();
     file.read_to_end(&mut stored).map_err(failed)?;
     let notification = Key::parse(&stored).and_then(|(key, user)| {

@@ -5,7 +5,7 @@ mod incoming;
 mod messages;
 mod outbox;
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -16,6 +16,7 @@ pub(crate) use self::incoming::IncomingCursor;
 pub(crate) use self::messages::{Order, Span, Stored};
 pub(crate) use self::outbox::{Action, OutboxEntry, Outgoing};
 use crate::error::{Error, Result};
+use crate::lock::{IfLocked, lock_file};
 
 const SCHEMA_VERSION: u32 = 3;
 /// The version of `schema.sql`.
@@ -113,10 +114,10 @@ impl Store {
         let failed = |error| Error::file("lock", &path, error);
         fs::create_dir_all(&self.directory).map_err(failed)?;
         let lock = File::create(&path).map_err(failed)?;
-        match lock.try_lock() {
+        match lock_file(&lock, IfLocked::Fail) {
             Ok(()) => Ok(lock),
-            Err(TryLockError::Error(error)) => Err(failed(error)),
-            Err(TryLockError::WouldBlock) => {
+            Err(error) if error.kind() != ErrorKind::WouldBlock => Err(failed(error)),
+            Err(_) => {
                 let directory = self.directory.display();
                 let message = format!("another chat has {directory} open; close or suspend it");
                 Err(Error::new(Error::STORE_LOCKED, message))
