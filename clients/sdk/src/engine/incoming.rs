@@ -264,7 +264,9 @@ impl Engine {
     }
 
     fn page_failed(&mut self, id: &str, cursor: &mut IncomingCursor, error: &Error) {
-        if error.is_transient || error.needs_token() {
+        // Other errors, such as a ban, say nothing about the messages.
+        let is_gone = ["CONVERSATION_NOT_FOUND", "SEGMENT_LOST"].contains(&error.reason.as_str());
+        if error.is_transient || !is_gone {
             tracing::debug!(%error, conversation = id, "cannot read incoming messages; will retry");
             self.incoming.retry.fail(&self.clock, &mut self.random);
             return;

@@ -174,6 +174,7 @@ class ChatTest {
         try {
             val phone = open(ben)
             phone.setActive(false)
+            phone.status.first { it.state == ConnectionState.ONLINE }
             val url = "http://127.0.0.1:${server.address.port}/push"
             phone.setPushTarget(PushTarget(PushTransport.WEB_PUSH, url))
             assertEquals(PushState.REGISTERED, phone.pushStatus.state)

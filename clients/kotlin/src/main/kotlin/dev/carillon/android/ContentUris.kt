@@ -1,4 +1,3 @@
-// Compiled against Android's classes, but never run on Android.
 package dev.carillon.android
 
 import android.content.Context
