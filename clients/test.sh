@@ -34,8 +34,8 @@ step() {
     0) passed+=("$name") ;;
     "$SKIPPED")
         skipped+=("$name")
-        # CI expects no skip here.
-        [ -z "${CARILLON_EXPECTED_SKIPS:-}" ] || failed+=("$name")
+        # CI expects only one skip here: its clone may lack the commit of the old client.
+        [[ -z ${CARILLON_EXPECTED_SKIPS:-} || $name == old_node ]] || failed+=("$name")
         ;;
     *) failed+=("$name") ;;
     esac

@@ -10,7 +10,7 @@ out=$CARILLON_CACHE/clients/old-node
 
 if ! git cat-file -e "$COMMIT^{commit}" 2>/dev/null; then
     printf 'skipped: the old client, because this clone lacks the commit %s\n' $COMMIT >&2
-    echo "  do:  git fetch --unshallow" >&2
+    echo "  do:  git fetch --unshallow; if the history was rewritten, set COMMIT in $0" >&2
     exit 77
 fi
 rm -rf "$out"
