@@ -7,6 +7,7 @@
 //!
 //! The allowance for a quiet node is the generic cell rate algorithm (ITU-T I.371).
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use carillon_core::TimestampMs;
@@ -16,6 +17,38 @@ const BURST_ROUNDS: i64 = 20;
 /// The allowance of this many nodes is that of a whole cluster. In a large cluster each node is
 /// quiet, but their rounds together would make a log entry for each delivery.
 const NODES_WITH_ALLOWANCE: usize = 3;
+/// Without live messages, deliveries wait for the deferral interval divided by this.
+pub(crate) const SHORT_INTERVAL_DIVISOR: u32 = 5;
+/// Number of stored entries that one live message makes up for.
+const ENTRIES_PER_LIVE_MESSAGE: usize = 4;
+/// Maximum number of stored entries that earlier live messages make up for.
+const LIVE_CREDIT_MAX: usize = 1_024;
+
+/// Whether a node's clients use live messages. If they do not, their screens wait for deliveries.
+#[derive(Debug, Default)]
+pub(crate) struct LiveUsage {
+    /// Number of further entries that may be stored without a live message. Threads may overwrite
+    /// each other's updates: it is only an estimate.
+    credit: AtomicUsize,
+}
+
+impl LiveUsage {
+    pub(crate) fn count_live(&self, messages: usize) {
+        let credit = self.credit.load(Ordering::Relaxed) + messages * ENTRIES_PER_LIVE_MESSAGE;
+        self.credit
+            .store(credit.min(LIVE_CREDIT_MAX), Ordering::Relaxed);
+    }
+
+    pub(crate) fn count_stored(&self, entries: usize) {
+        let credit = self.credit.load(Ordering::Relaxed).saturating_sub(entries);
+        self.credit.store(credit, Ordering::Relaxed);
+    }
+
+    /// Whether the recent entries had at least one live message for every four.
+    pub(crate) fn is_common(&self) -> bool {
+        self.credit.load(Ordering::Relaxed) > 0
+    }
+}
 
 /// The pace of one kind of deferred work.
 #[derive(Debug)]
@@ -105,6 +138,23 @@ mod tests {
             (0..100).filter(is_at_once).count()
         };
         assert_eq!([1, 3, 9, 30, 90].map(at_once), [20, 20, 6, 2, 0]);
+    }
+
+    #[test]
+    fn live_messages_are_common_only_while_many_entries_have_one() {
+        let usage = LiveUsage::default();
+        let share_of_common = |live_every: usize| {
+            let is_common = |entry: &usize| {
+                usage.count_live(usize::from(entry.is_multiple_of(live_every)));
+                usage.count_stored(1);
+                usage.is_common()
+            };
+            (1..=100_000).filter(is_common).count() / 1_000
+        };
+        assert_eq!(
+            [1, 100, 3, usize::MAX].map(share_of_common),
+            [100, 4, 99, 1]
+        );
     }
 
     #[test]

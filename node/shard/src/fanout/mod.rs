@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 pub use batch::DeliverBatch;
 use state::{FanoutState, Recipients, Source};
 
-use crate::deferral::Deferral;
+use crate::deferral::{Deferral, LiveUsage, SHORT_INTERVAL_DIVISOR};
 use crate::events::ShardObserver;
 use crate::replicas::Replicas;
 use carillon_base::clock;
@@ -54,6 +54,7 @@ pub struct Fanout {
     /// cluster's routing: entries must not overtake those that were grouped by an older routing.
     routing: Mutex<Routing>,
     deferral_interval: Duration,
+    live_usage: LiveUsage,
     /// There is work for a round.
     wake: Notify,
     /// A destination is ready for a batch that waits for no round.
@@ -80,6 +81,7 @@ impl Fanout {
             state: Mutex::new(FanoutState::default()),
             routing: Mutex::new(Arc::from([])),
             deferral_interval,
+            live_usage: LiveUsage::default(),
             wake: Notify::new(),
             overdue: Notify::new(),
             advanced: Notify::new(),
@@ -98,6 +100,7 @@ impl Fanout {
             let mut conversations = entries.iter().map(|(conversation, ..)| conversation);
             observer.stored(shard, &mut conversations);
         }
+        self.live_usage.count_stored(entries.len());
         {
             let mut state = self.state.lock();
             for (conversation, seq, record) in entries {
@@ -125,6 +128,7 @@ impl Fanout {
 
     /// Pushes the live messages of a shard led here to their nodes.
     pub fn push_live_messages(&self, shard: ShardId, messages: &[(NodeId, LiveMessage)]) {
+        self.live_usage.count_live(messages.len());
         if let Some(replica) = self.replicas.get(shard) {
             for (node, live) in messages {
                 replica.push(*node, Push::Live(live));
@@ -186,9 +190,15 @@ impl Fanout {
     /// Runs delivery rounds until the node stops.
     pub async fn run(self: Arc<Self>) {
         let rounds = async {
-            let mut deferral = Deferral::new(self.deferral_interval);
+            let mut long = Deferral::new(self.deferral_interval);
+            let mut short = Deferral::new(self.deferral_interval / SHORT_INTERVAL_DIVISOR);
             loop {
                 self.wake.notified().await;
+                let deferral = if self.live_usage.is_common() {
+                    &mut long
+                } else {
+                    &mut short
+                };
                 let nodes = self.cluster.meta().map.nodes.len();
                 match deferral.schedule_among(clock::now(), nodes) {
                     Some(delay) => tokio::time::sleep(delay).await,
