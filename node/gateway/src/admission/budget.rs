@@ -300,10 +300,8 @@ impl Charge {
     /// Charges the new size of the buffer, also if that exceeds the budget.
     pub fn resize(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.bytes, bytes);
-        if before.max(bytes) > UNCHARGED_BYTES {
-            // Later charges fail instead.
-            let _ = self.permit.resize(before, bytes);
-        }
+        // Later charges fail instead.
+        let _ = self.permit.resize(before, bytes);
     }
 }
 

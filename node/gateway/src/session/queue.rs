@@ -417,9 +417,6 @@ impl SessionQueue {
         if let Some(after) = self.overflowed_after.take() {
             self.queue_resync(after, self.last, resync::Reason::SlowConsumer);
         }
-        if self.pending_heads.is_empty() {
-            return;
-        }
         for (group, last) in std::mem::take(&mut self.pending_heads) {
             self.answer(Frame::TimelineHead(TimelineHead {
                 conversation_id: group.as_str().to_owned(),

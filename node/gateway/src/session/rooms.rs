@@ -42,22 +42,18 @@ struct Room {
 
 /// The rooms of one stream, and their messages that wait to be sent.
 #[derive(Debug, Default)]
-pub(crate) struct Rooms {
-    entered: Vec<Room>,
-    /// False if no frame waits. Each stream is in a broadcast, and most frames need not look at it.
-    may_have_waiting: bool,
-}
+pub(crate) struct Rooms(Vec<Room>);
 
 impl Rooms {
     /// Enters a room. Returns false if the stream is in the maximum number of rooms.
     pub fn enter(&mut self, id: &ConversationId) -> bool {
-        if self.entered.iter().any(|room| room.id == *id) {
+        if self.0.iter().any(|room| room.id == *id) {
             return true;
         }
-        let entered = self.entered.iter().filter(|room| !room.id.is_broadcast());
+        let entered = self.0.iter().filter(|room| !room.id.is_broadcast());
         let has_space = id.is_broadcast() || entered.count() < ROOMS_MAX;
         if has_space {
-            self.entered.push(Room {
+            self.0.push(Room {
                 id: id.clone(),
                 waiting: VecDeque::new(),
                 skipped: 0,
@@ -68,19 +64,19 @@ impl Rooms {
 
     /// Whether the stream is in a room.
     pub fn contains(&self, id: &ConversationId) -> bool {
-        self.entered.iter().any(|room| room.id == *id)
+        self.0.iter().any(|room| room.id == *id)
     }
 
     /// Leaves a room. Returns false if the stream was not in it.
     pub fn leave(&mut self, id: &ConversationId) -> bool {
-        let before = self.entered.len();
-        self.entered.retain(|room| room.id != *id);
-        self.entered.len() < before
+        let before = self.0.len();
+        self.0.retain(|room| room.id != *id);
+        self.0.len() < before
     }
 
     /// Leaves all rooms.
     pub fn leave_all(&mut self) -> Vec<ConversationId> {
-        let rooms = std::mem::take(&mut self.entered).into_iter();
+        let rooms = std::mem::take(&mut self.0).into_iter();
         rooms.map(|room| room.id).collect()
     }
 
@@ -96,23 +92,19 @@ impl Rooms {
     }
 
     fn wait(&mut self, id: &ConversationId, new: WaitingFrame) -> Option<bool> {
-        let room = self.entered.iter_mut().find(|room| room.id == *id)?;
+        let room = self.0.iter_mut().find(|room| room.id == *id)?;
         let mut skips = false;
         if room.waiting.len() >= ROOM_WAITING_MAX {
             skips = matches!(room.waiting.pop_front(), Some(WaitingFrame::Message(_)));
             room.skipped = room.skipped.saturating_add(u32::from(skips));
         }
         room.waiting.push_back(new);
-        self.may_have_waiting = true;
         Some(skips)
     }
 
     /// Moves waiting frames to a buffer, until the buffer has `bytes_max`.
     pub fn fill(&mut self, buffer: &mut BytesMut, bytes_max: usize) {
-        if !std::mem::take(&mut self.may_have_waiting) {
-            return;
-        }
-        for room in &mut self.entered {
+        for room in &mut self.0 {
             while buffer.len() < bytes_max
                 && let Some(next) = room.waiting.pop_front()
             {
@@ -138,8 +130,6 @@ impl Rooms {
             }
             if room.waiting.is_empty() {
                 room.waiting = VecDeque::new();
-            } else {
-                self.may_have_waiting = true;
             }
         }
     }
