@@ -4,6 +4,7 @@
 //! Several leaders work at once, at any speed, and die between any two steps. Their commands arrive
 //! late and repeatedly.
 
+mod known_bugs;
 mod sequences;
 mod world;
 

@@ -24,26 +24,38 @@ use carillon_core::{MessageId, NodeId, Reply, Seq, SlotRange, TimestampMs, UserI
 use super::USERS;
 use super::world::{ACCEPTED, BROWSER, OVERLOADED, Registration, World, id};
 
-const DIRECT: &str = "direct:al,bo";
-const NOTHING: [&str; 0] = [];
-const MINUTE_MS: i64 = 60_000;
+pub(super) const DIRECT: &str = "direct:al,bo";
+pub(super) const NOTHING: [&str; 0] = [];
+pub(super) const MINUTE_MS: i64 = 60_000;
 
 /// A world in which `bo` has a phone with a target.
-fn world() -> World {
+pub(super) fn world() -> World {
     let mut world = World::new();
     world.register("bo", "phone", "token");
     world
 }
 
 impl World {
-    fn say(&mut self, to: &str, sender: &str) -> Seq {
+    pub(super) fn say(&mut self, to: &str, sender: &str) -> Seq {
         self.mention(to, sender, &Mentions::Nobody)
     }
 
-    fn mention(&mut self, to: &str, sender: &str, mentions: &Mentions) -> Seq {
+    pub(super) fn mention(&mut self, to: &str, sender: &str, mentions: &Mentions) -> Seq {
         let seq = self.store(to, sender, mentions).expect("a sent message");
         self.fan_out(&id(to));
         seq
+    }
+
+    pub(super) fn badge(&self) -> u64 {
+        let (view, bo) = (&self.view, id::<UserId>("bo"));
+        let summaries = read::summary_queries(view, &bo).into_iter();
+        let summaries = summaries.filter_map(|query| {
+            let (group, user) = (query.conversation, query.user);
+            let summary = read::large_group_summary(view, &group, &user, query.read_seq)?;
+            Some((group, summary))
+        });
+        let rows = read::UserRows::read(view, &bo);
+        read::badge(view, &bo, &rows, &summaries.collect(), self.now)
     }
 
     fn targets(&self, user: &str) -> usize {
@@ -197,21 +209,7 @@ fn large_groups_notify_by_level_at_most_once_a_minute() {
         world.pass(20_000),
         ["bo phone channel Message 3", "bo phone large Mention 4"]
     );
-    let summaries = read::summary_queries(&world.view, &id("bo")).into_iter();
-    let summaries = summaries.filter_map(|query| {
-        let (group, user) = (query.conversation, query.user);
-        let summary = read::large_group_summary(&world.view, &group, &user, query.read_seq)?;
-        Some((group, summary))
-    });
-    let rows = read::UserRows::read(&world.view, &id("bo"));
-    let badge = read::badge(
-        &world.view,
-        &id("bo"),
-        &rows,
-        &summaries.collect(),
-        world.now,
-    );
-    assert_eq!(badge, 5);
+    assert_eq!(world.badge(), 5);
 }
 
 #[test]
