@@ -63,9 +63,9 @@ impl Push {
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct WebPush {
-    /// Where providers can reach you: a mailto: or https:// URL.
+    /// Where providers can reach you: a mailto: or https:// URL at a public domain.
     #[schemars(
-        regex(pattern = r"^(mailto:[^\s]+@|https://)[^\s]+$"),
+        regex(pattern = r"^(mailto:[^\s@]+@|https://)[^\s./:]+\.[^\s]+$"),
         length(max = 255)
     )]
     pub subject: String,

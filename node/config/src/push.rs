@@ -228,10 +228,14 @@ impl PushConfig {
         }
         let allowed = self.allowed_hosts()?;
         if let Some(WebPushConfig { subject, .. }) = &self.web {
-            let is_mail = subject.starts_with("mailto:") && subject.contains('@');
-            let is_page = subject.starts_with("https://") && subject.parse::<Uri>().is_ok();
-            if !(is_mail || is_page) || subject.contains(' ') {
-                let problem = "must be your contact for the providers, such as \
+            let mail = subject.strip_prefix("mailto:");
+            let mail = mail.and_then(|address| Some(address.split_once('@')?.1));
+            let page = subject.strip_prefix("https://");
+            let page = page.filter(|_| subject.parse::<Uri>().is_ok());
+            let host = mail.or(page).and_then(|rest| rest.split(['/', ':']).next());
+            // Only Safari's provider rejects a host such as localhost, so a test may not show it.
+            if !host.is_some_and(|host| host.contains('.')) || subject.contains(' ') {
+                let problem = "must be your contact for the providers at a public domain, such as \
                                mailto:ops@example.com or https://example.com";
                 return invalid("push.web.subject", problem);
             }
@@ -345,6 +349,8 @@ mod tests {
             ("/16", "/33", "push.allowed_private_hosts: entry 2"),
             (".internal", ":80", "push.allowed_private_hosts: entry 1"),
             ("mailto:", "", "push.web.subject:"),
+            ("@example.com", "@localhost", "push.web.subject:"),
+            ("mailto:ops@", "https://localhost/", "push.web.subject:"),
             ("example.b", "example.a", "twice"),
             ("example.b", "example b", "push.apps.id:"),
             ("ABC", "", "push.apps.apns.key_id:"),
