@@ -94,6 +94,16 @@ test("an app that is not active gets notifications, and cannot read them after a
   const push = nativePush(bob, keys);
   await push.setPushTarget(target);
   await expect.poll(async () => [await targets("ann"), await targets("bob")], POLL).toEqual([0, 1]);
+
+  // The cluster deletes the target, as after a provider's 410. The app runs on, and connects a day later.
+  const { devices = [] } = await cluster.as("bob")("ListDevices", {});
+  await cluster.as("bob")("SetPushTarget", { device_id: devices.find(one => one.push_target)!.device_id });
+  await bob.suspend();
+  const now = Date.now;
+  const later = vi.spyOn(Date, "now").mockImplementation(() => now() + 25 * 3_600_000);
+  onTestFinished(() => later.mockRestore());
+  bob.resume();
+  await expect.poll(() => targets("bob"), POLL).toBe(1);
   await push.deletePushTarget();
   await expect.poll(() => targets("bob"), POLL).toBe(0);
 });

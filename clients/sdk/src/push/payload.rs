@@ -24,7 +24,8 @@ const BADGE: &str = "badge";
 ///
 /// Returns `None` if the app must show nothing: the payload is for another user or an earlier key,
 /// is older than the last one of its conversation, or has an unknown kind. An outdated `badge` is
-/// left out.
+/// left out. A message that is not after the last one of its conversation is `quiet`: the node has
+/// repeated it, or it replaces a deleted one.
 ///
 /// # Errors
 /// `FILE_FAILED` if the key cannot be read.
@@ -57,11 +58,12 @@ pub fn decrypt_notification(
         "{} {}",
         notification.conversation_id, notification.notification_id
     );
-    if !times.advance(name, notification.created_at_ms) {
+    let (at_ms, seq) = (notification.created_at_ms, notification.seq);
+    let Some(last_seq) = times.advance(name, at_ms, seq) else {
         return Ok(None);
-    }
-    if notification.badge.is_some() && !times.advance(BADGE.to_owned(), notification.created_at_ms)
-    {
+    };
+    notification.quiet |= (1..=last_seq).contains(&seq);
+    if notification.badge.is_some() && times.advance(BADGE.to_owned(), at_ms, 0).is_none() {
         notification.badge = None;
     }
     if let Err(error) = fs::write(&path, serde_json::to_vec(&times.0).unwrap_or_default()) {
@@ -70,23 +72,24 @@ pub fn decrypt_notification(
     Ok(Some(notification))
 }
 
-/// The time of the newest notification of each conversation and each custom id.
-struct Times(BTreeMap<String, i64>);
+/// The time and the `seq` of the newest notification of each conversation and each custom id.
+struct Times(BTreeMap<String, (i64, u64)>);
 
 impl Times {
-    /// Records a time. Returns false if the name has a later one.
-    fn advance(&mut self, name: String, at_ms: i64) -> bool {
-        if self.0.get(&name).is_some_and(|last_ms| *last_ms > at_ms) {
-            return false;
+    /// Records a notification. Returns the previous `seq` or 0; none if the name has a later time.
+    fn advance(&mut self, name: String, at_ms: i64, seq: u64) -> Option<u64> {
+        let (last_ms, last_seq) = self.0.get(&name).copied().unwrap_or_default();
+        if last_ms > at_ms {
+            return None;
         }
-        self.0.insert(name, at_ms);
+        self.0.insert(name, (at_ms, seq));
         if self.0.len() > TIMES_MAX
-            && let Some((oldest, _)) = self.0.iter().min_by_key(|(_, at_ms)| **at_ms)
+            && let Some((oldest, _)) = self.0.iter().min_by_key(|(_, last)| last.0)
         {
             let oldest = oldest.clone();
             self.0.remove(&oldest);
         }
-        true
+        Some(last_seq)
     }
 }
 
@@ -173,6 +176,18 @@ mod tests {
         }
         let other = receive(serde_json::json!({"conversation_id": "zoo", "created_at_ms": 99}));
         assert_eq!(other.expect("of another conversation").badge, None);
+        // A new message, its repetition, the one before it, a new one, and two without a message.
+        for (seq, is_quiet) in [
+            (8, false),
+            (8, true),
+            (7, true),
+            (9, false),
+            (0, false),
+            (0, false),
+        ] {
+            let found = receive(serde_json::json!({"seq": seq, "quiet": false}));
+            assert_eq!(found.expect("current").quiet, is_quiet, "seq {seq}");
+        }
         files.delete().expect("deleted");
         assert_eq!(receive(serde_json::json!({})), None);
         files.set(target).expect("stored with a new key");

@@ -6,6 +6,9 @@ import { CarillonError, retryMs } from "../errors.ts";
 import { only } from "../store/records.ts";
 import { isRejection, pause, serial } from "../tasks.ts";
 
+/** The age from which a new stream repeats the registration: the cluster may have deleted the target. */
+const REGISTRATION_AGE_MS_MAX = 24 * 3_600_000;
+
 /** A request without its device. An empty one deletes the target. */
 export type Target = Omit<SetPushTargetRequest, "device_id">;
 
@@ -21,6 +24,7 @@ export class TargetSync {
   readonly #inTurn = serial();
   /** What this process has sent. Each start sends the target again, because the cluster may have deleted it. */
   #sent = "";
+  #sentAtMs = 0;
   #isRetrying = false;
 
   constructor(device: Device) {
@@ -71,12 +75,14 @@ export class TargetSync {
       );
       // A restore may have lost the target.
       const sent = JSON.stringify([target, generation]);
-      if (!target || sent === this.#sent) return;
+      const nowMs = Date.now();
+      if (!target || (sent === this.#sent && nowMs - this.#sentAtMs < REGISTRATION_AGE_MS_MAX)) return;
       const isDeletion = !target.public_key;
       if (device.status.features.includes("push"))
         await device.call("SetPushTarget", { ...target, device_id: device.id });
       else if (!isDeletion) throw notConfigured("section [push]");
       this.#sent = sent;
+      this.#sentAtMs = nowMs;
       if (!isDeletion) return;
       await device.write(async ({ untyped }) => {
         if (!(await untyped.get<Target>("p"))?.public_key) untyped.delete(only("p"));

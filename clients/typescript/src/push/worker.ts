@@ -59,7 +59,8 @@ export function handleNotifications(options: WorkerOptions) {
     // Browsers punish a push that shows nothing, so an outdated one shows the newer notification again.
     const isOutdated = shown && timeOf(received) <= timeOf(shown);
     const payload = isOutdated ? shown : received;
-    const isRepeated = isOutdated || Boolean(shown?.seq && shown.seq === received.seq);
+    // The node has repeated the message, or it replaces a deleted one.
+    const isRepeated = isOutdated || Boolean(received.seq && received.seq <= (shown?.seq ?? 0));
     const silent = isRepeated || Boolean(payload.quiet);
     const { texts } = options;
     const chosen = typeof texts === "function" ? await texts().catch(() => undefined) : texts;
