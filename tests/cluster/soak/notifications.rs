@@ -1,8 +1,9 @@
 //! The part of a soak run with notifications: offline users get direct messages, and read some of
 //! them at once. No read message notifies, and in the end each user's newest unread one has.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use carillon_client::{Api, ConversationId, text};
+use carillon_proto::v1;
 use carillon_tests::eventually;
 use carillon_tests::harness::Cluster;
 use carillon_tests::push::{FakeDevice, FakeProviders, Provider};
@@ -14,10 +15,11 @@ use super::{SETTLE_LIMIT, count};
 use crate::archive::now_ms;
 use crate::tiers::api;
 
-/// The error that the cluster time may have: the default of `clock.offset_max`.
-const ERROR_MS_MAX: i64 = 3_000;
+/// The error that the cluster time may have. A node follows its drifting clock for
+/// `clock.offset_max`, and further while slow links make the other clocks uncertain.
+const ERROR_MS_MAX: i64 = 5_000;
 /// The delay exceeds that error, so the time of a notification shows whether it followed a read.
-pub const CONFIG: &str = "delay = \"5s\"";
+pub const CONFIG: &str = "delay = \"6s\"";
 const SENDER: &str = "notifier";
 const RECIPIENTS: usize = 8;
 
@@ -84,7 +86,7 @@ impl NotificationLoad {
     pub async fn check(&self) -> Result<()> {
         for recipient in &self.recipients {
             let conversation = recipient.conversation.as_str();
-            let all = eventually(SETTLE_LIMIT, async || {
+            let notified = eventually(SETTLE_LIMIT, async || {
                 let (all, unread) = (recipient.target.notifications()?, recipient.unread);
                 ensure!(
                     unread.is_none_or(|seq| all.iter().any(|one| one.seq == seq)),
@@ -92,7 +94,10 @@ impl NotificationLoad {
                 );
                 Ok(all)
             })
-            .await?;
+            .await;
+            // The target's last result shows whether the provider has rejected a request.
+            let devices = recipient.api.call(v1::ListDevicesRequest {}).await;
+            let all = notified.with_context(|| format!("with the devices {devices:?}"))?;
             for one in &all {
                 let read = recipient.reads.iter().find(|(seq, _)| *seq >= one.seq);
                 ensure!(
