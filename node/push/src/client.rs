@@ -133,7 +133,10 @@ impl HttpClient {
         })?;
         let response = match timeout(REQUEST_TIMEOUT, self.0.request(request)).await {
             Ok(Ok(response)) => response,
-            Ok(Err(error)) => return Err(request_error(provider, &error.into())),
+            Ok(Err(error)) => {
+                let cause = format!("{:#}", anyhow::Error::from(error));
+                return Err(unreachable(provider, &cause));
+            }
             Err(_) => {
                 let cause = format!("no response within {REQUEST_TIMEOUT:?}");
                 return Err(unreachable(provider, &cause));
@@ -161,14 +164,6 @@ pub fn unreachable(provider: &str, cause: &str) -> SendError {
          its CAs: {cause}"
     );
     SendError::new(Outcome::Unavailable, Cause::Upstream, message)
-}
-
-fn request_error(provider: &str, error: &anyhow::Error) -> SendError {
-    if error.chain().any(|cause| cause.is::<PrivateHostError>()) {
-        SendError::rejected(PrivateHostError.to_string())
-    } else {
-        unreachable(provider, &format!("{error:#}"))
-    }
 }
 
 /// Parses a number of seconds, or a date.
@@ -227,12 +222,10 @@ struct Guard {
     lookups: Arc<Semaphore>,
 }
 
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "the host of the Web Push URL has only private addresses; if you trust it, add it to \
-     push.allowed_private_hosts"
-)]
-struct PrivateHostError;
+/// The error for both a failed lookup and a private host. Users read it, and must not learn which
+/// names exist in the node's network.
+const NO_PUBLIC_ADDRESS: &str = "the host of the Web Push URL has no public address; if it is \
+    private and you trust it, add it to push.allowed_private_hosts";
 
 /// Looks up host names. The connection uses the checked addresses, so a second answer of the DNS
 /// cannot change them.
@@ -265,12 +258,14 @@ async fn resolve(name: Name, guard: Option<Arc<Guard>>) -> Result<Addresses, Box
         let _permit = permit;
         (name.as_str(), 0_u16).to_socket_addrs()
     });
-    let mut addresses: Vec<SocketAddr> = lookup.await??.collect();
-    if let Some(guard) = guard {
-        addresses.retain(|found| address::is_allowed(found.ip(), &guard.allowed));
-        if addresses.is_empty() {
-            return Err(PrivateHostError.into());
-        }
+    let looked_up = lookup.await?;
+    let Some(guard) = guard else {
+        return Ok(looked_up?);
+    };
+    let mut addresses: Vec<SocketAddr> = looked_up.unwrap_or_default().collect();
+    addresses.retain(|found| address::is_allowed(found.ip(), &guard.allowed));
+    if addresses.is_empty() {
+        return Err(NO_PUBLIC_ADDRESS.into());
     }
     Ok(addresses.into_iter())
 }

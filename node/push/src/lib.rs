@@ -12,7 +12,7 @@
 //! - `client`: HTTP. `address`: the URLs and addresses that a user may name.
 //!
 //! Invariants: no upstream or target waits for another one. No message or log line has a token,
-//! a Web Push URL or a key.
+//! a Web Push URL or a key. Users read the result of an attempt, so it has no path of a file.
 
 mod address;
 mod apns;

@@ -21,7 +21,7 @@ pub async fn send(client: &WebhookClient, event: v1::WebhookEvent) -> SendResult
         Ok(body) => client.post_body(&id, &body).await,
         Err(error) => Err(error),
     };
-    let status = status.map_err(|error| unreachable(PROVIDER, &format!("{error:#}")))?;
+    let status = status.map_err(|error| unreachable(PROVIDER, &cause_for_users(&error)))?;
     let meaning = match outcome_of(status) {
         PostOutcome::Accepted => return Ok(status.as_u16()),
         PostOutcome::Rejected(_) => (
@@ -40,4 +40,33 @@ pub async fn send(client: &WebhookClient, event: v1::WebhookEvent) -> SendResult
         ..Default::default()
     };
     Err(response.error(PROVIDER, "", meaning))
+}
+
+/// Only errors of the network keep their causes. Those of the secret have the path of its file.
+fn cause_for_users(error: &anyhow::Error) -> String {
+    if error.is::<hyper_util::client::legacy::Error>() {
+        format!("{error:#}")
+    } else {
+        error.to_string()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn result_has_no_path_of_the_secret() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let secret = format!("whsec_{}", "A".repeat(32));
+        std::fs::write(file.path(), secret).expect("written");
+        let client = WebhookClient::new("http://127.0.0.1:1", file.path(), Duration::from_secs(5));
+        let client = client.expect("a client");
+        drop(file);
+        let sent = send(&client, v1::WebhookEvent::default()).await;
+        let message = sent.expect_err("no secret").message;
+        assert!(message.ends_with("webhooks.secret_file"), "{message}");
+    }
 }

@@ -127,7 +127,8 @@ impl WebhookClient {
     /// Sends a request. Returns the status, and the body if it could be read.
     async fn request(&self, id: &str, body: &Bytes) -> anyhow::Result<(StatusCode, Option<Bytes>)> {
         // Read the secret for each request, since it may have been rotated.
-        let secret = read_secret(&self.secret_file)?;
+        let secret = read_secret(&self.secret_file);
+        let secret = secret.context("the node cannot use webhooks.secret_file")?;
         let at_s = now().0 / 1000;
         let request = Request::post(&self.url)
             .header(header::CONTENT_TYPE, "application/json")
