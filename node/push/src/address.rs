@@ -9,6 +9,13 @@ use http::Uri;
 
 /// Maximum length of a Web Push URL, in bytes.
 const URL_BYTES_MAX: usize = 2_048;
+/// The domains of the providers of Chrome, Firefox, Safari and Edge.
+const BROWSER_DOMAINS: [&str; 4] = [
+    "fcm.googleapis.com",
+    "push.services.mozilla.com",
+    "push.apple.com",
+    "notify.windows.com",
+];
 
 /// The ranges that the internet does not route, or that lead to other ranges.
 static PRIVATE: LazyLock<Vec<Cidr>> = LazyLock::new(|| {
@@ -81,6 +88,17 @@ pub fn parse_url(url: &str, allowed: &AllowedHosts) -> Result<Uri, &'static str>
     }
 }
 
+/// Whether the answers of a URL's host say something about the cluster's key. Any other host may
+/// belong to a user, who could raise or clear a problem with it.
+pub fn is_trusted(uri: &Uri, allowed: &AllowedHosts) -> bool {
+    let host = uri.host().unwrap_or_default().to_ascii_lowercase();
+    let is_within = |domain: &str| {
+        host.strip_suffix(domain)
+            .is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+    };
+    allowed.has_host(&host) || BROWSER_DOMAINS.into_iter().any(is_within)
+}
+
 /// The origin of a URL as RFC 6454 writes it: in lower case, without the default port.
 pub fn origin(uri: &Uri) -> String {
     let scheme = uri.scheme_str().unwrap_or_default();
@@ -96,6 +114,26 @@ mod tests {
     use carillon_config::push::PushConfig;
 
     use super::*;
+
+    #[test]
+    fn only_browser_providers_and_listed_hosts_are_trusted() {
+        let config = PushConfig {
+            allowed_private_hosts: vec!["ntfy".to_owned()],
+            ..Default::default()
+        };
+        let allowed = config.allowed_hosts().expect("valid");
+        for (host, expected) in [
+            ("FCM.googleapis.com", true),
+            ("web.push.apple.com", true),
+            ("ntfy:81", true),
+            ("example.com", false),
+            ("evilpush.apple.com", false),
+            ("fcm.googleapis.com.example.com", false),
+        ] {
+            let uri = parse_url(&format!("https://{host}/a"), &allowed).expect(host);
+            assert_eq!(is_trusted(&uri, &allowed), expected, "{host}");
+        }
+    }
 
     #[test]
     fn url_must_be_public_https_unless_listed() {

@@ -341,8 +341,11 @@ impl Permit {
                 let uri = address::parse_url(url.as_str(), &providers.allowed)
                     .map_err(|problem| SendError::rejected(format!("web_push_url {problem}")))?;
                 let key = web.key.current()?;
+                let is_trusted = address::is_trusted(&uri, &providers.allowed);
                 let sent = web.send(link, &key, uri, &payload).await;
-                web.key.record(&key, user_id, &sent);
+                if is_trusted {
+                    web.key.record(&key, user_id, &sent);
+                }
                 sent
             }
             Address::Webhook(token) => {
