@@ -269,3 +269,22 @@ async fn resolve(name: Name, guard: Option<Arc<Guard>>) -> Result<Addresses, Box
     }
     Ok(addresses.into_iter())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn private_and_unknown_hosts_have_the_same_error() {
+        let guard = Arc::new(Guard {
+            allowed: AllowedHosts::default(),
+            lookups: Arc::new(Semaphore::new(1)),
+        });
+        // The lookup of a name with an empty label fails without a DNS server.
+        for host in ["localhost", "un..known"] {
+            let name: Name = host.parse().expect("a name");
+            let error = resolve(name, Some(guard.clone())).await.expect_err(host);
+            assert_eq!(error.to_string(), NO_PUBLIC_ADDRESS);
+        }
+    }
+}

@@ -160,17 +160,15 @@ async fn answers_for_single_targets_do_not_pause_their_host() {
 }
 
 #[tokio::test]
-async fn private_host_gets_no_connection_and_looks_like_an_unknown_one() {
+async fn name_of_a_private_address_gets_no_connection() {
     let providers = providers("127.0.0.2");
-    let mut results = Vec::new();
-    // The lookup of a name with an empty label fails without a DNS server.
-    for host in ["localhost", "0x7f000001", "un..known"] {
+    for host in ["localhost", "0x7f000001"] {
         let target = web_target(&providers, format!("https://{host}:1/a"));
         let result = send(&providers, "eve", &target).await;
-        let message = result.message.as_str().to_owned();
-        assert!(message.contains("allowed_private_hosts"), "{result:?}");
-        results.push((result.outcome, result.status, message));
+        assert_eq!(result.outcome, Outcome::Unavailable { retry_after_ms: 0 });
+        assert!(
+            result.message.as_str().contains("allowed_private_hosts"),
+            "{result:?}"
+        );
     }
-    results.dedup();
-    assert_eq!(results.len(), 1, "{results:?}");
 }
