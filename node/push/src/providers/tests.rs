@@ -165,7 +165,7 @@ async fn name_of_a_private_address_gets_no_connection() {
     for host in ["localhost", "0x7f000001"] {
         let target = web_target(&providers, format!("https://{host}:1/a"));
         let result = send(&providers, "eve", &target).await;
-        assert_eq!(result.outcome, Outcome::Rejected, "{result:?}");
+        assert_eq!(result.outcome, Outcome::Unavailable { retry_after_ms: 0 });
         assert!(
             result.message.as_str().contains("allowed_private_hosts"),
             "{result:?}"
