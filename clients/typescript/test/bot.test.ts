@@ -132,6 +132,7 @@ test("the error of a wrong endpoint names its cause", async ({ onTestFinished })
   const causes = {
     "http://127.0.0.1:2": "ECONNREFUSED",
     [cluster.endpoint.replace("http", "https")]: "wrong version number; check the scheme",
+    [cluster.grpcEndpoint]: "does not match the HTTP/1.1 protocol",
     [`http://127.0.0.1:${(other.address() as AddressInfo).port}`]: "status 404 is not from a web port",
   };
   for (const [endpoint, cause] of Object.entries(causes)) {

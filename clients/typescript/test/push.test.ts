@@ -12,19 +12,66 @@ import { memoryStore } from "../src/memory.ts";
 import { sqliteStore } from "../src/node.ts";
 import { decryptNotification, describeNotification, nativePush, signOut } from "../src/push/index.ts";
 import { decrypt } from "../src/push/keys.ts";
+import { unlessOutdated } from "../src/push/times.ts";
+import { handleNotifications } from "../src/push/worker.ts";
 import { startCluster } from "./support/cluster.ts";
 
 vi.setConfig({ testTimeout: 120_000 });
 const POLL = { timeout: 60_000 };
 
 function keyStorage() {
-  let text: string | undefined;
+  const texts = new Map<string, string>();
   return {
-    get: async () => text,
-    set: async (value: string) => (text = value),
-    delete: async () => (text = undefined),
+    texts,
+    get: async (name: string) => texts.get(name),
+    set: async (name: string, text: string) => texts.set(name, text),
+    delete: async (name: string) => texts.delete(name),
   };
 }
+
+test("outdated payloads and badges are dropped, repetitions are quiet, and the times stay small", async () => {
+  let stored = "damaged";
+  const [load, save] = [async () => stored, async (text: string) => (stored = text)];
+  const receive = (conversation_id: string, created_at_ms: number, seq: number) =>
+    unlessOutdated({ conversation_id, created_at_ms, seq, badge: 1 }, load, save);
+  for (let count = 0; count < 100; count++) await receive(`group-${count}`, 1, 1);
+  expect(stored.length).toBeLessThanOrEqual(2_000);
+  expect(await receive("team", 20, 8)).toMatchObject({ badge: 1 });
+  expect(await receive("team", 19, 7)).toBeUndefined();
+  expect(await receive("team", 21, 8)).toMatchObject({ quiet: true });
+  expect(await receive("team", 22, 9)).not.toHaveProperty("quiet");
+  expect(await receive("zoo", 19, 1)).toEqual({ conversation_id: "zoo", created_at_ms: 19, seq: 1 });
+});
+
+test("after a dismissal, a restarted worker neither rings again nor shows an outdated text", async ({
+  onTestFinished,
+}) => {
+  onTestFinished(() => void vi.unstubAllGlobals());
+  const [shown, listeners] = [[] as unknown[], new Map<string, (event: object) => void>()];
+  let stored: Response | undefined;
+  const cache = {
+    match: async () => stored?.clone(),
+    put: async (_: string, one: Response) => (stored = one),
+  };
+  vi.stubGlobal("caches", { open: async () => cache });
+  vi.stubGlobal("addEventListener", listeners.set.bind(listeners));
+  vi.stubGlobal("registration", {
+    getNotifications: async () => [],
+    showNotification: async (title: string, { body, silent }: NotificationOptions) =>
+      shown.push([title, body, silent]),
+  });
+  for (const seq of [2, 1, 2, 3]) {
+    handleNotifications({ url: () => "/" });
+    const json = () => ({ kind: "MESSAGE", sender_id: "ann", text: `no. ${seq}`, seq, created_at_ms: seq });
+    await new Promise(waitUntil => listeners.get("push")!({ data: { json }, waitUntil }));
+  }
+  expect(shown).toEqual([
+    ["ann", "no. 2", false],
+    ["New message", undefined, true],
+    ["ann", "no. 2", true],
+    ["ann", "no. 3", false],
+  ]);
+});
 
 test("the example of RFC 8291 decrypts", async () => {
   const bytes = (text: string) => Buffer.from(text, "base64url");
@@ -81,11 +128,14 @@ test("an app that is not active gets notifications, and cannot read them after a
   await expect.poll(() => payloads.length, POLL).toBeGreaterThan(0);
   const notification = await decryptNotification(payloads[0]!.toString("base64"), keys);
   expect(describeNotification(notification!)).toMatchObject({ title: "carol", body: "a secret" });
+  expect(notification!.quiet).toBeFalsy();
+  expect(await decryptNotification(payloads[0]!, keys)).toMatchObject({ quiet: true });
 
   const offline = vi.spyOn(globalThis, "fetch").mockRejectedValue(new Error("no network"));
   expect(await signOut(ann)).toBe(false);
   offline.mockRestore();
   expect(await decryptNotification(payloads[0]!, keys)).toBeUndefined();
+  expect([...keys.texts]).toEqual([]);
   for (const file of readdirSync(directory))
     expect(readFileSync(`${directory}/${file}`, "latin1")).not.toContain("a secret");
 

@@ -1,7 +1,9 @@
 // The device's key, and the decryption of RFC 8291. Browsers do both themselves.
 import type { Notification } from "../contract.ts";
 import { CarillonError } from "../errors.ts";
+import { serial } from "../tasks.ts";
 import { fromBase64, toBase64, type Bytes } from "./base64.ts";
+import { unlessOutdated } from "./times.ts";
 
 const CURVE = { name: "ECDH", namedCurve: "P-256" };
 const AUTH_SECRET_BYTES = 16;
@@ -11,13 +13,19 @@ const SENDER_KEY_START = 21;
 const HEADER_BYTES = 86;
 /** Ends the text of the last record. Only zeros follow it. */
 const DELIMITER = 2;
+/** The names in the storage. They are apart, so that storing a time cannot bring back a deleted key. */
+const KEY = "carillon-key";
+const TIMES = "carillon-times";
 
-/** Keeps one text outside of the store, where the code that gets a notification can read it. */
+/** Keeps texts of at most 2 kB outside of the store, where the code that gets a notification can read them. */
 export interface KeyStorage {
-  get(): Promise<string | null | undefined>;
-  set(text: string): Promise<unknown>;
-  delete(): Promise<unknown>;
+  get(name: string): Promise<string | null | undefined>;
+  set(name: string, text: string): Promise<unknown>;
+  delete(name: string): Promise<unknown>;
 }
+
+/** Payloads arrive in bursts, and each one changes the times. */
+const inTurn = /* @__PURE__ */ serial();
 
 interface Key {
   public_key: string;
@@ -29,7 +37,7 @@ interface Key {
 }
 
 async function readKey(storage: KeyStorage): Promise<Key | undefined> {
-  const text = await storage.get();
+  const text = await storage.get(KEY);
   return text ? JSON.parse(text) : undefined;
 }
 
@@ -44,9 +52,12 @@ export async function keyOf(storage: KeyStorage, user: string): Promise<Key> {
     private_key: toBase64(await crypto.subtle.exportKey("pkcs8", privateKey)),
     user,
   };
-  await storage.set(JSON.stringify(key));
+  await storage.set(KEY, JSON.stringify(key));
   return key;
 }
+
+export const deleteKey = (storage: KeyStorage) =>
+  inTurn(() => Promise.all([storage.delete(KEY), storage.delete(TIMES)]));
 
 const utf8 = (text: string) => new TextEncoder().encode(text);
 
@@ -78,21 +89,26 @@ export async function decrypt(payload: Bytes, key: Omit<Key, "user">) {
 
 /**
  * Decrypts a payload, as bytes or as the Base64 in the field `carillon` of APNs and FCM. It needs no chat and
- * no store. Resolves with `undefined` if the payload is not for this key, for example after `signOut`. Fails
- * with `NOT_SUPPORTED` on a platform without WebCrypto.
+ * no store. Resolves with `undefined` if the payload is older than the last one of its conversation, or is
+ * not for this key, for example after `signOut`. A repeated notification is `quiet`, and an outdated `badge`
+ * is left out. Fails with `NOT_SUPPORTED` on a platform without WebCrypto.
  */
 export async function decryptNotification(
   payload: string | Uint8Array,
   storage: KeyStorage,
 ): Promise<Notification | undefined> {
   requireWebCrypto();
-  const key = await readKey(storage);
-  try {
-    const bytes = typeof payload === "string" ? fromBase64(payload) : new Uint8Array(payload);
-    return key && JSON.parse(await decrypt(bytes, key));
-  } catch {
-    return undefined;
-  }
+  const save = (text: string) => storage.set(TIMES, text);
+  return inTurn(async () => {
+    const key = await readKey(storage);
+    try {
+      const bytes = typeof payload === "string" ? fromBase64(payload) : new Uint8Array(payload);
+      const received = key && JSON.parse(await decrypt(bytes, key));
+      return received && (await unlessOutdated(received, () => storage.get(TIMES), save));
+    } catch {
+      return undefined;
+    }
+  });
 }
 
 export function requireWebCrypto() {

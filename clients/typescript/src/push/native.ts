@@ -3,7 +3,7 @@ import type { SetPushTargetRequest } from "../contract.ts";
 import { CarillonError, closedError } from "../errors.ts";
 import { deviceOf } from "../internals.ts";
 import { serial } from "../tasks.ts";
-import { keyOf, requireWebCrypto, type KeyStorage } from "./keys.ts";
+import { deleteKey, keyOf, requireWebCrypto, type KeyStorage } from "./keys.ts";
 import { onSignOut } from "./sign-out.ts";
 import { TargetSync, whenOnline } from "./target.ts";
 
@@ -30,7 +30,7 @@ export function nativePush(chat: Chat, keys: KeyStorage): NativePush {
   const inTurn = serial();
   // `signOut` waits for a key that is being created, but for no call.
   const keyTurn = serial();
-  onSignOut(device, () => keyTurn(() => keys.delete()));
+  onSignOut(device, () => keyTurn(() => deleteKey(keys)));
   whenOnline(device, () => sync.send());
   return {
     setPushTarget: target =>
@@ -47,7 +47,7 @@ export function nativePush(chat: Chat, keys: KeyStorage): NativePush {
     deletePushTarget: () =>
       inTurn(async () => {
         await sync.set({});
-        await keyTurn(() => keys.delete());
+        await keyTurn(() => deleteKey(keys));
       }),
   };
 }

@@ -11,6 +11,7 @@ import { fromBase64, toBase64 } from "./base64.ts";
 import { payloadOf, type Click } from "./click.ts";
 import { onSignOut } from "./sign-out.ts";
 import { notConfigured, TargetSync, whenOnline } from "./target.ts";
+import { cacheNameOf } from "./times.ts";
 
 /** The shortest time between two looks at the shown notifications and the badge. */
 const TIDY_DELAY_MS = 1_000;
@@ -213,7 +214,10 @@ class WebPushView extends LiveView<WebPushSnapshot> implements WebPush {
     const unsubscribe = async () => {
       for (const one of await this.#shown()) one.close();
       navigator.clearAppBadge?.().catch(() => {});
-      await (await (await this.#registration)?.pushManager.getSubscription())?.unsubscribe();
+      const registration = await this.#registration;
+      if (!registration) return;
+      globalThis.caches?.delete(cacheNameOf(registration)).catch(() => {});
+      await (await registration.pushManager.getSubscription())?.unsubscribe();
     };
     await within(UNSUBSCRIBE_TIMEOUT_MS, unsubscribe()).catch(error => {
       const message = `cannot unsubscribe at the browser's push service: ${error.message}; block notifications in the browser's settings`;

@@ -3,11 +3,14 @@ import type { Notification as Payload } from "../contract.ts";
 import { serial } from "../tasks.ts";
 import { payloadOf, type Click } from "./click.ts";
 import { describeNotification, ENGLISH, tagOf, type NotificationTexts } from "./texts.ts";
+import { cacheNameOf, unlessOutdated } from "./times.ts";
 
 export { ENGLISH, type NotificationTexts } from "./texts.ts";
 
 /** Firefox lets a worker focus or open a window only for one second after the click. */
 const ANSWER_MS_MAX = 400;
+/** The address of the times in their cache. */
+const TIMES = "times";
 
 export interface WorkerOptions {
   /** The address of the page that shows a notification's message. It may be relative to the worker's. */
@@ -45,23 +48,27 @@ function read(event: WorkerEvent): Payload {
   }
 }
 
+// The browser ends an idle worker, and the user dismisses notifications. So a cache keeps the times.
+const openCache = async () => caches.open(cacheNameOf(worker.registration));
+const loadTimes = async () => (await (await openCache()).match(TIMES))?.text();
+const saveTimes = async (text: string) => (await openCache()).put(TIMES, new Response(text));
+
 /** Shows each push, and opens its message after a click. Call it once, at the top level of the service worker. */
 export function handleNotifications(options: WorkerOptions) {
   const inTurn = serial();
-  /** The time of the newest payload that has set the badge. */
-  let badgeAtMs = 0;
 
   async function show(received: Payload) {
     const { registration } = worker;
     const all = (await registration.getNotifications().catch(() => [])).flatMap(one => payloadOf(one) ?? []);
     const tag = tagOf(received);
     const shown = all.findLast(one => tagOf(one) === tag);
-    // Browsers punish a push that shows nothing, so an outdated one shows the newer notification again.
-    const isOutdated = shown && timeOf(received) <= timeOf(shown);
-    const payload = isOutdated ? shown : received;
-    // The node has repeated the message, or it replaces a deleted one.
-    const isRepeated = isOutdated || Boolean(received.seq && received.seq <= (shown?.seq ?? 0));
-    const silent = isRepeated || Boolean(payload.quiet);
+    const current =
+      timeOf(received) < timeOf(shown) ? undefined : await unlessOutdated(received, loadTimes, saveTimes);
+    // Browsers punish a push that shows nothing. So an outdated one shows the newer notification again, or
+    // after its dismissal one without a text.
+    const { user_id, conversation_id, notification_id, data } = received;
+    const payload: Payload = current ?? shown ?? { user_id, conversation_id, notification_id, data };
+    const silent = !current || Boolean(current.quiet);
     const { texts } = options;
     const chosen = typeof texts === "function" ? await texts().catch(() => undefined) : texts;
     const { title, body } = describeNotification(payload, chosen) ?? {};
@@ -75,9 +82,7 @@ export function handleNotifications(options: WorkerOptions) {
     });
     // Safari does not replace a notification by its tag.
     for (const older of (await registration.getNotifications({ tag })).slice(0, -1)) older.close();
-    if (received.badge === undefined || timeOf(received) < Math.max(badgeAtMs, ...all.map(timeOf))) return;
-    badgeAtMs = timeOf(received);
-    await navigator.setAppBadge?.(received.badge).catch(() => {});
+    if (current?.badge !== undefined) await navigator.setAppBadge?.(current.badge).catch(() => {});
   }
 
   async function open(notification: Payload) {

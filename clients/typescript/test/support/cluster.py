@@ -1,4 +1,4 @@
-"""Runs a node with a media store and search, prints the URL of its web port, and ends with its input."""
+"""Runs a node with a media store and search, prints the URLs of its web and gRPC ports, and ends with its input."""
 
 import os
 import sys
@@ -23,5 +23,5 @@ os.environ.setdefault("CARILLON_NODE_BIN", f"{os.environ['CARILLON_BIN_DIR']}/ca
 with tempfile.TemporaryDirectory() as media:
     extra = f'{CLIENTS}[media]\nstore = "file://{media}"\n[search]\n{sys.argv[1]}'
     with Cluster(nodes=1, shards=2, extra=extra) as cluster:
-        print(f"http://{cluster.nodes[0].web}", flush=True)
+        print(f"http://{cluster.nodes[0].web} http://{cluster.nodes[0].client}", flush=True)
         sys.stdin.read()

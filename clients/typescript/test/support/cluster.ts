@@ -7,6 +7,7 @@ import { Connection } from "../../src/connection/connection.ts";
 
 export interface Cluster {
   endpoint: string;
+  grpcEndpoint: string;
   /** Makes calls as a user. */
   as(user: string): Chat["call"];
   stop(): Promise<unknown>;
@@ -17,9 +18,11 @@ export async function startCluster(sections = ""): Promise<Cluster> {
   const script = fileURLToPath(new URL("cluster.py", import.meta.url));
   const child = spawn("python3", ["-B", script, sections], { stdio: ["pipe", "pipe", "inherit"] });
   const exited = once(child, "exit");
-  for await (const endpoint of createInterface({ input: child.stdout })) {
+  for await (const line of createInterface({ input: child.stdout })) {
+    const [endpoint, grpcEndpoint] = line.split(" ") as [string, string];
     return {
       endpoint,
+      grpcEndpoint,
       as(user) {
         const connection = new Connection({ endpoints: [endpoint], user, device: "test", stream: false });
         return (method, request) => connection.call(method, request);

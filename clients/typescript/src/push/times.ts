@@ -1,0 +1,47 @@
+// Providers reorder notifications, and nodes repeat them. The times of the last ones reveal both.
+import type { Notification } from "../contract.ts";
+import { tagOf } from "./texts.ts";
+
+/** The oldest times are dropped beyond this length: the secure storage of a phone may refuse more than 2 kB. */
+const TEXT_LENGTH_MAX = 2_000;
+/** The name of the time of the newest badge. All other names are tags. */
+const BADGE = "badge";
+
+type Times = Map<string, [atMs: number, seq: number]>;
+
+/** The name of the cache in which a service worker keeps its times. */
+export const cacheNameOf = ({ scope }: { scope: string }) => `carillon-push ${scope}`;
+
+/**
+ * Records a notification in the stored times. Returns `undefined` if it is older than the last one of its
+ * conversation. Otherwise returns it without an outdated `badge`, and `quiet` if it must not ring again.
+ */
+export async function unlessOutdated(
+  received: Notification,
+  load: () => Promise<string | null | undefined>,
+  save: (text: string) => Promise<unknown>,
+): Promise<Notification | undefined> {
+  // Without the times the app may show an outdated notification, which is better than none.
+  const times: Times = await load()
+    .then((text): Times => new Map(JSON.parse(text ?? "[]")))
+    .catch(() => new Map());
+  const { created_at_ms: atMs = 0, seq = 0 } = received;
+  const advance = (name: string) => {
+    const last = times.get(name) ?? [0, 0];
+    if (atMs < last[0]) return undefined;
+    // A map keeps the order of insertion.
+    times.delete(name);
+    times.set(name, [atMs, seq]);
+    return last;
+  };
+  const last = advance(tagOf(received));
+  if (!last) return undefined;
+  const current = { ...received };
+  // It has come before, or it replaces a deleted message.
+  if ((atMs && atMs === last[0]) || (seq && seq <= last[1])) current.quiet = true;
+  if (current.badge !== undefined && !advance(BADGE)) delete current.badge;
+  const kept = [...times];
+  while (JSON.stringify(kept).length > TEXT_LENGTH_MAX) kept.shift();
+  await save(JSON.stringify(kept)).catch(() => {});
+  return current;
+}
