@@ -8,7 +8,7 @@ import uuid
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
-from . import Failure, files, patterns, truth, wire
+from . import Failure, files, patterns, push, truth, wire
 from .checker import Written, describe, require
 from .device import RUNNERS, Device
 from .final_checks import FinalChecks
@@ -173,6 +173,23 @@ class Play:
             lambda answer: "ok" in answer,
             "the store to open again",
         )
+
+    async def step_incoming(self, text: str, ack: bool = True) -> None:
+        found = await (await self._device()).command("incoming", ack=ack)
+        expected = {"conversation": self._conversation(None), "text": text}
+        require(found == expected, f"expected {expected}, found {found}")
+
+    async def step_flush(self, seconds: float | None = None, error: str | None = None) -> None:
+        await (await self._device()).command("flush", error, seconds=seconds or self._wait_seconds)
+
+    async def step_decrypt(self, text: str, created_at_ms: int, outdated: bool = False) -> None:
+        one, user = await self._device(), self._id("alice")
+        push.write_key(one.directory, user)
+        about = {"kind": "MESSAGE", "user_id": user, "conversation_id": self._conversation(None)}
+        payload = push.payload({**about, "text": text, "created_at_ms": created_at_ms})
+        found = await one.command("decrypt", directory=str(one.directory), payload=payload)
+        expected = {} if outdated else {"text": text}
+        require(found == expected, f"expected {expected}, found {found}")
 
     async def step_set_token(self, token_seconds: int, device: str = "phone") -> None:
         token = self._site.token(self._id(DEVICES[device]), token_seconds)

@@ -50,6 +50,9 @@ CLUSTER_STEPS = {"back_up": "", "restore": "loses!", "rotate_key": ""}
 STEPS = {
     "start": "device limits token_seconds in_background",
     "release_and_start": "device",
+    "incoming": "text! ack",
+    "flush": "seconds error",
+    "decrypt": "text! created_at_ms! outdated",
     "foreground": "device",
     "background": "device",
     "kill": "device",

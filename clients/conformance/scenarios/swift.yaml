@@ -1,4 +1,4 @@
-# Swift frees an object with its last reference.
+# Swift frees an object with its last reference. The SDKs of other languages test the rest themselves.
 
 released_chat:
   about: A released chat with a token callback unlocks its store, and keeps its outbox.
@@ -14,3 +14,30 @@ released_chat:
     - network: online
     - open
     - timeline: [one, two]
+
+bot:
+  about: An unacknowledged message comes again, and a flush waits for the cluster.
+  steps:
+    - say: one
+    - start
+    - incoming: one
+    - say: two
+    - incoming: {text: two, ack: false}
+    - stop
+    - start
+    - incoming: two
+    - open
+    - timeline: [one, two]
+    - network: offline
+    - send: three
+    - flush: {seconds: 0.1, error: UNSENT}
+    - network: online
+    - flush
+    - stored: [one, two, three]
+
+notification:
+  about: A payload decrypts while the chat has its store open, unless it is outdated.
+  steps:
+    - start
+    - decrypt: {text: héllo, created_at_ms: 2}
+    - decrypt: {text: older, created_at_ms: 1, outdated: true}

@@ -12,12 +12,16 @@ private struct Command: Decodable {
     let limits: Limits?
     let user, directory, token, caPem, conversation, text, path, mimeType, reaction, id: String?
     let around, replyTo, seq: Int64?
+    let payload: String?
+    let seconds: Double?
+    let ack: Bool?
 }
 
 @main @MainActor
 final class Runner {
     private var chat: Chat!
     private var list: ConversationList!
+    private var incoming: Incoming?
     private var token = ""
     private var screens: [Screen] = []
     private var timelines: [String: (timeline: Timeline, screen: Screen)] = [:]
@@ -28,8 +32,9 @@ final class Runner {
         decoder.keyDecodingStrategy = .convertFromSnakeCase
         for await line in input() {
             do {
-                let id = try await runner.execute(decoder.decode(Command.self, from: Data(line.utf8)))
-                write(["ok": id.map { ["id": $0] } ?? [:]])
+                let command = try decoder.decode(Command.self, from: Data(line.utf8))
+                let answer = try await runner.answer(command)
+                write(["ok": answer])
             } catch let error as ChatError {
                 write(["error": ["reason": error.reason, "message": error.message]])
             }
@@ -48,14 +53,35 @@ final class Runner {
         }
     }
 
+    private func answer(_ command: Command) async throws -> [String: String] {
+        switch command.op {
+        case "incoming":
+            let messages = incoming ?? chat.incoming()
+            incoming = messages
+            guard let next = try await messages.next() else { return [:] }
+            if command.ack == true { try await next.ack() }
+            return ["conversation": next.conversationId, "text": next.message.text]
+        case "decrypt":
+            let directory = URL(fileURLWithPath: command.directory!)
+            let userInfo: [AnyHashable: Any] = ["carillon": command.payload!]
+            let found = try decryptNotification(directory: directory, userInfo: userInfo)
+            guard let found else { return [:] }
+            return ["text": found.text]
+        default:
+            guard let id = try await execute(command) else { return [:] }
+            return ["id": id]
+        }
+    }
+
     /// Returns the id of the item that the command has sent, if any.
     private func execute(_ command: Command) async throws -> String? {
         switch command.op {
         case "start": try await start(command)
-        case "release": (chat, list, screens, timelines) = (nil, nil, [], [:])
+        case "release": (chat, list, incoming, screens, timelines) = (nil, nil, nil, [], [:])
         case "set_token": token = command.token!
         case "suspend": try await chat.suspend()
         case "resume": try await chat.resume()
+        case "flush": try await chat.flush(timeout: command.seconds!)
         case "load_more": try await list.loadMore()
         case "open":
             let id = command.conversation!
