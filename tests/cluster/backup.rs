@@ -10,6 +10,7 @@ use carillon_client::proto as v1;
 use carillon_client::{AdminClient, Api, ClientError, Range, text};
 use carillon_proto::HISTORY_GENERATION_METADATA_KEY;
 use carillon_tests::harness::{Cluster, ClusterOptions};
+use carillon_tests::push::{FakeProviders, Provider};
 use carillon_tests::session::{Session, hello};
 use carillon_tests::{eventually, rpc};
 use tempfile::TempDir;
@@ -179,6 +180,12 @@ async fn check_new_history_generation(cluster: &Cluster, old: String) -> Result<
     Ok(())
 }
 
+async fn push_targets(cluster: &Cluster, user: &str) -> Result<Vec<v1::PushTarget>> {
+    let listed = api(cluster, user)?.call(v1::ListDevicesRequest {}).await?;
+    let devices = listed.devices.into_iter();
+    Ok(devices.filter_map(|device| device.push_target).collect())
+}
+
 fn one_restored_node(store: &TempDir, cold: &TempDir) -> ClusterOptions {
     ClusterOptions {
         nodes: 1,
@@ -195,7 +202,14 @@ async fn restore_into_different_cluster_size() -> Result<()> {
     options.extra_config = options
         .extra_config
         .replace("cache_bytes = 0\ndisk_cache_bytes = 0\n", "");
+    let providers = FakeProviders::start().await?;
+    options.extra_config += &providers.config("");
     let cluster = Cluster::start(options).await?;
+    // This user gets no message, so the target stays as it is.
+    let target = providers.device(Provider::WebPush)?.request("phone");
+    api(&cluster, "eva")?.call(target).await?;
+    let targets = push_targets(&cluster, "eva").await?;
+    ensure!(targets.len() == 1, "{targets:?}");
     tiers::import(&cluster).await?;
     wait_offloaded(&cluster).await?;
     create_groups(&cluster).await?;
@@ -234,6 +248,7 @@ async fn restore_into_different_cluster_size() -> Result<()> {
         "the restored cluster has the old cluster's id"
     );
     check_new_history_generation(&cluster, list.history_generation).await?;
+    assert_eq!(push_targets(&cluster, "eva").await?, targets);
     for user in USERS {
         let api = api(&cluster, user)?;
         let now = timeline(&api, &group(user)).await?;

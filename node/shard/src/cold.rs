@@ -60,7 +60,7 @@ async fn tiered_answer(
     // These queries serve many conversations at once, so they leave out lost messages.
     let skips_lost = matches!(
         **query,
-        Query::MessagesByRef(_) | Query::MessagesBySender(_)
+        Query::MessagesByRef(_) | Query::MessagesBySender(_) | Query::NotificationSources(_)
     );
     let (mut rehydrated, mut ranges_lost) = (RehydratedRanges::default(), 0);
     let is_small = is_small(query);

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use carillon_core::command::{
     ChangeGroup, ChangeMessage, ImportMessage, Offload, Rehydrate, RunTimer, SendMessage,
 };
+use carillon_core::notifications::{NotificationKind, SourceQuery};
 use carillon_core::offloading::{
     BlockSize, MESSAGE_RANGE_MESSAGES_MAX, MessageRange, OffloadedRange, SegmentId, SegmentLocation,
 };
@@ -188,6 +189,49 @@ fn pages_span_hot_and_cold_messages_in_both_directions() {
     let lasts: Vec<u64> = view.missing().iter().map(|range| range.last.0).collect();
     let border = count - KEPT;
     assert_eq!(lasts, [border, border - MESSAGE_RANGE_MESSAGES_MAX as u64]);
+}
+
+#[test]
+fn offloaded_mention_of_a_large_group_still_notifies() {
+    let mut chat = Chat::new();
+    chat.create("team", "al", &["bo"]);
+    let large = SettingsChange {
+        large_group_threshold: Some(0),
+        ..SettingsChange::default()
+    };
+    chat.change_settings("team", large);
+    let mention = chat.sent("team", "al", "before").0 + 1;
+    // `Content { text: "hi", mentioned_user_ids: ["bo"] }`
+    let content = Bytes::from_static(b"\x0a\x02hi\x2a\x02bo");
+    chat.apply(SendMessage {
+        content,
+        ..hello("team", "al", "mention")
+    });
+    chat.write("team", KEPT);
+    chat.now.0 += 2 * WEEK_MS;
+    let rehydrated = chat.offload_all("team");
+    assert!(chat.is_cold("team", mention));
+    for only_mentions in [false, true] {
+        let query = SourceQuery {
+            user: user("bo"),
+            conversation: conversation("team"),
+            unread: Some((Seq(mention), Seq(mention))),
+            only_mentions,
+            mentioned: Vec::new(),
+            request: None,
+            blocked: Vec::new(),
+        };
+        // The shard discards this answer, which would cause a `CLEAR`, and fetches the range.
+        let nothing = RehydratedRanges::default();
+        let view = TieredView::new(&chat.view, &nothing);
+        assert_eq!(read::notification_source(&view, &query), None);
+        assert_eq!(view.missing().len(), 1);
+        let view = TieredView::new(&chat.view, &rehydrated);
+        let source = read::notification_source(&view, &query).expect("the mention is unread");
+        let found = (source.candidate.kind, source.candidate.seq);
+        assert_eq!(found, (NotificationKind::Mention, Seq(mention)));
+        assert_eq!(view.missing(), []);
+    }
 }
 
 #[test]
