@@ -6,7 +6,7 @@ use thiserror::Error;
 use crate::Decode;
 
 /// The maximum length of an encoded `u64` varint, in bytes.
-const VARINT_BYTES_MAX: usize = 10;
+pub(crate) const VARINT_BYTES_MAX: usize = 10;
 /// How many lists and boxes may contain each other.
 const DEPTH_MAX: u8 = 16;
 

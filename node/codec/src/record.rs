@@ -1,6 +1,6 @@
 //! Records: values with a version.
 
-use bytes::{Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::{Decode, DecodeError, Encode, Reader};
 
@@ -15,7 +15,7 @@ pub trait Record: Encode + Decode {
     /// Appends the record to `out`.
     #[inline]
     fn encode(&self, out: &mut BytesMut) {
-        out.extend_from_slice(&[VERSION]);
+        out.put_u8(VERSION);
         self.write(out);
     }
 

@@ -1,17 +1,25 @@
 //! Functions that write the parts of a binary form.
 
-use bytes::BytesMut;
+use bytes::{BufMut, BytesMut};
+
+use crate::reader::VARINT_BYTES_MAX;
 
 /// Writes an unsigned varint.
 #[inline]
 pub fn put_varint(out: &mut BytesMut, mut value: u64) {
-    // `extend_from_slice` is inlined, so one byte costs one store. `put_u8` is a call, which calls
-    // `memcpy` in turn.
-    while value >= 0x80 {
-        out.extend_from_slice(&[(value as u8) | 0x80]);
-        value >>= 7;
+    if value < 0x80 {
+        out.put_u8(value as u8);
+        return;
     }
-    out.extend_from_slice(&[value as u8]);
+    let mut buffer = [0u8; VARINT_BYTES_MAX];
+    let mut length = 0;
+    while value >= 0x80 {
+        buffer[length] = (value as u8) | 0x80;
+        value >>= 7;
+        length += 1;
+    }
+    buffer[length] = value as u8;
+    out.put_slice(&buffer[..=length]);
 }
 
 /// The length of a value as a varint, in bytes.
@@ -24,7 +32,7 @@ pub fn varint_length(value: u64) -> usize {
 #[inline]
 pub fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
     put_varint(out, bytes.len() as u64);
-    out.extend_from_slice(bytes);
+    out.put_slice(bytes);
 }
 
 /// Writes the flags of a struct as a varint. The first one is the lowest bit.

@@ -146,10 +146,7 @@ impl<'a, Owner> Keys<'a, Owner> {
 
     #[inline]
     fn prefix(&self, kind: u8) -> RawKey {
-        // In place, because each move of a key copies all its 160 bytes.
-        let mut key = RawKey::new(self.slot, kind);
-        self.id.write_inner(&mut key);
-        key
+        RawKey::new(self.slot, kind).with_inner(&self.id)
     }
 
     /// The records of one kind for all owners in a slot. `kind` is the method of its row, as in

@@ -42,15 +42,7 @@ const STAGING: &str = "staging";
 
 thread_local! {
     /// Read options are expensive to create, and all point reads use the same.
-    static POINT_READ: ReadOptions = {
-        disable_perf_counters();
-        ReadOptions::default()
-    };
-}
-
-/// Stops RocksDB from counting each comparison of keys on this thread. Nothing reads the counts.
-fn disable_perf_counters() {
-    rocksdb::perf::set_perf_stats(rocksdb::PerfStatsLevel::Disable);
+    static POINT_READ: ReadOptions = ReadOptions::default();
 }
 
 /// Why writers will soon have to wait.
@@ -225,7 +217,6 @@ impl Engine {
         batch: WriteBatch,
         options: &WriteOptions,
     ) -> Result<(), StoreError> {
-        disable_perf_counters();
         self.db
             .write_opt(batch, options)
             .map_err(|error| self.poison("a write", error))?;

@@ -61,8 +61,7 @@ impl Apply for Deliver {
                 continue;
             }
             row.is_invited = invitation == Some(InvitationChange::Begin);
-            let head_key = keys.inbox_head();
-            let inbox_seq = inbox_head(view, &head_key, &user).next();
+            let inbox_seq = inbox_head(view, &keys, &user).next();
             record.sender_is_self = user == self.sender;
             let counts = self.countable && !record.sender_is_self;
             record.previous = row.last_inbox_seq;
@@ -131,7 +130,7 @@ impl Apply for Deliver {
                 clear_read_timeline_only(view, &keys, &record.conversation, &mut row);
             }
             cx.save(view, &row_key, &row);
-            view.cache_value(&head_key, inbox_seq.0);
+            view.cache_value(&keys.inbox_head(), inbox_seq.0);
             plan_expiry(view, cx, &keys, inbox_seq);
             if counts && cx.batch.webhooks.missed {
                 webhooks::mark_pending(view, cx, &keys.webhook(), inbox_seq.0 - 1);

@@ -32,7 +32,7 @@ pub(super) fn expire(
 ) {
     let keys = UserKeys::new(user);
     view.delete(&keys.expiring(at, before));
-    let end = before.min(inbox_head(view, &keys.inbox_head(), user));
+    let end = before.min(inbox_head(view, &keys, user));
     let unsent = keys.webhook().get(view);
     let unsent = unsent.filter(|_| cx.batch.webhooks.missed);
     let sent_end = unsent.map_or(end, |known| end.min(InboxSeq(known.sent_through).next()));

@@ -6,7 +6,7 @@ use super::{Apply, ApplyContext};
 use crate::command::AckCursor;
 use crate::error::CommandError;
 use crate::ids::{InboxSeq, UserId};
-use crate::keys::{Key, UserKeys};
+use crate::keys::UserKeys;
 use crate::read;
 use crate::records::{CursorRecord, InboxEntry};
 use crate::view::View;
@@ -15,8 +15,8 @@ use crate::view::View;
 pub const EXPIRED_TOGETHER: u64 = 256;
 
 /// The last entry of the inbox, from the cache or else from the state.
-pub(super) fn inbox_head(view: &impl View, key: &Key<InboxSeq>, user: &UserId) -> InboxSeq {
-    match view.cached_value(key) {
+pub(super) fn inbox_head(view: &impl View, keys: &UserKeys<'_>, user: &UserId) -> InboxSeq {
+    match view.cached_value(&keys.inbox_head()) {
         Some(head) => InboxSeq(head),
         None => read::inbox_head(view, user),
     }
@@ -30,10 +30,9 @@ pub(super) fn append_state_entry(
     user: &UserId,
     entry: &InboxEntry,
 ) -> InboxSeq {
-    let head_key = keys.inbox_head();
-    let inbox_seq = inbox_head(view, &head_key, user).next();
+    let inbox_seq = inbox_head(view, keys, user).next();
     cx.save(view, &keys.inbox().key(inbox_seq), entry);
-    view.cache_value(&head_key, inbox_seq.0);
+    view.cache_value(&keys.inbox_head(), inbox_seq.0);
     plan_expiry(view, cx, keys, inbox_seq);
     inbox_seq
 }
@@ -56,9 +55,8 @@ pub(super) fn plan_expiry(
 impl Apply for AckCursor {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         let keys = UserKeys::new(&self.user);
-        let head = inbox_head(view, &keys.inbox_head(), &self.user);
         let moved = CursorRecord {
-            inbox_seq: self.inbox_seq.min(head),
+            inbox_seq: self.inbox_seq.min(inbox_head(view, &keys, &self.user)),
         };
         let key = keys.cursors().key(&self.device);
         let stored = key.get(view);

@@ -38,10 +38,7 @@ impl Apply for AdvanceWebhooks {
                 }
                 TimelineId::Inbox(user) => {
                     let keys = UserKeys::new(user);
-                    (
-                        keys.webhook(),
-                        inbox::inbox_head(view, &keys.inbox_head(), user).0,
-                    )
+                    (keys.webhook(), inbox::inbox_head(view, &keys, user).0)
                 }
             };
             // Without a record, everything was sent. This is a late command of an old leader.
