@@ -61,8 +61,8 @@ impl CachedInbox {
 }
 
 /// The last entry of the inbox, from the cache or else from the state.
-pub(super) fn inbox_head(view: &impl View, key: &Key<InboxSeq>, user: &UserId) -> InboxSeq {
-    CachedInbox::read(view, key, user).head
+pub(super) fn inbox_head(view: &impl View, keys: &UserKeys<'_>, user: &UserId) -> InboxSeq {
+    CachedInbox::read(view, &keys.inbox_head(), user).head
 }
 
 /// Appends an inbox entry about a change of the user's own state.
@@ -101,9 +101,8 @@ pub(super) fn plan_expiry(
 impl Apply for AckCursor {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         let keys = UserKeys::new(&self.user);
-        let head = inbox_head(view, &keys.inbox_head(), &self.user);
         let moved = CursorRecord {
-            inbox_seq: self.inbox_seq.min(head),
+            inbox_seq: self.inbox_seq.min(inbox_head(view, &keys, &self.user)),
         };
         let key = keys.cursors().key(&self.device);
         let stored = key.get(view);
