@@ -998,8 +998,8 @@ spec:
                   rule: '!has(self.labels) || self.labels.all(key, !key.startsWith(''carillon.dev/'') && !key.startsWith(''app.kubernetes.io/''))'
                 - message: 'spec.podTemplate must not have a container named node: that is the node''s'
                   rule: (!has(self.sidecars) || self.sidecars.all(one, one.name != 'node')) && (!has(self.initContainers) || self.initContainers.all(one, one.name != 'node'))
-                - message: 'spec.podTemplate.volumes must not use the names of the node''s volumes: data, warm, config, zones, tls, client-tls, auth, webhooks, media-store, cold-store and backup-store'
-                  rule: '!has(self.volumes) || self.volumes.all(one, !(one.name in ["data", "warm", "config", "zones", "tls", "client-tls", "auth", "webhooks", "media-store", "cold-store", "backup-store"]))'
+                - message: 'spec.podTemplate.volumes must not use the names of the node''s volumes: data, warm, config, zones, tls, client-tls, auth, webhooks, push, media-store, cold-store and backup-store'
+                  rule: '!has(self.volumes) || self.volumes.all(one, !(one.name in ["data", "warm", "config", "zones", "tls", "client-tls", "auth", "webhooks", "push", "media-store", "cold-store", "backup-store"]))'
                 - message: 'spec.podTemplate.volumeMounts must not be in /etc/carillon or /var/lib/carillon: these have the node''s files'
                   rule: '!has(self.volumeMounts) || self.volumeMounts.all(one, !one.mountPath.startsWith(''/etc/carillon'') && !one.mountPath.startsWith(''/var/lib/carillon''))'
                 - message: 'spec.podTemplate.env must not set CARILLON_NODE__ variables or CARILLON_DEV: use spec.config'
@@ -1015,6 +1015,196 @@ spec:
                 - null
                 nullable: true
                 type: string
+              push:
+                description: Push notifications. If unset, the nodes send none.
+                nullable: true
+                properties:
+                  allowedPrivateHosts:
+                    description: |-
+                      Host names and networks, such as ntfy.chat.svc or 10.1.0.0/16, that push targets may use
+                      although their addresses are private. A listed host may also use http://.
+                    items:
+                      maxLength: 253
+                      pattern: ^([A-Za-z0-9._-]+|([0-9.]+|[0-9A-Fa-f:.]*:[0-9A-Fa-f]*:[0-9A-Fa-f:.]*)(/[0-9]{1,3})?)$
+                      type: string
+                    maxItems: 32
+                    type: array
+                  apps:
+                    description: Apps that use APNs or FCM.
+                    items:
+                      description: An app with its keys.
+                      properties:
+                        apns:
+                          description: Access to the Apple Push Notification service.
+                          nullable: true
+                          properties:
+                            key:
+                              description: 'The signing key from Apple: the content of its .p8 file.'
+                              properties:
+                                key:
+                                  description: Key within the Secret.
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                                name:
+                                  description: Name of the Secret.
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                              required:
+                              - key
+                              - name
+                              type: object
+                            keyId:
+                              description: 'ID of that key: ten upper-case letters and digits.'
+                              maxLength: 10
+                              pattern: ^[A-Z0-9]{10}$
+                              type: string
+                            sandboxUrl:
+                              description: 'URL for development tokens. If unset: Apple''s.'
+                              maxLength: 2048
+                              nullable: true
+                              pattern: ^https://[^\s?]+$
+                              type: string
+                            teamId:
+                              description: 'ID of your team at Apple: ten upper-case letters and digits.'
+                              maxLength: 10
+                              pattern: ^[A-Z0-9]{10}$
+                              type: string
+                            url:
+                              description: 'URL for production tokens. If unset: Apple''s.'
+                              maxLength: 2048
+                              nullable: true
+                              pattern: ^https://[^\s?]+$
+                              type: string
+                          required:
+                          - key
+                          - keyId
+                          - teamId
+                          type: object
+                        fcm:
+                          description: Access to Firebase Cloud Messaging.
+                          nullable: true
+                          properties:
+                            serviceAccount:
+                              description: 'The key of a service account of the Firebase project: the content of its JSON file.'
+                              properties:
+                                key:
+                                  description: Key within the Secret.
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                                name:
+                                  description: Name of the Secret.
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                              required:
+                              - key
+                              - name
+                              type: object
+                            url:
+                              description: 'URL of the API. If unset: Google''s.'
+                              maxLength: 2048
+                              nullable: true
+                              pattern: ^https://[^\s?]+$
+                              type: string
+                          required:
+                          - serviceAccount
+                          type: object
+                        id:
+                          description: Bundle ID or package name, such as com.example.chat. Clients name it in their push targets.
+                          maxLength: 255
+                          pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
+                          type: string
+                      required:
+                      - id
+                      type: object
+                      x-kubernetes-validations:
+                      - message: 'spec.push.apps: an app needs apns, fcm, or both'
+                        rule: has(self.apns) || has(self.fcm)
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - id
+                    x-kubernetes-list-type: map
+                  ca:
+                    description: Certificates of private CAs (PEM) that the nodes trust for providers, besides the public ones.
+                    nullable: true
+                    properties:
+                      key:
+                        description: Key within the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
+                  delay:
+                    description: |-
+                      How long a message must stay unread before it notifies, at most 1h. If unset: the node's
+                      default.
+                    maxLength: 24
+                    nullable: true
+                    pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
+                    type: string
+                  delayWhileActive:
+                    description: |-
+                      The delay while another device of the user is active, at most 1h. If unset: the node's
+                      default.
+                    maxLength: 24
+                    nullable: true
+                    pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
+                    type: string
+                  sendsPerSecond:
+                    description: |-
+                      Maximum number of notifications that each node sends in a second. If unset: the node's
+                      default.
+                    format: uint32
+                    maximum: 1000000.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                  web:
+                    description: Web Push for browsers, and UnifiedPush. If unset, clients cannot use them.
+                    nullable: true
+                    properties:
+                      key:
+                        description: |-
+                          Private key of the curve P-256 (PEM). If unset, the operator creates one in the Secret
+                          NAME-vapid, which stays as long as the volumes. After a change of the key, each browser must
+                          subscribe again.
+                        nullable: true
+                        properties:
+                          key:
+                            description: Key within the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - key
+                        - name
+                        type: object
+                      subject:
+                        description: 'Where providers can reach you: a mailto: or https:// URL at a public domain.'
+                        maxLength: 255
+                        pattern: ^(mailto:[^\s@]+@|https://)[^\s./:]+\.[^\s]+$
+                        type: string
+                    required:
+                    - subject
+                    type: object
+                type: object
               replicationFactor:
                 default: 3
                 description: |-
@@ -1658,7 +1848,8 @@ spec:
                       Events to send. MessageCreated: each entry of a conversation. MessageMissed: messages that
                       no device of a user has received. MessageRead: read positions. PresenceChanged: devices that
                       connect and disconnect. MessageAnnotated: reactions and pins. The last three are sent
-                      at most once.
+                      at most once. NotificationCreated: notifications that your backend passes to a provider; it
+                      needs spec.push.
                     items:
                       enum:
                       - MessageCreated
@@ -1666,8 +1857,9 @@ spec:
                       - MessageRead
                       - PresenceChanged
                       - MessageAnnotated
+                      - NotificationCreated
                       type: string
-                    maxItems: 5
+                    maxItems: 6
                     type: array
                   review:
                     description: Review of users' messages before they are accepted. If unset, there is no review.
@@ -1738,6 +1930,8 @@ spec:
               rule: '!has(self.promotion) || (has(self.restore) && has(self.restore.standby) && self.restore.standby)'
             - message: 'spec.demoted needs spec.backups.logArchive: a standby takes over from the log archive'
               rule: '!has(self.demoted) || !self.demoted || (has(self.backups) && has(self.backups.logArchive))'
+            - message: 'spec.webhooks.events: NotificationCreated needs spec.push, which may be {}'
+              rule: has(self.push) || !has(self.webhooks) || !('NotificationCreated' in self.webhooks.events)
             - message: 'spec.nodes must be at least spec.replicationFactor: each replica of a shard needs its own node'
               rule: self.nodes >= self.replicationFactor
             - message: spec.placement.splitting.maxShards must be at least spec.shards

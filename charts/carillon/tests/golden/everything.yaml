@@ -695,6 +695,26 @@ spec:
             }}'
         expr: carillon:problems{kind="WebhookBacklog"}
         for: 1m
+      - alert: CarillonPushKeyInvalid
+        annotations:
+          description: Run carillon admin status. It names the affected nodes and shards,
+            and says what to do.
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
+            $labels.kind }}.md
+          summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
+            }}'
+        expr: carillon:problems{kind="PushKeyInvalid"}
+        for: 1m
+      - alert: CarillonNotificationBacklog
+        annotations:
+          description: Run carillon admin status. It names the affected nodes and shards,
+            and says what to do.
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
+            $labels.kind }}.md
+          summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
+            }}'
+        expr: carillon:problems{kind="NotificationBacklog"}
+        for: 5m
       - alert: CarillonCertificateExpiring
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,

@@ -1527,6 +1527,217 @@ func (*DeleteDeadLettersResponse) Descriptor() ([]byte, []int) {
 	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{27}
 }
 
+type SendNotificationRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// 1 to 100 users (INVALID_ARGUMENT, reason TOO_LARGE, limit notified_users_max).
+	UserIds []string `protobuf:"bytes,1,rep,name=user_ids,json=userIds,proto3" json:"user_ids,omitempty"`
+	// Your id of the notification (INVALID_ARGUMENT, reason INVALID_ID). It replaces an earlier one
+	// with this id.
+	NotificationId string `protobuf:"bytes,2,opt,name=notification_id,json=notificationId,proto3" json:"notification_id,omitempty"`
+	// The title: 1 to 256 bytes (limit notification_title_bytes_max). Title, text and data together
+	// have at most 1,800 bytes with the escapes of JSON (INVALID_ARGUMENT, reason TOO_LARGE, limit
+	// notification_bytes_max).
+	Title string `protobuf:"bytes,3,opt,name=title,proto3" json:"title,omitempty"`
+	// The text; may be empty.
+	Text string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
+	// Any text for your app, such as the URL to open; may be empty.
+	Data          string `protobuf:"bytes,5,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SendNotificationRequest) Reset() {
+	*x = SendNotificationRequest{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SendNotificationRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SendNotificationRequest) ProtoMessage() {}
+
+func (x *SendNotificationRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SendNotificationRequest.ProtoReflect.Descriptor instead.
+func (*SendNotificationRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *SendNotificationRequest) GetUserIds() []string {
+	if x != nil {
+		return x.UserIds
+	}
+	return nil
+}
+
+func (x *SendNotificationRequest) GetNotificationId() string {
+	if x != nil {
+		return x.NotificationId
+	}
+	return ""
+}
+
+func (x *SendNotificationRequest) GetTitle() string {
+	if x != nil {
+		return x.Title
+	}
+	return ""
+}
+
+func (x *SendNotificationRequest) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *SendNotificationRequest) GetData() string {
+	if x != nil {
+		return x.Data
+	}
+	return ""
+}
+
+type SendNotificationResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SendNotificationResponse) Reset() {
+	*x = SendNotificationResponse{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SendNotificationResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SendNotificationResponse) ProtoMessage() {}
+
+func (x *SendNotificationResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SendNotificationResponse.ProtoReflect.Descriptor instead.
+func (*SendNotificationResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{29}
+}
+
+type TestPushTargetsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The user (INVALID_ARGUMENT, reason INVALID_ID).
+	UserId        string `protobuf:"bytes,1,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TestPushTargetsRequest) Reset() {
+	*x = TestPushTargetsRequest{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TestPushTargetsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TestPushTargetsRequest) ProtoMessage() {}
+
+func (x *TestPushTargetsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TestPushTargetsRequest.ProtoReflect.Descriptor instead.
+func (*TestPushTargetsRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *TestPushTargetsRequest) GetUserId() string {
+	if x != nil {
+		return x.UserId
+	}
+	return ""
+}
+
+type TestPushTargetsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The user's devices that have a push target, sorted by device id. `push_target.last_result` is
+	// the result of this test.
+	Devices       []*Device `protobuf:"bytes,1,rep,name=devices,proto3" json:"devices,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TestPushTargetsResponse) Reset() {
+	*x = TestPushTargetsResponse{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TestPushTargetsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TestPushTargetsResponse) ProtoMessage() {}
+
+func (x *TestPushTargetsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TestPushTargetsResponse.ProtoReflect.Descriptor instead.
+func (*TestPushTargetsResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *TestPushTargetsResponse) GetDevices() []*Device {
+	if x != nil {
+		return x.Devices
+	}
+	return nil
+}
+
 var File_carillon_v1_backend_proto protoreflect.FileDescriptor
 
 const file_carillon_v1_backend_proto_rawDesc = "" +
@@ -1615,7 +1826,18 @@ const file_carillon_v1_backend_proto_rawDesc = "" +
 	"\x0erejected_at_ms\x18\x03 \x01(\x03R\frejectedAtMs\",\n" +
 	"\x18DeleteDeadLettersRequest\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\tR\x03ids\"\x1b\n" +
-	"\x19DeleteDeadLettersResponse2\x8e\b\n" +
+	"\x19DeleteDeadLettersResponse\"\x9b\x01\n" +
+	"\x17SendNotificationRequest\x12\x19\n" +
+	"\buser_ids\x18\x01 \x03(\tR\auserIds\x12'\n" +
+	"\x0fnotification_id\x18\x02 \x01(\tR\x0enotificationId\x12\x14\n" +
+	"\x05title\x18\x03 \x01(\tR\x05title\x12\x12\n" +
+	"\x04text\x18\x04 \x01(\tR\x04text\x12\x12\n" +
+	"\x04data\x18\x05 \x01(\tR\x04data\"\x1a\n" +
+	"\x18SendNotificationResponse\"1\n" +
+	"\x16TestPushTargetsRequest\x12\x17\n" +
+	"\auser_id\x18\x01 \x01(\tR\x06userId\"H\n" +
+	"\x17TestPushTargetsResponse\x12-\n" +
+	"\adevices\x18\x01 \x03(\v2\x13.carillon.v1.DeviceR\adevices2\xcd\t\n" +
 	"\aBackend\x12P\n" +
 	"\vUpdateUsers\x12\x1f.carillon.v1.UpdateUsersRequest\x1a .carillon.v1.UpdateUsersResponse\x12L\n" +
 	"\bGetUsers\x12\x1c.carillon.v1.GetUsersRequest\x1a\x1d.carillon.v1.GetUsersResponse\"\x03\x90\x02\x01\x12U\n" +
@@ -1629,7 +1851,9 @@ const file_carillon_v1_backend_proto_rawDesc = "" +
 	"\vSignOutUser\x12\x1f.carillon.v1.SignOutUserRequest\x1a .carillon.v1.SignOutUserResponse\x12Y\n" +
 	"\x0eImportMessages\x12\".carillon.v1.ImportMessagesRequest\x1a#.carillon.v1.ImportMessagesResponse\x12a\n" +
 	"\x0fListDeadLetters\x12#.carillon.v1.ListDeadLettersRequest\x1a$.carillon.v1.ListDeadLettersResponse\"\x03\x90\x02\x01\x12b\n" +
-	"\x11DeleteDeadLetters\x12%.carillon.v1.DeleteDeadLettersRequest\x1a&.carillon.v1.DeleteDeadLettersResponseb\x06proto3"
+	"\x11DeleteDeadLetters\x12%.carillon.v1.DeleteDeadLettersRequest\x1a&.carillon.v1.DeleteDeadLettersResponse\x12_\n" +
+	"\x10SendNotification\x12$.carillon.v1.SendNotificationRequest\x1a%.carillon.v1.SendNotificationResponse\x12\\\n" +
+	"\x0fTestPushTargets\x12#.carillon.v1.TestPushTargetsRequest\x1a$.carillon.v1.TestPushTargetsResponseb\x06proto3"
 
 var (
 	file_carillon_v1_backend_proto_rawDescOnce sync.Once
@@ -1643,7 +1867,7 @@ func file_carillon_v1_backend_proto_rawDescGZIP() []byte {
 	return file_carillon_v1_backend_proto_rawDescData
 }
 
-var file_carillon_v1_backend_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_carillon_v1_backend_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_carillon_v1_backend_proto_goTypes = []any{
 	(*User)(nil),                      // 0: carillon.v1.User
 	(*Ban)(nil),                       // 1: carillon.v1.Ban
@@ -1673,60 +1897,70 @@ var file_carillon_v1_backend_proto_goTypes = []any{
 	(*DeadLetter)(nil),                // 25: carillon.v1.DeadLetter
 	(*DeleteDeadLettersRequest)(nil),  // 26: carillon.v1.DeleteDeadLettersRequest
 	(*DeleteDeadLettersResponse)(nil), // 27: carillon.v1.DeleteDeadLettersResponse
-	(*Profile)(nil),                   // 28: carillon.v1.Profile
-	(*ProfileUpdate)(nil),             // 29: carillon.v1.ProfileUpdate
-	(*Conversation)(nil),              // 30: carillon.v1.Conversation
-	(*Content)(nil),                   // 31: carillon.v1.Content
-	(*WebhookEvent)(nil),              // 32: carillon.v1.WebhookEvent
-	(*SearchRequest)(nil),             // 33: carillon.v1.SearchRequest
-	(*SearchResponse)(nil),            // 34: carillon.v1.SearchResponse
+	(*SendNotificationRequest)(nil),   // 28: carillon.v1.SendNotificationRequest
+	(*SendNotificationResponse)(nil),  // 29: carillon.v1.SendNotificationResponse
+	(*TestPushTargetsRequest)(nil),    // 30: carillon.v1.TestPushTargetsRequest
+	(*TestPushTargetsResponse)(nil),   // 31: carillon.v1.TestPushTargetsResponse
+	(*Profile)(nil),                   // 32: carillon.v1.Profile
+	(*ProfileUpdate)(nil),             // 33: carillon.v1.ProfileUpdate
+	(*Conversation)(nil),              // 34: carillon.v1.Conversation
+	(*Content)(nil),                   // 35: carillon.v1.Content
+	(*WebhookEvent)(nil),              // 36: carillon.v1.WebhookEvent
+	(*Device)(nil),                    // 37: carillon.v1.Device
+	(*SearchRequest)(nil),             // 38: carillon.v1.SearchRequest
+	(*SearchResponse)(nil),            // 39: carillon.v1.SearchResponse
 }
 var file_carillon_v1_backend_proto_depIdxs = []int32{
-	28, // 0: carillon.v1.User.profile:type_name -> carillon.v1.Profile
+	32, // 0: carillon.v1.User.profile:type_name -> carillon.v1.Profile
 	1,  // 1: carillon.v1.User.ban:type_name -> carillon.v1.Ban
 	3,  // 2: carillon.v1.UpdateUsersRequest.users:type_name -> carillon.v1.UserUpdate
-	29, // 3: carillon.v1.UserUpdate.update:type_name -> carillon.v1.ProfileUpdate
+	33, // 3: carillon.v1.UserUpdate.update:type_name -> carillon.v1.ProfileUpdate
 	4,  // 4: carillon.v1.UserUpdate.tags:type_name -> carillon.v1.UserTags
 	0,  // 5: carillon.v1.UpdateUsersResponse.users:type_name -> carillon.v1.User
 	0,  // 6: carillon.v1.GetUsersResponse.users:type_name -> carillon.v1.User
 	0,  // 7: carillon.v1.SearchUsersResponse.users:type_name -> carillon.v1.User
-	30, // 8: carillon.v1.SearchGroupsResponse.groups:type_name -> carillon.v1.Conversation
+	34, // 8: carillon.v1.SearchGroupsResponse.groups:type_name -> carillon.v1.Conversation
 	0,  // 9: carillon.v1.BanUserResponse.user:type_name -> carillon.v1.User
 	0,  // 10: carillon.v1.ReactivateUserResponse.user:type_name -> carillon.v1.User
 	0,  // 11: carillon.v1.DeleteUserResponse.user:type_name -> carillon.v1.User
 	21, // 12: carillon.v1.ImportMessagesRequest.messages:type_name -> carillon.v1.ImportedMessage
-	31, // 13: carillon.v1.ImportedMessage.content:type_name -> carillon.v1.Content
+	35, // 13: carillon.v1.ImportedMessage.content:type_name -> carillon.v1.Content
 	25, // 14: carillon.v1.ListDeadLettersResponse.events:type_name -> carillon.v1.DeadLetter
-	32, // 15: carillon.v1.DeadLetter.event:type_name -> carillon.v1.WebhookEvent
-	2,  // 16: carillon.v1.Backend.UpdateUsers:input_type -> carillon.v1.UpdateUsersRequest
-	6,  // 17: carillon.v1.Backend.GetUsers:input_type -> carillon.v1.GetUsersRequest
-	8,  // 18: carillon.v1.Backend.SearchUsers:input_type -> carillon.v1.SearchUsersRequest
-	10, // 19: carillon.v1.Backend.SearchGroups:input_type -> carillon.v1.SearchGroupsRequest
-	33, // 20: carillon.v1.Backend.SearchMessages:input_type -> carillon.v1.SearchRequest
-	12, // 21: carillon.v1.Backend.BanUser:input_type -> carillon.v1.BanUserRequest
-	14, // 22: carillon.v1.Backend.ReactivateUser:input_type -> carillon.v1.ReactivateUserRequest
-	16, // 23: carillon.v1.Backend.DeleteUser:input_type -> carillon.v1.DeleteUserRequest
-	18, // 24: carillon.v1.Backend.SignOutUser:input_type -> carillon.v1.SignOutUserRequest
-	20, // 25: carillon.v1.Backend.ImportMessages:input_type -> carillon.v1.ImportMessagesRequest
-	23, // 26: carillon.v1.Backend.ListDeadLetters:input_type -> carillon.v1.ListDeadLettersRequest
-	26, // 27: carillon.v1.Backend.DeleteDeadLetters:input_type -> carillon.v1.DeleteDeadLettersRequest
-	5,  // 28: carillon.v1.Backend.UpdateUsers:output_type -> carillon.v1.UpdateUsersResponse
-	7,  // 29: carillon.v1.Backend.GetUsers:output_type -> carillon.v1.GetUsersResponse
-	9,  // 30: carillon.v1.Backend.SearchUsers:output_type -> carillon.v1.SearchUsersResponse
-	11, // 31: carillon.v1.Backend.SearchGroups:output_type -> carillon.v1.SearchGroupsResponse
-	34, // 32: carillon.v1.Backend.SearchMessages:output_type -> carillon.v1.SearchResponse
-	13, // 33: carillon.v1.Backend.BanUser:output_type -> carillon.v1.BanUserResponse
-	15, // 34: carillon.v1.Backend.ReactivateUser:output_type -> carillon.v1.ReactivateUserResponse
-	17, // 35: carillon.v1.Backend.DeleteUser:output_type -> carillon.v1.DeleteUserResponse
-	19, // 36: carillon.v1.Backend.SignOutUser:output_type -> carillon.v1.SignOutUserResponse
-	22, // 37: carillon.v1.Backend.ImportMessages:output_type -> carillon.v1.ImportMessagesResponse
-	24, // 38: carillon.v1.Backend.ListDeadLetters:output_type -> carillon.v1.ListDeadLettersResponse
-	27, // 39: carillon.v1.Backend.DeleteDeadLetters:output_type -> carillon.v1.DeleteDeadLettersResponse
-	28, // [28:40] is the sub-list for method output_type
-	16, // [16:28] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	36, // 15: carillon.v1.DeadLetter.event:type_name -> carillon.v1.WebhookEvent
+	37, // 16: carillon.v1.TestPushTargetsResponse.devices:type_name -> carillon.v1.Device
+	2,  // 17: carillon.v1.Backend.UpdateUsers:input_type -> carillon.v1.UpdateUsersRequest
+	6,  // 18: carillon.v1.Backend.GetUsers:input_type -> carillon.v1.GetUsersRequest
+	8,  // 19: carillon.v1.Backend.SearchUsers:input_type -> carillon.v1.SearchUsersRequest
+	10, // 20: carillon.v1.Backend.SearchGroups:input_type -> carillon.v1.SearchGroupsRequest
+	38, // 21: carillon.v1.Backend.SearchMessages:input_type -> carillon.v1.SearchRequest
+	12, // 22: carillon.v1.Backend.BanUser:input_type -> carillon.v1.BanUserRequest
+	14, // 23: carillon.v1.Backend.ReactivateUser:input_type -> carillon.v1.ReactivateUserRequest
+	16, // 24: carillon.v1.Backend.DeleteUser:input_type -> carillon.v1.DeleteUserRequest
+	18, // 25: carillon.v1.Backend.SignOutUser:input_type -> carillon.v1.SignOutUserRequest
+	20, // 26: carillon.v1.Backend.ImportMessages:input_type -> carillon.v1.ImportMessagesRequest
+	23, // 27: carillon.v1.Backend.ListDeadLetters:input_type -> carillon.v1.ListDeadLettersRequest
+	26, // 28: carillon.v1.Backend.DeleteDeadLetters:input_type -> carillon.v1.DeleteDeadLettersRequest
+	28, // 29: carillon.v1.Backend.SendNotification:input_type -> carillon.v1.SendNotificationRequest
+	30, // 30: carillon.v1.Backend.TestPushTargets:input_type -> carillon.v1.TestPushTargetsRequest
+	5,  // 31: carillon.v1.Backend.UpdateUsers:output_type -> carillon.v1.UpdateUsersResponse
+	7,  // 32: carillon.v1.Backend.GetUsers:output_type -> carillon.v1.GetUsersResponse
+	9,  // 33: carillon.v1.Backend.SearchUsers:output_type -> carillon.v1.SearchUsersResponse
+	11, // 34: carillon.v1.Backend.SearchGroups:output_type -> carillon.v1.SearchGroupsResponse
+	39, // 35: carillon.v1.Backend.SearchMessages:output_type -> carillon.v1.SearchResponse
+	13, // 36: carillon.v1.Backend.BanUser:output_type -> carillon.v1.BanUserResponse
+	15, // 37: carillon.v1.Backend.ReactivateUser:output_type -> carillon.v1.ReactivateUserResponse
+	17, // 38: carillon.v1.Backend.DeleteUser:output_type -> carillon.v1.DeleteUserResponse
+	19, // 39: carillon.v1.Backend.SignOutUser:output_type -> carillon.v1.SignOutUserResponse
+	22, // 40: carillon.v1.Backend.ImportMessages:output_type -> carillon.v1.ImportMessagesResponse
+	24, // 41: carillon.v1.Backend.ListDeadLetters:output_type -> carillon.v1.ListDeadLettersResponse
+	27, // 42: carillon.v1.Backend.DeleteDeadLetters:output_type -> carillon.v1.DeleteDeadLettersResponse
+	29, // 43: carillon.v1.Backend.SendNotification:output_type -> carillon.v1.SendNotificationResponse
+	31, // 44: carillon.v1.Backend.TestPushTargets:output_type -> carillon.v1.TestPushTargetsResponse
+	31, // [31:45] is the sub-list for method output_type
+	17, // [17:31] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_backend_proto_init() }
@@ -1745,7 +1979,7 @@ func file_carillon_v1_backend_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_backend_proto_rawDesc), len(file_carillon_v1_backend_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   28,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

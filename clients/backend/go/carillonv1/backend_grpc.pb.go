@@ -38,6 +38,8 @@ const (
 	Backend_ImportMessages_FullMethodName    = "/carillon.v1.Backend/ImportMessages"
 	Backend_ListDeadLetters_FullMethodName   = "/carillon.v1.Backend/ListDeadLetters"
 	Backend_DeleteDeadLetters_FullMethodName = "/carillon.v1.Backend/DeleteDeadLetters"
+	Backend_SendNotification_FullMethodName  = "/carillon.v1.Backend/SendNotification"
+	Backend_TestPushTargets_FullMethodName   = "/carillon.v1.Backend/TestPushTargets"
 )
 
 // BackendClient is the client API for Backend service.
@@ -80,6 +82,14 @@ type BackendClient interface {
 	ListDeadLetters(ctx context.Context, in *ListDeadLettersRequest, opts ...grpc.CallOption) (*ListDeadLettersResponse, error)
 	// Deletes handled events from that list.
 	DeleteDeadLetters(ctx context.Context, in *DeleteDeadLettersRequest, opts ...grpc.CallOption) (*DeleteDeadLettersResponse, error)
+	// Sends a notification of the kind CUSTOM to the push targets of users. The response comes once
+	// it is stored. A repeated call may notify again, with the same `notification_id`. Needs the
+	// feature `push` (FAILED_PRECONDITION, reason PUSH_NOT_CONFIGURED).
+	SendNotification(ctx context.Context, in *SendNotificationRequest, opts ...grpc.CallOption) (*SendNotificationResponse, error)
+	// Sends a test notification to each push target of a user at once, also to active devices, and
+	// returns what the providers answer. A provider that has not responded a second before the call's
+	// deadline is UNAVAILABLE. Nothing is retried. Needs the feature `push`, as SendNotification does.
+	TestPushTargets(ctx context.Context, in *TestPushTargetsRequest, opts ...grpc.CallOption) (*TestPushTargetsResponse, error)
 }
 
 type backendClient struct {
@@ -210,6 +220,26 @@ func (c *backendClient) DeleteDeadLetters(ctx context.Context, in *DeleteDeadLet
 	return out, nil
 }
 
+func (c *backendClient) SendNotification(ctx context.Context, in *SendNotificationRequest, opts ...grpc.CallOption) (*SendNotificationResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SendNotificationResponse)
+	err := c.cc.Invoke(ctx, Backend_SendNotification_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *backendClient) TestPushTargets(ctx context.Context, in *TestPushTargetsRequest, opts ...grpc.CallOption) (*TestPushTargetsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TestPushTargetsResponse)
+	err := c.cc.Invoke(ctx, Backend_TestPushTargets_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // BackendServer is the server API for Backend service.
 // All implementations must embed UnimplementedBackendServer
 // for forward compatibility.
@@ -250,6 +280,14 @@ type BackendServer interface {
 	ListDeadLetters(context.Context, *ListDeadLettersRequest) (*ListDeadLettersResponse, error)
 	// Deletes handled events from that list.
 	DeleteDeadLetters(context.Context, *DeleteDeadLettersRequest) (*DeleteDeadLettersResponse, error)
+	// Sends a notification of the kind CUSTOM to the push targets of users. The response comes once
+	// it is stored. A repeated call may notify again, with the same `notification_id`. Needs the
+	// feature `push` (FAILED_PRECONDITION, reason PUSH_NOT_CONFIGURED).
+	SendNotification(context.Context, *SendNotificationRequest) (*SendNotificationResponse, error)
+	// Sends a test notification to each push target of a user at once, also to active devices, and
+	// returns what the providers answer. A provider that has not responded a second before the call's
+	// deadline is UNAVAILABLE. Nothing is retried. Needs the feature `push`, as SendNotification does.
+	TestPushTargets(context.Context, *TestPushTargetsRequest) (*TestPushTargetsResponse, error)
 	mustEmbedUnimplementedBackendServer()
 }
 
@@ -295,6 +333,12 @@ func (UnimplementedBackendServer) ListDeadLetters(context.Context, *ListDeadLett
 }
 func (UnimplementedBackendServer) DeleteDeadLetters(context.Context, *DeleteDeadLettersRequest) (*DeleteDeadLettersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteDeadLetters not implemented")
+}
+func (UnimplementedBackendServer) SendNotification(context.Context, *SendNotificationRequest) (*SendNotificationResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SendNotification not implemented")
+}
+func (UnimplementedBackendServer) TestPushTargets(context.Context, *TestPushTargetsRequest) (*TestPushTargetsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method TestPushTargets not implemented")
 }
 func (UnimplementedBackendServer) mustEmbedUnimplementedBackendServer() {}
 func (UnimplementedBackendServer) testEmbeddedByValue()                 {}
@@ -533,6 +577,42 @@ func _Backend_DeleteDeadLetters_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Backend_SendNotification_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SendNotificationRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackendServer).SendNotification(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backend_SendNotification_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackendServer).SendNotification(ctx, req.(*SendNotificationRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Backend_TestPushTargets_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TestPushTargetsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackendServer).TestPushTargets(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backend_TestPushTargets_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackendServer).TestPushTargets(ctx, req.(*TestPushTargetsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Backend_ServiceDesc is the grpc.ServiceDesc for Backend service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -587,6 +667,14 @@ var Backend_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteDeadLetters",
 			Handler:    _Backend_DeleteDeadLetters_Handler,
+		},
+		{
+			MethodName: "SendNotification",
+			Handler:    _Backend_SendNotification_Handler,
+		},
+		{
+			MethodName: "TestPushTargets",
+			Handler:    _Backend_TestPushTargets_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -862,6 +862,66 @@ func (ContactFilter) EnumDescriptor() ([]byte, []int) {
 	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{13}
 }
 
+// How notifications reach a device.
+type PushTransport int32
+
+const (
+	PushTransport_PUSH_TRANSPORT_UNSPECIFIED PushTransport = 0
+	// Apple Push Notification service.
+	PushTransport_PUSH_TRANSPORT_APNS PushTransport = 1
+	// Firebase Cloud Messaging.
+	PushTransport_PUSH_TRANSPORT_FCM PushTransport = 2
+	// Web Push or UnifiedPush.
+	PushTransport_PUSH_TRANSPORT_WEB_PUSH PushTransport = 3
+	// The webhook event `notification_created`.
+	PushTransport_PUSH_TRANSPORT_WEBHOOK PushTransport = 4
+)
+
+// Enum value maps for PushTransport.
+var (
+	PushTransport_name = map[int32]string{
+		0: "PUSH_TRANSPORT_UNSPECIFIED",
+		1: "PUSH_TRANSPORT_APNS",
+		2: "PUSH_TRANSPORT_FCM",
+		3: "PUSH_TRANSPORT_WEB_PUSH",
+		4: "PUSH_TRANSPORT_WEBHOOK",
+	}
+	PushTransport_value = map[string]int32{
+		"PUSH_TRANSPORT_UNSPECIFIED": 0,
+		"PUSH_TRANSPORT_APNS":        1,
+		"PUSH_TRANSPORT_FCM":         2,
+		"PUSH_TRANSPORT_WEB_PUSH":    3,
+		"PUSH_TRANSPORT_WEBHOOK":     4,
+	}
+)
+
+func (x PushTransport) Enum() *PushTransport {
+	p := new(PushTransport)
+	*p = x
+	return p
+}
+
+func (x PushTransport) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (PushTransport) Descriptor() protoreflect.EnumDescriptor {
+	return file_carillon_v1_chat_proto_enumTypes[14].Descriptor()
+}
+
+func (PushTransport) Type() protoreflect.EnumType {
+	return &file_carillon_v1_chat_proto_enumTypes[14]
+}
+
+func (x PushTransport) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use PushTransport.Descriptor instead.
+func (PushTransport) EnumDescriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{14}
+}
+
 // The users whom a setting allows something. Blocked users are never among them.
 type Who int32
 
@@ -903,11 +963,11 @@ func (x Who) String() string {
 }
 
 func (Who) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_chat_proto_enumTypes[14].Descriptor()
+	return file_carillon_v1_chat_proto_enumTypes[15].Descriptor()
 }
 
 func (Who) Type() protoreflect.EnumType {
-	return &file_carillon_v1_chat_proto_enumTypes[14]
+	return &file_carillon_v1_chat_proto_enumTypes[15]
 }
 
 func (x Who) Number() protoreflect.EnumNumber {
@@ -916,7 +976,7 @@ func (x Who) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Who.Descriptor instead.
 func (Who) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{14}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{15}
 }
 
 type Deletion_Reason int32
@@ -970,11 +1030,11 @@ func (x Deletion_Reason) String() string {
 }
 
 func (Deletion_Reason) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_chat_proto_enumTypes[15].Descriptor()
+	return file_carillon_v1_chat_proto_enumTypes[16].Descriptor()
 }
 
 func (Deletion_Reason) Type() protoreflect.EnumType {
-	return &file_carillon_v1_chat_proto_enumTypes[15]
+	return &file_carillon_v1_chat_proto_enumTypes[16]
 }
 
 func (x Deletion_Reason) Number() protoreflect.EnumNumber {
@@ -1021,11 +1081,11 @@ func (x Resync_Reason) String() string {
 }
 
 func (Resync_Reason) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_chat_proto_enumTypes[16].Descriptor()
+	return file_carillon_v1_chat_proto_enumTypes[17].Descriptor()
 }
 
 func (Resync_Reason) Type() protoreflect.EnumType {
-	return &file_carillon_v1_chat_proto_enumTypes[16]
+	return &file_carillon_v1_chat_proto_enumTypes[17]
 }
 
 func (x Resync_Reason) Number() protoreflect.EnumNumber {
@@ -1096,11 +1156,11 @@ func (x Disconnect_Reason) String() string {
 }
 
 func (Disconnect_Reason) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_chat_proto_enumTypes[17].Descriptor()
+	return file_carillon_v1_chat_proto_enumTypes[18].Descriptor()
 }
 
 func (Disconnect_Reason) Type() protoreflect.EnumType {
-	return &file_carillon_v1_chat_proto_enumTypes[17]
+	return &file_carillon_v1_chat_proto_enumTypes[18]
 }
 
 func (x Disconnect_Reason) Number() protoreflect.EnumNumber {
@@ -1110,6 +1170,132 @@ func (x Disconnect_Reason) Number() protoreflect.EnumNumber {
 // Deprecated: Use Disconnect_Reason.Descriptor instead.
 func (Disconnect_Reason) EnumDescriptor() ([]byte, []int) {
 	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{76, 0}
+}
+
+type PushResult_Outcome int32
+
+const (
+	PushResult_OUTCOME_UNSPECIFIED PushResult_Outcome = 0
+	// The provider has accepted the notification.
+	PushResult_ACCEPTED PushResult_Outcome = 1
+	// The provider did not respond, or was overloaded. The node retries for 24 hours.
+	PushResult_UNAVAILABLE PushResult_Outcome = 2
+	// The provider has rejected the cluster's key, or this notification. The target stays.
+	PushResult_REJECTED PushResult_Outcome = 3
+	// The provider no longer knows the device. The node deletes the target.
+	PushResult_UNREGISTERED PushResult_Outcome = 4
+)
+
+// Enum value maps for PushResult_Outcome.
+var (
+	PushResult_Outcome_name = map[int32]string{
+		0: "OUTCOME_UNSPECIFIED",
+		1: "ACCEPTED",
+		2: "UNAVAILABLE",
+		3: "REJECTED",
+		4: "UNREGISTERED",
+	}
+	PushResult_Outcome_value = map[string]int32{
+		"OUTCOME_UNSPECIFIED": 0,
+		"ACCEPTED":            1,
+		"UNAVAILABLE":         2,
+		"REJECTED":            3,
+		"UNREGISTERED":        4,
+	}
+)
+
+func (x PushResult_Outcome) Enum() *PushResult_Outcome {
+	p := new(PushResult_Outcome)
+	*p = x
+	return p
+}
+
+func (x PushResult_Outcome) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (PushResult_Outcome) Descriptor() protoreflect.EnumDescriptor {
+	return file_carillon_v1_chat_proto_enumTypes[19].Descriptor()
+}
+
+func (PushResult_Outcome) Type() protoreflect.EnumType {
+	return &file_carillon_v1_chat_proto_enumTypes[19]
+}
+
+func (x PushResult_Outcome) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use PushResult_Outcome.Descriptor instead.
+func (PushResult_Outcome) EnumDescriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{167, 0}
+}
+
+type Notification_Kind int32
+
+const (
+	Notification_KIND_UNSPECIFIED Notification_Kind = 0
+	// A message.
+	Notification_MESSAGE Notification_Kind = 1
+	// A message that mentions the user.
+	Notification_MENTION Notification_Kind = 2
+	// A contact request, or an invitation to a group: see `conversation_kind`.
+	Notification_REQUEST Notification_Kind = 3
+	// A customer waits for an agent of the user's support team.
+	Notification_SUPPORT Notification_Kind = 4
+	// From your application backend: SendNotification.
+	Notification_CUSTOM Notification_Kind = 5
+	// The conversation has nothing unread that notifies. Remove its notification, and set the badge.
+	Notification_CLEAR Notification_Kind = 6
+)
+
+// Enum value maps for Notification_Kind.
+var (
+	Notification_Kind_name = map[int32]string{
+		0: "KIND_UNSPECIFIED",
+		1: "MESSAGE",
+		2: "MENTION",
+		3: "REQUEST",
+		4: "SUPPORT",
+		5: "CUSTOM",
+		6: "CLEAR",
+	}
+	Notification_Kind_value = map[string]int32{
+		"KIND_UNSPECIFIED": 0,
+		"MESSAGE":          1,
+		"MENTION":          2,
+		"REQUEST":          3,
+		"SUPPORT":          4,
+		"CUSTOM":           5,
+		"CLEAR":            6,
+	}
+)
+
+func (x Notification_Kind) Enum() *Notification_Kind {
+	p := new(Notification_Kind)
+	*p = x
+	return p
+}
+
+func (x Notification_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Notification_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_carillon_v1_chat_proto_enumTypes[20].Descriptor()
+}
+
+func (Notification_Kind) Type() protoreflect.EnumType {
+	return &file_carillon_v1_chat_proto_enumTypes[20]
+}
+
+func (x Notification_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Notification_Kind.Descriptor instead.
+func (Notification_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{169, 0}
 }
 
 // The content of a message: a text, attachments, or both. At most 65,536 bytes encoded
@@ -5152,6 +5338,7 @@ type WebhookEvent struct {
 	//	*WebhookEvent_MessageRead
 	//	*WebhookEvent_PresenceChanged
 	//	*WebhookEvent_MessageAnnotated
+	//	*WebhookEvent_NotificationCreated
 	Event isWebhookEvent_Event `protobuf_oneof:"event"`
 	// The history generation, as in Welcome. After a change, earlier events may be undone, and their
 	// positions and revisions may be used again.
@@ -5249,6 +5436,15 @@ func (x *WebhookEvent) GetMessageAnnotated() *AnnotationChange {
 	return nil
 }
 
+func (x *WebhookEvent) GetNotificationCreated() *NotificationCreated {
+	if x != nil {
+		if x, ok := x.Event.(*WebhookEvent_NotificationCreated); ok {
+			return x.NotificationCreated
+		}
+	}
+	return nil
+}
+
 func (x *WebhookEvent) GetHistoryGeneration() string {
 	if x != nil {
 		return x.HistoryGeneration
@@ -5286,6 +5482,11 @@ type WebhookEvent_MessageAnnotated struct {
 	MessageAnnotated *AnnotationChange `protobuf:"bytes,6,opt,name=message_annotated,json=messageAnnotated,proto3,oneof"`
 }
 
+type WebhookEvent_NotificationCreated struct {
+	// A notification for a push target with a `webhook_token`. Pass it to the device's provider.
+	NotificationCreated *NotificationCreated `protobuf:"bytes,8,opt,name=notification_created,json=notificationCreated,proto3,oneof"`
+}
+
 func (*WebhookEvent_MessageCreated) isWebhookEvent_Event() {}
 
 func (*WebhookEvent_MessageMissed) isWebhookEvent_Event() {}
@@ -5295,6 +5496,8 @@ func (*WebhookEvent_MessageRead) isWebhookEvent_Event() {}
 func (*WebhookEvent_PresenceChanged) isWebhookEvent_Event() {}
 
 func (*WebhookEvent_MessageAnnotated) isWebhookEvent_Event() {}
+
+func (*WebhookEvent_NotificationCreated) isWebhookEvent_Event() {}
 
 // A reaction or a pin that a user added or deleted.
 type AnnotationChange struct {
@@ -5842,6 +6045,7 @@ type ClientFrame struct {
 	//	*ClientFrame_Hello
 	//	*ClientFrame_Send
 	//	*ClientFrame_Watch
+	//	*ClientFrame_Activity
 	//	*ClientFrame_EphemeralEvent
 	//	*ClientFrame_CursorAck
 	//	*ClientFrame_Heartbeat
@@ -5923,6 +6127,15 @@ func (x *ClientFrame) GetWatch() *Watch {
 	return nil
 }
 
+func (x *ClientFrame) GetActivity() *Activity {
+	if x != nil {
+		if x, ok := x.Frame.(*ClientFrame_Activity); ok {
+			return x.Activity
+		}
+	}
+	return nil
+}
+
 func (x *ClientFrame) GetEphemeralEvent() *EphemeralEvent {
 	if x != nil {
 		if x, ok := x.Frame.(*ClientFrame_EphemeralEvent); ok {
@@ -5991,6 +6204,11 @@ type ClientFrame_Watch struct {
 	Watch *Watch `protobuf:"bytes,5,opt,name=watch,proto3,oneof"`
 }
 
+type ClientFrame_Activity struct {
+	// Says whether the user is using the app. Not answered. Needs the feature `push`.
+	Activity *Activity `protobuf:"bytes,6,opt,name=activity,proto3,oneof"`
+}
+
 type ClientFrame_EphemeralEvent struct {
 	// An event for the watchers of a conversation: neither stored nor answered. The node drops
 	// events over 5 a second (burst: 10), and events that no user may receive.
@@ -6024,6 +6242,8 @@ func (*ClientFrame_Hello) isClientFrame_Frame() {}
 func (*ClientFrame_Send) isClientFrame_Frame() {}
 
 func (*ClientFrame_Watch) isClientFrame_Frame() {}
+
+func (*ClientFrame_Activity) isClientFrame_Frame() {}
 
 func (*ClientFrame_EphemeralEvent) isClientFrame_Frame() {}
 
@@ -9961,8 +10181,8 @@ type ListMessagesResponse struct {
 	// The messages have all changes through this revision. Give it as `changed_after_revision` later.
 	// Store that of your first page, and then that of each page of changes.
 	Revision uint64 `protobuf:"varint,7,opt,name=revision,proto3" json:"revision,omitempty"`
-	// The changes are not known: `changed_after_revision` is over 10,000 revisions old, or beyond the
-	// last one. Drop the messages that you have, and list the newest ones.
+	// The changes are not known: over 10,000 messages have changed after `changed_after_revision`, or
+	// it is beyond the last revision. Drop the messages that you have, and list the newest ones.
 	Reset_ bool `protobuf:"varint,8,opt,name=reset,proto3" json:"reset,omitempty"`
 	// The profiles of the senders, without attributes. One is missing if its shard does not respond
 	// within a second.
@@ -13073,7 +13293,9 @@ type Device struct {
 	// It is online now.
 	Online bool `protobuf:"varint,5,opt,name=online,proto3" json:"online,omitempty"`
 	// As in Hello.
-	Client        string `protobuf:"bytes,6,opt,name=client,proto3" json:"client,omitempty"`
+	Client string `protobuf:"bytes,6,opt,name=client,proto3" json:"client,omitempty"`
+	// Where its notifications go; absent: it gets none.
+	PushTarget    *PushTarget `protobuf:"bytes,7,opt,name=push_target,json=pushTarget,proto3" json:"push_target,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -13148,6 +13370,13 @@ func (x *Device) GetClient() string {
 		return x.Client
 	}
 	return ""
+}
+
+func (x *Device) GetPushTarget() *PushTarget {
+	if x != nil {
+		return x.PushTarget
+	}
+	return nil
 }
 
 type DeleteDeviceRequest struct {
@@ -13231,6 +13460,802 @@ func (*DeleteDeviceResponse) Descriptor() ([]byte, []int) {
 	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{161}
 }
 
+// Without a `transport`, the request deletes the target and needs only `device_id`. An invalid field
+// fails with INVALID_ARGUMENT, reason INVALID_PUSH_TARGET, and the text names it. FAILED_PRECONDITION,
+// reason PUSH_NOT_CONFIGURED: the cluster has no key for this transport and `app_id`.
+type SetPushTargetRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The device, as in Hello (INVALID_ARGUMENT, reason INVALID_ID). It need not have connected. If the
+	// caller's token names a device, it must be this one (PERMISSION_DENIED, reason NOT_ALLOWED).
+	DeviceId string `protobuf:"bytes,1,opt,name=device_id,json=deviceId,proto3" json:"device_id,omitempty"`
+	// The app in the cluster's configuration, which selects the keys for APNs and FCM: the bundle id
+	// or the package name. At most 255 bytes. May be empty for the other transports.
+	AppId string `protobuf:"bytes,2,opt,name=app_id,json=appId,proto3" json:"app_id,omitempty"`
+	// Types that are valid to be assigned to Transport:
+	//
+	//	*SetPushTargetRequest_Apns
+	//	*SetPushTargetRequest_Fcm
+	//	*SetPushTargetRequest_WebPushUrl
+	//	*SetPushTargetRequest_WebhookToken
+	Transport isSetPushTargetRequest_Transport `protobuf_oneof:"transport"`
+	// The device's key for RFC 8291: an uncompressed P-256 point of 65 bytes, `p256dh` in a browser.
+	PublicKey []byte `protobuf:"bytes,8,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"`
+	// The device's secret for RFC 8291: 16 bytes, `auth` in a browser.
+	AuthSecret    []byte `protobuf:"bytes,9,opt,name=auth_secret,json=authSecret,proto3" json:"auth_secret,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetPushTargetRequest) Reset() {
+	*x = SetPushTargetRequest{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[162]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetPushTargetRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetPushTargetRequest) ProtoMessage() {}
+
+func (x *SetPushTargetRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[162]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetPushTargetRequest.ProtoReflect.Descriptor instead.
+func (*SetPushTargetRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{162}
+}
+
+func (x *SetPushTargetRequest) GetDeviceId() string {
+	if x != nil {
+		return x.DeviceId
+	}
+	return ""
+}
+
+func (x *SetPushTargetRequest) GetAppId() string {
+	if x != nil {
+		return x.AppId
+	}
+	return ""
+}
+
+func (x *SetPushTargetRequest) GetTransport() isSetPushTargetRequest_Transport {
+	if x != nil {
+		return x.Transport
+	}
+	return nil
+}
+
+func (x *SetPushTargetRequest) GetApns() *Apns {
+	if x != nil {
+		if x, ok := x.Transport.(*SetPushTargetRequest_Apns); ok {
+			return x.Apns
+		}
+	}
+	return nil
+}
+
+func (x *SetPushTargetRequest) GetFcm() *Fcm {
+	if x != nil {
+		if x, ok := x.Transport.(*SetPushTargetRequest_Fcm); ok {
+			return x.Fcm
+		}
+	}
+	return nil
+}
+
+func (x *SetPushTargetRequest) GetWebPushUrl() string {
+	if x != nil {
+		if x, ok := x.Transport.(*SetPushTargetRequest_WebPushUrl); ok {
+			return x.WebPushUrl
+		}
+	}
+	return ""
+}
+
+func (x *SetPushTargetRequest) GetWebhookToken() string {
+	if x != nil {
+		if x, ok := x.Transport.(*SetPushTargetRequest_WebhookToken); ok {
+			return x.WebhookToken
+		}
+	}
+	return ""
+}
+
+func (x *SetPushTargetRequest) GetPublicKey() []byte {
+	if x != nil {
+		return x.PublicKey
+	}
+	return nil
+}
+
+func (x *SetPushTargetRequest) GetAuthSecret() []byte {
+	if x != nil {
+		return x.AuthSecret
+	}
+	return nil
+}
+
+type isSetPushTargetRequest_Transport interface {
+	isSetPushTargetRequest_Transport()
+}
+
+type SetPushTargetRequest_Apns struct {
+	// Apple Push Notification service.
+	Apns *Apns `protobuf:"bytes,3,opt,name=apns,proto3,oneof"`
+}
+
+type SetPushTargetRequest_Fcm struct {
+	// Firebase Cloud Messaging.
+	Fcm *Fcm `protobuf:"bytes,4,opt,name=fcm,proto3,oneof"`
+}
+
+type SetPushTargetRequest_WebPushUrl struct {
+	// The endpoint of a Web Push subscription or of UnifiedPush: an HTTPS URL of at most 2,048 bytes.
+	WebPushUrl string `protobuf:"bytes,5,opt,name=web_push_url,json=webPushUrl,proto3,oneof"`
+}
+
+type SetPushTargetRequest_WebhookToken struct {
+	// The token of any other provider: 1 to 2,048 bytes. Your application backend gets it in the
+	// event `notification_created`.
+	WebhookToken string `protobuf:"bytes,7,opt,name=webhook_token,json=webhookToken,proto3,oneof"`
+}
+
+func (*SetPushTargetRequest_Apns) isSetPushTargetRequest_Transport() {}
+
+func (*SetPushTargetRequest_Fcm) isSetPushTargetRequest_Transport() {}
+
+func (*SetPushTargetRequest_WebPushUrl) isSetPushTargetRequest_Transport() {}
+
+func (*SetPushTargetRequest_WebhookToken) isSetPushTargetRequest_Transport() {}
+
+// The address of an app on an Apple device.
+type Apns struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The device token in hexadecimal digits: 2 to 400.
+	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// The token is from a development build, and works only with Apple's sandbox.
+	Sandbox       bool `protobuf:"varint,2,opt,name=sandbox,proto3" json:"sandbox,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Apns) Reset() {
+	*x = Apns{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[163]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Apns) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Apns) ProtoMessage() {}
+
+func (x *Apns) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[163]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Apns.ProtoReflect.Descriptor instead.
+func (*Apns) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{163}
+}
+
+func (x *Apns) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+func (x *Apns) GetSandbox() bool {
+	if x != nil {
+		return x.Sandbox
+	}
+	return false
+}
+
+// The address of an app at Firebase.
+type Fcm struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Required; 1 to 2,048 bytes.
+	//
+	// Types that are valid to be assigned to Address:
+	//
+	//	*Fcm_Fid
+	//	*Fcm_Token
+	Address       isFcm_Address `protobuf_oneof:"address"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Fcm) Reset() {
+	*x = Fcm{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[164]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Fcm) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Fcm) ProtoMessage() {}
+
+func (x *Fcm) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[164]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Fcm.ProtoReflect.Descriptor instead.
+func (*Fcm) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{164}
+}
+
+func (x *Fcm) GetAddress() isFcm_Address {
+	if x != nil {
+		return x.Address
+	}
+	return nil
+}
+
+func (x *Fcm) GetFid() string {
+	if x != nil {
+		if x, ok := x.Address.(*Fcm_Fid); ok {
+			return x.Fid
+		}
+	}
+	return ""
+}
+
+func (x *Fcm) GetToken() string {
+	if x != nil {
+		if x, ok := x.Address.(*Fcm_Token); ok {
+			return x.Token
+		}
+	}
+	return ""
+}
+
+type isFcm_Address interface {
+	isFcm_Address()
+}
+
+type Fcm_Fid struct {
+	// The Firebase installation id.
+	Fid string `protobuf:"bytes,1,opt,name=fid,proto3,oneof"`
+}
+
+type Fcm_Token struct {
+	// The registration token, which Google has deprecated.
+	Token string `protobuf:"bytes,2,opt,name=token,proto3,oneof"`
+}
+
+func (*Fcm_Fid) isFcm_Address() {}
+
+func (*Fcm_Token) isFcm_Address() {}
+
+type SetPushTargetResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetPushTargetResponse) Reset() {
+	*x = SetPushTargetResponse{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[165]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetPushTargetResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetPushTargetResponse) ProtoMessage() {}
+
+func (x *SetPushTargetResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[165]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetPushTargetResponse.ProtoReflect.Descriptor instead.
+func (*SetPushTargetResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{165}
+}
+
+// The push target of a device. No call returns its token, URL or keys.
+type PushTarget struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How notifications reach the device.
+	Transport PushTransport `protobuf:"varint,1,opt,name=transport,proto3,enum=carillon.v1.PushTransport" json:"transport,omitempty"`
+	// As in SetPushTargetRequest.
+	AppId string `protobuf:"bytes,2,opt,name=app_id,json=appId,proto3" json:"app_id,omitempty"`
+	// When the device last set it, milliseconds since the Unix epoch.
+	RegisteredAtMs int64 `protobuf:"varint,3,opt,name=registered_at_ms,json=registeredAtMs,proto3" json:"registered_at_ms,omitempty"`
+	// The result of the last attempt to send to it; absent: there was none.
+	LastResult    *PushResult `protobuf:"bytes,4,opt,name=last_result,json=lastResult,proto3" json:"last_result,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PushTarget) Reset() {
+	*x = PushTarget{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[166]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PushTarget) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PushTarget) ProtoMessage() {}
+
+func (x *PushTarget) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[166]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PushTarget.ProtoReflect.Descriptor instead.
+func (*PushTarget) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{166}
+}
+
+func (x *PushTarget) GetTransport() PushTransport {
+	if x != nil {
+		return x.Transport
+	}
+	return PushTransport_PUSH_TRANSPORT_UNSPECIFIED
+}
+
+func (x *PushTarget) GetAppId() string {
+	if x != nil {
+		return x.AppId
+	}
+	return ""
+}
+
+func (x *PushTarget) GetRegisteredAtMs() int64 {
+	if x != nil {
+		return x.RegisteredAtMs
+	}
+	return 0
+}
+
+func (x *PushTarget) GetLastResult() *PushResult {
+	if x != nil {
+		return x.LastResult
+	}
+	return nil
+}
+
+// The result of one attempt to send a notification.
+type PushResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What happened.
+	Outcome PushResult_Outcome `protobuf:"varint,1,opt,name=outcome,proto3,enum=carillon.v1.PushResult_Outcome" json:"outcome,omitempty"`
+	// The provider's HTTP status; 0: it did not respond.
+	Status uint32 `protobuf:"varint,2,opt,name=status,proto3" json:"status,omitempty"`
+	// The cause and what to do, human-readable; empty after ACCEPTED. At most 512 bytes.
+	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	// The time of the attempt, milliseconds since the Unix epoch.
+	AttemptedAtMs int64 `protobuf:"varint,4,opt,name=attempted_at_ms,json=attemptedAtMs,proto3" json:"attempted_at_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PushResult) Reset() {
+	*x = PushResult{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[167]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PushResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PushResult) ProtoMessage() {}
+
+func (x *PushResult) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[167]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PushResult.ProtoReflect.Descriptor instead.
+func (*PushResult) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{167}
+}
+
+func (x *PushResult) GetOutcome() PushResult_Outcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return PushResult_OUTCOME_UNSPECIFIED
+}
+
+func (x *PushResult) GetStatus() uint32 {
+	if x != nil {
+		return x.Status
+	}
+	return 0
+}
+
+func (x *PushResult) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *PushResult) GetAttemptedAtMs() int64 {
+	if x != nil {
+		return x.AttemptedAtMs
+	}
+	return 0
+}
+
+// A connected device counts as active until it sends this frame. An active device gets no
+// notifications, and delays those of the user's other devices.
+type Activity struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The app is in front and in use.
+	Active        bool `protobuf:"varint,1,opt,name=active,proto3" json:"active,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Activity) Reset() {
+	*x = Activity{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[168]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Activity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Activity) ProtoMessage() {}
+
+func (x *Activity) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[168]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Activity.ProtoReflect.Descriptor instead.
+func (*Activity) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{168}
+}
+
+func (x *Activity) GetActive() bool {
+	if x != nil {
+		return x.Active
+	}
+	return false
+}
+
+// What a push target receives: the JSON form of this message in at most 2,500 bytes, encrypted by
+// RFC 8291. The app words it in the user's language. docs/chat/push.md has the rules.
+type Notification struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What has happened. Ignore a kind that you do not know.
+	Kind Notification_Kind `protobuf:"varint,1,opt,name=kind,proto3,enum=carillon.v1.Notification_Kind" json:"kind,omitempty"`
+	// The conversation to open; empty for CUSTOM. Show one notification for each conversation.
+	ConversationId string `protobuf:"bytes,2,opt,name=conversation_id,json=conversationId,proto3" json:"conversation_id,omitempty"`
+	// The message to open.
+	Seq uint64 `protobuf:"varint,3,opt,name=seq,proto3" json:"seq,omitempty"`
+	// The name of the group, or the title of CUSTOM; empty for a direct conversation. May be cut.
+	ConversationName string `protobuf:"bytes,4,opt,name=conversation_name,json=conversationName,proto3" json:"conversation_name,omitempty"`
+	// The sender's name, or else the user id. May be cut.
+	SenderName string `protobuf:"bytes,5,opt,name=sender_name,json=senderName,proto3" json:"sender_name,omitempty"`
+	// The start of the text. Empty if the message has none, has a spoiler, or expires.
+	Text string `protobuf:"bytes,6,opt,name=text,proto3" json:"text,omitempty"`
+	// The number for the app's badge, as in ListConversationsResponse; absent: leave it unchanged.
+	Badge *uint64 `protobuf:"varint,7,opt,name=badge,proto3,oneof" json:"badge,omitempty"`
+	// The user has quiet hours now: notify without a sound.
+	Quiet bool `protobuf:"varint,8,opt,name=quiet,proto3" json:"quiet,omitempty"`
+	// When the node read the state that this notification shows, milliseconds since the Unix epoch.
+	// Providers reorder: ignore one that is older than the last one of its conversation.
+	CreatedAtMs int64 `protobuf:"varint,9,opt,name=created_at_ms,json=createdAtMs,proto3" json:"created_at_ms,omitempty"`
+	// The recipient.
+	UserId string `protobuf:"bytes,10,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
+	// The sender of the message.
+	SenderId string `protobuf:"bytes,11,opt,name=sender_id,json=senderId,proto3" json:"sender_id,omitempty"`
+	// The kind of the conversation.
+	ConversationKind ConversationKind `protobuf:"varint,12,opt,name=conversation_kind,json=conversationKind,proto3,enum=carillon.v1.ConversationKind" json:"conversation_kind,omitempty"`
+	// The field of Attachment.kind that the first attachment has, such as "image"; empty: none.
+	AttachmentKind string `protobuf:"bytes,13,opt,name=attachment_kind,json=attachmentKind,proto3" json:"attachment_kind,omitempty"`
+	// For CUSTOM: `notification_id` of SendNotificationRequest. Show one notification for each id.
+	NotificationId string `protobuf:"bytes,14,opt,name=notification_id,json=notificationId,proto3" json:"notification_id,omitempty"`
+	// For CUSTOM: `data` of SendNotificationRequest.
+	Data          string `protobuf:"bytes,15,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Notification) Reset() {
+	*x = Notification{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[169]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Notification) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Notification) ProtoMessage() {}
+
+func (x *Notification) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[169]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Notification.ProtoReflect.Descriptor instead.
+func (*Notification) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{169}
+}
+
+func (x *Notification) GetKind() Notification_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return Notification_KIND_UNSPECIFIED
+}
+
+func (x *Notification) GetConversationId() string {
+	if x != nil {
+		return x.ConversationId
+	}
+	return ""
+}
+
+func (x *Notification) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *Notification) GetConversationName() string {
+	if x != nil {
+		return x.ConversationName
+	}
+	return ""
+}
+
+func (x *Notification) GetSenderName() string {
+	if x != nil {
+		return x.SenderName
+	}
+	return ""
+}
+
+func (x *Notification) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *Notification) GetBadge() uint64 {
+	if x != nil && x.Badge != nil {
+		return *x.Badge
+	}
+	return 0
+}
+
+func (x *Notification) GetQuiet() bool {
+	if x != nil {
+		return x.Quiet
+	}
+	return false
+}
+
+func (x *Notification) GetCreatedAtMs() int64 {
+	if x != nil {
+		return x.CreatedAtMs
+	}
+	return 0
+}
+
+func (x *Notification) GetUserId() string {
+	if x != nil {
+		return x.UserId
+	}
+	return ""
+}
+
+func (x *Notification) GetSenderId() string {
+	if x != nil {
+		return x.SenderId
+	}
+	return ""
+}
+
+func (x *Notification) GetConversationKind() ConversationKind {
+	if x != nil {
+		return x.ConversationKind
+	}
+	return ConversationKind_CONVERSATION_KIND_UNSPECIFIED
+}
+
+func (x *Notification) GetAttachmentKind() string {
+	if x != nil {
+		return x.AttachmentKind
+	}
+	return ""
+}
+
+func (x *Notification) GetNotificationId() string {
+	if x != nil {
+		return x.NotificationId
+	}
+	return ""
+}
+
+func (x *Notification) GetData() string {
+	if x != nil {
+		return x.Data
+	}
+	return ""
+}
+
+// A notification that your application backend passes to a provider.
+type NotificationCreated struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The recipient.
+	UserId string `protobuf:"bytes,1,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
+	// The recipient's device.
+	DeviceId string `protobuf:"bytes,2,opt,name=device_id,json=deviceId,proto3" json:"device_id,omitempty"`
+	// As in SetPushTargetRequest.
+	AppId string `protobuf:"bytes,3,opt,name=app_id,json=appId,proto3" json:"app_id,omitempty"`
+	// As in SetPushTargetRequest.
+	WebhookToken string `protobuf:"bytes,4,opt,name=webhook_token,json=webhookToken,proto3" json:"webhook_token,omitempty"`
+	// The encrypted Notification. Hand it to the SDK on the device.
+	Payload []byte `protobuf:"bytes,5,opt,name=payload,proto3" json:"payload,omitempty"`
+	// It is of the kind CLEAR: send it without an alert.
+	Silent        bool `protobuf:"varint,6,opt,name=silent,proto3" json:"silent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NotificationCreated) Reset() {
+	*x = NotificationCreated{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[170]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NotificationCreated) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NotificationCreated) ProtoMessage() {}
+
+func (x *NotificationCreated) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[170]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NotificationCreated.ProtoReflect.Descriptor instead.
+func (*NotificationCreated) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{170}
+}
+
+func (x *NotificationCreated) GetUserId() string {
+	if x != nil {
+		return x.UserId
+	}
+	return ""
+}
+
+func (x *NotificationCreated) GetDeviceId() string {
+	if x != nil {
+		return x.DeviceId
+	}
+	return ""
+}
+
+func (x *NotificationCreated) GetAppId() string {
+	if x != nil {
+		return x.AppId
+	}
+	return ""
+}
+
+func (x *NotificationCreated) GetWebhookToken() string {
+	if x != nil {
+		return x.WebhookToken
+	}
+	return ""
+}
+
+func (x *NotificationCreated) GetPayload() []byte {
+	if x != nil {
+		return x.Payload
+	}
+	return nil
+}
+
+func (x *NotificationCreated) GetSilent() bool {
+	if x != nil {
+		return x.Silent
+	}
+	return false
+}
+
 type GetPresenceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 1 to 100 users (INVALID_ARGUMENT, reason TOO_LARGE, limit presence_users_max).
@@ -13241,7 +14266,7 @@ type GetPresenceRequest struct {
 
 func (x *GetPresenceRequest) Reset() {
 	*x = GetPresenceRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[162]
+	mi := &file_carillon_v1_chat_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13253,7 +14278,7 @@ func (x *GetPresenceRequest) String() string {
 func (*GetPresenceRequest) ProtoMessage() {}
 
 func (x *GetPresenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[162]
+	mi := &file_carillon_v1_chat_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13266,7 +14291,7 @@ func (x *GetPresenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPresenceRequest.ProtoReflect.Descriptor instead.
 func (*GetPresenceRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{162}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *GetPresenceRequest) GetUserIds() []string {
@@ -13286,7 +14311,7 @@ type GetPresenceResponse struct {
 
 func (x *GetPresenceResponse) Reset() {
 	*x = GetPresenceResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[163]
+	mi := &file_carillon_v1_chat_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13298,7 +14323,7 @@ func (x *GetPresenceResponse) String() string {
 func (*GetPresenceResponse) ProtoMessage() {}
 
 func (x *GetPresenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[163]
+	mi := &file_carillon_v1_chat_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13311,7 +14336,7 @@ func (x *GetPresenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPresenceResponse.ProtoReflect.Descriptor instead.
 func (*GetPresenceResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{163}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *GetPresenceResponse) GetPresences() []*Presence {
@@ -13341,7 +14366,7 @@ type Presence struct {
 
 func (x *Presence) Reset() {
 	*x = Presence{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[164]
+	mi := &file_carillon_v1_chat_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13353,7 +14378,7 @@ func (x *Presence) String() string {
 func (*Presence) ProtoMessage() {}
 
 func (x *Presence) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[164]
+	mi := &file_carillon_v1_chat_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13366,7 +14391,7 @@ func (x *Presence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Presence.ProtoReflect.Descriptor instead.
 func (*Presence) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{164}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *Presence) GetUserId() string {
@@ -13414,7 +14439,7 @@ type UpdateProfileRequest struct {
 
 func (x *UpdateProfileRequest) Reset() {
 	*x = UpdateProfileRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[165]
+	mi := &file_carillon_v1_chat_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13426,7 +14451,7 @@ func (x *UpdateProfileRequest) String() string {
 func (*UpdateProfileRequest) ProtoMessage() {}
 
 func (x *UpdateProfileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[165]
+	mi := &file_carillon_v1_chat_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13439,7 +14464,7 @@ func (x *UpdateProfileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateProfileRequest.ProtoReflect.Descriptor instead.
 func (*UpdateProfileRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{165}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *UpdateProfileRequest) GetUpdate() *ProfileUpdate {
@@ -13459,7 +14484,7 @@ type UpdateProfileResponse struct {
 
 func (x *UpdateProfileResponse) Reset() {
 	*x = UpdateProfileResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[166]
+	mi := &file_carillon_v1_chat_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13471,7 +14496,7 @@ func (x *UpdateProfileResponse) String() string {
 func (*UpdateProfileResponse) ProtoMessage() {}
 
 func (x *UpdateProfileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[166]
+	mi := &file_carillon_v1_chat_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13484,7 +14509,7 @@ func (x *UpdateProfileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateProfileResponse.ProtoReflect.Descriptor instead.
 func (*UpdateProfileResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{166}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *UpdateProfileResponse) GetProfile() *Profile {
@@ -13504,7 +14529,7 @@ type GetProfilesRequest struct {
 
 func (x *GetProfilesRequest) Reset() {
 	*x = GetProfilesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[167]
+	mi := &file_carillon_v1_chat_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13516,7 +14541,7 @@ func (x *GetProfilesRequest) String() string {
 func (*GetProfilesRequest) ProtoMessage() {}
 
 func (x *GetProfilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[167]
+	mi := &file_carillon_v1_chat_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13529,7 +14554,7 @@ func (x *GetProfilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfilesRequest.ProtoReflect.Descriptor instead.
 func (*GetProfilesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{167}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *GetProfilesRequest) GetUserIds() []string {
@@ -13549,7 +14574,7 @@ type GetProfilesResponse struct {
 
 func (x *GetProfilesResponse) Reset() {
 	*x = GetProfilesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[168]
+	mi := &file_carillon_v1_chat_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13561,7 +14586,7 @@ func (x *GetProfilesResponse) String() string {
 func (*GetProfilesResponse) ProtoMessage() {}
 
 func (x *GetProfilesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[168]
+	mi := &file_carillon_v1_chat_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13574,7 +14599,7 @@ func (x *GetProfilesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfilesResponse.ProtoReflect.Descriptor instead.
 func (*GetProfilesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{168}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *GetProfilesResponse) GetProfiles() []*Profile {
@@ -13607,7 +14632,7 @@ type Profile struct {
 
 func (x *Profile) Reset() {
 	*x = Profile{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[169]
+	mi := &file_carillon_v1_chat_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13619,7 +14644,7 @@ func (x *Profile) String() string {
 func (*Profile) ProtoMessage() {}
 
 func (x *Profile) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[169]
+	mi := &file_carillon_v1_chat_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13632,7 +14657,7 @@ func (x *Profile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Profile.ProtoReflect.Descriptor instead.
 func (*Profile) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{169}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *Profile) GetUserId() string {
@@ -13704,7 +14729,7 @@ type ProfileUpdate struct {
 
 func (x *ProfileUpdate) Reset() {
 	*x = ProfileUpdate{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[170]
+	mi := &file_carillon_v1_chat_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13716,7 +14741,7 @@ func (x *ProfileUpdate) String() string {
 func (*ProfileUpdate) ProtoMessage() {}
 
 func (x *ProfileUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[170]
+	mi := &file_carillon_v1_chat_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13729,7 +14754,7 @@ func (x *ProfileUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileUpdate.ProtoReflect.Descriptor instead.
 func (*ProfileUpdate) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{170}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *ProfileUpdate) GetName() string {
@@ -13773,7 +14798,7 @@ type UserStatus struct {
 
 func (x *UserStatus) Reset() {
 	*x = UserStatus{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[171]
+	mi := &file_carillon_v1_chat_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13785,7 +14810,7 @@ func (x *UserStatus) String() string {
 func (*UserStatus) ProtoMessage() {}
 
 func (x *UserStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[171]
+	mi := &file_carillon_v1_chat_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13798,7 +14823,7 @@ func (x *UserStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserStatus.ProtoReflect.Descriptor instead.
 func (*UserStatus) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{171}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *UserStatus) GetText() string {
@@ -13829,7 +14854,7 @@ type QuietHours struct {
 
 func (x *QuietHours) Reset() {
 	*x = QuietHours{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[172]
+	mi := &file_carillon_v1_chat_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13841,7 +14866,7 @@ func (x *QuietHours) String() string {
 func (*QuietHours) ProtoMessage() {}
 
 func (x *QuietHours) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[172]
+	mi := &file_carillon_v1_chat_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13854,7 +14879,7 @@ func (x *QuietHours) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuietHours.ProtoReflect.Descriptor instead.
 func (*QuietHours) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{172}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *QuietHours) GetFromMinute() uint32 {
@@ -13898,7 +14923,7 @@ type UserSettings struct {
 
 func (x *UserSettings) Reset() {
 	*x = UserSettings{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[173]
+	mi := &file_carillon_v1_chat_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13910,7 +14935,7 @@ func (x *UserSettings) String() string {
 func (*UserSettings) ProtoMessage() {}
 
 func (x *UserSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[173]
+	mi := &file_carillon_v1_chat_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13923,7 +14948,7 @@ func (x *UserSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserSettings.ProtoReflect.Descriptor instead.
 func (*UserSettings) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{173}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *UserSettings) GetCanMessage() Who {
@@ -13983,7 +15008,7 @@ type GetSettingsRequest struct {
 
 func (x *GetSettingsRequest) Reset() {
 	*x = GetSettingsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[174]
+	mi := &file_carillon_v1_chat_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13995,7 +15020,7 @@ func (x *GetSettingsRequest) String() string {
 func (*GetSettingsRequest) ProtoMessage() {}
 
 func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[174]
+	mi := &file_carillon_v1_chat_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14008,7 +15033,7 @@ func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSettingsRequest.ProtoReflect.Descriptor instead.
 func (*GetSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{174}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{183}
 }
 
 type GetSettingsResponse struct {
@@ -14021,7 +15046,7 @@ type GetSettingsResponse struct {
 
 func (x *GetSettingsResponse) Reset() {
 	*x = GetSettingsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[175]
+	mi := &file_carillon_v1_chat_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14033,7 +15058,7 @@ func (x *GetSettingsResponse) String() string {
 func (*GetSettingsResponse) ProtoMessage() {}
 
 func (x *GetSettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[175]
+	mi := &file_carillon_v1_chat_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14046,7 +15071,7 @@ func (x *GetSettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSettingsResponse.ProtoReflect.Descriptor instead.
 func (*GetSettingsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{175}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *GetSettingsResponse) GetSettings() *UserSettings {
@@ -14066,7 +15091,7 @@ type UpdateSettingsRequest struct {
 
 func (x *UpdateSettingsRequest) Reset() {
 	*x = UpdateSettingsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[176]
+	mi := &file_carillon_v1_chat_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14078,7 +15103,7 @@ func (x *UpdateSettingsRequest) String() string {
 func (*UpdateSettingsRequest) ProtoMessage() {}
 
 func (x *UpdateSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[176]
+	mi := &file_carillon_v1_chat_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14091,7 +15116,7 @@ func (x *UpdateSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSettingsRequest.ProtoReflect.Descriptor instead.
 func (*UpdateSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{176}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *UpdateSettingsRequest) GetUpdate() *UserSettings {
@@ -14111,7 +15136,7 @@ type UpdateSettingsResponse struct {
 
 func (x *UpdateSettingsResponse) Reset() {
 	*x = UpdateSettingsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[177]
+	mi := &file_carillon_v1_chat_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14123,7 +15148,7 @@ func (x *UpdateSettingsResponse) String() string {
 func (*UpdateSettingsResponse) ProtoMessage() {}
 
 func (x *UpdateSettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[177]
+	mi := &file_carillon_v1_chat_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14136,7 +15161,7 @@ func (x *UpdateSettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSettingsResponse.ProtoReflect.Descriptor instead.
 func (*UpdateSettingsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{177}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *UpdateSettingsResponse) GetSettings() *UserSettings {
@@ -14165,7 +15190,7 @@ type JoinConversationRequest struct {
 
 func (x *JoinConversationRequest) Reset() {
 	*x = JoinConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[178]
+	mi := &file_carillon_v1_chat_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14177,7 +15202,7 @@ func (x *JoinConversationRequest) String() string {
 func (*JoinConversationRequest) ProtoMessage() {}
 
 func (x *JoinConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[178]
+	mi := &file_carillon_v1_chat_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14190,7 +15215,7 @@ func (x *JoinConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinConversationRequest.ProtoReflect.Descriptor instead.
 func (*JoinConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{178}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *JoinConversationRequest) GetConversationId() string {
@@ -14226,7 +15251,7 @@ type JoinConversationResponse struct {
 
 func (x *JoinConversationResponse) Reset() {
 	*x = JoinConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[179]
+	mi := &file_carillon_v1_chat_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14238,7 +15263,7 @@ func (x *JoinConversationResponse) String() string {
 func (*JoinConversationResponse) ProtoMessage() {}
 
 func (x *JoinConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[179]
+	mi := &file_carillon_v1_chat_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14251,7 +15276,7 @@ func (x *JoinConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinConversationResponse.ProtoReflect.Descriptor instead.
 func (*JoinConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{179}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *JoinConversationResponse) GetConversation() *Conversation {
@@ -14277,7 +15302,7 @@ type ListJoinRequestsRequest struct {
 
 func (x *ListJoinRequestsRequest) Reset() {
 	*x = ListJoinRequestsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[180]
+	mi := &file_carillon_v1_chat_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14289,7 +15314,7 @@ func (x *ListJoinRequestsRequest) String() string {
 func (*ListJoinRequestsRequest) ProtoMessage() {}
 
 func (x *ListJoinRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[180]
+	mi := &file_carillon_v1_chat_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14302,7 +15327,7 @@ func (x *ListJoinRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJoinRequestsRequest.ProtoReflect.Descriptor instead.
 func (*ListJoinRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{180}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{189}
 }
 
 func (x *ListJoinRequestsRequest) GetConversationId() string {
@@ -14338,7 +15363,7 @@ type ListJoinRequestsResponse struct {
 
 func (x *ListJoinRequestsResponse) Reset() {
 	*x = ListJoinRequestsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[181]
+	mi := &file_carillon_v1_chat_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14350,7 +15375,7 @@ func (x *ListJoinRequestsResponse) String() string {
 func (*ListJoinRequestsResponse) ProtoMessage() {}
 
 func (x *ListJoinRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[181]
+	mi := &file_carillon_v1_chat_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14363,7 +15388,7 @@ func (x *ListJoinRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJoinRequestsResponse.ProtoReflect.Descriptor instead.
 func (*ListJoinRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{181}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *ListJoinRequestsResponse) GetRequests() []*JoinRequest {
@@ -14395,7 +15420,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[182]
+	mi := &file_carillon_v1_chat_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14407,7 +15432,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[182]
+	mi := &file_carillon_v1_chat_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14420,7 +15445,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{182}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{191}
 }
 
 func (x *JoinRequest) GetUserId() string {
@@ -14458,7 +15483,7 @@ type RejectJoinRequestsRequest struct {
 
 func (x *RejectJoinRequestsRequest) Reset() {
 	*x = RejectJoinRequestsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[183]
+	mi := &file_carillon_v1_chat_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14470,7 +15495,7 @@ func (x *RejectJoinRequestsRequest) String() string {
 func (*RejectJoinRequestsRequest) ProtoMessage() {}
 
 func (x *RejectJoinRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[183]
+	mi := &file_carillon_v1_chat_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14483,7 +15508,7 @@ func (x *RejectJoinRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectJoinRequestsRequest.ProtoReflect.Descriptor instead.
 func (*RejectJoinRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{183}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *RejectJoinRequestsRequest) GetConversationId() string {
@@ -14510,7 +15535,7 @@ type RejectJoinRequestsResponse struct {
 
 func (x *RejectJoinRequestsResponse) Reset() {
 	*x = RejectJoinRequestsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[184]
+	mi := &file_carillon_v1_chat_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14522,7 +15547,7 @@ func (x *RejectJoinRequestsResponse) String() string {
 func (*RejectJoinRequestsResponse) ProtoMessage() {}
 
 func (x *RejectJoinRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[184]
+	mi := &file_carillon_v1_chat_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14535,7 +15560,7 @@ func (x *RejectJoinRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectJoinRequestsResponse.ProtoReflect.Descriptor instead.
 func (*RejectJoinRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{184}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *RejectJoinRequestsResponse) GetRejectedIds() []string {
@@ -14560,7 +15585,7 @@ type ListInvitationsRequest struct {
 
 func (x *ListInvitationsRequest) Reset() {
 	*x = ListInvitationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[185]
+	mi := &file_carillon_v1_chat_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14572,7 +15597,7 @@ func (x *ListInvitationsRequest) String() string {
 func (*ListInvitationsRequest) ProtoMessage() {}
 
 func (x *ListInvitationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[185]
+	mi := &file_carillon_v1_chat_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14585,7 +15610,7 @@ func (x *ListInvitationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInvitationsRequest.ProtoReflect.Descriptor instead.
 func (*ListInvitationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{185}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *ListInvitationsRequest) GetConversationId() string {
@@ -14621,7 +15646,7 @@ type ListInvitationsResponse struct {
 
 func (x *ListInvitationsResponse) Reset() {
 	*x = ListInvitationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[186]
+	mi := &file_carillon_v1_chat_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14633,7 +15658,7 @@ func (x *ListInvitationsResponse) String() string {
 func (*ListInvitationsResponse) ProtoMessage() {}
 
 func (x *ListInvitationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[186]
+	mi := &file_carillon_v1_chat_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14646,7 +15671,7 @@ func (x *ListInvitationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInvitationsResponse.ProtoReflect.Descriptor instead.
 func (*ListInvitationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{186}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *ListInvitationsResponse) GetInvitations() []*Invitation {
@@ -14678,7 +15703,7 @@ type Invitation struct {
 
 func (x *Invitation) Reset() {
 	*x = Invitation{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[187]
+	mi := &file_carillon_v1_chat_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14690,7 +15715,7 @@ func (x *Invitation) String() string {
 func (*Invitation) ProtoMessage() {}
 
 func (x *Invitation) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[187]
+	mi := &file_carillon_v1_chat_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14703,7 +15728,7 @@ func (x *Invitation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Invitation.ProtoReflect.Descriptor instead.
 func (*Invitation) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{187}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *Invitation) GetUserId() string {
@@ -14737,7 +15762,7 @@ type CreateInviteCodeRequest struct {
 
 func (x *CreateInviteCodeRequest) Reset() {
 	*x = CreateInviteCodeRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[188]
+	mi := &file_carillon_v1_chat_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14749,7 +15774,7 @@ func (x *CreateInviteCodeRequest) String() string {
 func (*CreateInviteCodeRequest) ProtoMessage() {}
 
 func (x *CreateInviteCodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[188]
+	mi := &file_carillon_v1_chat_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14762,7 +15787,7 @@ func (x *CreateInviteCodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateInviteCodeRequest.ProtoReflect.Descriptor instead.
 func (*CreateInviteCodeRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{188}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{197}
 }
 
 func (x *CreateInviteCodeRequest) GetConversationId() string {
@@ -14782,7 +15807,7 @@ type CreateInviteCodeResponse struct {
 
 func (x *CreateInviteCodeResponse) Reset() {
 	*x = CreateInviteCodeResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[189]
+	mi := &file_carillon_v1_chat_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14794,7 +15819,7 @@ func (x *CreateInviteCodeResponse) String() string {
 func (*CreateInviteCodeResponse) ProtoMessage() {}
 
 func (x *CreateInviteCodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[189]
+	mi := &file_carillon_v1_chat_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14807,7 +15832,7 @@ func (x *CreateInviteCodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateInviteCodeResponse.ProtoReflect.Descriptor instead.
 func (*CreateInviteCodeResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{189}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *CreateInviteCodeResponse) GetInviteCode() string {
@@ -14827,7 +15852,7 @@ type DeleteInviteCodeRequest struct {
 
 func (x *DeleteInviteCodeRequest) Reset() {
 	*x = DeleteInviteCodeRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[190]
+	mi := &file_carillon_v1_chat_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14839,7 +15864,7 @@ func (x *DeleteInviteCodeRequest) String() string {
 func (*DeleteInviteCodeRequest) ProtoMessage() {}
 
 func (x *DeleteInviteCodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[190]
+	mi := &file_carillon_v1_chat_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14852,7 +15877,7 @@ func (x *DeleteInviteCodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInviteCodeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteInviteCodeRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{190}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *DeleteInviteCodeRequest) GetConversationId() string {
@@ -14870,7 +15895,7 @@ type DeleteInviteCodeResponse struct {
 
 func (x *DeleteInviteCodeResponse) Reset() {
 	*x = DeleteInviteCodeResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[191]
+	mi := &file_carillon_v1_chat_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14882,7 +15907,7 @@ func (x *DeleteInviteCodeResponse) String() string {
 func (*DeleteInviteCodeResponse) ProtoMessage() {}
 
 func (x *DeleteInviteCodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[191]
+	mi := &file_carillon_v1_chat_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14895,7 +15920,7 @@ func (x *DeleteInviteCodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInviteCodeResponse.ProtoReflect.Descriptor instead.
 func (*DeleteInviteCodeResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{191}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{200}
 }
 
 type AssignSupportConversationRequest struct {
@@ -14912,7 +15937,7 @@ type AssignSupportConversationRequest struct {
 
 func (x *AssignSupportConversationRequest) Reset() {
 	*x = AssignSupportConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[192]
+	mi := &file_carillon_v1_chat_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14924,7 +15949,7 @@ func (x *AssignSupportConversationRequest) String() string {
 func (*AssignSupportConversationRequest) ProtoMessage() {}
 
 func (x *AssignSupportConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[192]
+	mi := &file_carillon_v1_chat_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14937,7 +15962,7 @@ func (x *AssignSupportConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignSupportConversationRequest.ProtoReflect.Descriptor instead.
 func (*AssignSupportConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{192}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *AssignSupportConversationRequest) GetConversationId() string {
@@ -14964,7 +15989,7 @@ type AssignSupportConversationResponse struct {
 
 func (x *AssignSupportConversationResponse) Reset() {
 	*x = AssignSupportConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[193]
+	mi := &file_carillon_v1_chat_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14976,7 +16001,7 @@ func (x *AssignSupportConversationResponse) String() string {
 func (*AssignSupportConversationResponse) ProtoMessage() {}
 
 func (x *AssignSupportConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[193]
+	mi := &file_carillon_v1_chat_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14989,7 +16014,7 @@ func (x *AssignSupportConversationResponse) ProtoReflect() protoreflect.Message 
 
 // Deprecated: Use AssignSupportConversationResponse.ProtoReflect.Descriptor instead.
 func (*AssignSupportConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{193}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *AssignSupportConversationResponse) GetSupport() *SupportStatus {
@@ -15009,7 +16034,7 @@ type CloseSupportConversationRequest struct {
 
 func (x *CloseSupportConversationRequest) Reset() {
 	*x = CloseSupportConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[194]
+	mi := &file_carillon_v1_chat_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15021,7 +16046,7 @@ func (x *CloseSupportConversationRequest) String() string {
 func (*CloseSupportConversationRequest) ProtoMessage() {}
 
 func (x *CloseSupportConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[194]
+	mi := &file_carillon_v1_chat_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15034,7 +16059,7 @@ func (x *CloseSupportConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSupportConversationRequest.ProtoReflect.Descriptor instead.
 func (*CloseSupportConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{194}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{203}
 }
 
 func (x *CloseSupportConversationRequest) GetConversationId() string {
@@ -15054,7 +16079,7 @@ type CloseSupportConversationResponse struct {
 
 func (x *CloseSupportConversationResponse) Reset() {
 	*x = CloseSupportConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[195]
+	mi := &file_carillon_v1_chat_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15066,7 +16091,7 @@ func (x *CloseSupportConversationResponse) String() string {
 func (*CloseSupportConversationResponse) ProtoMessage() {}
 
 func (x *CloseSupportConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[195]
+	mi := &file_carillon_v1_chat_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15079,7 +16104,7 @@ func (x *CloseSupportConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSupportConversationResponse.ProtoReflect.Descriptor instead.
 func (*CloseSupportConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{195}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{204}
 }
 
 func (x *CloseSupportConversationResponse) GetSupport() *SupportStatus {
@@ -15105,7 +16130,7 @@ type RateSupportConversationRequest struct {
 
 func (x *RateSupportConversationRequest) Reset() {
 	*x = RateSupportConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[196]
+	mi := &file_carillon_v1_chat_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15117,7 +16142,7 @@ func (x *RateSupportConversationRequest) String() string {
 func (*RateSupportConversationRequest) ProtoMessage() {}
 
 func (x *RateSupportConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[196]
+	mi := &file_carillon_v1_chat_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15130,7 +16155,7 @@ func (x *RateSupportConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RateSupportConversationRequest.ProtoReflect.Descriptor instead.
 func (*RateSupportConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{196}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{205}
 }
 
 func (x *RateSupportConversationRequest) GetConversationId() string {
@@ -15164,7 +16189,7 @@ type RateSupportConversationResponse struct {
 
 func (x *RateSupportConversationResponse) Reset() {
 	*x = RateSupportConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[197]
+	mi := &file_carillon_v1_chat_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15176,7 +16201,7 @@ func (x *RateSupportConversationResponse) String() string {
 func (*RateSupportConversationResponse) ProtoMessage() {}
 
 func (x *RateSupportConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[197]
+	mi := &file_carillon_v1_chat_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15189,7 +16214,7 @@ func (x *RateSupportConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RateSupportConversationResponse.ProtoReflect.Descriptor instead.
 func (*RateSupportConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{197}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{206}
 }
 
 func (x *RateSupportConversationResponse) GetSupport() *SupportStatus {
@@ -15216,7 +16241,7 @@ type ListSupportConversationsRequest struct {
 
 func (x *ListSupportConversationsRequest) Reset() {
 	*x = ListSupportConversationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[198]
+	mi := &file_carillon_v1_chat_proto_msgTypes[207]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15228,7 +16253,7 @@ func (x *ListSupportConversationsRequest) String() string {
 func (*ListSupportConversationsRequest) ProtoMessage() {}
 
 func (x *ListSupportConversationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[198]
+	mi := &file_carillon_v1_chat_proto_msgTypes[207]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15241,7 +16266,7 @@ func (x *ListSupportConversationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSupportConversationsRequest.ProtoReflect.Descriptor instead.
 func (*ListSupportConversationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{198}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{207}
 }
 
 func (x *ListSupportConversationsRequest) GetTeamId() string {
@@ -15284,7 +16309,7 @@ type ListSupportConversationsResponse struct {
 
 func (x *ListSupportConversationsResponse) Reset() {
 	*x = ListSupportConversationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[199]
+	mi := &file_carillon_v1_chat_proto_msgTypes[208]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15296,7 +16321,7 @@ func (x *ListSupportConversationsResponse) String() string {
 func (*ListSupportConversationsResponse) ProtoMessage() {}
 
 func (x *ListSupportConversationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[199]
+	mi := &file_carillon_v1_chat_proto_msgTypes[208]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15309,7 +16334,7 @@ func (x *ListSupportConversationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSupportConversationsResponse.ProtoReflect.Descriptor instead.
 func (*ListSupportConversationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{199}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{208}
 }
 
 func (x *ListSupportConversationsResponse) GetConversations() []*SupportConversation {
@@ -15341,7 +16366,7 @@ type SupportConversation struct {
 
 func (x *SupportConversation) Reset() {
 	*x = SupportConversation{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[200]
+	mi := &file_carillon_v1_chat_proto_msgTypes[209]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15353,7 +16378,7 @@ func (x *SupportConversation) String() string {
 func (*SupportConversation) ProtoMessage() {}
 
 func (x *SupportConversation) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[200]
+	mi := &file_carillon_v1_chat_proto_msgTypes[209]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15366,7 +16391,7 @@ func (x *SupportConversation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupportConversation.ProtoReflect.Descriptor instead.
 func (*SupportConversation) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{200}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{209}
 }
 
 func (x *SupportConversation) GetCustomerId() string {
@@ -15406,7 +16431,7 @@ type ListFeedRequest struct {
 
 func (x *ListFeedRequest) Reset() {
 	*x = ListFeedRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[201]
+	mi := &file_carillon_v1_chat_proto_msgTypes[210]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15418,7 +16443,7 @@ func (x *ListFeedRequest) String() string {
 func (*ListFeedRequest) ProtoMessage() {}
 
 func (x *ListFeedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[201]
+	mi := &file_carillon_v1_chat_proto_msgTypes[210]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15431,7 +16456,7 @@ func (x *ListFeedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFeedRequest.ProtoReflect.Descriptor instead.
 func (*ListFeedRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{201}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{210}
 }
 
 func (x *ListFeedRequest) GetPageSize() uint32 {
@@ -15470,7 +16495,7 @@ type ListFeedResponse struct {
 
 func (x *ListFeedResponse) Reset() {
 	*x = ListFeedResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[202]
+	mi := &file_carillon_v1_chat_proto_msgTypes[211]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15482,7 +16507,7 @@ func (x *ListFeedResponse) String() string {
 func (*ListFeedResponse) ProtoMessage() {}
 
 func (x *ListFeedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[202]
+	mi := &file_carillon_v1_chat_proto_msgTypes[211]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15495,7 +16520,7 @@ func (x *ListFeedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFeedResponse.ProtoReflect.Descriptor instead.
 func (*ListFeedResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{202}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{211}
 }
 
 func (x *ListFeedResponse) GetMessages() []*Message {
@@ -15533,7 +16558,7 @@ type ScheduleMessageRequest struct {
 
 func (x *ScheduleMessageRequest) Reset() {
 	*x = ScheduleMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[203]
+	mi := &file_carillon_v1_chat_proto_msgTypes[212]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15545,7 +16570,7 @@ func (x *ScheduleMessageRequest) String() string {
 func (*ScheduleMessageRequest) ProtoMessage() {}
 
 func (x *ScheduleMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[203]
+	mi := &file_carillon_v1_chat_proto_msgTypes[212]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15558,7 +16583,7 @@ func (x *ScheduleMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleMessageRequest.ProtoReflect.Descriptor instead.
 func (*ScheduleMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{203}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{212}
 }
 
 func (x *ScheduleMessageRequest) GetConversationId() string {
@@ -15604,7 +16629,7 @@ type ScheduleMessageResponse struct {
 
 func (x *ScheduleMessageResponse) Reset() {
 	*x = ScheduleMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[204]
+	mi := &file_carillon_v1_chat_proto_msgTypes[213]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15616,7 +16641,7 @@ func (x *ScheduleMessageResponse) String() string {
 func (*ScheduleMessageResponse) ProtoMessage() {}
 
 func (x *ScheduleMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[204]
+	mi := &file_carillon_v1_chat_proto_msgTypes[213]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15629,7 +16654,7 @@ func (x *ScheduleMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleMessageResponse.ProtoReflect.Descriptor instead.
 func (*ScheduleMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{204}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{213}
 }
 
 type ListScheduledMessagesRequest struct {
@@ -15645,7 +16670,7 @@ type ListScheduledMessagesRequest struct {
 
 func (x *ListScheduledMessagesRequest) Reset() {
 	*x = ListScheduledMessagesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[205]
+	mi := &file_carillon_v1_chat_proto_msgTypes[214]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15657,7 +16682,7 @@ func (x *ListScheduledMessagesRequest) String() string {
 func (*ListScheduledMessagesRequest) ProtoMessage() {}
 
 func (x *ListScheduledMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[205]
+	mi := &file_carillon_v1_chat_proto_msgTypes[214]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15670,7 +16695,7 @@ func (x *ListScheduledMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListScheduledMessagesRequest.ProtoReflect.Descriptor instead.
 func (*ListScheduledMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{205}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{214}
 }
 
 func (x *ListScheduledMessagesRequest) GetPageSize() uint32 {
@@ -15699,7 +16724,7 @@ type ListScheduledMessagesResponse struct {
 
 func (x *ListScheduledMessagesResponse) Reset() {
 	*x = ListScheduledMessagesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[206]
+	mi := &file_carillon_v1_chat_proto_msgTypes[215]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15711,7 +16736,7 @@ func (x *ListScheduledMessagesResponse) String() string {
 func (*ListScheduledMessagesResponse) ProtoMessage() {}
 
 func (x *ListScheduledMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[206]
+	mi := &file_carillon_v1_chat_proto_msgTypes[215]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15724,7 +16749,7 @@ func (x *ListScheduledMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListScheduledMessagesResponse.ProtoReflect.Descriptor instead.
 func (*ListScheduledMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{206}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{215}
 }
 
 func (x *ListScheduledMessagesResponse) GetMessages() []*ScheduledMessage {
@@ -15762,7 +16787,7 @@ type ScheduledMessage struct {
 
 func (x *ScheduledMessage) Reset() {
 	*x = ScheduledMessage{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[207]
+	mi := &file_carillon_v1_chat_proto_msgTypes[216]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15774,7 +16799,7 @@ func (x *ScheduledMessage) String() string {
 func (*ScheduledMessage) ProtoMessage() {}
 
 func (x *ScheduledMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[207]
+	mi := &file_carillon_v1_chat_proto_msgTypes[216]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15787,7 +16812,7 @@ func (x *ScheduledMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduledMessage.ProtoReflect.Descriptor instead.
 func (*ScheduledMessage) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{207}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{216}
 }
 
 func (x *ScheduledMessage) GetConversationId() string {
@@ -15842,7 +16867,7 @@ type CancelScheduledMessageRequest struct {
 
 func (x *CancelScheduledMessageRequest) Reset() {
 	*x = CancelScheduledMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[208]
+	mi := &file_carillon_v1_chat_proto_msgTypes[217]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15854,7 +16879,7 @@ func (x *CancelScheduledMessageRequest) String() string {
 func (*CancelScheduledMessageRequest) ProtoMessage() {}
 
 func (x *CancelScheduledMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[208]
+	mi := &file_carillon_v1_chat_proto_msgTypes[217]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15867,7 +16892,7 @@ func (x *CancelScheduledMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelScheduledMessageRequest.ProtoReflect.Descriptor instead.
 func (*CancelScheduledMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{208}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{217}
 }
 
 func (x *CancelScheduledMessageRequest) GetClientMessageId() string {
@@ -15885,7 +16910,7 @@ type CancelScheduledMessageResponse struct {
 
 func (x *CancelScheduledMessageResponse) Reset() {
 	*x = CancelScheduledMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[209]
+	mi := &file_carillon_v1_chat_proto_msgTypes[218]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15897,7 +16922,7 @@ func (x *CancelScheduledMessageResponse) String() string {
 func (*CancelScheduledMessageResponse) ProtoMessage() {}
 
 func (x *CancelScheduledMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[209]
+	mi := &file_carillon_v1_chat_proto_msgTypes[218]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15910,7 +16935,7 @@ func (x *CancelScheduledMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelScheduledMessageResponse.ProtoReflect.Descriptor instead.
 func (*CancelScheduledMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{209}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{218}
 }
 
 type CreateUploadRequest struct {
@@ -15928,7 +16953,7 @@ type CreateUploadRequest struct {
 
 func (x *CreateUploadRequest) Reset() {
 	*x = CreateUploadRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[210]
+	mi := &file_carillon_v1_chat_proto_msgTypes[219]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15940,7 +16965,7 @@ func (x *CreateUploadRequest) String() string {
 func (*CreateUploadRequest) ProtoMessage() {}
 
 func (x *CreateUploadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[210]
+	mi := &file_carillon_v1_chat_proto_msgTypes[219]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15953,7 +16978,7 @@ func (x *CreateUploadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateUploadRequest.ProtoReflect.Descriptor instead.
 func (*CreateUploadRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{210}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{219}
 }
 
 func (x *CreateUploadRequest) GetMimeType() string {
@@ -15989,7 +17014,7 @@ type CreateUploadResponse struct {
 
 func (x *CreateUploadResponse) Reset() {
 	*x = CreateUploadResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[211]
+	mi := &file_carillon_v1_chat_proto_msgTypes[220]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16001,7 +17026,7 @@ func (x *CreateUploadResponse) String() string {
 func (*CreateUploadResponse) ProtoMessage() {}
 
 func (x *CreateUploadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[211]
+	mi := &file_carillon_v1_chat_proto_msgTypes[220]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16014,7 +17039,7 @@ func (x *CreateUploadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateUploadResponse.ProtoReflect.Descriptor instead.
 func (*CreateUploadResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{211}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{220}
 }
 
 func (x *CreateUploadResponse) GetUrl() string {
@@ -16063,7 +17088,7 @@ type GetMediaUrlsRequest struct {
 
 func (x *GetMediaUrlsRequest) Reset() {
 	*x = GetMediaUrlsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[212]
+	mi := &file_carillon_v1_chat_proto_msgTypes[221]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16075,7 +17100,7 @@ func (x *GetMediaUrlsRequest) String() string {
 func (*GetMediaUrlsRequest) ProtoMessage() {}
 
 func (x *GetMediaUrlsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[212]
+	mi := &file_carillon_v1_chat_proto_msgTypes[221]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16088,7 +17113,7 @@ func (x *GetMediaUrlsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMediaUrlsRequest.ProtoReflect.Descriptor instead.
 func (*GetMediaUrlsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{212}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{221}
 }
 
 func (x *GetMediaUrlsRequest) GetUrls() []string {
@@ -16110,7 +17135,7 @@ type GetMediaUrlsResponse struct {
 
 func (x *GetMediaUrlsResponse) Reset() {
 	*x = GetMediaUrlsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[213]
+	mi := &file_carillon_v1_chat_proto_msgTypes[222]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16122,7 +17147,7 @@ func (x *GetMediaUrlsResponse) String() string {
 func (*GetMediaUrlsResponse) ProtoMessage() {}
 
 func (x *GetMediaUrlsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[213]
+	mi := &file_carillon_v1_chat_proto_msgTypes[222]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16135,7 +17160,7 @@ func (x *GetMediaUrlsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMediaUrlsResponse.ProtoReflect.Descriptor instead.
 func (*GetMediaUrlsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{213}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{222}
 }
 
 func (x *GetMediaUrlsResponse) GetUrls() []string {
@@ -16160,7 +17185,7 @@ type GetServerInfoRequest struct {
 
 func (x *GetServerInfoRequest) Reset() {
 	*x = GetServerInfoRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[214]
+	mi := &file_carillon_v1_chat_proto_msgTypes[223]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16172,7 +17197,7 @@ func (x *GetServerInfoRequest) String() string {
 func (*GetServerInfoRequest) ProtoMessage() {}
 
 func (x *GetServerInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[214]
+	mi := &file_carillon_v1_chat_proto_msgTypes[223]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16185,7 +17210,7 @@ func (x *GetServerInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServerInfoRequest.ProtoReflect.Descriptor instead.
 func (*GetServerInfoRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{214}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{223}
 }
 
 type GetServerInfoResponse struct {
@@ -16196,14 +17221,17 @@ type GetServerInfoResponse struct {
 	// Clients ignore names that they do not know.
 	Features []string `protobuf:"bytes,2,rep,name=features,proto3" json:"features,omitempty"`
 	// The limits of this cluster.
-	Limits        *Limits `protobuf:"bytes,3,opt,name=limits,proto3" json:"limits,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Limits *Limits `protobuf:"bytes,3,opt,name=limits,proto3" json:"limits,omitempty"`
+	// The `applicationServerKey` for a Web Push subscription: an uncompressed P-256 point of 65 bytes.
+	// Empty: the cluster sends no Web Push.
+	WebPushPublicKey []byte `protobuf:"bytes,4,opt,name=web_push_public_key,json=webPushPublicKey,proto3" json:"web_push_public_key,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *GetServerInfoResponse) Reset() {
 	*x = GetServerInfoResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[215]
+	mi := &file_carillon_v1_chat_proto_msgTypes[224]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16215,7 +17243,7 @@ func (x *GetServerInfoResponse) String() string {
 func (*GetServerInfoResponse) ProtoMessage() {}
 
 func (x *GetServerInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[215]
+	mi := &file_carillon_v1_chat_proto_msgTypes[224]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16228,7 +17256,7 @@ func (x *GetServerInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServerInfoResponse.ProtoReflect.Descriptor instead.
 func (*GetServerInfoResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{215}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{224}
 }
 
 func (x *GetServerInfoResponse) GetVersion() string {
@@ -16248,6 +17276,13 @@ func (x *GetServerInfoResponse) GetFeatures() []string {
 func (x *GetServerInfoResponse) GetLimits() *Limits {
 	if x != nil {
 		return x.Limits
+	}
+	return nil
+}
+
+func (x *GetServerInfoResponse) GetWebPushPublicKey() []byte {
+	if x != nil {
+		return x.WebPushPublicKey
 	}
 	return nil
 }
@@ -16584,14 +17619,15 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"joined_seq\x18\x03 \x01(\x04R\tjoinedSeq\x12$\n" +
 	"\x0emuted_until_ms\x18\x04 \x01(\x03R\fmutedUntilMs\"A\n" +
 	"\fWebhookBatch\x121\n" +
-	"\x06events\x18\x01 \x03(\v2\x19.carillon.v1.WebhookEventR\x06events\"\xb4\x03\n" +
+	"\x06events\x18\x01 \x03(\v2\x19.carillon.v1.WebhookEventR\x06events\"\x8b\x04\n" +
 	"\fWebhookEvent\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12?\n" +
 	"\x0fmessage_created\x18\x02 \x01(\v2\x14.carillon.v1.MessageH\x00R\x0emessageCreated\x12C\n" +
 	"\x0emessage_missed\x18\x03 \x01(\v2\x1a.carillon.v1.MissedMessageH\x00R\rmessageMissed\x12>\n" +
 	"\fmessage_read\x18\x04 \x01(\v2\x19.carillon.v1.ReadPositionH\x00R\vmessageRead\x12H\n" +
 	"\x10presence_changed\x18\x05 \x01(\v2\x1b.carillon.v1.DevicePresenceH\x00R\x0fpresenceChanged\x12L\n" +
-	"\x11message_annotated\x18\x06 \x01(\v2\x1d.carillon.v1.AnnotationChangeH\x00R\x10messageAnnotated\x12-\n" +
+	"\x11message_annotated\x18\x06 \x01(\v2\x1d.carillon.v1.AnnotationChangeH\x00R\x10messageAnnotated\x12U\n" +
+	"\x14notification_created\x18\b \x01(\v2 .carillon.v1.NotificationCreatedH\x00R\x13notificationCreated\x12-\n" +
 	"\x12history_generation\x18\a \x01(\tR\x11historyGenerationB\a\n" +
 	"\x05event\"\xfc\x01\n" +
 	"\x10AnnotationChange\x12\x17\n" +
@@ -16631,13 +17667,14 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"edited_seq\x18\x05 \x01(\x04R\teditedSeq\"k\n" +
 	"\x0eReviewResponse\x12)\n" +
 	"\x10rejection_reason\x18\x01 \x01(\tR\x0frejectionReason\x12.\n" +
-	"\acontent\x18\x02 \x01(\v2\x14.carillon.v1.ContentR\acontent\"\xf6\x03\n" +
+	"\acontent\x18\x02 \x01(\v2\x14.carillon.v1.ContentR\acontent\"\xab\x04\n" +
 	"\vClientFrame\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\x04R\trequestId\x12*\n" +
 	"\x05hello\x18\x02 \x01(\v2\x12.carillon.v1.HelloH\x00R\x05hello\x125\n" +
 	"\x04send\x18\x03 \x01(\v2\x1f.carillon.v1.SendMessageRequestH\x00R\x04send\x12*\n" +
-	"\x05watch\x18\x05 \x01(\v2\x12.carillon.v1.WatchH\x00R\x05watch\x12F\n" +
+	"\x05watch\x18\x05 \x01(\v2\x12.carillon.v1.WatchH\x00R\x05watch\x123\n" +
+	"\bactivity\x18\x06 \x01(\v2\x15.carillon.v1.ActivityH\x00R\bactivity\x12F\n" +
 	"\x0fephemeral_event\x18\a \x01(\v2\x1b.carillon.v1.EphemeralEventH\x00R\x0eephemeralEvent\x127\n" +
 	"\n" +
 	"cursor_ack\x18\b \x01(\v2\x16.carillon.v1.CursorAckH\x00R\tcursorAck\x126\n" +
@@ -17144,7 +18181,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\x14\n" +
 	"\x12ListDevicesRequest\"D\n" +
 	"\x13ListDevicesResponse\x12-\n" +
-	"\adevices\x18\x01 \x03(\v2\x13.carillon.v1.DeviceR\adevices\"\xb7\x01\n" +
+	"\adevices\x18\x01 \x03(\v2\x13.carillon.v1.DeviceR\adevices\"\xf1\x01\n" +
 	"\x06Device\x12\x1b\n" +
 	"\tdevice_id\x18\x01 \x01(\tR\bdeviceId\x12\x1a\n" +
 	"\bplatform\x18\x02 \x01(\tR\bplatform\x12\"\n" +
@@ -17152,10 +18189,89 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\flast_seen_ms\x18\x04 \x01(\x03R\n" +
 	"lastSeenMs\x12\x16\n" +
 	"\x06online\x18\x05 \x01(\bR\x06online\x12\x16\n" +
-	"\x06client\x18\x06 \x01(\tR\x06client\"2\n" +
+	"\x06client\x18\x06 \x01(\tR\x06client\x128\n" +
+	"\vpush_target\x18\a \x01(\v2\x17.carillon.v1.PushTargetR\n" +
+	"pushTarget\"2\n" +
 	"\x13DeleteDeviceRequest\x12\x1b\n" +
 	"\tdevice_id\x18\x01 \x01(\tR\bdeviceId\"\x16\n" +
-	"\x14DeleteDeviceResponse\"/\n" +
+	"\x14DeleteDeviceResponse\"\xb1\x02\n" +
+	"\x14SetPushTargetRequest\x12\x1b\n" +
+	"\tdevice_id\x18\x01 \x01(\tR\bdeviceId\x12\x15\n" +
+	"\x06app_id\x18\x02 \x01(\tR\x05appId\x12'\n" +
+	"\x04apns\x18\x03 \x01(\v2\x11.carillon.v1.ApnsH\x00R\x04apns\x12$\n" +
+	"\x03fcm\x18\x04 \x01(\v2\x10.carillon.v1.FcmH\x00R\x03fcm\x12\"\n" +
+	"\fweb_push_url\x18\x05 \x01(\tH\x00R\n" +
+	"webPushUrl\x12%\n" +
+	"\rwebhook_token\x18\a \x01(\tH\x00R\fwebhookToken\x12\x1d\n" +
+	"\n" +
+	"public_key\x18\b \x01(\fR\tpublicKey\x12\x1f\n" +
+	"\vauth_secret\x18\t \x01(\fR\n" +
+	"authSecretB\v\n" +
+	"\ttransport\"6\n" +
+	"\x04Apns\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\tR\x05token\x12\x18\n" +
+	"\asandbox\x18\x02 \x01(\bR\asandbox\"<\n" +
+	"\x03Fcm\x12\x12\n" +
+	"\x03fid\x18\x01 \x01(\tH\x00R\x03fid\x12\x16\n" +
+	"\x05token\x18\x02 \x01(\tH\x00R\x05tokenB\t\n" +
+	"\aaddress\"\x17\n" +
+	"\x15SetPushTargetResponse\"\xc1\x01\n" +
+	"\n" +
+	"PushTarget\x128\n" +
+	"\ttransport\x18\x01 \x01(\x0e2\x1a.carillon.v1.PushTransportR\ttransport\x12\x15\n" +
+	"\x06app_id\x18\x02 \x01(\tR\x05appId\x12(\n" +
+	"\x10registered_at_ms\x18\x03 \x01(\x03R\x0eregisteredAtMs\x128\n" +
+	"\vlast_result\x18\x04 \x01(\v2\x17.carillon.v1.PushResultR\n" +
+	"lastResult\"\x84\x02\n" +
+	"\n" +
+	"PushResult\x129\n" +
+	"\aoutcome\x18\x01 \x01(\x0e2\x1f.carillon.v1.PushResult.OutcomeR\aoutcome\x12\x16\n" +
+	"\x06status\x18\x02 \x01(\rR\x06status\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\x12&\n" +
+	"\x0fattempted_at_ms\x18\x04 \x01(\x03R\rattemptedAtMs\"a\n" +
+	"\aOutcome\x12\x17\n" +
+	"\x13OUTCOME_UNSPECIFIED\x10\x00\x12\f\n" +
+	"\bACCEPTED\x10\x01\x12\x0f\n" +
+	"\vUNAVAILABLE\x10\x02\x12\f\n" +
+	"\bREJECTED\x10\x03\x12\x10\n" +
+	"\fUNREGISTERED\x10\x04\"\"\n" +
+	"\bActivity\x12\x16\n" +
+	"\x06active\x18\x01 \x01(\bR\x06active\"\x8f\x05\n" +
+	"\fNotification\x122\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x1e.carillon.v1.Notification.KindR\x04kind\x12'\n" +
+	"\x0fconversation_id\x18\x02 \x01(\tR\x0econversationId\x12\x10\n" +
+	"\x03seq\x18\x03 \x01(\x04R\x03seq\x12+\n" +
+	"\x11conversation_name\x18\x04 \x01(\tR\x10conversationName\x12\x1f\n" +
+	"\vsender_name\x18\x05 \x01(\tR\n" +
+	"senderName\x12\x12\n" +
+	"\x04text\x18\x06 \x01(\tR\x04text\x12\x19\n" +
+	"\x05badge\x18\a \x01(\x04H\x00R\x05badge\x88\x01\x01\x12\x14\n" +
+	"\x05quiet\x18\b \x01(\bR\x05quiet\x12\"\n" +
+	"\rcreated_at_ms\x18\t \x01(\x03R\vcreatedAtMs\x12\x17\n" +
+	"\auser_id\x18\n" +
+	" \x01(\tR\x06userId\x12\x1b\n" +
+	"\tsender_id\x18\v \x01(\tR\bsenderId\x12J\n" +
+	"\x11conversation_kind\x18\f \x01(\x0e2\x1d.carillon.v1.ConversationKindR\x10conversationKind\x12'\n" +
+	"\x0fattachment_kind\x18\r \x01(\tR\x0eattachmentKind\x12'\n" +
+	"\x0fnotification_id\x18\x0e \x01(\tR\x0enotificationId\x12\x12\n" +
+	"\x04data\x18\x0f \x01(\tR\x04data\"g\n" +
+	"\x04Kind\x12\x14\n" +
+	"\x10KIND_UNSPECIFIED\x10\x00\x12\v\n" +
+	"\aMESSAGE\x10\x01\x12\v\n" +
+	"\aMENTION\x10\x02\x12\v\n" +
+	"\aREQUEST\x10\x03\x12\v\n" +
+	"\aSUPPORT\x10\x04\x12\n" +
+	"\n" +
+	"\x06CUSTOM\x10\x05\x12\t\n" +
+	"\x05CLEAR\x10\x06B\b\n" +
+	"\x06_badge\"\xb9\x01\n" +
+	"\x13NotificationCreated\x12\x17\n" +
+	"\auser_id\x18\x01 \x01(\tR\x06userId\x12\x1b\n" +
+	"\tdevice_id\x18\x02 \x01(\tR\bdeviceId\x12\x15\n" +
+	"\x06app_id\x18\x03 \x01(\tR\x05appId\x12#\n" +
+	"\rwebhook_token\x18\x04 \x01(\tR\fwebhookToken\x12\x18\n" +
+	"\apayload\x18\x05 \x01(\fR\apayload\x12\x16\n" +
+	"\x06silent\x18\x06 \x01(\bR\x06silent\"/\n" +
 	"\x12GetPresenceRequest\x12\x19\n" +
 	"\buser_ids\x18\x01 \x03(\tR\auserIds\"J\n" +
 	"\x13GetPresenceResponse\x123\n" +
@@ -17361,11 +18477,12 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x14GetMediaUrlsResponse\x12\x12\n" +
 	"\x04urls\x18\x01 \x03(\tR\x04urls\x12\"\n" +
 	"\rexpires_at_ms\x18\x02 \x01(\x03R\vexpiresAtMs\"\x16\n" +
-	"\x14GetServerInfoRequest\"z\n" +
+	"\x14GetServerInfoRequest\"\xa9\x01\n" +
 	"\x15GetServerInfoResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x1a\n" +
 	"\bfeatures\x18\x02 \x03(\tR\bfeatures\x12+\n" +
-	"\x06limits\x18\x03 \x01(\v2\x13.carillon.v1.LimitsR\x06limits*\x8f\x02\n" +
+	"\x06limits\x18\x03 \x01(\v2\x13.carillon.v1.LimitsR\x06limits\x12-\n" +
+	"\x13web_push_public_key\x18\x04 \x01(\fR\x10webPushPublicKey*\x8f\x02\n" +
 	"\x10ConversationKind\x12!\n" +
 	"\x1dCONVERSATION_KIND_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18CONVERSATION_KIND_DIRECT\x10\x01\x12\x1b\n" +
@@ -17440,13 +18557,19 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	" CONTACT_FILTER_REQUESTS_RECEIVED\x10\x01\x12 \n" +
 	"\x1cCONTACT_FILTER_REQUESTS_SENT\x10\x02\x12\x1a\n" +
 	"\x16CONTACT_FILTER_BLOCKED\x10\x03\x12\x16\n" +
-	"\x12CONTACT_FILTER_ALL\x10\x04*N\n" +
+	"\x12CONTACT_FILTER_ALL\x10\x04*\x99\x01\n" +
+	"\rPushTransport\x12\x1e\n" +
+	"\x1aPUSH_TRANSPORT_UNSPECIFIED\x10\x00\x12\x17\n" +
+	"\x13PUSH_TRANSPORT_APNS\x10\x01\x12\x16\n" +
+	"\x12PUSH_TRANSPORT_FCM\x10\x02\x12\x1b\n" +
+	"\x17PUSH_TRANSPORT_WEB_PUSH\x10\x03\x12\x1a\n" +
+	"\x16PUSH_TRANSPORT_WEBHOOK\x10\x04*N\n" +
 	"\x03Who\x12\x13\n" +
 	"\x0fWHO_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fWHO_EVERYONE\x10\x01\x12\x10\n" +
 	"\fWHO_CONTACTS\x10\x02\x12\x0e\n" +
 	"\n" +
-	"WHO_NOBODY\x10\x032\xbf*\n" +
+	"WHO_NOBODY\x10\x032\x97+\n" +
 	"\x04Chat\x12A\n" +
 	"\aConnect\x12\x18.carillon.v1.ClientFrame\x1a\x18.carillon.v1.ServerFrame(\x010\x01\x12P\n" +
 	"\vSendMessage\x12\x1f.carillon.v1.SendMessageRequest\x1a .carillon.v1.SendMessageResponse\x12P\n" +
@@ -17501,7 +18624,8 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\vUnblockUser\x12\x1f.carillon.v1.UnblockUserRequest\x1a .carillon.v1.UnblockUserResponse\x12X\n" +
 	"\fListContacts\x12 .carillon.v1.ListContactsRequest\x1a!.carillon.v1.ListContactsResponse\"\x03\x90\x02\x01\x12U\n" +
 	"\vListDevices\x12\x1f.carillon.v1.ListDevicesRequest\x1a .carillon.v1.ListDevicesResponse\"\x03\x90\x02\x01\x12S\n" +
-	"\fDeleteDevice\x12 .carillon.v1.DeleteDeviceRequest\x1a!.carillon.v1.DeleteDeviceResponse\x12U\n" +
+	"\fDeleteDevice\x12 .carillon.v1.DeleteDeviceRequest\x1a!.carillon.v1.DeleteDeviceResponse\x12V\n" +
+	"\rSetPushTarget\x12!.carillon.v1.SetPushTargetRequest\x1a\".carillon.v1.SetPushTargetResponse\x12U\n" +
 	"\vGetPresence\x12\x1f.carillon.v1.GetPresenceRequest\x1a .carillon.v1.GetPresenceResponse\"\x03\x90\x02\x01\x12V\n" +
 	"\rUpdateProfile\x12!.carillon.v1.UpdateProfileRequest\x1a\".carillon.v1.UpdateProfileResponse\x12U\n" +
 	"\vGetSettings\x12\x1f.carillon.v1.GetSettingsRequest\x1a .carillon.v1.GetSettingsResponse\"\x03\x90\x02\x01\x12Y\n" +
@@ -17523,8 +18647,8 @@ func file_carillon_v1_chat_proto_rawDescGZIP() []byte {
 	return file_carillon_v1_chat_proto_rawDescData
 }
 
-var file_carillon_v1_chat_proto_enumTypes = make([]protoimpl.EnumInfo, 18)
-var file_carillon_v1_chat_proto_msgTypes = make([]protoimpl.MessageInfo, 223)
+var file_carillon_v1_chat_proto_enumTypes = make([]protoimpl.EnumInfo, 21)
+var file_carillon_v1_chat_proto_msgTypes = make([]protoimpl.MessageInfo, 232)
 var file_carillon_v1_chat_proto_goTypes = []any{
 	(ConversationKind)(0),                     // 0: carillon.v1.ConversationKind
 	(SupportState)(0),                         // 1: carillon.v1.SupportState
@@ -17540,563 +18664,587 @@ var file_carillon_v1_chat_proto_goTypes = []any{
 	(ConversationFilter)(0),                   // 11: carillon.v1.ConversationFilter
 	(SearchOrder)(0),                          // 12: carillon.v1.SearchOrder
 	(ContactFilter)(0),                        // 13: carillon.v1.ContactFilter
-	(Who)(0),                                  // 14: carillon.v1.Who
-	(Deletion_Reason)(0),                      // 15: carillon.v1.Deletion.Reason
-	(Resync_Reason)(0),                        // 16: carillon.v1.Resync.Reason
-	(Disconnect_Reason)(0),                    // 17: carillon.v1.Disconnect.Reason
-	(*Content)(nil),                           // 18: carillon.v1.Content
-	(*TextStyle)(nil),                         // 19: carillon.v1.TextStyle
-	(*Attachment)(nil),                        // 20: carillon.v1.Attachment
-	(*LinkPreview)(nil),                       // 21: carillon.v1.LinkPreview
-	(*Media)(nil),                             // 22: carillon.v1.Media
-	(*Image)(nil),                             // 23: carillon.v1.Image
-	(*Audio)(nil),                             // 24: carillon.v1.Audio
-	(*Video)(nil),                             // 25: carillon.v1.Video
-	(*File)(nil),                              // 26: carillon.v1.File
-	(*Sticker)(nil),                           // 27: carillon.v1.Sticker
-	(*Location)(nil),                          // 28: carillon.v1.Location
-	(*ContactCard)(nil),                       // 29: carillon.v1.ContactCard
-	(*Forwarded)(nil),                         // 30: carillon.v1.Forwarded
-	(*ForwardedMessage)(nil),                  // 31: carillon.v1.ForwardedMessage
-	(*Encrypted)(nil),                         // 32: carillon.v1.Encrypted
-	(*Custom)(nil),                            // 33: carillon.v1.Custom
-	(*SystemMessage)(nil),                     // 34: carillon.v1.SystemMessage
-	(*ConversationCreated)(nil),               // 35: carillon.v1.ConversationCreated
-	(*MembersAdded)(nil),                      // 36: carillon.v1.MembersAdded
-	(*MembersRemoved)(nil),                    // 37: carillon.v1.MembersRemoved
-	(*ConversationUpdated)(nil),               // 38: carillon.v1.ConversationUpdated
-	(*MemberRoleChanged)(nil),                 // 39: carillon.v1.MemberRoleChanged
-	(*MemberMuted)(nil),                       // 40: carillon.v1.MemberMuted
-	(*ConversationDeleted)(nil),               // 41: carillon.v1.ConversationDeleted
-	(*MessageDeleted)(nil),                    // 42: carillon.v1.MessageDeleted
-	(*MessageEdited)(nil),                     // 43: carillon.v1.MessageEdited
-	(*ContactRequested)(nil),                  // 44: carillon.v1.ContactRequested
-	(*ContactAccepted)(nil),                   // 45: carillon.v1.ContactAccepted
-	(*JoinRequested)(nil),                     // 46: carillon.v1.JoinRequested
-	(*MembersInvited)(nil),                    // 47: carillon.v1.MembersInvited
-	(*InvitationsEnded)(nil),                  // 48: carillon.v1.InvitationsEnded
-	(*SupportChanged)(nil),                    // 49: carillon.v1.SupportChanged
-	(*MessagesTrimmed)(nil),                   // 50: carillon.v1.MessagesTrimmed
-	(*ConversationUpdate)(nil),                // 51: carillon.v1.ConversationUpdate
-	(*Message)(nil),                           // 52: carillon.v1.Message
-	(*Deletion)(nil),                          // 53: carillon.v1.Deletion
-	(*Annotations)(nil),                       // 54: carillon.v1.Annotations
-	(*Reaction)(nil),                          // 55: carillon.v1.Reaction
-	(*InboxEntry)(nil),                        // 56: carillon.v1.InboxEntry
-	(*Contact)(nil),                           // 57: carillon.v1.Contact
-	(*ConversationState)(nil),                 // 58: carillon.v1.ConversationState
-	(*NotificationSetting)(nil),               // 59: carillon.v1.NotificationSetting
-	(*Draft)(nil),                             // 60: carillon.v1.Draft
-	(*Conversation)(nil),                      // 61: carillon.v1.Conversation
-	(*SupportStatus)(nil),                     // 62: carillon.v1.SupportStatus
-	(*Member)(nil),                            // 63: carillon.v1.Member
-	(*WebhookBatch)(nil),                      // 64: carillon.v1.WebhookBatch
-	(*WebhookEvent)(nil),                      // 65: carillon.v1.WebhookEvent
-	(*AnnotationChange)(nil),                  // 66: carillon.v1.AnnotationChange
-	(*ReadPosition)(nil),                      // 67: carillon.v1.ReadPosition
-	(*DevicePresence)(nil),                    // 68: carillon.v1.DevicePresence
-	(*MissedMessage)(nil),                     // 69: carillon.v1.MissedMessage
-	(*ReviewRequest)(nil),                     // 70: carillon.v1.ReviewRequest
-	(*ReviewResponse)(nil),                    // 71: carillon.v1.ReviewResponse
-	(*ClientFrame)(nil),                       // 72: carillon.v1.ClientFrame
-	(*Watch)(nil),                             // 73: carillon.v1.Watch
-	(*Hello)(nil),                             // 74: carillon.v1.Hello
-	(*Expiry)(nil),                            // 75: carillon.v1.Expiry
-	(*CursorAck)(nil),                         // 76: carillon.v1.CursorAck
-	(*MarkReadAck)(nil),                       // 77: carillon.v1.MarkReadAck
-	(*Heartbeat)(nil),                         // 78: carillon.v1.Heartbeat
-	(*ServerFrame)(nil),                       // 79: carillon.v1.ServerFrame
-	(*WatchAck)(nil),                          // 80: carillon.v1.WatchAck
-	(*MessagesUpdated)(nil),                   // 81: carillon.v1.MessagesUpdated
-	(*RoomMessagesSkipped)(nil),               // 82: carillon.v1.RoomMessagesSkipped
-	(*TimelineHead)(nil),                      // 83: carillon.v1.TimelineHead
-	(*EphemeralEvent)(nil),                    // 84: carillon.v1.EphemeralEvent
-	(*Typing)(nil),                            // 85: carillon.v1.Typing
-	(*Welcome)(nil),                           // 86: carillon.v1.Welcome
-	(*NodeAddress)(nil),                       // 87: carillon.v1.NodeAddress
-	(*RoundTrips)(nil),                        // 88: carillon.v1.RoundTrips
-	(*RoundTrip)(nil),                         // 89: carillon.v1.RoundTrip
-	(*Limits)(nil),                            // 90: carillon.v1.Limits
-	(*SendAck)(nil),                           // 91: carillon.v1.SendAck
-	(*HeartbeatAck)(nil),                      // 92: carillon.v1.HeartbeatAck
-	(*Resync)(nil),                            // 93: carillon.v1.Resync
-	(*Disconnect)(nil),                        // 94: carillon.v1.Disconnect
-	(*RequestError)(nil),                      // 95: carillon.v1.RequestError
-	(*SendMessageRequest)(nil),                // 96: carillon.v1.SendMessageRequest
-	(*SendMessageResponse)(nil),               // 97: carillon.v1.SendMessageResponse
-	(*EditMessageRequest)(nil),                // 98: carillon.v1.EditMessageRequest
-	(*EditMessageResponse)(nil),               // 99: carillon.v1.EditMessageResponse
-	(*DeleteMessageRequest)(nil),              // 100: carillon.v1.DeleteMessageRequest
-	(*DeleteMessageResponse)(nil),             // 101: carillon.v1.DeleteMessageResponse
-	(*ListEditsRequest)(nil),                  // 102: carillon.v1.ListEditsRequest
-	(*ListEditsResponse)(nil),                 // 103: carillon.v1.ListEditsResponse
-	(*Edit)(nil),                              // 104: carillon.v1.Edit
-	(*AddReactionRequest)(nil),                // 105: carillon.v1.AddReactionRequest
-	(*AddReactionResponse)(nil),               // 106: carillon.v1.AddReactionResponse
-	(*DeleteReactionRequest)(nil),             // 107: carillon.v1.DeleteReactionRequest
-	(*DeleteReactionResponse)(nil),            // 108: carillon.v1.DeleteReactionResponse
-	(*ListReactionsRequest)(nil),              // 109: carillon.v1.ListReactionsRequest
-	(*ListReactionsResponse)(nil),             // 110: carillon.v1.ListReactionsResponse
-	(*ReactionUser)(nil),                      // 111: carillon.v1.ReactionUser
-	(*PinMessageRequest)(nil),                 // 112: carillon.v1.PinMessageRequest
-	(*PinMessageResponse)(nil),                // 113: carillon.v1.PinMessageResponse
-	(*UnpinMessageRequest)(nil),               // 114: carillon.v1.UnpinMessageRequest
-	(*UnpinMessageResponse)(nil),              // 115: carillon.v1.UnpinMessageResponse
-	(*ListPinsRequest)(nil),                   // 116: carillon.v1.ListPinsRequest
-	(*ListPinsResponse)(nil),                  // 117: carillon.v1.ListPinsResponse
-	(*Pin)(nil),                               // 118: carillon.v1.Pin
-	(*HideMessagesRequest)(nil),               // 119: carillon.v1.HideMessagesRequest
-	(*HideMessagesResponse)(nil),              // 120: carillon.v1.HideMessagesResponse
-	(*HideConversationRequest)(nil),           // 121: carillon.v1.HideConversationRequest
-	(*HideConversationResponse)(nil),          // 122: carillon.v1.HideConversationResponse
-	(*ListReceiptsRequest)(nil),               // 123: carillon.v1.ListReceiptsRequest
-	(*ListReceiptsResponse)(nil),              // 124: carillon.v1.ListReceiptsResponse
-	(*Receipt)(nil),                           // 125: carillon.v1.Receipt
-	(*ListMessagesRequest)(nil),               // 126: carillon.v1.ListMessagesRequest
-	(*Seqs)(nil),                              // 127: carillon.v1.Seqs
-	(*ListMessagesResponse)(nil),              // 128: carillon.v1.ListMessagesResponse
-	(*SyncRequest)(nil),                       // 129: carillon.v1.SyncRequest
-	(*SyncResponse)(nil),                      // 130: carillon.v1.SyncResponse
-	(*ListConversationsRequest)(nil),          // 131: carillon.v1.ListConversationsRequest
-	(*ConversationSummary)(nil),               // 132: carillon.v1.ConversationSummary
-	(*ListConversationsResponse)(nil),         // 133: carillon.v1.ListConversationsResponse
-	(*SearchConversationsRequest)(nil),        // 134: carillon.v1.SearchConversationsRequest
-	(*SearchConversationsResponse)(nil),       // 135: carillon.v1.SearchConversationsResponse
-	(*ConversationMatch)(nil),                 // 136: carillon.v1.ConversationMatch
-	(*SearchRequest)(nil),                     // 137: carillon.v1.SearchRequest
-	(*SearchResponse)(nil),                    // 138: carillon.v1.SearchResponse
-	(*SearchHit)(nil),                         // 139: carillon.v1.SearchHit
-	(*TextRange)(nil),                         // 140: carillon.v1.TextRange
-	(*ConversationHits)(nil),                  // 141: carillon.v1.ConversationHits
-	(*MarkReadRequest)(nil),                   // 142: carillon.v1.MarkReadRequest
-	(*MarkReadResponse)(nil),                  // 143: carillon.v1.MarkReadResponse
-	(*UpdateConversationStateRequest)(nil),    // 144: carillon.v1.UpdateConversationStateRequest
-	(*UpdateConversationStateResponse)(nil),   // 145: carillon.v1.UpdateConversationStateResponse
-	(*CreateConversationRequest)(nil),         // 146: carillon.v1.CreateConversationRequest
-	(*CreateConversationResponse)(nil),        // 147: carillon.v1.CreateConversationResponse
-	(*GetConversationRequest)(nil),            // 148: carillon.v1.GetConversationRequest
-	(*GetConversationResponse)(nil),           // 149: carillon.v1.GetConversationResponse
-	(*UpdateConversationRequest)(nil),         // 150: carillon.v1.UpdateConversationRequest
-	(*UpdateConversationResponse)(nil),        // 151: carillon.v1.UpdateConversationResponse
-	(*DeleteConversationRequest)(nil),         // 152: carillon.v1.DeleteConversationRequest
-	(*DeleteConversationResponse)(nil),        // 153: carillon.v1.DeleteConversationResponse
-	(*UpdateMemberRequest)(nil),               // 154: carillon.v1.UpdateMemberRequest
-	(*UpdateMemberResponse)(nil),              // 155: carillon.v1.UpdateMemberResponse
-	(*AddMembersRequest)(nil),                 // 156: carillon.v1.AddMembersRequest
-	(*AddMembersResponse)(nil),                // 157: carillon.v1.AddMembersResponse
-	(*RemoveMembersRequest)(nil),              // 158: carillon.v1.RemoveMembersRequest
-	(*RemoveMembersResponse)(nil),             // 159: carillon.v1.RemoveMembersResponse
-	(*ListMembersRequest)(nil),                // 160: carillon.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),               // 161: carillon.v1.ListMembersResponse
-	(*AddContactRequest)(nil),                 // 162: carillon.v1.AddContactRequest
-	(*AddContactResponse)(nil),                // 163: carillon.v1.AddContactResponse
-	(*DeleteContactRequest)(nil),              // 164: carillon.v1.DeleteContactRequest
-	(*DeleteContactResponse)(nil),             // 165: carillon.v1.DeleteContactResponse
-	(*UpdateContactRequest)(nil),              // 166: carillon.v1.UpdateContactRequest
-	(*Tags)(nil),                              // 167: carillon.v1.Tags
-	(*UpdateContactResponse)(nil),             // 168: carillon.v1.UpdateContactResponse
-	(*BlockUserRequest)(nil),                  // 169: carillon.v1.BlockUserRequest
-	(*BlockUserResponse)(nil),                 // 170: carillon.v1.BlockUserResponse
-	(*UnblockUserRequest)(nil),                // 171: carillon.v1.UnblockUserRequest
-	(*UnblockUserResponse)(nil),               // 172: carillon.v1.UnblockUserResponse
-	(*ListContactsRequest)(nil),               // 173: carillon.v1.ListContactsRequest
-	(*ListContactsResponse)(nil),              // 174: carillon.v1.ListContactsResponse
-	(*ListDevicesRequest)(nil),                // 175: carillon.v1.ListDevicesRequest
-	(*ListDevicesResponse)(nil),               // 176: carillon.v1.ListDevicesResponse
-	(*Device)(nil),                            // 177: carillon.v1.Device
-	(*DeleteDeviceRequest)(nil),               // 178: carillon.v1.DeleteDeviceRequest
-	(*DeleteDeviceResponse)(nil),              // 179: carillon.v1.DeleteDeviceResponse
-	(*GetPresenceRequest)(nil),                // 180: carillon.v1.GetPresenceRequest
-	(*GetPresenceResponse)(nil),               // 181: carillon.v1.GetPresenceResponse
-	(*Presence)(nil),                          // 182: carillon.v1.Presence
-	(*UpdateProfileRequest)(nil),              // 183: carillon.v1.UpdateProfileRequest
-	(*UpdateProfileResponse)(nil),             // 184: carillon.v1.UpdateProfileResponse
-	(*GetProfilesRequest)(nil),                // 185: carillon.v1.GetProfilesRequest
-	(*GetProfilesResponse)(nil),               // 186: carillon.v1.GetProfilesResponse
-	(*Profile)(nil),                           // 187: carillon.v1.Profile
-	(*ProfileUpdate)(nil),                     // 188: carillon.v1.ProfileUpdate
-	(*UserStatus)(nil),                        // 189: carillon.v1.UserStatus
-	(*QuietHours)(nil),                        // 190: carillon.v1.QuietHours
-	(*UserSettings)(nil),                      // 191: carillon.v1.UserSettings
-	(*GetSettingsRequest)(nil),                // 192: carillon.v1.GetSettingsRequest
-	(*GetSettingsResponse)(nil),               // 193: carillon.v1.GetSettingsResponse
-	(*UpdateSettingsRequest)(nil),             // 194: carillon.v1.UpdateSettingsRequest
-	(*UpdateSettingsResponse)(nil),            // 195: carillon.v1.UpdateSettingsResponse
-	(*JoinConversationRequest)(nil),           // 196: carillon.v1.JoinConversationRequest
-	(*JoinConversationResponse)(nil),          // 197: carillon.v1.JoinConversationResponse
-	(*ListJoinRequestsRequest)(nil),           // 198: carillon.v1.ListJoinRequestsRequest
-	(*ListJoinRequestsResponse)(nil),          // 199: carillon.v1.ListJoinRequestsResponse
-	(*JoinRequest)(nil),                       // 200: carillon.v1.JoinRequest
-	(*RejectJoinRequestsRequest)(nil),         // 201: carillon.v1.RejectJoinRequestsRequest
-	(*RejectJoinRequestsResponse)(nil),        // 202: carillon.v1.RejectJoinRequestsResponse
-	(*ListInvitationsRequest)(nil),            // 203: carillon.v1.ListInvitationsRequest
-	(*ListInvitationsResponse)(nil),           // 204: carillon.v1.ListInvitationsResponse
-	(*Invitation)(nil),                        // 205: carillon.v1.Invitation
-	(*CreateInviteCodeRequest)(nil),           // 206: carillon.v1.CreateInviteCodeRequest
-	(*CreateInviteCodeResponse)(nil),          // 207: carillon.v1.CreateInviteCodeResponse
-	(*DeleteInviteCodeRequest)(nil),           // 208: carillon.v1.DeleteInviteCodeRequest
-	(*DeleteInviteCodeResponse)(nil),          // 209: carillon.v1.DeleteInviteCodeResponse
-	(*AssignSupportConversationRequest)(nil),  // 210: carillon.v1.AssignSupportConversationRequest
-	(*AssignSupportConversationResponse)(nil), // 211: carillon.v1.AssignSupportConversationResponse
-	(*CloseSupportConversationRequest)(nil),   // 212: carillon.v1.CloseSupportConversationRequest
-	(*CloseSupportConversationResponse)(nil),  // 213: carillon.v1.CloseSupportConversationResponse
-	(*RateSupportConversationRequest)(nil),    // 214: carillon.v1.RateSupportConversationRequest
-	(*RateSupportConversationResponse)(nil),   // 215: carillon.v1.RateSupportConversationResponse
-	(*ListSupportConversationsRequest)(nil),   // 216: carillon.v1.ListSupportConversationsRequest
-	(*ListSupportConversationsResponse)(nil),  // 217: carillon.v1.ListSupportConversationsResponse
-	(*SupportConversation)(nil),               // 218: carillon.v1.SupportConversation
-	(*ListFeedRequest)(nil),                   // 219: carillon.v1.ListFeedRequest
-	(*ListFeedResponse)(nil),                  // 220: carillon.v1.ListFeedResponse
-	(*ScheduleMessageRequest)(nil),            // 221: carillon.v1.ScheduleMessageRequest
-	(*ScheduleMessageResponse)(nil),           // 222: carillon.v1.ScheduleMessageResponse
-	(*ListScheduledMessagesRequest)(nil),      // 223: carillon.v1.ListScheduledMessagesRequest
-	(*ListScheduledMessagesResponse)(nil),     // 224: carillon.v1.ListScheduledMessagesResponse
-	(*ScheduledMessage)(nil),                  // 225: carillon.v1.ScheduledMessage
-	(*CancelScheduledMessageRequest)(nil),     // 226: carillon.v1.CancelScheduledMessageRequest
-	(*CancelScheduledMessageResponse)(nil),    // 227: carillon.v1.CancelScheduledMessageResponse
-	(*CreateUploadRequest)(nil),               // 228: carillon.v1.CreateUploadRequest
-	(*CreateUploadResponse)(nil),              // 229: carillon.v1.CreateUploadResponse
-	(*GetMediaUrlsRequest)(nil),               // 230: carillon.v1.GetMediaUrlsRequest
-	(*GetMediaUrlsResponse)(nil),              // 231: carillon.v1.GetMediaUrlsResponse
-	(*GetServerInfoRequest)(nil),              // 232: carillon.v1.GetServerInfoRequest
-	(*GetServerInfoResponse)(nil),             // 233: carillon.v1.GetServerInfoResponse
-	nil,                                       // 234: carillon.v1.Content.AttributesEntry
-	nil,                                       // 235: carillon.v1.ConversationUpdate.AttributesEntry
-	nil,                                       // 236: carillon.v1.Conversation.AttributesEntry
-	nil,                                       // 237: carillon.v1.RequestError.MetadataEntry
-	nil,                                       // 238: carillon.v1.Profile.AttributesEntry
-	nil,                                       // 239: carillon.v1.ProfileUpdate.AttributesEntry
-	nil,                                       // 240: carillon.v1.CreateUploadResponse.HeadersEntry
+	(PushTransport)(0),                        // 14: carillon.v1.PushTransport
+	(Who)(0),                                  // 15: carillon.v1.Who
+	(Deletion_Reason)(0),                      // 16: carillon.v1.Deletion.Reason
+	(Resync_Reason)(0),                        // 17: carillon.v1.Resync.Reason
+	(Disconnect_Reason)(0),                    // 18: carillon.v1.Disconnect.Reason
+	(PushResult_Outcome)(0),                   // 19: carillon.v1.PushResult.Outcome
+	(Notification_Kind)(0),                    // 20: carillon.v1.Notification.Kind
+	(*Content)(nil),                           // 21: carillon.v1.Content
+	(*TextStyle)(nil),                         // 22: carillon.v1.TextStyle
+	(*Attachment)(nil),                        // 23: carillon.v1.Attachment
+	(*LinkPreview)(nil),                       // 24: carillon.v1.LinkPreview
+	(*Media)(nil),                             // 25: carillon.v1.Media
+	(*Image)(nil),                             // 26: carillon.v1.Image
+	(*Audio)(nil),                             // 27: carillon.v1.Audio
+	(*Video)(nil),                             // 28: carillon.v1.Video
+	(*File)(nil),                              // 29: carillon.v1.File
+	(*Sticker)(nil),                           // 30: carillon.v1.Sticker
+	(*Location)(nil),                          // 31: carillon.v1.Location
+	(*ContactCard)(nil),                       // 32: carillon.v1.ContactCard
+	(*Forwarded)(nil),                         // 33: carillon.v1.Forwarded
+	(*ForwardedMessage)(nil),                  // 34: carillon.v1.ForwardedMessage
+	(*Encrypted)(nil),                         // 35: carillon.v1.Encrypted
+	(*Custom)(nil),                            // 36: carillon.v1.Custom
+	(*SystemMessage)(nil),                     // 37: carillon.v1.SystemMessage
+	(*ConversationCreated)(nil),               // 38: carillon.v1.ConversationCreated
+	(*MembersAdded)(nil),                      // 39: carillon.v1.MembersAdded
+	(*MembersRemoved)(nil),                    // 40: carillon.v1.MembersRemoved
+	(*ConversationUpdated)(nil),               // 41: carillon.v1.ConversationUpdated
+	(*MemberRoleChanged)(nil),                 // 42: carillon.v1.MemberRoleChanged
+	(*MemberMuted)(nil),                       // 43: carillon.v1.MemberMuted
+	(*ConversationDeleted)(nil),               // 44: carillon.v1.ConversationDeleted
+	(*MessageDeleted)(nil),                    // 45: carillon.v1.MessageDeleted
+	(*MessageEdited)(nil),                     // 46: carillon.v1.MessageEdited
+	(*ContactRequested)(nil),                  // 47: carillon.v1.ContactRequested
+	(*ContactAccepted)(nil),                   // 48: carillon.v1.ContactAccepted
+	(*JoinRequested)(nil),                     // 49: carillon.v1.JoinRequested
+	(*MembersInvited)(nil),                    // 50: carillon.v1.MembersInvited
+	(*InvitationsEnded)(nil),                  // 51: carillon.v1.InvitationsEnded
+	(*SupportChanged)(nil),                    // 52: carillon.v1.SupportChanged
+	(*MessagesTrimmed)(nil),                   // 53: carillon.v1.MessagesTrimmed
+	(*ConversationUpdate)(nil),                // 54: carillon.v1.ConversationUpdate
+	(*Message)(nil),                           // 55: carillon.v1.Message
+	(*Deletion)(nil),                          // 56: carillon.v1.Deletion
+	(*Annotations)(nil),                       // 57: carillon.v1.Annotations
+	(*Reaction)(nil),                          // 58: carillon.v1.Reaction
+	(*InboxEntry)(nil),                        // 59: carillon.v1.InboxEntry
+	(*Contact)(nil),                           // 60: carillon.v1.Contact
+	(*ConversationState)(nil),                 // 61: carillon.v1.ConversationState
+	(*NotificationSetting)(nil),               // 62: carillon.v1.NotificationSetting
+	(*Draft)(nil),                             // 63: carillon.v1.Draft
+	(*Conversation)(nil),                      // 64: carillon.v1.Conversation
+	(*SupportStatus)(nil),                     // 65: carillon.v1.SupportStatus
+	(*Member)(nil),                            // 66: carillon.v1.Member
+	(*WebhookBatch)(nil),                      // 67: carillon.v1.WebhookBatch
+	(*WebhookEvent)(nil),                      // 68: carillon.v1.WebhookEvent
+	(*AnnotationChange)(nil),                  // 69: carillon.v1.AnnotationChange
+	(*ReadPosition)(nil),                      // 70: carillon.v1.ReadPosition
+	(*DevicePresence)(nil),                    // 71: carillon.v1.DevicePresence
+	(*MissedMessage)(nil),                     // 72: carillon.v1.MissedMessage
+	(*ReviewRequest)(nil),                     // 73: carillon.v1.ReviewRequest
+	(*ReviewResponse)(nil),                    // 74: carillon.v1.ReviewResponse
+	(*ClientFrame)(nil),                       // 75: carillon.v1.ClientFrame
+	(*Watch)(nil),                             // 76: carillon.v1.Watch
+	(*Hello)(nil),                             // 77: carillon.v1.Hello
+	(*Expiry)(nil),                            // 78: carillon.v1.Expiry
+	(*CursorAck)(nil),                         // 79: carillon.v1.CursorAck
+	(*MarkReadAck)(nil),                       // 80: carillon.v1.MarkReadAck
+	(*Heartbeat)(nil),                         // 81: carillon.v1.Heartbeat
+	(*ServerFrame)(nil),                       // 82: carillon.v1.ServerFrame
+	(*WatchAck)(nil),                          // 83: carillon.v1.WatchAck
+	(*MessagesUpdated)(nil),                   // 84: carillon.v1.MessagesUpdated
+	(*RoomMessagesSkipped)(nil),               // 85: carillon.v1.RoomMessagesSkipped
+	(*TimelineHead)(nil),                      // 86: carillon.v1.TimelineHead
+	(*EphemeralEvent)(nil),                    // 87: carillon.v1.EphemeralEvent
+	(*Typing)(nil),                            // 88: carillon.v1.Typing
+	(*Welcome)(nil),                           // 89: carillon.v1.Welcome
+	(*NodeAddress)(nil),                       // 90: carillon.v1.NodeAddress
+	(*RoundTrips)(nil),                        // 91: carillon.v1.RoundTrips
+	(*RoundTrip)(nil),                         // 92: carillon.v1.RoundTrip
+	(*Limits)(nil),                            // 93: carillon.v1.Limits
+	(*SendAck)(nil),                           // 94: carillon.v1.SendAck
+	(*HeartbeatAck)(nil),                      // 95: carillon.v1.HeartbeatAck
+	(*Resync)(nil),                            // 96: carillon.v1.Resync
+	(*Disconnect)(nil),                        // 97: carillon.v1.Disconnect
+	(*RequestError)(nil),                      // 98: carillon.v1.RequestError
+	(*SendMessageRequest)(nil),                // 99: carillon.v1.SendMessageRequest
+	(*SendMessageResponse)(nil),               // 100: carillon.v1.SendMessageResponse
+	(*EditMessageRequest)(nil),                // 101: carillon.v1.EditMessageRequest
+	(*EditMessageResponse)(nil),               // 102: carillon.v1.EditMessageResponse
+	(*DeleteMessageRequest)(nil),              // 103: carillon.v1.DeleteMessageRequest
+	(*DeleteMessageResponse)(nil),             // 104: carillon.v1.DeleteMessageResponse
+	(*ListEditsRequest)(nil),                  // 105: carillon.v1.ListEditsRequest
+	(*ListEditsResponse)(nil),                 // 106: carillon.v1.ListEditsResponse
+	(*Edit)(nil),                              // 107: carillon.v1.Edit
+	(*AddReactionRequest)(nil),                // 108: carillon.v1.AddReactionRequest
+	(*AddReactionResponse)(nil),               // 109: carillon.v1.AddReactionResponse
+	(*DeleteReactionRequest)(nil),             // 110: carillon.v1.DeleteReactionRequest
+	(*DeleteReactionResponse)(nil),            // 111: carillon.v1.DeleteReactionResponse
+	(*ListReactionsRequest)(nil),              // 112: carillon.v1.ListReactionsRequest
+	(*ListReactionsResponse)(nil),             // 113: carillon.v1.ListReactionsResponse
+	(*ReactionUser)(nil),                      // 114: carillon.v1.ReactionUser
+	(*PinMessageRequest)(nil),                 // 115: carillon.v1.PinMessageRequest
+	(*PinMessageResponse)(nil),                // 116: carillon.v1.PinMessageResponse
+	(*UnpinMessageRequest)(nil),               // 117: carillon.v1.UnpinMessageRequest
+	(*UnpinMessageResponse)(nil),              // 118: carillon.v1.UnpinMessageResponse
+	(*ListPinsRequest)(nil),                   // 119: carillon.v1.ListPinsRequest
+	(*ListPinsResponse)(nil),                  // 120: carillon.v1.ListPinsResponse
+	(*Pin)(nil),                               // 121: carillon.v1.Pin
+	(*HideMessagesRequest)(nil),               // 122: carillon.v1.HideMessagesRequest
+	(*HideMessagesResponse)(nil),              // 123: carillon.v1.HideMessagesResponse
+	(*HideConversationRequest)(nil),           // 124: carillon.v1.HideConversationRequest
+	(*HideConversationResponse)(nil),          // 125: carillon.v1.HideConversationResponse
+	(*ListReceiptsRequest)(nil),               // 126: carillon.v1.ListReceiptsRequest
+	(*ListReceiptsResponse)(nil),              // 127: carillon.v1.ListReceiptsResponse
+	(*Receipt)(nil),                           // 128: carillon.v1.Receipt
+	(*ListMessagesRequest)(nil),               // 129: carillon.v1.ListMessagesRequest
+	(*Seqs)(nil),                              // 130: carillon.v1.Seqs
+	(*ListMessagesResponse)(nil),              // 131: carillon.v1.ListMessagesResponse
+	(*SyncRequest)(nil),                       // 132: carillon.v1.SyncRequest
+	(*SyncResponse)(nil),                      // 133: carillon.v1.SyncResponse
+	(*ListConversationsRequest)(nil),          // 134: carillon.v1.ListConversationsRequest
+	(*ConversationSummary)(nil),               // 135: carillon.v1.ConversationSummary
+	(*ListConversationsResponse)(nil),         // 136: carillon.v1.ListConversationsResponse
+	(*SearchConversationsRequest)(nil),        // 137: carillon.v1.SearchConversationsRequest
+	(*SearchConversationsResponse)(nil),       // 138: carillon.v1.SearchConversationsResponse
+	(*ConversationMatch)(nil),                 // 139: carillon.v1.ConversationMatch
+	(*SearchRequest)(nil),                     // 140: carillon.v1.SearchRequest
+	(*SearchResponse)(nil),                    // 141: carillon.v1.SearchResponse
+	(*SearchHit)(nil),                         // 142: carillon.v1.SearchHit
+	(*TextRange)(nil),                         // 143: carillon.v1.TextRange
+	(*ConversationHits)(nil),                  // 144: carillon.v1.ConversationHits
+	(*MarkReadRequest)(nil),                   // 145: carillon.v1.MarkReadRequest
+	(*MarkReadResponse)(nil),                  // 146: carillon.v1.MarkReadResponse
+	(*UpdateConversationStateRequest)(nil),    // 147: carillon.v1.UpdateConversationStateRequest
+	(*UpdateConversationStateResponse)(nil),   // 148: carillon.v1.UpdateConversationStateResponse
+	(*CreateConversationRequest)(nil),         // 149: carillon.v1.CreateConversationRequest
+	(*CreateConversationResponse)(nil),        // 150: carillon.v1.CreateConversationResponse
+	(*GetConversationRequest)(nil),            // 151: carillon.v1.GetConversationRequest
+	(*GetConversationResponse)(nil),           // 152: carillon.v1.GetConversationResponse
+	(*UpdateConversationRequest)(nil),         // 153: carillon.v1.UpdateConversationRequest
+	(*UpdateConversationResponse)(nil),        // 154: carillon.v1.UpdateConversationResponse
+	(*DeleteConversationRequest)(nil),         // 155: carillon.v1.DeleteConversationRequest
+	(*DeleteConversationResponse)(nil),        // 156: carillon.v1.DeleteConversationResponse
+	(*UpdateMemberRequest)(nil),               // 157: carillon.v1.UpdateMemberRequest
+	(*UpdateMemberResponse)(nil),              // 158: carillon.v1.UpdateMemberResponse
+	(*AddMembersRequest)(nil),                 // 159: carillon.v1.AddMembersRequest
+	(*AddMembersResponse)(nil),                // 160: carillon.v1.AddMembersResponse
+	(*RemoveMembersRequest)(nil),              // 161: carillon.v1.RemoveMembersRequest
+	(*RemoveMembersResponse)(nil),             // 162: carillon.v1.RemoveMembersResponse
+	(*ListMembersRequest)(nil),                // 163: carillon.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),               // 164: carillon.v1.ListMembersResponse
+	(*AddContactRequest)(nil),                 // 165: carillon.v1.AddContactRequest
+	(*AddContactResponse)(nil),                // 166: carillon.v1.AddContactResponse
+	(*DeleteContactRequest)(nil),              // 167: carillon.v1.DeleteContactRequest
+	(*DeleteContactResponse)(nil),             // 168: carillon.v1.DeleteContactResponse
+	(*UpdateContactRequest)(nil),              // 169: carillon.v1.UpdateContactRequest
+	(*Tags)(nil),                              // 170: carillon.v1.Tags
+	(*UpdateContactResponse)(nil),             // 171: carillon.v1.UpdateContactResponse
+	(*BlockUserRequest)(nil),                  // 172: carillon.v1.BlockUserRequest
+	(*BlockUserResponse)(nil),                 // 173: carillon.v1.BlockUserResponse
+	(*UnblockUserRequest)(nil),                // 174: carillon.v1.UnblockUserRequest
+	(*UnblockUserResponse)(nil),               // 175: carillon.v1.UnblockUserResponse
+	(*ListContactsRequest)(nil),               // 176: carillon.v1.ListContactsRequest
+	(*ListContactsResponse)(nil),              // 177: carillon.v1.ListContactsResponse
+	(*ListDevicesRequest)(nil),                // 178: carillon.v1.ListDevicesRequest
+	(*ListDevicesResponse)(nil),               // 179: carillon.v1.ListDevicesResponse
+	(*Device)(nil),                            // 180: carillon.v1.Device
+	(*DeleteDeviceRequest)(nil),               // 181: carillon.v1.DeleteDeviceRequest
+	(*DeleteDeviceResponse)(nil),              // 182: carillon.v1.DeleteDeviceResponse
+	(*SetPushTargetRequest)(nil),              // 183: carillon.v1.SetPushTargetRequest
+	(*Apns)(nil),                              // 184: carillon.v1.Apns
+	(*Fcm)(nil),                               // 185: carillon.v1.Fcm
+	(*SetPushTargetResponse)(nil),             // 186: carillon.v1.SetPushTargetResponse
+	(*PushTarget)(nil),                        // 187: carillon.v1.PushTarget
+	(*PushResult)(nil),                        // 188: carillon.v1.PushResult
+	(*Activity)(nil),                          // 189: carillon.v1.Activity
+	(*Notification)(nil),                      // 190: carillon.v1.Notification
+	(*NotificationCreated)(nil),               // 191: carillon.v1.NotificationCreated
+	(*GetPresenceRequest)(nil),                // 192: carillon.v1.GetPresenceRequest
+	(*GetPresenceResponse)(nil),               // 193: carillon.v1.GetPresenceResponse
+	(*Presence)(nil),                          // 194: carillon.v1.Presence
+	(*UpdateProfileRequest)(nil),              // 195: carillon.v1.UpdateProfileRequest
+	(*UpdateProfileResponse)(nil),             // 196: carillon.v1.UpdateProfileResponse
+	(*GetProfilesRequest)(nil),                // 197: carillon.v1.GetProfilesRequest
+	(*GetProfilesResponse)(nil),               // 198: carillon.v1.GetProfilesResponse
+	(*Profile)(nil),                           // 199: carillon.v1.Profile
+	(*ProfileUpdate)(nil),                     // 200: carillon.v1.ProfileUpdate
+	(*UserStatus)(nil),                        // 201: carillon.v1.UserStatus
+	(*QuietHours)(nil),                        // 202: carillon.v1.QuietHours
+	(*UserSettings)(nil),                      // 203: carillon.v1.UserSettings
+	(*GetSettingsRequest)(nil),                // 204: carillon.v1.GetSettingsRequest
+	(*GetSettingsResponse)(nil),               // 205: carillon.v1.GetSettingsResponse
+	(*UpdateSettingsRequest)(nil),             // 206: carillon.v1.UpdateSettingsRequest
+	(*UpdateSettingsResponse)(nil),            // 207: carillon.v1.UpdateSettingsResponse
+	(*JoinConversationRequest)(nil),           // 208: carillon.v1.JoinConversationRequest
+	(*JoinConversationResponse)(nil),          // 209: carillon.v1.JoinConversationResponse
+	(*ListJoinRequestsRequest)(nil),           // 210: carillon.v1.ListJoinRequestsRequest
+	(*ListJoinRequestsResponse)(nil),          // 211: carillon.v1.ListJoinRequestsResponse
+	(*JoinRequest)(nil),                       // 212: carillon.v1.JoinRequest
+	(*RejectJoinRequestsRequest)(nil),         // 213: carillon.v1.RejectJoinRequestsRequest
+	(*RejectJoinRequestsResponse)(nil),        // 214: carillon.v1.RejectJoinRequestsResponse
+	(*ListInvitationsRequest)(nil),            // 215: carillon.v1.ListInvitationsRequest
+	(*ListInvitationsResponse)(nil),           // 216: carillon.v1.ListInvitationsResponse
+	(*Invitation)(nil),                        // 217: carillon.v1.Invitation
+	(*CreateInviteCodeRequest)(nil),           // 218: carillon.v1.CreateInviteCodeRequest
+	(*CreateInviteCodeResponse)(nil),          // 219: carillon.v1.CreateInviteCodeResponse
+	(*DeleteInviteCodeRequest)(nil),           // 220: carillon.v1.DeleteInviteCodeRequest
+	(*DeleteInviteCodeResponse)(nil),          // 221: carillon.v1.DeleteInviteCodeResponse
+	(*AssignSupportConversationRequest)(nil),  // 222: carillon.v1.AssignSupportConversationRequest
+	(*AssignSupportConversationResponse)(nil), // 223: carillon.v1.AssignSupportConversationResponse
+	(*CloseSupportConversationRequest)(nil),   // 224: carillon.v1.CloseSupportConversationRequest
+	(*CloseSupportConversationResponse)(nil),  // 225: carillon.v1.CloseSupportConversationResponse
+	(*RateSupportConversationRequest)(nil),    // 226: carillon.v1.RateSupportConversationRequest
+	(*RateSupportConversationResponse)(nil),   // 227: carillon.v1.RateSupportConversationResponse
+	(*ListSupportConversationsRequest)(nil),   // 228: carillon.v1.ListSupportConversationsRequest
+	(*ListSupportConversationsResponse)(nil),  // 229: carillon.v1.ListSupportConversationsResponse
+	(*SupportConversation)(nil),               // 230: carillon.v1.SupportConversation
+	(*ListFeedRequest)(nil),                   // 231: carillon.v1.ListFeedRequest
+	(*ListFeedResponse)(nil),                  // 232: carillon.v1.ListFeedResponse
+	(*ScheduleMessageRequest)(nil),            // 233: carillon.v1.ScheduleMessageRequest
+	(*ScheduleMessageResponse)(nil),           // 234: carillon.v1.ScheduleMessageResponse
+	(*ListScheduledMessagesRequest)(nil),      // 235: carillon.v1.ListScheduledMessagesRequest
+	(*ListScheduledMessagesResponse)(nil),     // 236: carillon.v1.ListScheduledMessagesResponse
+	(*ScheduledMessage)(nil),                  // 237: carillon.v1.ScheduledMessage
+	(*CancelScheduledMessageRequest)(nil),     // 238: carillon.v1.CancelScheduledMessageRequest
+	(*CancelScheduledMessageResponse)(nil),    // 239: carillon.v1.CancelScheduledMessageResponse
+	(*CreateUploadRequest)(nil),               // 240: carillon.v1.CreateUploadRequest
+	(*CreateUploadResponse)(nil),              // 241: carillon.v1.CreateUploadResponse
+	(*GetMediaUrlsRequest)(nil),               // 242: carillon.v1.GetMediaUrlsRequest
+	(*GetMediaUrlsResponse)(nil),              // 243: carillon.v1.GetMediaUrlsResponse
+	(*GetServerInfoRequest)(nil),              // 244: carillon.v1.GetServerInfoRequest
+	(*GetServerInfoResponse)(nil),             // 245: carillon.v1.GetServerInfoResponse
+	nil,                                       // 246: carillon.v1.Content.AttributesEntry
+	nil,                                       // 247: carillon.v1.ConversationUpdate.AttributesEntry
+	nil,                                       // 248: carillon.v1.Conversation.AttributesEntry
+	nil,                                       // 249: carillon.v1.RequestError.MetadataEntry
+	nil,                                       // 250: carillon.v1.Profile.AttributesEntry
+	nil,                                       // 251: carillon.v1.ProfileUpdate.AttributesEntry
+	nil,                                       // 252: carillon.v1.CreateUploadResponse.HeadersEntry
 }
 var file_carillon_v1_chat_proto_depIdxs = []int32{
-	19,  // 0: carillon.v1.Content.styles:type_name -> carillon.v1.TextStyle
-	20,  // 1: carillon.v1.Content.attachments:type_name -> carillon.v1.Attachment
-	234, // 2: carillon.v1.Content.attributes:type_name -> carillon.v1.Content.AttributesEntry
+	22,  // 0: carillon.v1.Content.styles:type_name -> carillon.v1.TextStyle
+	23,  // 1: carillon.v1.Content.attachments:type_name -> carillon.v1.Attachment
+	246, // 2: carillon.v1.Content.attributes:type_name -> carillon.v1.Content.AttributesEntry
 	7,   // 3: carillon.v1.TextStyle.emphasis:type_name -> carillon.v1.Emphasis
-	23,  // 4: carillon.v1.Attachment.image:type_name -> carillon.v1.Image
-	26,  // 5: carillon.v1.Attachment.file:type_name -> carillon.v1.File
-	21,  // 6: carillon.v1.Attachment.link:type_name -> carillon.v1.LinkPreview
-	32,  // 7: carillon.v1.Attachment.encrypted:type_name -> carillon.v1.Encrypted
-	33,  // 8: carillon.v1.Attachment.custom:type_name -> carillon.v1.Custom
-	24,  // 9: carillon.v1.Attachment.audio:type_name -> carillon.v1.Audio
-	25,  // 10: carillon.v1.Attachment.video:type_name -> carillon.v1.Video
-	27,  // 11: carillon.v1.Attachment.sticker:type_name -> carillon.v1.Sticker
-	28,  // 12: carillon.v1.Attachment.location:type_name -> carillon.v1.Location
-	29,  // 13: carillon.v1.Attachment.contact:type_name -> carillon.v1.ContactCard
-	30,  // 14: carillon.v1.Attachment.forwarded:type_name -> carillon.v1.Forwarded
-	23,  // 15: carillon.v1.LinkPreview.image:type_name -> carillon.v1.Image
-	22,  // 16: carillon.v1.Image.media:type_name -> carillon.v1.Media
-	22,  // 17: carillon.v1.Audio.media:type_name -> carillon.v1.Media
-	22,  // 18: carillon.v1.Video.media:type_name -> carillon.v1.Media
-	22,  // 19: carillon.v1.File.media:type_name -> carillon.v1.Media
-	31,  // 20: carillon.v1.Forwarded.messages:type_name -> carillon.v1.ForwardedMessage
-	18,  // 21: carillon.v1.ForwardedMessage.content:type_name -> carillon.v1.Content
-	35,  // 22: carillon.v1.SystemMessage.created:type_name -> carillon.v1.ConversationCreated
-	36,  // 23: carillon.v1.SystemMessage.members_added:type_name -> carillon.v1.MembersAdded
-	37,  // 24: carillon.v1.SystemMessage.members_removed:type_name -> carillon.v1.MembersRemoved
-	38,  // 25: carillon.v1.SystemMessage.updated:type_name -> carillon.v1.ConversationUpdated
-	39,  // 26: carillon.v1.SystemMessage.role_changed:type_name -> carillon.v1.MemberRoleChanged
-	40,  // 27: carillon.v1.SystemMessage.muted:type_name -> carillon.v1.MemberMuted
-	41,  // 28: carillon.v1.SystemMessage.deleted:type_name -> carillon.v1.ConversationDeleted
-	42,  // 29: carillon.v1.SystemMessage.message_deleted:type_name -> carillon.v1.MessageDeleted
-	43,  // 30: carillon.v1.SystemMessage.message_edited:type_name -> carillon.v1.MessageEdited
-	44,  // 31: carillon.v1.SystemMessage.contact_requested:type_name -> carillon.v1.ContactRequested
-	45,  // 32: carillon.v1.SystemMessage.contact_accepted:type_name -> carillon.v1.ContactAccepted
-	46,  // 33: carillon.v1.SystemMessage.join_requested:type_name -> carillon.v1.JoinRequested
-	50,  // 34: carillon.v1.SystemMessage.trimmed:type_name -> carillon.v1.MessagesTrimmed
-	49,  // 35: carillon.v1.SystemMessage.support_changed:type_name -> carillon.v1.SupportChanged
-	47,  // 36: carillon.v1.SystemMessage.members_invited:type_name -> carillon.v1.MembersInvited
-	48,  // 37: carillon.v1.SystemMessage.invitations_ended:type_name -> carillon.v1.InvitationsEnded
+	26,  // 4: carillon.v1.Attachment.image:type_name -> carillon.v1.Image
+	29,  // 5: carillon.v1.Attachment.file:type_name -> carillon.v1.File
+	24,  // 6: carillon.v1.Attachment.link:type_name -> carillon.v1.LinkPreview
+	35,  // 7: carillon.v1.Attachment.encrypted:type_name -> carillon.v1.Encrypted
+	36,  // 8: carillon.v1.Attachment.custom:type_name -> carillon.v1.Custom
+	27,  // 9: carillon.v1.Attachment.audio:type_name -> carillon.v1.Audio
+	28,  // 10: carillon.v1.Attachment.video:type_name -> carillon.v1.Video
+	30,  // 11: carillon.v1.Attachment.sticker:type_name -> carillon.v1.Sticker
+	31,  // 12: carillon.v1.Attachment.location:type_name -> carillon.v1.Location
+	32,  // 13: carillon.v1.Attachment.contact:type_name -> carillon.v1.ContactCard
+	33,  // 14: carillon.v1.Attachment.forwarded:type_name -> carillon.v1.Forwarded
+	26,  // 15: carillon.v1.LinkPreview.image:type_name -> carillon.v1.Image
+	25,  // 16: carillon.v1.Image.media:type_name -> carillon.v1.Media
+	25,  // 17: carillon.v1.Audio.media:type_name -> carillon.v1.Media
+	25,  // 18: carillon.v1.Video.media:type_name -> carillon.v1.Media
+	25,  // 19: carillon.v1.File.media:type_name -> carillon.v1.Media
+	34,  // 20: carillon.v1.Forwarded.messages:type_name -> carillon.v1.ForwardedMessage
+	21,  // 21: carillon.v1.ForwardedMessage.content:type_name -> carillon.v1.Content
+	38,  // 22: carillon.v1.SystemMessage.created:type_name -> carillon.v1.ConversationCreated
+	39,  // 23: carillon.v1.SystemMessage.members_added:type_name -> carillon.v1.MembersAdded
+	40,  // 24: carillon.v1.SystemMessage.members_removed:type_name -> carillon.v1.MembersRemoved
+	41,  // 25: carillon.v1.SystemMessage.updated:type_name -> carillon.v1.ConversationUpdated
+	42,  // 26: carillon.v1.SystemMessage.role_changed:type_name -> carillon.v1.MemberRoleChanged
+	43,  // 27: carillon.v1.SystemMessage.muted:type_name -> carillon.v1.MemberMuted
+	44,  // 28: carillon.v1.SystemMessage.deleted:type_name -> carillon.v1.ConversationDeleted
+	45,  // 29: carillon.v1.SystemMessage.message_deleted:type_name -> carillon.v1.MessageDeleted
+	46,  // 30: carillon.v1.SystemMessage.message_edited:type_name -> carillon.v1.MessageEdited
+	47,  // 31: carillon.v1.SystemMessage.contact_requested:type_name -> carillon.v1.ContactRequested
+	48,  // 32: carillon.v1.SystemMessage.contact_accepted:type_name -> carillon.v1.ContactAccepted
+	49,  // 33: carillon.v1.SystemMessage.join_requested:type_name -> carillon.v1.JoinRequested
+	53,  // 34: carillon.v1.SystemMessage.trimmed:type_name -> carillon.v1.MessagesTrimmed
+	52,  // 35: carillon.v1.SystemMessage.support_changed:type_name -> carillon.v1.SupportChanged
+	50,  // 36: carillon.v1.SystemMessage.members_invited:type_name -> carillon.v1.MembersInvited
+	51,  // 37: carillon.v1.SystemMessage.invitations_ended:type_name -> carillon.v1.InvitationsEnded
 	6,   // 38: carillon.v1.SystemMessage.size:type_name -> carillon.v1.GroupSize
-	51,  // 39: carillon.v1.ConversationUpdated.update:type_name -> carillon.v1.ConversationUpdate
+	54,  // 39: carillon.v1.ConversationUpdated.update:type_name -> carillon.v1.ConversationUpdate
 	2,   // 40: carillon.v1.MemberRoleChanged.role:type_name -> carillon.v1.MemberRole
-	52,  // 41: carillon.v1.MessageDeleted.message:type_name -> carillon.v1.Message
-	52,  // 42: carillon.v1.MessageEdited.message:type_name -> carillon.v1.Message
+	55,  // 41: carillon.v1.MessageDeleted.message:type_name -> carillon.v1.Message
+	55,  // 42: carillon.v1.MessageEdited.message:type_name -> carillon.v1.Message
 	1,   // 43: carillon.v1.SupportChanged.state:type_name -> carillon.v1.SupportState
-	235, // 44: carillon.v1.ConversationUpdate.attributes:type_name -> carillon.v1.ConversationUpdate.AttributesEntry
+	247, // 44: carillon.v1.ConversationUpdate.attributes:type_name -> carillon.v1.ConversationUpdate.AttributesEntry
 	3,   // 45: carillon.v1.ConversationUpdate.send_permission:type_name -> carillon.v1.GroupPermission
 	3,   // 46: carillon.v1.ConversationUpdate.add_members_permission:type_name -> carillon.v1.GroupPermission
 	4,   // 47: carillon.v1.ConversationUpdate.history_visibility:type_name -> carillon.v1.HistoryVisibility
 	5,   // 48: carillon.v1.ConversationUpdate.join_rule:type_name -> carillon.v1.JoinRule
-	18,  // 49: carillon.v1.Message.content:type_name -> carillon.v1.Content
-	34,  // 50: carillon.v1.Message.system:type_name -> carillon.v1.SystemMessage
-	53,  // 51: carillon.v1.Message.deletion:type_name -> carillon.v1.Deletion
-	54,  // 52: carillon.v1.Message.annotations:type_name -> carillon.v1.Annotations
-	15,  // 53: carillon.v1.Deletion.reason:type_name -> carillon.v1.Deletion.Reason
-	55,  // 54: carillon.v1.Annotations.reactions:type_name -> carillon.v1.Reaction
-	52,  // 55: carillon.v1.InboxEntry.message:type_name -> carillon.v1.Message
-	58,  // 56: carillon.v1.InboxEntry.state:type_name -> carillon.v1.ConversationState
-	57,  // 57: carillon.v1.InboxEntry.contact:type_name -> carillon.v1.Contact
+	21,  // 49: carillon.v1.Message.content:type_name -> carillon.v1.Content
+	37,  // 50: carillon.v1.Message.system:type_name -> carillon.v1.SystemMessage
+	56,  // 51: carillon.v1.Message.deletion:type_name -> carillon.v1.Deletion
+	57,  // 52: carillon.v1.Message.annotations:type_name -> carillon.v1.Annotations
+	16,  // 53: carillon.v1.Deletion.reason:type_name -> carillon.v1.Deletion.Reason
+	58,  // 54: carillon.v1.Annotations.reactions:type_name -> carillon.v1.Reaction
+	55,  // 55: carillon.v1.InboxEntry.message:type_name -> carillon.v1.Message
+	61,  // 56: carillon.v1.InboxEntry.state:type_name -> carillon.v1.ConversationState
+	60,  // 57: carillon.v1.InboxEntry.contact:type_name -> carillon.v1.Contact
 	8,   // 58: carillon.v1.Contact.state:type_name -> carillon.v1.ContactState
 	9,   // 59: carillon.v1.Contact.block_mode:type_name -> carillon.v1.BlockMode
-	59,  // 60: carillon.v1.ConversationState.notifications:type_name -> carillon.v1.NotificationSetting
-	60,  // 61: carillon.v1.ConversationState.draft:type_name -> carillon.v1.Draft
+	62,  // 60: carillon.v1.ConversationState.notifications:type_name -> carillon.v1.NotificationSetting
+	63,  // 61: carillon.v1.ConversationState.draft:type_name -> carillon.v1.Draft
 	10,  // 62: carillon.v1.NotificationSetting.level:type_name -> carillon.v1.NotificationLevel
 	0,   // 63: carillon.v1.Conversation.kind:type_name -> carillon.v1.ConversationKind
-	236, // 64: carillon.v1.Conversation.attributes:type_name -> carillon.v1.Conversation.AttributesEntry
+	248, // 64: carillon.v1.Conversation.attributes:type_name -> carillon.v1.Conversation.AttributesEntry
 	3,   // 65: carillon.v1.Conversation.send_permission:type_name -> carillon.v1.GroupPermission
 	3,   // 66: carillon.v1.Conversation.add_members_permission:type_name -> carillon.v1.GroupPermission
 	4,   // 67: carillon.v1.Conversation.history_visibility:type_name -> carillon.v1.HistoryVisibility
 	5,   // 68: carillon.v1.Conversation.join_rule:type_name -> carillon.v1.JoinRule
-	62,  // 69: carillon.v1.Conversation.support:type_name -> carillon.v1.SupportStatus
+	65,  // 69: carillon.v1.Conversation.support:type_name -> carillon.v1.SupportStatus
 	1,   // 70: carillon.v1.SupportStatus.state:type_name -> carillon.v1.SupportState
 	2,   // 71: carillon.v1.Member.role:type_name -> carillon.v1.MemberRole
-	65,  // 72: carillon.v1.WebhookBatch.events:type_name -> carillon.v1.WebhookEvent
-	52,  // 73: carillon.v1.WebhookEvent.message_created:type_name -> carillon.v1.Message
-	69,  // 74: carillon.v1.WebhookEvent.message_missed:type_name -> carillon.v1.MissedMessage
-	67,  // 75: carillon.v1.WebhookEvent.message_read:type_name -> carillon.v1.ReadPosition
-	68,  // 76: carillon.v1.WebhookEvent.presence_changed:type_name -> carillon.v1.DevicePresence
-	66,  // 77: carillon.v1.WebhookEvent.message_annotated:type_name -> carillon.v1.AnnotationChange
-	52,  // 78: carillon.v1.MissedMessage.message:type_name -> carillon.v1.Message
-	61,  // 79: carillon.v1.MissedMessage.conversation:type_name -> carillon.v1.Conversation
-	18,  // 80: carillon.v1.ReviewRequest.content:type_name -> carillon.v1.Content
-	18,  // 81: carillon.v1.ReviewResponse.content:type_name -> carillon.v1.Content
-	74,  // 82: carillon.v1.ClientFrame.hello:type_name -> carillon.v1.Hello
-	96,  // 83: carillon.v1.ClientFrame.send:type_name -> carillon.v1.SendMessageRequest
-	73,  // 84: carillon.v1.ClientFrame.watch:type_name -> carillon.v1.Watch
-	84,  // 85: carillon.v1.ClientFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
-	76,  // 86: carillon.v1.ClientFrame.cursor_ack:type_name -> carillon.v1.CursorAck
-	78,  // 87: carillon.v1.ClientFrame.heartbeat:type_name -> carillon.v1.Heartbeat
-	88,  // 88: carillon.v1.ClientFrame.round_trips:type_name -> carillon.v1.RoundTrips
-	142, // 89: carillon.v1.ClientFrame.mark_read:type_name -> carillon.v1.MarkReadRequest
-	86,  // 90: carillon.v1.ServerFrame.welcome:type_name -> carillon.v1.Welcome
-	91,  // 91: carillon.v1.ServerFrame.send_ack:type_name -> carillon.v1.SendAck
-	56,  // 92: carillon.v1.ServerFrame.inbox_entry:type_name -> carillon.v1.InboxEntry
-	92,  // 93: carillon.v1.ServerFrame.heartbeat_ack:type_name -> carillon.v1.HeartbeatAck
-	93,  // 94: carillon.v1.ServerFrame.resync:type_name -> carillon.v1.Resync
-	94,  // 95: carillon.v1.ServerFrame.disconnect:type_name -> carillon.v1.Disconnect
-	95,  // 96: carillon.v1.ServerFrame.error:type_name -> carillon.v1.RequestError
-	84,  // 97: carillon.v1.ServerFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
-	52,  // 98: carillon.v1.ServerFrame.timeline_message:type_name -> carillon.v1.Message
-	83,  // 99: carillon.v1.ServerFrame.timeline_head:type_name -> carillon.v1.TimelineHead
-	80,  // 100: carillon.v1.ServerFrame.watch_ack:type_name -> carillon.v1.WatchAck
-	82,  // 101: carillon.v1.ServerFrame.room_messages_skipped:type_name -> carillon.v1.RoomMessagesSkipped
-	182, // 102: carillon.v1.ServerFrame.presence:type_name -> carillon.v1.Presence
-	81,  // 103: carillon.v1.ServerFrame.messages_updated:type_name -> carillon.v1.MessagesUpdated
-	52,  // 104: carillon.v1.ServerFrame.live_message:type_name -> carillon.v1.Message
-	77,  // 105: carillon.v1.ServerFrame.mark_read_ack:type_name -> carillon.v1.MarkReadAck
-	61,  // 106: carillon.v1.WatchAck.conversations:type_name -> carillon.v1.Conversation
-	52,  // 107: carillon.v1.MessagesUpdated.messages:type_name -> carillon.v1.Message
-	85,  // 108: carillon.v1.EphemeralEvent.typing:type_name -> carillon.v1.Typing
-	33,  // 109: carillon.v1.EphemeralEvent.custom:type_name -> carillon.v1.Custom
-	90,  // 110: carillon.v1.Welcome.limits:type_name -> carillon.v1.Limits
-	87,  // 111: carillon.v1.Welcome.nodes:type_name -> carillon.v1.NodeAddress
-	89,  // 112: carillon.v1.RoundTrips.zones:type_name -> carillon.v1.RoundTrip
-	16,  // 113: carillon.v1.Resync.reason:type_name -> carillon.v1.Resync.Reason
-	17,  // 114: carillon.v1.Disconnect.reason:type_name -> carillon.v1.Disconnect.Reason
-	87,  // 115: carillon.v1.Disconnect.next_node:type_name -> carillon.v1.NodeAddress
-	237, // 116: carillon.v1.RequestError.metadata:type_name -> carillon.v1.RequestError.MetadataEntry
-	18,  // 117: carillon.v1.SendMessageRequest.content:type_name -> carillon.v1.Content
-	75,  // 118: carillon.v1.SendMessageRequest.expiry:type_name -> carillon.v1.Expiry
-	18,  // 119: carillon.v1.EditMessageRequest.content:type_name -> carillon.v1.Content
-	104, // 120: carillon.v1.ListEditsResponse.edits:type_name -> carillon.v1.Edit
-	18,  // 121: carillon.v1.Edit.content:type_name -> carillon.v1.Content
-	111, // 122: carillon.v1.ListReactionsResponse.users:type_name -> carillon.v1.ReactionUser
-	118, // 123: carillon.v1.ListPinsResponse.pins:type_name -> carillon.v1.Pin
-	52,  // 124: carillon.v1.Pin.message:type_name -> carillon.v1.Message
-	58,  // 125: carillon.v1.HideMessagesResponse.state:type_name -> carillon.v1.ConversationState
-	58,  // 126: carillon.v1.HideConversationResponse.state:type_name -> carillon.v1.ConversationState
-	125, // 127: carillon.v1.ListReceiptsResponse.receipts:type_name -> carillon.v1.Receipt
-	127, // 128: carillon.v1.ListMessagesRequest.seqs:type_name -> carillon.v1.Seqs
-	52,  // 129: carillon.v1.ListMessagesResponse.messages:type_name -> carillon.v1.Message
-	187, // 130: carillon.v1.ListMessagesResponse.profiles:type_name -> carillon.v1.Profile
-	56,  // 131: carillon.v1.SyncResponse.entries:type_name -> carillon.v1.InboxEntry
-	58,  // 132: carillon.v1.SyncResponse.large_groups:type_name -> carillon.v1.ConversationState
-	11,  // 133: carillon.v1.ListConversationsRequest.filter:type_name -> carillon.v1.ConversationFilter
-	0,   // 134: carillon.v1.ConversationSummary.kind:type_name -> carillon.v1.ConversationKind
-	187, // 135: carillon.v1.ConversationSummary.other_user:type_name -> carillon.v1.Profile
-	52,  // 136: carillon.v1.ConversationSummary.last_message:type_name -> carillon.v1.Message
-	187, // 137: carillon.v1.ConversationSummary.last_sender:type_name -> carillon.v1.Profile
-	58,  // 138: carillon.v1.ConversationSummary.state:type_name -> carillon.v1.ConversationState
-	187, // 139: carillon.v1.ConversationSummary.inviter:type_name -> carillon.v1.Profile
-	132, // 140: carillon.v1.ListConversationsResponse.conversations:type_name -> carillon.v1.ConversationSummary
-	136, // 141: carillon.v1.SearchConversationsResponse.conversations:type_name -> carillon.v1.ConversationMatch
-	61,  // 142: carillon.v1.ConversationMatch.conversation:type_name -> carillon.v1.Conversation
-	187, // 143: carillon.v1.ConversationMatch.other:type_name -> carillon.v1.Profile
-	12,  // 144: carillon.v1.SearchRequest.order:type_name -> carillon.v1.SearchOrder
-	139, // 145: carillon.v1.SearchResponse.hits:type_name -> carillon.v1.SearchHit
-	141, // 146: carillon.v1.SearchResponse.conversations:type_name -> carillon.v1.ConversationHits
-	52,  // 147: carillon.v1.SearchHit.message:type_name -> carillon.v1.Message
-	140, // 148: carillon.v1.SearchHit.ranges:type_name -> carillon.v1.TextRange
-	59,  // 149: carillon.v1.UpdateConversationStateRequest.notifications:type_name -> carillon.v1.NotificationSetting
-	60,  // 150: carillon.v1.UpdateConversationStateRequest.draft:type_name -> carillon.v1.Draft
-	58,  // 151: carillon.v1.UpdateConversationStateResponse.state:type_name -> carillon.v1.ConversationState
-	0,   // 152: carillon.v1.CreateConversationRequest.kind:type_name -> carillon.v1.ConversationKind
-	51,  // 153: carillon.v1.CreateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
-	61,  // 154: carillon.v1.CreateConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	61,  // 155: carillon.v1.GetConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	51,  // 156: carillon.v1.UpdateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
-	61,  // 157: carillon.v1.UpdateConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	2,   // 158: carillon.v1.UpdateMemberRequest.role:type_name -> carillon.v1.MemberRole
-	61,  // 159: carillon.v1.UpdateMemberResponse.conversation:type_name -> carillon.v1.Conversation
-	61,  // 160: carillon.v1.AddMembersResponse.conversation:type_name -> carillon.v1.Conversation
-	61,  // 161: carillon.v1.RemoveMembersResponse.conversation:type_name -> carillon.v1.Conversation
-	63,  // 162: carillon.v1.ListMembersResponse.members:type_name -> carillon.v1.Member
-	57,  // 163: carillon.v1.AddContactResponse.contact:type_name -> carillon.v1.Contact
-	57,  // 164: carillon.v1.DeleteContactResponse.contact:type_name -> carillon.v1.Contact
-	167, // 165: carillon.v1.UpdateContactRequest.tags:type_name -> carillon.v1.Tags
-	57,  // 166: carillon.v1.UpdateContactResponse.contact:type_name -> carillon.v1.Contact
-	9,   // 167: carillon.v1.BlockUserRequest.block_mode:type_name -> carillon.v1.BlockMode
-	57,  // 168: carillon.v1.BlockUserResponse.contact:type_name -> carillon.v1.Contact
-	57,  // 169: carillon.v1.UnblockUserResponse.contact:type_name -> carillon.v1.Contact
-	13,  // 170: carillon.v1.ListContactsRequest.filter:type_name -> carillon.v1.ContactFilter
-	57,  // 171: carillon.v1.ListContactsResponse.contacts:type_name -> carillon.v1.Contact
-	177, // 172: carillon.v1.ListDevicesResponse.devices:type_name -> carillon.v1.Device
-	182, // 173: carillon.v1.GetPresenceResponse.presences:type_name -> carillon.v1.Presence
-	188, // 174: carillon.v1.UpdateProfileRequest.update:type_name -> carillon.v1.ProfileUpdate
-	187, // 175: carillon.v1.UpdateProfileResponse.profile:type_name -> carillon.v1.Profile
-	187, // 176: carillon.v1.GetProfilesResponse.profiles:type_name -> carillon.v1.Profile
-	189, // 177: carillon.v1.Profile.status:type_name -> carillon.v1.UserStatus
-	238, // 178: carillon.v1.Profile.attributes:type_name -> carillon.v1.Profile.AttributesEntry
-	189, // 179: carillon.v1.ProfileUpdate.status:type_name -> carillon.v1.UserStatus
-	239, // 180: carillon.v1.ProfileUpdate.attributes:type_name -> carillon.v1.ProfileUpdate.AttributesEntry
-	14,  // 181: carillon.v1.UserSettings.can_message:type_name -> carillon.v1.Who
-	14,  // 182: carillon.v1.UserSettings.can_add:type_name -> carillon.v1.Who
-	59,  // 183: carillon.v1.UserSettings.notifications:type_name -> carillon.v1.NotificationSetting
-	190, // 184: carillon.v1.UserSettings.quiet_hours:type_name -> carillon.v1.QuietHours
-	191, // 185: carillon.v1.GetSettingsResponse.settings:type_name -> carillon.v1.UserSettings
-	191, // 186: carillon.v1.UpdateSettingsRequest.update:type_name -> carillon.v1.UserSettings
-	191, // 187: carillon.v1.UpdateSettingsResponse.settings:type_name -> carillon.v1.UserSettings
-	61,  // 188: carillon.v1.JoinConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	200, // 189: carillon.v1.ListJoinRequestsResponse.requests:type_name -> carillon.v1.JoinRequest
-	205, // 190: carillon.v1.ListInvitationsResponse.invitations:type_name -> carillon.v1.Invitation
-	62,  // 191: carillon.v1.AssignSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	62,  // 192: carillon.v1.CloseSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	62,  // 193: carillon.v1.RateSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	1,   // 194: carillon.v1.ListSupportConversationsRequest.state:type_name -> carillon.v1.SupportState
-	218, // 195: carillon.v1.ListSupportConversationsResponse.conversations:type_name -> carillon.v1.SupportConversation
-	62,  // 196: carillon.v1.SupportConversation.support:type_name -> carillon.v1.SupportStatus
-	52,  // 197: carillon.v1.ListFeedResponse.messages:type_name -> carillon.v1.Message
-	18,  // 198: carillon.v1.ScheduleMessageRequest.content:type_name -> carillon.v1.Content
-	75,  // 199: carillon.v1.ScheduleMessageRequest.expiry:type_name -> carillon.v1.Expiry
-	225, // 200: carillon.v1.ListScheduledMessagesResponse.messages:type_name -> carillon.v1.ScheduledMessage
-	18,  // 201: carillon.v1.ScheduledMessage.content:type_name -> carillon.v1.Content
-	75,  // 202: carillon.v1.ScheduledMessage.expiry:type_name -> carillon.v1.Expiry
-	240, // 203: carillon.v1.CreateUploadResponse.headers:type_name -> carillon.v1.CreateUploadResponse.HeadersEntry
-	90,  // 204: carillon.v1.GetServerInfoResponse.limits:type_name -> carillon.v1.Limits
-	72,  // 205: carillon.v1.Chat.Connect:input_type -> carillon.v1.ClientFrame
-	96,  // 206: carillon.v1.Chat.SendMessage:input_type -> carillon.v1.SendMessageRequest
-	98,  // 207: carillon.v1.Chat.EditMessage:input_type -> carillon.v1.EditMessageRequest
-	100, // 208: carillon.v1.Chat.DeleteMessage:input_type -> carillon.v1.DeleteMessageRequest
-	102, // 209: carillon.v1.Chat.ListEdits:input_type -> carillon.v1.ListEditsRequest
-	105, // 210: carillon.v1.Chat.AddReaction:input_type -> carillon.v1.AddReactionRequest
-	107, // 211: carillon.v1.Chat.DeleteReaction:input_type -> carillon.v1.DeleteReactionRequest
-	109, // 212: carillon.v1.Chat.ListReactions:input_type -> carillon.v1.ListReactionsRequest
-	112, // 213: carillon.v1.Chat.PinMessage:input_type -> carillon.v1.PinMessageRequest
-	114, // 214: carillon.v1.Chat.UnpinMessage:input_type -> carillon.v1.UnpinMessageRequest
-	116, // 215: carillon.v1.Chat.ListPins:input_type -> carillon.v1.ListPinsRequest
-	119, // 216: carillon.v1.Chat.HideMessages:input_type -> carillon.v1.HideMessagesRequest
-	121, // 217: carillon.v1.Chat.HideConversation:input_type -> carillon.v1.HideConversationRequest
-	123, // 218: carillon.v1.Chat.ListReceipts:input_type -> carillon.v1.ListReceiptsRequest
-	126, // 219: carillon.v1.Chat.ListMessages:input_type -> carillon.v1.ListMessagesRequest
-	137, // 220: carillon.v1.Chat.Search:input_type -> carillon.v1.SearchRequest
-	134, // 221: carillon.v1.Chat.SearchConversations:input_type -> carillon.v1.SearchConversationsRequest
-	129, // 222: carillon.v1.Chat.Sync:input_type -> carillon.v1.SyncRequest
-	131, // 223: carillon.v1.Chat.ListConversations:input_type -> carillon.v1.ListConversationsRequest
-	142, // 224: carillon.v1.Chat.MarkRead:input_type -> carillon.v1.MarkReadRequest
-	144, // 225: carillon.v1.Chat.UpdateConversationState:input_type -> carillon.v1.UpdateConversationStateRequest
-	146, // 226: carillon.v1.Chat.CreateConversation:input_type -> carillon.v1.CreateConversationRequest
-	148, // 227: carillon.v1.Chat.GetConversation:input_type -> carillon.v1.GetConversationRequest
-	150, // 228: carillon.v1.Chat.UpdateConversation:input_type -> carillon.v1.UpdateConversationRequest
-	152, // 229: carillon.v1.Chat.DeleteConversation:input_type -> carillon.v1.DeleteConversationRequest
-	156, // 230: carillon.v1.Chat.AddMembers:input_type -> carillon.v1.AddMembersRequest
-	158, // 231: carillon.v1.Chat.RemoveMembers:input_type -> carillon.v1.RemoveMembersRequest
-	154, // 232: carillon.v1.Chat.UpdateMember:input_type -> carillon.v1.UpdateMemberRequest
-	160, // 233: carillon.v1.Chat.ListMembers:input_type -> carillon.v1.ListMembersRequest
-	196, // 234: carillon.v1.Chat.JoinConversation:input_type -> carillon.v1.JoinConversationRequest
-	198, // 235: carillon.v1.Chat.ListJoinRequests:input_type -> carillon.v1.ListJoinRequestsRequest
-	201, // 236: carillon.v1.Chat.RejectJoinRequests:input_type -> carillon.v1.RejectJoinRequestsRequest
-	203, // 237: carillon.v1.Chat.ListInvitations:input_type -> carillon.v1.ListInvitationsRequest
-	206, // 238: carillon.v1.Chat.CreateInviteCode:input_type -> carillon.v1.CreateInviteCodeRequest
-	208, // 239: carillon.v1.Chat.DeleteInviteCode:input_type -> carillon.v1.DeleteInviteCodeRequest
-	210, // 240: carillon.v1.Chat.AssignSupportConversation:input_type -> carillon.v1.AssignSupportConversationRequest
-	212, // 241: carillon.v1.Chat.CloseSupportConversation:input_type -> carillon.v1.CloseSupportConversationRequest
-	214, // 242: carillon.v1.Chat.RateSupportConversation:input_type -> carillon.v1.RateSupportConversationRequest
-	216, // 243: carillon.v1.Chat.ListSupportConversations:input_type -> carillon.v1.ListSupportConversationsRequest
-	219, // 244: carillon.v1.Chat.ListFeed:input_type -> carillon.v1.ListFeedRequest
-	221, // 245: carillon.v1.Chat.ScheduleMessage:input_type -> carillon.v1.ScheduleMessageRequest
-	223, // 246: carillon.v1.Chat.ListScheduledMessages:input_type -> carillon.v1.ListScheduledMessagesRequest
-	226, // 247: carillon.v1.Chat.CancelScheduledMessage:input_type -> carillon.v1.CancelScheduledMessageRequest
-	162, // 248: carillon.v1.Chat.AddContact:input_type -> carillon.v1.AddContactRequest
-	164, // 249: carillon.v1.Chat.DeleteContact:input_type -> carillon.v1.DeleteContactRequest
-	166, // 250: carillon.v1.Chat.UpdateContact:input_type -> carillon.v1.UpdateContactRequest
-	169, // 251: carillon.v1.Chat.BlockUser:input_type -> carillon.v1.BlockUserRequest
-	171, // 252: carillon.v1.Chat.UnblockUser:input_type -> carillon.v1.UnblockUserRequest
-	173, // 253: carillon.v1.Chat.ListContacts:input_type -> carillon.v1.ListContactsRequest
-	175, // 254: carillon.v1.Chat.ListDevices:input_type -> carillon.v1.ListDevicesRequest
-	178, // 255: carillon.v1.Chat.DeleteDevice:input_type -> carillon.v1.DeleteDeviceRequest
-	180, // 256: carillon.v1.Chat.GetPresence:input_type -> carillon.v1.GetPresenceRequest
-	183, // 257: carillon.v1.Chat.UpdateProfile:input_type -> carillon.v1.UpdateProfileRequest
-	192, // 258: carillon.v1.Chat.GetSettings:input_type -> carillon.v1.GetSettingsRequest
-	194, // 259: carillon.v1.Chat.UpdateSettings:input_type -> carillon.v1.UpdateSettingsRequest
-	185, // 260: carillon.v1.Chat.GetProfiles:input_type -> carillon.v1.GetProfilesRequest
-	228, // 261: carillon.v1.Chat.CreateUpload:input_type -> carillon.v1.CreateUploadRequest
-	230, // 262: carillon.v1.Chat.GetMediaUrls:input_type -> carillon.v1.GetMediaUrlsRequest
-	232, // 263: carillon.v1.Chat.GetServerInfo:input_type -> carillon.v1.GetServerInfoRequest
-	79,  // 264: carillon.v1.Chat.Connect:output_type -> carillon.v1.ServerFrame
-	97,  // 265: carillon.v1.Chat.SendMessage:output_type -> carillon.v1.SendMessageResponse
-	99,  // 266: carillon.v1.Chat.EditMessage:output_type -> carillon.v1.EditMessageResponse
-	101, // 267: carillon.v1.Chat.DeleteMessage:output_type -> carillon.v1.DeleteMessageResponse
-	103, // 268: carillon.v1.Chat.ListEdits:output_type -> carillon.v1.ListEditsResponse
-	106, // 269: carillon.v1.Chat.AddReaction:output_type -> carillon.v1.AddReactionResponse
-	108, // 270: carillon.v1.Chat.DeleteReaction:output_type -> carillon.v1.DeleteReactionResponse
-	110, // 271: carillon.v1.Chat.ListReactions:output_type -> carillon.v1.ListReactionsResponse
-	113, // 272: carillon.v1.Chat.PinMessage:output_type -> carillon.v1.PinMessageResponse
-	115, // 273: carillon.v1.Chat.UnpinMessage:output_type -> carillon.v1.UnpinMessageResponse
-	117, // 274: carillon.v1.Chat.ListPins:output_type -> carillon.v1.ListPinsResponse
-	120, // 275: carillon.v1.Chat.HideMessages:output_type -> carillon.v1.HideMessagesResponse
-	122, // 276: carillon.v1.Chat.HideConversation:output_type -> carillon.v1.HideConversationResponse
-	124, // 277: carillon.v1.Chat.ListReceipts:output_type -> carillon.v1.ListReceiptsResponse
-	128, // 278: carillon.v1.Chat.ListMessages:output_type -> carillon.v1.ListMessagesResponse
-	138, // 279: carillon.v1.Chat.Search:output_type -> carillon.v1.SearchResponse
-	135, // 280: carillon.v1.Chat.SearchConversations:output_type -> carillon.v1.SearchConversationsResponse
-	130, // 281: carillon.v1.Chat.Sync:output_type -> carillon.v1.SyncResponse
-	133, // 282: carillon.v1.Chat.ListConversations:output_type -> carillon.v1.ListConversationsResponse
-	143, // 283: carillon.v1.Chat.MarkRead:output_type -> carillon.v1.MarkReadResponse
-	145, // 284: carillon.v1.Chat.UpdateConversationState:output_type -> carillon.v1.UpdateConversationStateResponse
-	147, // 285: carillon.v1.Chat.CreateConversation:output_type -> carillon.v1.CreateConversationResponse
-	149, // 286: carillon.v1.Chat.GetConversation:output_type -> carillon.v1.GetConversationResponse
-	151, // 287: carillon.v1.Chat.UpdateConversation:output_type -> carillon.v1.UpdateConversationResponse
-	153, // 288: carillon.v1.Chat.DeleteConversation:output_type -> carillon.v1.DeleteConversationResponse
-	157, // 289: carillon.v1.Chat.AddMembers:output_type -> carillon.v1.AddMembersResponse
-	159, // 290: carillon.v1.Chat.RemoveMembers:output_type -> carillon.v1.RemoveMembersResponse
-	155, // 291: carillon.v1.Chat.UpdateMember:output_type -> carillon.v1.UpdateMemberResponse
-	161, // 292: carillon.v1.Chat.ListMembers:output_type -> carillon.v1.ListMembersResponse
-	197, // 293: carillon.v1.Chat.JoinConversation:output_type -> carillon.v1.JoinConversationResponse
-	199, // 294: carillon.v1.Chat.ListJoinRequests:output_type -> carillon.v1.ListJoinRequestsResponse
-	202, // 295: carillon.v1.Chat.RejectJoinRequests:output_type -> carillon.v1.RejectJoinRequestsResponse
-	204, // 296: carillon.v1.Chat.ListInvitations:output_type -> carillon.v1.ListInvitationsResponse
-	207, // 297: carillon.v1.Chat.CreateInviteCode:output_type -> carillon.v1.CreateInviteCodeResponse
-	209, // 298: carillon.v1.Chat.DeleteInviteCode:output_type -> carillon.v1.DeleteInviteCodeResponse
-	211, // 299: carillon.v1.Chat.AssignSupportConversation:output_type -> carillon.v1.AssignSupportConversationResponse
-	213, // 300: carillon.v1.Chat.CloseSupportConversation:output_type -> carillon.v1.CloseSupportConversationResponse
-	215, // 301: carillon.v1.Chat.RateSupportConversation:output_type -> carillon.v1.RateSupportConversationResponse
-	217, // 302: carillon.v1.Chat.ListSupportConversations:output_type -> carillon.v1.ListSupportConversationsResponse
-	220, // 303: carillon.v1.Chat.ListFeed:output_type -> carillon.v1.ListFeedResponse
-	222, // 304: carillon.v1.Chat.ScheduleMessage:output_type -> carillon.v1.ScheduleMessageResponse
-	224, // 305: carillon.v1.Chat.ListScheduledMessages:output_type -> carillon.v1.ListScheduledMessagesResponse
-	227, // 306: carillon.v1.Chat.CancelScheduledMessage:output_type -> carillon.v1.CancelScheduledMessageResponse
-	163, // 307: carillon.v1.Chat.AddContact:output_type -> carillon.v1.AddContactResponse
-	165, // 308: carillon.v1.Chat.DeleteContact:output_type -> carillon.v1.DeleteContactResponse
-	168, // 309: carillon.v1.Chat.UpdateContact:output_type -> carillon.v1.UpdateContactResponse
-	170, // 310: carillon.v1.Chat.BlockUser:output_type -> carillon.v1.BlockUserResponse
-	172, // 311: carillon.v1.Chat.UnblockUser:output_type -> carillon.v1.UnblockUserResponse
-	174, // 312: carillon.v1.Chat.ListContacts:output_type -> carillon.v1.ListContactsResponse
-	176, // 313: carillon.v1.Chat.ListDevices:output_type -> carillon.v1.ListDevicesResponse
-	179, // 314: carillon.v1.Chat.DeleteDevice:output_type -> carillon.v1.DeleteDeviceResponse
-	181, // 315: carillon.v1.Chat.GetPresence:output_type -> carillon.v1.GetPresenceResponse
-	184, // 316: carillon.v1.Chat.UpdateProfile:output_type -> carillon.v1.UpdateProfileResponse
-	193, // 317: carillon.v1.Chat.GetSettings:output_type -> carillon.v1.GetSettingsResponse
-	195, // 318: carillon.v1.Chat.UpdateSettings:output_type -> carillon.v1.UpdateSettingsResponse
-	186, // 319: carillon.v1.Chat.GetProfiles:output_type -> carillon.v1.GetProfilesResponse
-	229, // 320: carillon.v1.Chat.CreateUpload:output_type -> carillon.v1.CreateUploadResponse
-	231, // 321: carillon.v1.Chat.GetMediaUrls:output_type -> carillon.v1.GetMediaUrlsResponse
-	233, // 322: carillon.v1.Chat.GetServerInfo:output_type -> carillon.v1.GetServerInfoResponse
-	264, // [264:323] is the sub-list for method output_type
-	205, // [205:264] is the sub-list for method input_type
-	205, // [205:205] is the sub-list for extension type_name
-	205, // [205:205] is the sub-list for extension extendee
-	0,   // [0:205] is the sub-list for field type_name
+	68,  // 72: carillon.v1.WebhookBatch.events:type_name -> carillon.v1.WebhookEvent
+	55,  // 73: carillon.v1.WebhookEvent.message_created:type_name -> carillon.v1.Message
+	72,  // 74: carillon.v1.WebhookEvent.message_missed:type_name -> carillon.v1.MissedMessage
+	70,  // 75: carillon.v1.WebhookEvent.message_read:type_name -> carillon.v1.ReadPosition
+	71,  // 76: carillon.v1.WebhookEvent.presence_changed:type_name -> carillon.v1.DevicePresence
+	69,  // 77: carillon.v1.WebhookEvent.message_annotated:type_name -> carillon.v1.AnnotationChange
+	191, // 78: carillon.v1.WebhookEvent.notification_created:type_name -> carillon.v1.NotificationCreated
+	55,  // 79: carillon.v1.MissedMessage.message:type_name -> carillon.v1.Message
+	64,  // 80: carillon.v1.MissedMessage.conversation:type_name -> carillon.v1.Conversation
+	21,  // 81: carillon.v1.ReviewRequest.content:type_name -> carillon.v1.Content
+	21,  // 82: carillon.v1.ReviewResponse.content:type_name -> carillon.v1.Content
+	77,  // 83: carillon.v1.ClientFrame.hello:type_name -> carillon.v1.Hello
+	99,  // 84: carillon.v1.ClientFrame.send:type_name -> carillon.v1.SendMessageRequest
+	76,  // 85: carillon.v1.ClientFrame.watch:type_name -> carillon.v1.Watch
+	189, // 86: carillon.v1.ClientFrame.activity:type_name -> carillon.v1.Activity
+	87,  // 87: carillon.v1.ClientFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
+	79,  // 88: carillon.v1.ClientFrame.cursor_ack:type_name -> carillon.v1.CursorAck
+	81,  // 89: carillon.v1.ClientFrame.heartbeat:type_name -> carillon.v1.Heartbeat
+	91,  // 90: carillon.v1.ClientFrame.round_trips:type_name -> carillon.v1.RoundTrips
+	145, // 91: carillon.v1.ClientFrame.mark_read:type_name -> carillon.v1.MarkReadRequest
+	89,  // 92: carillon.v1.ServerFrame.welcome:type_name -> carillon.v1.Welcome
+	94,  // 93: carillon.v1.ServerFrame.send_ack:type_name -> carillon.v1.SendAck
+	59,  // 94: carillon.v1.ServerFrame.inbox_entry:type_name -> carillon.v1.InboxEntry
+	95,  // 95: carillon.v1.ServerFrame.heartbeat_ack:type_name -> carillon.v1.HeartbeatAck
+	96,  // 96: carillon.v1.ServerFrame.resync:type_name -> carillon.v1.Resync
+	97,  // 97: carillon.v1.ServerFrame.disconnect:type_name -> carillon.v1.Disconnect
+	98,  // 98: carillon.v1.ServerFrame.error:type_name -> carillon.v1.RequestError
+	87,  // 99: carillon.v1.ServerFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
+	55,  // 100: carillon.v1.ServerFrame.timeline_message:type_name -> carillon.v1.Message
+	86,  // 101: carillon.v1.ServerFrame.timeline_head:type_name -> carillon.v1.TimelineHead
+	83,  // 102: carillon.v1.ServerFrame.watch_ack:type_name -> carillon.v1.WatchAck
+	85,  // 103: carillon.v1.ServerFrame.room_messages_skipped:type_name -> carillon.v1.RoomMessagesSkipped
+	194, // 104: carillon.v1.ServerFrame.presence:type_name -> carillon.v1.Presence
+	84,  // 105: carillon.v1.ServerFrame.messages_updated:type_name -> carillon.v1.MessagesUpdated
+	55,  // 106: carillon.v1.ServerFrame.live_message:type_name -> carillon.v1.Message
+	80,  // 107: carillon.v1.ServerFrame.mark_read_ack:type_name -> carillon.v1.MarkReadAck
+	64,  // 108: carillon.v1.WatchAck.conversations:type_name -> carillon.v1.Conversation
+	55,  // 109: carillon.v1.MessagesUpdated.messages:type_name -> carillon.v1.Message
+	88,  // 110: carillon.v1.EphemeralEvent.typing:type_name -> carillon.v1.Typing
+	36,  // 111: carillon.v1.EphemeralEvent.custom:type_name -> carillon.v1.Custom
+	93,  // 112: carillon.v1.Welcome.limits:type_name -> carillon.v1.Limits
+	90,  // 113: carillon.v1.Welcome.nodes:type_name -> carillon.v1.NodeAddress
+	92,  // 114: carillon.v1.RoundTrips.zones:type_name -> carillon.v1.RoundTrip
+	17,  // 115: carillon.v1.Resync.reason:type_name -> carillon.v1.Resync.Reason
+	18,  // 116: carillon.v1.Disconnect.reason:type_name -> carillon.v1.Disconnect.Reason
+	90,  // 117: carillon.v1.Disconnect.next_node:type_name -> carillon.v1.NodeAddress
+	249, // 118: carillon.v1.RequestError.metadata:type_name -> carillon.v1.RequestError.MetadataEntry
+	21,  // 119: carillon.v1.SendMessageRequest.content:type_name -> carillon.v1.Content
+	78,  // 120: carillon.v1.SendMessageRequest.expiry:type_name -> carillon.v1.Expiry
+	21,  // 121: carillon.v1.EditMessageRequest.content:type_name -> carillon.v1.Content
+	107, // 122: carillon.v1.ListEditsResponse.edits:type_name -> carillon.v1.Edit
+	21,  // 123: carillon.v1.Edit.content:type_name -> carillon.v1.Content
+	114, // 124: carillon.v1.ListReactionsResponse.users:type_name -> carillon.v1.ReactionUser
+	121, // 125: carillon.v1.ListPinsResponse.pins:type_name -> carillon.v1.Pin
+	55,  // 126: carillon.v1.Pin.message:type_name -> carillon.v1.Message
+	61,  // 127: carillon.v1.HideMessagesResponse.state:type_name -> carillon.v1.ConversationState
+	61,  // 128: carillon.v1.HideConversationResponse.state:type_name -> carillon.v1.ConversationState
+	128, // 129: carillon.v1.ListReceiptsResponse.receipts:type_name -> carillon.v1.Receipt
+	130, // 130: carillon.v1.ListMessagesRequest.seqs:type_name -> carillon.v1.Seqs
+	55,  // 131: carillon.v1.ListMessagesResponse.messages:type_name -> carillon.v1.Message
+	199, // 132: carillon.v1.ListMessagesResponse.profiles:type_name -> carillon.v1.Profile
+	59,  // 133: carillon.v1.SyncResponse.entries:type_name -> carillon.v1.InboxEntry
+	61,  // 134: carillon.v1.SyncResponse.large_groups:type_name -> carillon.v1.ConversationState
+	11,  // 135: carillon.v1.ListConversationsRequest.filter:type_name -> carillon.v1.ConversationFilter
+	0,   // 136: carillon.v1.ConversationSummary.kind:type_name -> carillon.v1.ConversationKind
+	199, // 137: carillon.v1.ConversationSummary.other_user:type_name -> carillon.v1.Profile
+	55,  // 138: carillon.v1.ConversationSummary.last_message:type_name -> carillon.v1.Message
+	199, // 139: carillon.v1.ConversationSummary.last_sender:type_name -> carillon.v1.Profile
+	61,  // 140: carillon.v1.ConversationSummary.state:type_name -> carillon.v1.ConversationState
+	199, // 141: carillon.v1.ConversationSummary.inviter:type_name -> carillon.v1.Profile
+	135, // 142: carillon.v1.ListConversationsResponse.conversations:type_name -> carillon.v1.ConversationSummary
+	139, // 143: carillon.v1.SearchConversationsResponse.conversations:type_name -> carillon.v1.ConversationMatch
+	64,  // 144: carillon.v1.ConversationMatch.conversation:type_name -> carillon.v1.Conversation
+	199, // 145: carillon.v1.ConversationMatch.other:type_name -> carillon.v1.Profile
+	12,  // 146: carillon.v1.SearchRequest.order:type_name -> carillon.v1.SearchOrder
+	142, // 147: carillon.v1.SearchResponse.hits:type_name -> carillon.v1.SearchHit
+	144, // 148: carillon.v1.SearchResponse.conversations:type_name -> carillon.v1.ConversationHits
+	55,  // 149: carillon.v1.SearchHit.message:type_name -> carillon.v1.Message
+	143, // 150: carillon.v1.SearchHit.ranges:type_name -> carillon.v1.TextRange
+	62,  // 151: carillon.v1.UpdateConversationStateRequest.notifications:type_name -> carillon.v1.NotificationSetting
+	63,  // 152: carillon.v1.UpdateConversationStateRequest.draft:type_name -> carillon.v1.Draft
+	61,  // 153: carillon.v1.UpdateConversationStateResponse.state:type_name -> carillon.v1.ConversationState
+	0,   // 154: carillon.v1.CreateConversationRequest.kind:type_name -> carillon.v1.ConversationKind
+	54,  // 155: carillon.v1.CreateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
+	64,  // 156: carillon.v1.CreateConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	64,  // 157: carillon.v1.GetConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	54,  // 158: carillon.v1.UpdateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
+	64,  // 159: carillon.v1.UpdateConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	2,   // 160: carillon.v1.UpdateMemberRequest.role:type_name -> carillon.v1.MemberRole
+	64,  // 161: carillon.v1.UpdateMemberResponse.conversation:type_name -> carillon.v1.Conversation
+	64,  // 162: carillon.v1.AddMembersResponse.conversation:type_name -> carillon.v1.Conversation
+	64,  // 163: carillon.v1.RemoveMembersResponse.conversation:type_name -> carillon.v1.Conversation
+	66,  // 164: carillon.v1.ListMembersResponse.members:type_name -> carillon.v1.Member
+	60,  // 165: carillon.v1.AddContactResponse.contact:type_name -> carillon.v1.Contact
+	60,  // 166: carillon.v1.DeleteContactResponse.contact:type_name -> carillon.v1.Contact
+	170, // 167: carillon.v1.UpdateContactRequest.tags:type_name -> carillon.v1.Tags
+	60,  // 168: carillon.v1.UpdateContactResponse.contact:type_name -> carillon.v1.Contact
+	9,   // 169: carillon.v1.BlockUserRequest.block_mode:type_name -> carillon.v1.BlockMode
+	60,  // 170: carillon.v1.BlockUserResponse.contact:type_name -> carillon.v1.Contact
+	60,  // 171: carillon.v1.UnblockUserResponse.contact:type_name -> carillon.v1.Contact
+	13,  // 172: carillon.v1.ListContactsRequest.filter:type_name -> carillon.v1.ContactFilter
+	60,  // 173: carillon.v1.ListContactsResponse.contacts:type_name -> carillon.v1.Contact
+	180, // 174: carillon.v1.ListDevicesResponse.devices:type_name -> carillon.v1.Device
+	187, // 175: carillon.v1.Device.push_target:type_name -> carillon.v1.PushTarget
+	184, // 176: carillon.v1.SetPushTargetRequest.apns:type_name -> carillon.v1.Apns
+	185, // 177: carillon.v1.SetPushTargetRequest.fcm:type_name -> carillon.v1.Fcm
+	14,  // 178: carillon.v1.PushTarget.transport:type_name -> carillon.v1.PushTransport
+	188, // 179: carillon.v1.PushTarget.last_result:type_name -> carillon.v1.PushResult
+	19,  // 180: carillon.v1.PushResult.outcome:type_name -> carillon.v1.PushResult.Outcome
+	20,  // 181: carillon.v1.Notification.kind:type_name -> carillon.v1.Notification.Kind
+	0,   // 182: carillon.v1.Notification.conversation_kind:type_name -> carillon.v1.ConversationKind
+	194, // 183: carillon.v1.GetPresenceResponse.presences:type_name -> carillon.v1.Presence
+	200, // 184: carillon.v1.UpdateProfileRequest.update:type_name -> carillon.v1.ProfileUpdate
+	199, // 185: carillon.v1.UpdateProfileResponse.profile:type_name -> carillon.v1.Profile
+	199, // 186: carillon.v1.GetProfilesResponse.profiles:type_name -> carillon.v1.Profile
+	201, // 187: carillon.v1.Profile.status:type_name -> carillon.v1.UserStatus
+	250, // 188: carillon.v1.Profile.attributes:type_name -> carillon.v1.Profile.AttributesEntry
+	201, // 189: carillon.v1.ProfileUpdate.status:type_name -> carillon.v1.UserStatus
+	251, // 190: carillon.v1.ProfileUpdate.attributes:type_name -> carillon.v1.ProfileUpdate.AttributesEntry
+	15,  // 191: carillon.v1.UserSettings.can_message:type_name -> carillon.v1.Who
+	15,  // 192: carillon.v1.UserSettings.can_add:type_name -> carillon.v1.Who
+	62,  // 193: carillon.v1.UserSettings.notifications:type_name -> carillon.v1.NotificationSetting
+	202, // 194: carillon.v1.UserSettings.quiet_hours:type_name -> carillon.v1.QuietHours
+	203, // 195: carillon.v1.GetSettingsResponse.settings:type_name -> carillon.v1.UserSettings
+	203, // 196: carillon.v1.UpdateSettingsRequest.update:type_name -> carillon.v1.UserSettings
+	203, // 197: carillon.v1.UpdateSettingsResponse.settings:type_name -> carillon.v1.UserSettings
+	64,  // 198: carillon.v1.JoinConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	212, // 199: carillon.v1.ListJoinRequestsResponse.requests:type_name -> carillon.v1.JoinRequest
+	217, // 200: carillon.v1.ListInvitationsResponse.invitations:type_name -> carillon.v1.Invitation
+	65,  // 201: carillon.v1.AssignSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	65,  // 202: carillon.v1.CloseSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	65,  // 203: carillon.v1.RateSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	1,   // 204: carillon.v1.ListSupportConversationsRequest.state:type_name -> carillon.v1.SupportState
+	230, // 205: carillon.v1.ListSupportConversationsResponse.conversations:type_name -> carillon.v1.SupportConversation
+	65,  // 206: carillon.v1.SupportConversation.support:type_name -> carillon.v1.SupportStatus
+	55,  // 207: carillon.v1.ListFeedResponse.messages:type_name -> carillon.v1.Message
+	21,  // 208: carillon.v1.ScheduleMessageRequest.content:type_name -> carillon.v1.Content
+	78,  // 209: carillon.v1.ScheduleMessageRequest.expiry:type_name -> carillon.v1.Expiry
+	237, // 210: carillon.v1.ListScheduledMessagesResponse.messages:type_name -> carillon.v1.ScheduledMessage
+	21,  // 211: carillon.v1.ScheduledMessage.content:type_name -> carillon.v1.Content
+	78,  // 212: carillon.v1.ScheduledMessage.expiry:type_name -> carillon.v1.Expiry
+	252, // 213: carillon.v1.CreateUploadResponse.headers:type_name -> carillon.v1.CreateUploadResponse.HeadersEntry
+	93,  // 214: carillon.v1.GetServerInfoResponse.limits:type_name -> carillon.v1.Limits
+	75,  // 215: carillon.v1.Chat.Connect:input_type -> carillon.v1.ClientFrame
+	99,  // 216: carillon.v1.Chat.SendMessage:input_type -> carillon.v1.SendMessageRequest
+	101, // 217: carillon.v1.Chat.EditMessage:input_type -> carillon.v1.EditMessageRequest
+	103, // 218: carillon.v1.Chat.DeleteMessage:input_type -> carillon.v1.DeleteMessageRequest
+	105, // 219: carillon.v1.Chat.ListEdits:input_type -> carillon.v1.ListEditsRequest
+	108, // 220: carillon.v1.Chat.AddReaction:input_type -> carillon.v1.AddReactionRequest
+	110, // 221: carillon.v1.Chat.DeleteReaction:input_type -> carillon.v1.DeleteReactionRequest
+	112, // 222: carillon.v1.Chat.ListReactions:input_type -> carillon.v1.ListReactionsRequest
+	115, // 223: carillon.v1.Chat.PinMessage:input_type -> carillon.v1.PinMessageRequest
+	117, // 224: carillon.v1.Chat.UnpinMessage:input_type -> carillon.v1.UnpinMessageRequest
+	119, // 225: carillon.v1.Chat.ListPins:input_type -> carillon.v1.ListPinsRequest
+	122, // 226: carillon.v1.Chat.HideMessages:input_type -> carillon.v1.HideMessagesRequest
+	124, // 227: carillon.v1.Chat.HideConversation:input_type -> carillon.v1.HideConversationRequest
+	126, // 228: carillon.v1.Chat.ListReceipts:input_type -> carillon.v1.ListReceiptsRequest
+	129, // 229: carillon.v1.Chat.ListMessages:input_type -> carillon.v1.ListMessagesRequest
+	140, // 230: carillon.v1.Chat.Search:input_type -> carillon.v1.SearchRequest
+	137, // 231: carillon.v1.Chat.SearchConversations:input_type -> carillon.v1.SearchConversationsRequest
+	132, // 232: carillon.v1.Chat.Sync:input_type -> carillon.v1.SyncRequest
+	134, // 233: carillon.v1.Chat.ListConversations:input_type -> carillon.v1.ListConversationsRequest
+	145, // 234: carillon.v1.Chat.MarkRead:input_type -> carillon.v1.MarkReadRequest
+	147, // 235: carillon.v1.Chat.UpdateConversationState:input_type -> carillon.v1.UpdateConversationStateRequest
+	149, // 236: carillon.v1.Chat.CreateConversation:input_type -> carillon.v1.CreateConversationRequest
+	151, // 237: carillon.v1.Chat.GetConversation:input_type -> carillon.v1.GetConversationRequest
+	153, // 238: carillon.v1.Chat.UpdateConversation:input_type -> carillon.v1.UpdateConversationRequest
+	155, // 239: carillon.v1.Chat.DeleteConversation:input_type -> carillon.v1.DeleteConversationRequest
+	159, // 240: carillon.v1.Chat.AddMembers:input_type -> carillon.v1.AddMembersRequest
+	161, // 241: carillon.v1.Chat.RemoveMembers:input_type -> carillon.v1.RemoveMembersRequest
+	157, // 242: carillon.v1.Chat.UpdateMember:input_type -> carillon.v1.UpdateMemberRequest
+	163, // 243: carillon.v1.Chat.ListMembers:input_type -> carillon.v1.ListMembersRequest
+	208, // 244: carillon.v1.Chat.JoinConversation:input_type -> carillon.v1.JoinConversationRequest
+	210, // 245: carillon.v1.Chat.ListJoinRequests:input_type -> carillon.v1.ListJoinRequestsRequest
+	213, // 246: carillon.v1.Chat.RejectJoinRequests:input_type -> carillon.v1.RejectJoinRequestsRequest
+	215, // 247: carillon.v1.Chat.ListInvitations:input_type -> carillon.v1.ListInvitationsRequest
+	218, // 248: carillon.v1.Chat.CreateInviteCode:input_type -> carillon.v1.CreateInviteCodeRequest
+	220, // 249: carillon.v1.Chat.DeleteInviteCode:input_type -> carillon.v1.DeleteInviteCodeRequest
+	222, // 250: carillon.v1.Chat.AssignSupportConversation:input_type -> carillon.v1.AssignSupportConversationRequest
+	224, // 251: carillon.v1.Chat.CloseSupportConversation:input_type -> carillon.v1.CloseSupportConversationRequest
+	226, // 252: carillon.v1.Chat.RateSupportConversation:input_type -> carillon.v1.RateSupportConversationRequest
+	228, // 253: carillon.v1.Chat.ListSupportConversations:input_type -> carillon.v1.ListSupportConversationsRequest
+	231, // 254: carillon.v1.Chat.ListFeed:input_type -> carillon.v1.ListFeedRequest
+	233, // 255: carillon.v1.Chat.ScheduleMessage:input_type -> carillon.v1.ScheduleMessageRequest
+	235, // 256: carillon.v1.Chat.ListScheduledMessages:input_type -> carillon.v1.ListScheduledMessagesRequest
+	238, // 257: carillon.v1.Chat.CancelScheduledMessage:input_type -> carillon.v1.CancelScheduledMessageRequest
+	165, // 258: carillon.v1.Chat.AddContact:input_type -> carillon.v1.AddContactRequest
+	167, // 259: carillon.v1.Chat.DeleteContact:input_type -> carillon.v1.DeleteContactRequest
+	169, // 260: carillon.v1.Chat.UpdateContact:input_type -> carillon.v1.UpdateContactRequest
+	172, // 261: carillon.v1.Chat.BlockUser:input_type -> carillon.v1.BlockUserRequest
+	174, // 262: carillon.v1.Chat.UnblockUser:input_type -> carillon.v1.UnblockUserRequest
+	176, // 263: carillon.v1.Chat.ListContacts:input_type -> carillon.v1.ListContactsRequest
+	178, // 264: carillon.v1.Chat.ListDevices:input_type -> carillon.v1.ListDevicesRequest
+	181, // 265: carillon.v1.Chat.DeleteDevice:input_type -> carillon.v1.DeleteDeviceRequest
+	183, // 266: carillon.v1.Chat.SetPushTarget:input_type -> carillon.v1.SetPushTargetRequest
+	192, // 267: carillon.v1.Chat.GetPresence:input_type -> carillon.v1.GetPresenceRequest
+	195, // 268: carillon.v1.Chat.UpdateProfile:input_type -> carillon.v1.UpdateProfileRequest
+	204, // 269: carillon.v1.Chat.GetSettings:input_type -> carillon.v1.GetSettingsRequest
+	206, // 270: carillon.v1.Chat.UpdateSettings:input_type -> carillon.v1.UpdateSettingsRequest
+	197, // 271: carillon.v1.Chat.GetProfiles:input_type -> carillon.v1.GetProfilesRequest
+	240, // 272: carillon.v1.Chat.CreateUpload:input_type -> carillon.v1.CreateUploadRequest
+	242, // 273: carillon.v1.Chat.GetMediaUrls:input_type -> carillon.v1.GetMediaUrlsRequest
+	244, // 274: carillon.v1.Chat.GetServerInfo:input_type -> carillon.v1.GetServerInfoRequest
+	82,  // 275: carillon.v1.Chat.Connect:output_type -> carillon.v1.ServerFrame
+	100, // 276: carillon.v1.Chat.SendMessage:output_type -> carillon.v1.SendMessageResponse
+	102, // 277: carillon.v1.Chat.EditMessage:output_type -> carillon.v1.EditMessageResponse
+	104, // 278: carillon.v1.Chat.DeleteMessage:output_type -> carillon.v1.DeleteMessageResponse
+	106, // 279: carillon.v1.Chat.ListEdits:output_type -> carillon.v1.ListEditsResponse
+	109, // 280: carillon.v1.Chat.AddReaction:output_type -> carillon.v1.AddReactionResponse
+	111, // 281: carillon.v1.Chat.DeleteReaction:output_type -> carillon.v1.DeleteReactionResponse
+	113, // 282: carillon.v1.Chat.ListReactions:output_type -> carillon.v1.ListReactionsResponse
+	116, // 283: carillon.v1.Chat.PinMessage:output_type -> carillon.v1.PinMessageResponse
+	118, // 284: carillon.v1.Chat.UnpinMessage:output_type -> carillon.v1.UnpinMessageResponse
+	120, // 285: carillon.v1.Chat.ListPins:output_type -> carillon.v1.ListPinsResponse
+	123, // 286: carillon.v1.Chat.HideMessages:output_type -> carillon.v1.HideMessagesResponse
+	125, // 287: carillon.v1.Chat.HideConversation:output_type -> carillon.v1.HideConversationResponse
+	127, // 288: carillon.v1.Chat.ListReceipts:output_type -> carillon.v1.ListReceiptsResponse
+	131, // 289: carillon.v1.Chat.ListMessages:output_type -> carillon.v1.ListMessagesResponse
+	141, // 290: carillon.v1.Chat.Search:output_type -> carillon.v1.SearchResponse
+	138, // 291: carillon.v1.Chat.SearchConversations:output_type -> carillon.v1.SearchConversationsResponse
+	133, // 292: carillon.v1.Chat.Sync:output_type -> carillon.v1.SyncResponse
+	136, // 293: carillon.v1.Chat.ListConversations:output_type -> carillon.v1.ListConversationsResponse
+	146, // 294: carillon.v1.Chat.MarkRead:output_type -> carillon.v1.MarkReadResponse
+	148, // 295: carillon.v1.Chat.UpdateConversationState:output_type -> carillon.v1.UpdateConversationStateResponse
+	150, // 296: carillon.v1.Chat.CreateConversation:output_type -> carillon.v1.CreateConversationResponse
+	152, // 297: carillon.v1.Chat.GetConversation:output_type -> carillon.v1.GetConversationResponse
+	154, // 298: carillon.v1.Chat.UpdateConversation:output_type -> carillon.v1.UpdateConversationResponse
+	156, // 299: carillon.v1.Chat.DeleteConversation:output_type -> carillon.v1.DeleteConversationResponse
+	160, // 300: carillon.v1.Chat.AddMembers:output_type -> carillon.v1.AddMembersResponse
+	162, // 301: carillon.v1.Chat.RemoveMembers:output_type -> carillon.v1.RemoveMembersResponse
+	158, // 302: carillon.v1.Chat.UpdateMember:output_type -> carillon.v1.UpdateMemberResponse
+	164, // 303: carillon.v1.Chat.ListMembers:output_type -> carillon.v1.ListMembersResponse
+	209, // 304: carillon.v1.Chat.JoinConversation:output_type -> carillon.v1.JoinConversationResponse
+	211, // 305: carillon.v1.Chat.ListJoinRequests:output_type -> carillon.v1.ListJoinRequestsResponse
+	214, // 306: carillon.v1.Chat.RejectJoinRequests:output_type -> carillon.v1.RejectJoinRequestsResponse
+	216, // 307: carillon.v1.Chat.ListInvitations:output_type -> carillon.v1.ListInvitationsResponse
+	219, // 308: carillon.v1.Chat.CreateInviteCode:output_type -> carillon.v1.CreateInviteCodeResponse
+	221, // 309: carillon.v1.Chat.DeleteInviteCode:output_type -> carillon.v1.DeleteInviteCodeResponse
+	223, // 310: carillon.v1.Chat.AssignSupportConversation:output_type -> carillon.v1.AssignSupportConversationResponse
+	225, // 311: carillon.v1.Chat.CloseSupportConversation:output_type -> carillon.v1.CloseSupportConversationResponse
+	227, // 312: carillon.v1.Chat.RateSupportConversation:output_type -> carillon.v1.RateSupportConversationResponse
+	229, // 313: carillon.v1.Chat.ListSupportConversations:output_type -> carillon.v1.ListSupportConversationsResponse
+	232, // 314: carillon.v1.Chat.ListFeed:output_type -> carillon.v1.ListFeedResponse
+	234, // 315: carillon.v1.Chat.ScheduleMessage:output_type -> carillon.v1.ScheduleMessageResponse
+	236, // 316: carillon.v1.Chat.ListScheduledMessages:output_type -> carillon.v1.ListScheduledMessagesResponse
+	239, // 317: carillon.v1.Chat.CancelScheduledMessage:output_type -> carillon.v1.CancelScheduledMessageResponse
+	166, // 318: carillon.v1.Chat.AddContact:output_type -> carillon.v1.AddContactResponse
+	168, // 319: carillon.v1.Chat.DeleteContact:output_type -> carillon.v1.DeleteContactResponse
+	171, // 320: carillon.v1.Chat.UpdateContact:output_type -> carillon.v1.UpdateContactResponse
+	173, // 321: carillon.v1.Chat.BlockUser:output_type -> carillon.v1.BlockUserResponse
+	175, // 322: carillon.v1.Chat.UnblockUser:output_type -> carillon.v1.UnblockUserResponse
+	177, // 323: carillon.v1.Chat.ListContacts:output_type -> carillon.v1.ListContactsResponse
+	179, // 324: carillon.v1.Chat.ListDevices:output_type -> carillon.v1.ListDevicesResponse
+	182, // 325: carillon.v1.Chat.DeleteDevice:output_type -> carillon.v1.DeleteDeviceResponse
+	186, // 326: carillon.v1.Chat.SetPushTarget:output_type -> carillon.v1.SetPushTargetResponse
+	193, // 327: carillon.v1.Chat.GetPresence:output_type -> carillon.v1.GetPresenceResponse
+	196, // 328: carillon.v1.Chat.UpdateProfile:output_type -> carillon.v1.UpdateProfileResponse
+	205, // 329: carillon.v1.Chat.GetSettings:output_type -> carillon.v1.GetSettingsResponse
+	207, // 330: carillon.v1.Chat.UpdateSettings:output_type -> carillon.v1.UpdateSettingsResponse
+	198, // 331: carillon.v1.Chat.GetProfiles:output_type -> carillon.v1.GetProfilesResponse
+	241, // 332: carillon.v1.Chat.CreateUpload:output_type -> carillon.v1.CreateUploadResponse
+	243, // 333: carillon.v1.Chat.GetMediaUrls:output_type -> carillon.v1.GetMediaUrlsResponse
+	245, // 334: carillon.v1.Chat.GetServerInfo:output_type -> carillon.v1.GetServerInfoResponse
+	275, // [275:335] is the sub-list for method output_type
+	215, // [215:275] is the sub-list for method input_type
+	215, // [215:215] is the sub-list for extension type_name
+	215, // [215:215] is the sub-list for extension extendee
+	0,   // [0:215] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_chat_proto_init() }
@@ -18154,6 +19302,7 @@ func file_carillon_v1_chat_proto_init() {
 		(*WebhookEvent_MessageRead)(nil),
 		(*WebhookEvent_PresenceChanged)(nil),
 		(*WebhookEvent_MessageAnnotated)(nil),
+		(*WebhookEvent_NotificationCreated)(nil),
 	}
 	file_carillon_v1_chat_proto_msgTypes[48].OneofWrappers = []any{
 		(*AnnotationChange_ReactionAdded)(nil),
@@ -18164,6 +19313,7 @@ func file_carillon_v1_chat_proto_init() {
 		(*ClientFrame_Hello)(nil),
 		(*ClientFrame_Send)(nil),
 		(*ClientFrame_Watch)(nil),
+		(*ClientFrame_Activity)(nil),
 		(*ClientFrame_EphemeralEvent)(nil),
 		(*ClientFrame_CursorAck)(nil),
 		(*ClientFrame_Heartbeat)(nil),
@@ -18213,15 +19363,26 @@ func file_carillon_v1_chat_proto_init() {
 		(*UpdateMemberRequest_MuteSeconds)(nil),
 	}
 	file_carillon_v1_chat_proto_msgTypes[148].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[170].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[173].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[162].OneofWrappers = []any{
+		(*SetPushTargetRequest_Apns)(nil),
+		(*SetPushTargetRequest_Fcm)(nil),
+		(*SetPushTargetRequest_WebPushUrl)(nil),
+		(*SetPushTargetRequest_WebhookToken)(nil),
+	}
+	file_carillon_v1_chat_proto_msgTypes[164].OneofWrappers = []any{
+		(*Fcm_Fid)(nil),
+		(*Fcm_Token)(nil),
+	}
+	file_carillon_v1_chat_proto_msgTypes[169].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[179].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[182].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_chat_proto_rawDesc), len(file_carillon_v1_chat_proto_rawDesc)),
-			NumEnums:      18,
-			NumMessages:   223,
+			NumEnums:      21,
+			NumMessages:   232,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -98,6 +98,7 @@ const (
 	Chat_ListContacts_FullMethodName              = "/carillon.v1.Chat/ListContacts"
 	Chat_ListDevices_FullMethodName               = "/carillon.v1.Chat/ListDevices"
 	Chat_DeleteDevice_FullMethodName              = "/carillon.v1.Chat/DeleteDevice"
+	Chat_SetPushTarget_FullMethodName             = "/carillon.v1.Chat/SetPushTarget"
 	Chat_GetPresence_FullMethodName               = "/carillon.v1.Chat/GetPresence"
 	Chat_UpdateProfile_FullMethodName             = "/carillon.v1.Chat/UpdateProfile"
 	Chat_GetSettings_FullMethodName               = "/carillon.v1.Chat/GetSettings"
@@ -244,6 +245,10 @@ type ChatClient interface {
 	ListDevices(ctx context.Context, in *ListDevicesRequest, opts ...grpc.CallOption) (*ListDevicesResponse, error)
 	// Deletes the record of one of the caller's devices, and ends its stream on any node.
 	DeleteDevice(ctx context.Context, in *DeleteDeviceRequest, opts ...grpc.CallOption) (*DeleteDeviceResponse, error)
+	// Sets or deletes the push target of one of the caller's devices: where its notifications go. A
+	// token or URL has one owner, so the call deletes any other target that has it. Needs the feature
+	// `push`.
+	SetPushTarget(ctx context.Context, in *SetPushTargetRequest, opts ...grpc.CallOption) (*SetPushTargetResponse, error)
 	// Returns which users are online, and when the others were last seen.
 	GetPresence(ctx context.Context, in *GetPresenceRequest, opts ...grpc.CallOption) (*GetPresenceResponse, error)
 	// Changes the caller's profile.
@@ -783,6 +788,16 @@ func (c *chatClient) DeleteDevice(ctx context.Context, in *DeleteDeviceRequest, 
 	return out, nil
 }
 
+func (c *chatClient) SetPushTarget(ctx context.Context, in *SetPushTargetRequest, opts ...grpc.CallOption) (*SetPushTargetResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetPushTargetResponse)
+	err := c.cc.Invoke(ctx, Chat_SetPushTarget_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *chatClient) GetPresence(ctx context.Context, in *GetPresenceRequest, opts ...grpc.CallOption) (*GetPresenceResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetPresenceResponse)
@@ -999,6 +1014,10 @@ type ChatServer interface {
 	ListDevices(context.Context, *ListDevicesRequest) (*ListDevicesResponse, error)
 	// Deletes the record of one of the caller's devices, and ends its stream on any node.
 	DeleteDevice(context.Context, *DeleteDeviceRequest) (*DeleteDeviceResponse, error)
+	// Sets or deletes the push target of one of the caller's devices: where its notifications go. A
+	// token or URL has one owner, so the call deletes any other target that has it. Needs the feature
+	// `push`.
+	SetPushTarget(context.Context, *SetPushTargetRequest) (*SetPushTargetResponse, error)
 	// Returns which users are online, and when the others were last seen.
 	GetPresence(context.Context, *GetPresenceRequest) (*GetPresenceResponse, error)
 	// Changes the caller's profile.
@@ -1177,6 +1196,9 @@ func (UnimplementedChatServer) ListDevices(context.Context, *ListDevicesRequest)
 }
 func (UnimplementedChatServer) DeleteDevice(context.Context, *DeleteDeviceRequest) (*DeleteDeviceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteDevice not implemented")
+}
+func (UnimplementedChatServer) SetPushTarget(context.Context, *SetPushTargetRequest) (*SetPushTargetResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetPushTarget not implemented")
 }
 func (UnimplementedChatServer) GetPresence(context.Context, *GetPresenceRequest) (*GetPresenceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetPresence not implemented")
@@ -2130,6 +2152,24 @@ func _Chat_DeleteDevice_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Chat_SetPushTarget_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetPushTargetRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ChatServer).SetPushTarget(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Chat_SetPushTarget_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ChatServer).SetPushTarget(ctx, req.(*SetPushTargetRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Chat_GetPresence_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetPresenceRequest)
 	if err := dec(in); err != nil {
@@ -2480,6 +2520,10 @@ var Chat_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteDevice",
 			Handler:    _Chat_DeleteDevice_Handler,
+		},
+		{
+			MethodName: "SetPushTarget",
+			Handler:    _Chat_SetPushTarget_Handler,
 		},
 		{
 			MethodName: "GetPresence",
