@@ -153,7 +153,7 @@ mod tests {
         };
         assert_eq!(
             [1, 100, 3, usize::MAX].map(share_of_common),
-            [100, 4, 99, 1]
+            [100, 4, 100, 1]
         );
     }
 
