@@ -190,7 +190,6 @@ impl Window {
         span: Span,
         history: &History<'_>,
     ) -> Result<Option<Page>> {
-        let old_to = range.to;
         if !self.follows {
             let found = history.seqs(range.to + 1, span.to, Order::OldestFirst, self.newer + 1)?;
             // The range ends before the first message that it does not take.
@@ -201,12 +200,10 @@ impl Window {
         if self.follows {
             (range.to, self.newer) = (span.to, 0);
         }
-        if range.to != old_to {
-            let kept =
-                history.seqs(range.from, range.to, Order::NewestFirst, self.items_max + 1)?;
-            if let Some(dropped) = kept.get(self.items_max) {
-                (range.from, self.older) = (dropped + 1, 0);
-            }
+        // Also an unchanged range can gain a message, from a page that arrives late.
+        let kept = history.seqs(range.from, range.to, Order::NewestFirst, self.items_max + 1)?;
+        if let Some(dropped) = kept.get(self.items_max) {
+            (range.from, self.older) = (dropped + 1, 0);
         }
         Ok(match history.last_seq.saturating_sub(span.to) {
             0 => None,
