@@ -46,6 +46,7 @@ async fn unusable_push_target_is_rejected_and_not_stored() -> Result<()> {
             changed(|one| one.public_key = vec![4_u8; 65].into()),
         ),
         ("auth_secret", changed(|one| one.auth_secret.truncate(15))),
+        ("transport", changed(|one| one.transport = None)),
     ];
     for (field, request) in invalid {
         let outcome = chat.set_push_target(rpc::as_user(&alice, request)).await;
@@ -62,8 +63,11 @@ async fn unusable_push_target_is_rejected_and_not_stored() -> Result<()> {
         let outcome = chat.set_push_target(request).await;
         rpc::assert_rejected(outcome, Code::FailedPrecondition, "PUSH_NOT_CONFIGURED");
     }
-    let deletion = rpc::as_user(&alice, changed(|one| one.transport = None));
-    chat.set_push_target(deletion).await?;
+    let deletion = v1::SetPushTargetRequest {
+        device_id: "phone".to_owned(),
+        ..Default::default()
+    };
+    chat.set_push_target(rpc::as_user(&alice, deletion)).await?;
     let request = rpc::as_user(&alice, v1::ListDevicesRequest {});
     assert_eq!(chat.list_devices(request).await?.get_ref().devices, []);
 

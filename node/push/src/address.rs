@@ -4,8 +4,9 @@
 use std::net::IpAddr;
 use std::sync::LazyLock;
 
-use carillon_config::push::{AllowedHosts, Cidr, is_host_name};
+use carillon_config::push::{AllowedHosts, Cidr};
 use http::Uri;
+use rustls::pki_types::DnsName;
 
 /// Maximum length of a Web Push URL, in bytes.
 const URL_BYTES_MAX: usize = 2_048;
@@ -55,8 +56,9 @@ pub fn is_allowed(address: IpAddr, allowed: &AllowedHosts) -> bool {
     allowed.has_address(address) || !PRIVATE.iter().any(|range| range.contains(address))
 }
 
-/// Parses a Web Push URL. The error says what is wrong with it. The client checks the addresses of
-/// a host name when it connects.
+/// Parses a Web Push URL into its canonical form: scheme and host in lower case, and no trailing
+/// dot, default port or fragment. The error says what is wrong with it. The client checks the
+/// addresses of a host name when it connects.
 pub fn parse_url(url: &str, allowed: &AllowedHosts) -> Result<Uri, &'static str> {
     const MALFORMED: &str = "must have the form https://HOST/PATH";
     if url.len() > URL_BYTES_MAX {
@@ -72,20 +74,48 @@ pub fn parse_url(url: &str, allowed: &AllowedHosts) -> Result<Uri, &'static str>
     if !url.is_ascii() || !has_only_host_and_port {
         return Err(MALFORMED);
     }
+    let host = canonical_host(host, allowed)?;
+    let (scheme, default_port) = match uri.scheme_str() {
+        Some("https") => ("https", 443),
+        Some("http") if allowed.has_host(&host) => ("http", 80),
+        _ => {
+            return Err(
+                "must begin with https://, unless its host is in push.allowed_private_hosts",
+            );
+        }
+    };
+    let port = authority.port_u16().filter(|port| *port != default_port);
+    let port = port.map(|port| format!(":{port}")).unwrap_or_default();
+    let query = uri
+        .query()
+        .map(|query| format!("?{query}"))
+        .unwrap_or_default();
+    let canonical = format!("{scheme}://{host}{port}{}{query}", uri.path());
+    canonical.parse().map_err(|_| MALFORMED)
+}
+
+/// Checks a host, and returns its one spelling.
+fn canonical_host(host: &str, allowed: &AllowedHosts) -> Result<String, &'static str> {
+    let host = host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase();
     match host.trim_matches(['[', ']']).parse::<IpAddr>() {
         Ok(address) if !is_allowed(address, allowed) => {
-            return Err("has a private address that is not in push.allowed_private_hosts");
+            Err("has a private address that is not in push.allowed_private_hosts")
         }
-        Err(_) if !is_host_name(host) => return Err(MALFORMED),
-        _ => {}
+        Ok(IpAddr::V4(address)) => Ok(address.to_string()),
+        Ok(IpAddr::V6(address)) => Ok(format!("[{address}]")),
+        Err(_) if is_dns_name(&host) => Ok(host),
+        Err(_) => Err("must have a valid DNS name or IP address as its host"),
     }
-    let is_encrypted = uri.scheme_str() == Some("https");
-    let may_be_plain = uri.scheme_str() == Some("http") && allowed.has_host(host);
-    if is_encrypted || may_be_plain {
-        Ok(uri)
-    } else {
-        Err("must begin with https://, unless its host is in push.allowed_private_hosts")
-    }
+}
+
+/// Whether TLS accepts a lowercase name, and no resolver reads it as a number, such as `0x0a000001`.
+fn is_dns_name(host: &str) -> bool {
+    let last = host.rsplit('.').next().unwrap_or_default();
+    let is_number = match last.strip_prefix("0x") {
+        Some(digits) => digits.bytes().all(|byte| byte.is_ascii_hexdigit()),
+        None => last.bytes().all(|byte| byte.is_ascii_digit()),
+    };
+    !is_number && DnsName::try_from(host).is_ok()
 }
 
 /// Whether the answers of a URL's host say something about the cluster's key. Any other host may
@@ -154,6 +184,16 @@ mod tests {
         ] {
             assert_eq!(origin(&parse_url(url, &allowed).expect(url)), expected);
         }
+        for (url, expected) in [
+            ("HTTP://10.1.2.3:81/Case#x", "http://10.1.2.3:81/Case"),
+            (
+                "http://NTFY.:80/a/../%2f?B=%2F",
+                "http://ntfy/a/../%2f?B=%2F",
+            ),
+            ("https://[2606:4700:0::A]:443/a", "https://[2606:4700::a]/a"),
+        ] {
+            assert_eq!(parse_url(url, &allowed).expect(url).to_string(), expected);
+        }
         let long = format!("https://example.com/{}", "a".repeat(URL_BYTES_MAX));
         for url in [
             "",
@@ -165,6 +205,13 @@ mod tests {
             "https://example.com:99999/a",
             "https://127.0.0.1/a",
             "https://0.0.0.0/a",
+            "https://127.0.0.1./a",
+            "https://0x0a000001/",
+            "https://167772161/",
+            "https://012.0.0.1/",
+            "https://10.0X1/",
+            "https://a..example.com/",
+            "https://example.com../",
             "https://10.2.0.1/a",
             "https://169.254.169.254/a",
             "https://[127.0.0.1]/a",

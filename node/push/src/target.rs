@@ -151,7 +151,7 @@ fn parse_address(transport: &Transport, allowed: &AllowedHosts) -> Result<Addres
             None => Err(invalid("fcm", "must have a fid or a token")),
         },
         Transport::WebPushUrl(url) => match address::parse_url(url, allowed) {
-            Ok(_) => checked("web_push_url", url).map(Address::WebPush),
+            Ok(uri) => checked("web_push_url", &uri.to_string()).map(Address::WebPush),
             Err(problem) => Err(invalid("web_push_url", problem)),
         },
         Transport::WebhookToken(token) => checked("webhook_token", token).map(Address::Webhook),

@@ -95,9 +95,9 @@ fn main() -> anyhow::Result<ExitCode> {
         let config = Config::load(&arguments.config, mode)?;
         carillon_base::security::Security::load(&config)?;
         // An unusable `ca_file` stops a node, so it must stop a rollout before that.
-        if let Some(push) = &config.push {
-            carillon_push::Providers::load(push, None).context("configuration section [push]")?;
-        }
+        let load = |push| carillon_push::Providers::load(push, None);
+        let providers = config.push.as_ref().map(load).transpose();
+        let providers = providers.context("configuration section [push]")?;
         let condition = match config.validate_new_cluster() {
             Ok(()) => String::new(),
             Err(error) if existing_cluster.is_none() && is_new_data_dir(&config) => {
@@ -112,6 +112,13 @@ fn main() -> anyhow::Result<ExitCode> {
         if arguments.check_restore {
             check_restore(&config, arguments.disk_bytes)?;
         }
+        // Last, so that the log of a failed check has only its error.
+        for problem in providers.iter().flat_map(|providers| providers.problems()) {
+            stderr::print(format!(
+                "warning: {problem}; notifications that need this key wait until it is usable"
+            ));
+        }
+        stderr::flush();
         println!("{} is valid{condition}", arguments.config.display());
         return Ok(ExitCode::SUCCESS);
     }

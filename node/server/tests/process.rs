@@ -127,8 +127,14 @@ fn check_rejects_too_few_peers_only_for_a_new_cluster() {
     let error = String::from_utf8_lossy(&new.stderr);
     assert!(error.contains("replication_factor: is 3"), "{new:?}");
     fs::create_dir_all(machine.directory.path().join("data/state")).unwrap();
+    // An unusable push key is only a warning.
+    let file = machine.directory.path().join("node.toml");
+    let push = "\n[push.web]\nkey_file = 'missing.pem'\nsubject = 'mailto:ops@example.com'\n";
+    fs::write(&file, fs::read_to_string(&file).unwrap() + push).unwrap();
     let existing = check();
     assert!(existing.status.success(), "{existing:?}");
+    let said = String::from_utf8_lossy(&existing.stderr);
+    assert!(said.contains("warning: the Web Push key"), "{existing:?}");
 }
 
 #[test]

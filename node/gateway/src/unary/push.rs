@@ -27,7 +27,14 @@ impl Call {
                 let providers = self.gateway.providers()?;
                 providers.validate(&request).map_err(target_failure)?
             }
-            None => None,
+            None if request.public_key.is_empty() && request.auth_secret.is_empty() => None,
+            None => {
+                return Err(target_failure(TargetError::Invalid {
+                    field: "transport",
+                    problem: "is missing; set apns, fcm, web_push_url or webhook_token, or omit \
+                              public_key and auth_secret to delete the target",
+                }));
+            }
         };
         if let Some(destination) = destination {
             work::prepay(PUSH_TARGET_PRICE)?;

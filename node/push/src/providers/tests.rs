@@ -162,14 +162,13 @@ async fn answers_for_single_targets_do_not_pause_their_host() {
 #[tokio::test]
 async fn name_of_a_private_address_gets_no_connection() {
     let providers = providers("127.0.0.2");
-    let causes = [
-        ("localhost", "allowed_private_hosts"),
-        ("0x7f000001", "invalid dns name"),
-    ];
-    for (host, cause) in causes {
-        let target = web_target(&providers, format!("https://{host}:1/a"));
-        let result = send(&providers, "eve", &target).await;
-        assert_eq!(result.outcome, Outcome::Unavailable { retry_after_ms: 0 });
-        assert!(result.message.as_str().contains(cause), "{result:?}");
-    }
+    let target = web_target(&providers, "HTTPS://LocalHost.:1/a#b".to_owned());
+    let canonical = web_target(&providers, "https://localhost:1/a".to_owned());
+    assert_eq!(target.destination, canonical.destination);
+    let result = send(&providers, "eve", &target).await;
+    assert_eq!(result.outcome, Outcome::Unavailable { retry_after_ms: 0 });
+    let message = result.message.as_str();
+    assert!(message.contains("allowed_private_hosts"), "{result:?}");
+    let numeric = request(Transport::WebPushUrl("https://0x7f000001:1/a".to_owned()));
+    assert!(providers.validate(&numeric).is_err());
 }

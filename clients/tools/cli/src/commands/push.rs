@@ -1,8 +1,9 @@
 //! `carillon push`: lists and tests push targets, and sends notifications.
 
 use anyhow::Context as _;
-use carillon_client::BackendClient;
-use carillon_client::proto::{self as v1, push_result::Outcome};
+use carillon_client::proto::{self as v1, push_result::Outcome, user::Restriction};
+use carillon_client::{BackendClient, ClientError};
+use carillon_proto::errors::Reason;
 use carillon_proto::json::to_value;
 use carillon_proto::limits::NOTIFIED_USERS_MAX;
 use clap::{Args, Subcommand};
@@ -10,9 +11,14 @@ use serde_json::json;
 
 use crate::arguments::{Cluster, Output};
 use crate::commands::api;
-use crate::failure::advised;
+use crate::failure::{advised, because};
 use crate::format::{format_time, printable};
 use crate::output;
+
+/// The causes of a missing target, and what to do.
+const NO_TARGET_ADVICE: &str = "allow notifications in the web chat, or call setPushTarget in your \
+    app; see docs/start/notifications.md. An earlier target is deleted if its provider reports it \
+    as unregistered, if another user registers the same address, or if the user signs out";
 
 /// Subcommands of `carillon push`.
 #[derive(Debug, Subcommand)]
@@ -56,27 +62,74 @@ pub struct SendArguments {
 
 pub async fn run(command: PushCommand, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
     match command {
-        PushCommand::List(UserArguments { user }) => {
-            let client = api(cluster, &user)?;
-            let listed = client.call(v1::ListDevicesRequest {}).await;
-            let listed = listed.with_context(|| format!("cannot list the devices of {user}"))?;
-            output::result(output, &table(&listed.devices), &to_value(&listed))
-        }
+        PushCommand::List(UserArguments { user }) => list(&user, cluster, output).await,
         PushCommand::Test(UserArguments { user }) => test(&user, cluster, output).await,
         PushCommand::Send(arguments) => send(arguments, cluster, output).await,
     }
 }
 
+async fn list(user: &str, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
+    let client = api(cluster, user)?;
+    let listed = client.call(v1::ListDevicesRequest {}).await;
+    let listed = listed.map_err(|error| list_failure(user, error))?;
+    output::result(output, &table(&listed.devices), &to_value(&listed))?;
+    let has_target = listed.devices.iter().any(|one| one.push_target.is_some());
+    if !has_target && matches!(output, Output::Table) {
+        output::note(&format!("{user} has no push target: {NO_TARGET_ADVICE}"))?;
+    }
+    Ok(())
+}
+
+fn list_failure(user: &str, error: ClientError) -> anyhow::Error {
+    let (message, advice) = match error.reason() {
+        Some(reason) if reason == Reason::Banned.name() => banned(user),
+        Some(reason) if reason == Reason::UserDeleted.name() => deleted(user),
+        _ => {
+            return anyhow::Error::new(error).context(format!("cannot list the devices of {user}"));
+        }
+    };
+    because(error, message, advice)
+}
+
+/// The message and the advice for a banned user.
+fn banned(user: &str) -> (String, String) {
+    (
+        format!("{user} is banned, so their notifications are paused"),
+        format!("wait until the ban ends, or run: carillon user reactivate {user}"),
+    )
+}
+
+/// The message and the advice for a deleted user.
+fn deleted(user: &str) -> (String, String) {
+    (
+        format!("{user} is deleted, so their notifications are paused and their targets are gone"),
+        format!("run `carillon user reactivate {user}`; then the app must set its target again"),
+    )
+}
+
+/// Fails for a user who gets no notifications, whatever the providers answer.
+async fn require_unrestricted(server: &BackendClient, user: &str) -> anyhow::Result<()> {
+    let user_ids = vec![user.to_owned()];
+    let found = server.call(v1::GetUsersRequest { user_ids }).await;
+    let found = found.with_context(|| format!("cannot test the push targets of {user}"))?;
+    let (message, advice) = match found.users.into_iter().find_map(|one| one.restriction) {
+        Some(Restriction::Ban(_)) => banned(user),
+        Some(Restriction::DeletedAtMs(_)) => deleted(user),
+        None => return Ok(()),
+    };
+    Err(advised(message, advice))
+}
+
 async fn test(user: &str, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
     let server = BackendClient::new(&cluster.endpoints, cluster.credentials()?)?;
+    require_unrestricted(&server, user).await?;
     let devices = server.test_push_targets(user).await;
     let devices = devices.with_context(|| format!("cannot test the push targets of {user}"))?;
     let count = devices.len();
     if count == 0 {
         return Err(advised(
             format!("{user} has no push target"),
-            "allow notifications in the web chat, or call setPushTarget in your app; \
-             see docs/start/notifications.md",
+            NO_TARGET_ADVICE,
         ));
     }
     let failed = devices.iter().filter(|one| !is_accepted(one)).count();

@@ -55,6 +55,7 @@ pub fn test_shows_the_answer_of_the_provider(place: &Place) {
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     let error = place.rejected(&test);
     assert!(error.contains("pia has no push target"), "{error}");
+    assert!(error.contains("another user registers"), "{error}");
 
     // A target that its device deletes gets nothing either.
     place.call("pia", "SetPushTarget", &target);
@@ -62,4 +63,12 @@ pub fn test_shows_the_answer_of_the_provider(place: &Place) {
     assert_eq!(place.rejected(&test), error);
     let sent = place.ask(&["push", "send", "--user", "pia", "--id", "sale", "Sale"]);
     assert_eq!(sent["notification_id"], "sale");
+
+    place.ask(&["user", "ban", "pia"]);
+    for command in ["list", "test"] {
+        let error = place.rejected(&["push", command, "--user", "pia"]);
+        assert!(error.contains("notifications are paused"), "{error}");
+        assert!(error.contains("carillon user reactivate pia"), "{error}");
+    }
+    place.ask(&["user", "reactivate", "pia"]);
 }
