@@ -1,10 +1,9 @@
 //! The handle of a chat. `carillon_sdk::Chat` documents the calls.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_sdk as sdk;
-use tokio::runtime::{Builder, Runtime};
 
 use crate::error::{HandleError, Result};
 use crate::incoming::IncomingHandle;
@@ -12,21 +11,10 @@ use crate::input::{ChatOptions, unsigned};
 use crate::list::ListHandle;
 use crate::model::{SearchPage, Unsent};
 use crate::push::{PushStatus, PushTarget};
+use crate::runtime::RUNTIME;
 use crate::timeline::TimelineHandle;
 use crate::token::{self, TokenRequests};
 use crate::updates::{PresenceHandle, StatusUpdates};
-
-/// The runtime only waits for the network: each chat has its own thread for the store.
-const NETWORK_THREADS: usize = 1;
-
-/// All chats of the process share it.
-static RUNTIME: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
-    Builder::new_multi_thread()
-        .worker_threads(NETWORK_THREADS)
-        .thread_name("carillon-network")
-        .enable_all()
-        .build()
-});
 
 #[derive(uniffi::Object)]
 pub struct ChatHandle {

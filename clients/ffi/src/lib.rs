@@ -17,6 +17,7 @@ mod input;
 mod list;
 mod model;
 mod push;
+mod runtime;
 mod timeline;
 mod token;
 mod updates;
