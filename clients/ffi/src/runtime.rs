@@ -32,22 +32,3 @@ fn block_sigpipe() {
         libc::pthread_sigmask(libc::SIG_BLOCK, signals.as_ptr(), std::ptr::null_mut());
     }
 }
-
-#[cfg(all(test, unix))]
-mod tests {
-    use super::*;
-
-    #[test]
-    #[expect(unsafe_code, reason = "the standard library has no signals")]
-    fn broken_connection_does_not_kill_an_app_with_the_default_handler() {
-        let runtime = RUNTIME.as_ref().expect("a runtime");
-        // SAFETY: the calls take no pointers, and this program has no other use for the signal.
-        let write = runtime.spawn(async {
-            unsafe {
-                libc::signal(libc::SIGPIPE, libc::SIG_DFL);
-                libc::raise(libc::SIGPIPE)
-            }
-        });
-        assert_eq!(runtime.block_on(write).expect("no panic"), 0);
-    }
-}

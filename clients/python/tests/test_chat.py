@@ -6,6 +6,7 @@ import gc
 import json
 import os
 import re
+import signal
 import subprocess
 import sys
 import tempfile
@@ -207,6 +208,17 @@ class ChatTest(unittest.IsolatedAsyncioTestCase):
                 with contextlib.suppress(ChatError):
                     await self.open(self.ann)
                     break
+
+    @unittest.skipUnless(sys.platform == "linux", "reads /proc")
+    async def test_broken_connection_cannot_kill_the_app_with_a_signal(self) -> None:
+        # Python ignores SIGPIPE, but a Swift program with the same library does not.
+        chat = await self.open(self.ann)
+        await until(chat.status_updates(), lambda now: now.state is ConnectionState.ONLINE)
+        threads = [path.read_text() for path in Path("/proc/self/task").glob("*/status")]
+        masks = re.findall(r"Name:\tcarillon-net(?s:.*?)SigBlk:\t(\w+)", "".join(threads))
+        self.assertTrue(masks)
+        for mask in masks:
+            self.assertTrue(int(mask, 16) & 1 << (signal.SIGPIPE - 1))
 
     async def test_incoming_has_what_a_large_group_got_since_the_user_joined(self) -> None:
         owner = await self.open(self.ann)
