@@ -9,6 +9,7 @@ nav:
       - start/first-steps.md
       - start/concepts.md
       - start/tutorial.md
+      - start/notifications.md
   - Chat:
       - chat/README.md
       - chat/ids.md
@@ -39,6 +40,7 @@ nav:
           - chat/contacts.md
           - chat/consent.md
           - chat/devices.md
+          - chat/push.md
   - SDKs:
       - sdks/README.md
       - sdks/typescript.md
@@ -78,6 +80,7 @@ nav:
           - operate/proxies.md
           - operate/connections.md
           - operate/cold-tier.md
+          - operate/push.md
           - operate/multiple-sites.md
       - Security:
           - operate/security/README.md
@@ -128,6 +131,7 @@ nav:
           - kubernetes/create-cluster.md
           - kubernetes/expose.md
           - kubernetes/uploads-and-search.md
+          - kubernetes/push.md
           - kubernetes/pods.md
       - Run a cluster:
           - kubernetes/commands.md

@@ -12,9 +12,12 @@
 
 mod chat;
 mod error;
+mod incoming;
 mod input;
 mod list;
 mod model;
+mod push;
+mod runtime;
 mod timeline;
 mod token;
 mod updates;

@@ -59,9 +59,11 @@ use carillon_gateway::limits::Limits;
 use carillon_gateway::{Features, Gateway, GatewayMetrics, GatewayOptions};
 use carillon_jobs::JobContext;
 use carillon_jobs::backup::{Archive, run_log_archiver, run_roles};
+use carillon_jobs::notifications::{NotificationContext, NotificationMetrics, Notifications};
 use carillon_jobs::webhooks::{WebhookMetrics, Webhooks};
 use carillon_peer::Peers;
 use carillon_proto::admin::PlacementSummary;
+use carillon_push::Providers;
 use carillon_raft::{Group, GroupRegistry, LINK_BUFFER_BYTES_DEFAULT, Links};
 use carillon_routing::calls::PeerCalls;
 use carillon_routing::cluster::Cluster;
@@ -74,7 +76,7 @@ use carillon_services::media::Media;
 use carillon_services::search::Search;
 use carillon_shard::Services;
 use carillon_shard::conversation_list_cache::ConversationListCache;
-use carillon_shard::events::ShardObserver;
+use carillon_shard::events::{Observers, ShardObserver};
 use carillon_shard::fanout::Fanout;
 use carillon_shard::flush::{self, Flusher, NodeLog};
 use carillon_shard::proposal_batcher::ProposalBatcher;
@@ -113,6 +115,8 @@ pub struct Node {
     services: Services,
     gateway: Arc<Gateway>,
     webhooks: Option<Arc<Webhooks>>,
+    providers: Option<Arc<Providers>>,
+    notifications: Option<Arc<Notifications>>,
     identity: Arc<Identity>,
     watermarks: Arc<Watermarks>,
     security: Arc<Security>,
@@ -161,6 +165,8 @@ carillon_base::shareable! {
         services,
         gateway,
         webhooks,
+        providers,
+        notifications,
         identity,
         watermarks,
         security,
@@ -409,6 +415,11 @@ impl Node {
         let media = config.media.as_ref();
         let media = media.map(|media| Media::open(media, config.listen.http, &mut metrics));
         let media = media.transpose().context("configuration section [media]")?;
+        let push = config.push.as_ref();
+        let providers = push.map(|push| Providers::load(push, config.webhooks.as_ref()));
+        let providers = providers
+            .transpose()
+            .context("configuration section [push]")?;
         let gateway = Gateway::new(GatewayOptions {
             node_id: config.node(),
             limits: limits(&config)?,
@@ -424,6 +435,7 @@ impl Node {
             transient_events,
             media: media.clone(),
             scheduler: scheduler(&config),
+            providers: providers.clone(),
         });
         let cold = config.cold.as_ref();
         let cold = cold.map(|cold| {
@@ -453,15 +465,33 @@ impl Node {
             ),
             None => None,
         };
-        let observer = webhooks
-            .clone()
-            .map(|webhooks| webhooks as Arc<dyn ShardObserver>);
+        let notifications = push.zip(providers.clone()).map(|(push, providers)| {
+            let context = NotificationContext {
+                providers,
+                replicas: replicas.clone(),
+                router: router.clone(),
+                cluster: cluster.clone(),
+                calls: calls.clone(),
+                sessions: gateway.live(),
+                metrics: NotificationMetrics::register(&mut metrics),
+            };
+            Notifications::new(push, context)
+        });
+        let observers = [
+            webhooks
+                .clone()
+                .map(|worker| worker as Arc<dyn ShardObserver>),
+            notifications
+                .clone()
+                .map(|worker| worker as Arc<dyn ShardObserver>),
+        ];
+        let observers: Observers = observers.into_iter().flatten().collect();
         let fanout = Fanout::new(
             config.raft.deferral_interval,
             cluster.clone(),
             router.clone(),
             replicas.clone(),
-            observer.clone(),
+            observers.clone(),
         );
         let timers = Timers::new(router.clone(), config.clients.consent_rules()?.can_message);
         let batcher = ProposalBatcher::new(&config.raft);
@@ -481,7 +511,7 @@ impl Node {
                 metrics: node_metrics,
                 disk_monitor: disk_monitor.clone(),
                 tracer,
-                observer,
+                observers,
                 timers,
                 cold,
                 search,
@@ -489,6 +519,8 @@ impl Node {
             },
             gateway,
             webhooks,
+            providers,
+            notifications,
             disk_monitor,
             media,
             archive,
@@ -561,6 +593,12 @@ impl Node {
         tokio::spawn(self.disk_monitor.clone().run());
         tokio::spawn(data::exit_when_deleted(self.config.data_dir.clone()));
         tokio::spawn(self.security.clone().watch_files());
+        if let Some(providers) = self.providers.clone() {
+            tokio::spawn(providers.watch_files());
+        }
+        if let Some(notifications) = self.notifications.clone() {
+            tokio::spawn(notifications.run());
+        }
         let store = self.flusher.store().clone();
         tokio::spawn(flush::compact_within(self.disk_monitor.clone(), store));
         tokio::spawn(flush::run(

@@ -1,0 +1,205 @@
+//! `carillon push`: lists and tests push targets, and sends notifications.
+
+use anyhow::Context as _;
+use carillon_client::proto::{self as v1, push_result::Outcome, user::Restriction};
+use carillon_client::{BackendClient, ClientError};
+use carillon_proto::errors::Reason;
+use carillon_proto::json::to_value;
+use carillon_proto::limits::NOTIFIED_USERS_MAX;
+use clap::{Args, Subcommand};
+use serde_json::json;
+
+use crate::arguments::{Cluster, Output};
+use crate::commands::api;
+use crate::failure::{advised, because};
+use crate::format::{format_time, printable};
+use crate::output;
+
+/// The causes of a missing target, and what to do.
+const NO_TARGET_ADVICE: &str = "allow notifications in the web chat, or call setPushTarget in your \
+    app; see docs/start/notifications.md. An earlier target is deleted if its provider reports it \
+    as unregistered, if another user registers the same address, or if the user signs out";
+
+/// Subcommands of `carillon push`.
+#[derive(Debug, Subcommand)]
+pub enum PushCommand {
+    /// List a user's devices, targets and last results
+    List(UserArguments),
+    /// Notify a user's devices, and show the providers' answers
+    ///
+    /// Also active devices get the test notification. The exit status is 0 only if the user has a
+    /// push target, and all providers accept the notification.
+    Test(UserArguments),
+    /// Send a custom notification to users
+    Send(SendArguments),
+}
+
+#[derive(Debug, Args)]
+pub struct UserArguments {
+    /// User ID
+    #[arg(long)]
+    user: String,
+}
+
+#[derive(Debug, Args)]
+pub struct SendArguments {
+    /// User to notify; can be repeated
+    #[arg(long = "user", value_name = "USER", required = true)]
+    users: Vec<String>,
+    /// Title of the notification
+    title: String,
+    /// Text of the notification
+    text: Option<String>,
+    /// Text for your app, such as the URL to open
+    #[arg(long, value_name = "TEXT")]
+    data: Option<String>,
+    /// Notification ID (default: random)
+    ///
+    /// The notification replaces an earlier one with this ID.
+    #[arg(long)]
+    id: Option<String>,
+}
+
+pub async fn run(command: PushCommand, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
+    match command {
+        PushCommand::List(UserArguments { user }) => list(&user, cluster, output).await,
+        PushCommand::Test(UserArguments { user }) => test(&user, cluster, output).await,
+        PushCommand::Send(arguments) => send(arguments, cluster, output).await,
+    }
+}
+
+async fn list(user: &str, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
+    let client = api(cluster, user)?;
+    let listed = client.call(v1::ListDevicesRequest {}).await;
+    let listed = listed.map_err(|error| list_failure(user, error))?;
+    output::result(output, &table(&listed.devices), &to_value(&listed))?;
+    let has_target = listed.devices.iter().any(|one| one.push_target.is_some());
+    if !has_target && matches!(output, Output::Table) {
+        output::note(&format!("{user} has no push target: {NO_TARGET_ADVICE}"))?;
+    }
+    Ok(())
+}
+
+fn list_failure(user: &str, error: ClientError) -> anyhow::Error {
+    let (message, advice) = match error.reason() {
+        Some(reason) if reason == Reason::Banned.name() => banned(user),
+        Some(reason) if reason == Reason::UserDeleted.name() => deleted(user),
+        _ => {
+            return anyhow::Error::new(error).context(format!("cannot list the devices of {user}"));
+        }
+    };
+    because(error, message, advice)
+}
+
+/// The message and the advice for a banned user.
+fn banned(user: &str) -> (String, String) {
+    (
+        format!("{user} is banned, so their notifications are paused"),
+        format!("wait until the ban ends, or run: carillon user reactivate {user}"),
+    )
+}
+
+/// The message and the advice for a deleted user.
+fn deleted(user: &str) -> (String, String) {
+    (
+        format!("{user} is deleted, so their notifications are paused and their targets are gone"),
+        format!("run `carillon user reactivate {user}`; then the app must set its target again"),
+    )
+}
+
+/// Fails for a user who gets no notifications, whatever the providers answer.
+async fn require_unrestricted(server: &BackendClient, user: &str) -> anyhow::Result<()> {
+    let user_ids = vec![user.to_owned()];
+    let found = server.call(v1::GetUsersRequest { user_ids }).await;
+    let found = found.with_context(|| format!("cannot test the push targets of {user}"))?;
+    let (message, advice) = match found.users.into_iter().find_map(|one| one.restriction) {
+        Some(Restriction::Ban(_)) => banned(user),
+        Some(Restriction::DeletedAtMs(_)) => deleted(user),
+        None => return Ok(()),
+    };
+    Err(advised(message, advice))
+}
+
+async fn test(user: &str, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
+    let server = BackendClient::new(&cluster.endpoints, cluster.credentials()?)?;
+    require_unrestricted(&server, user).await?;
+    let devices = server.test_push_targets(user).await;
+    let devices = devices.with_context(|| format!("cannot test the push targets of {user}"))?;
+    let count = devices.len();
+    if count == 0 {
+        return Err(advised(
+            format!("{user} has no push target"),
+            NO_TARGET_ADVICE,
+        ));
+    }
+    let failed = devices.iter().filter(|one| !is_accepted(one)).count();
+    let text = table(&devices);
+    let response = v1::TestPushTargetsResponse { devices };
+    output::result(output, &text, &to_value(&response))?;
+    if failed > 0 {
+        return Err(advised(
+            format!("the test has failed for {failed} of {count} push targets"),
+            "follow the message of each result; docs/operate/push.md explains the answers",
+        ));
+    }
+    Ok(())
+}
+
+async fn send(arguments: SendArguments, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
+    let server = BackendClient::new(&cluster.endpoints, cluster.credentials()?)?;
+    let random: u64 = rand::random();
+    let id = arguments.id.unwrap_or_else(|| format!("{random:016x}"));
+    for users in arguments.users.chunks(NOTIFIED_USERS_MAX) {
+        let request = v1::SendNotificationRequest {
+            user_ids: users.to_vec(),
+            notification_id: id.clone(),
+            title: arguments.title.clone(),
+            text: arguments.text.clone().unwrap_or_default(),
+            data: arguments.data.clone().unwrap_or_default(),
+        };
+        let stored = server.call(request).await;
+        stored.with_context(|| format!("cannot send the notification {id}"))?;
+    }
+    let text = format!("stored the notification {id}; it goes to inactive devices with a target");
+    output::result(output, &text, &json!({ "notification_id": id }))
+}
+
+fn is_accepted(device: &v1::Device) -> bool {
+    let target = device.push_target.as_ref();
+    let result = target.and_then(|target| target.last_result.as_ref());
+    result.is_some_and(|result| result.outcome() == Outcome::Accepted)
+}
+
+fn table(devices: &[v1::Device]) -> String {
+    let columns = ["device", "platform", "transport", "app", "time", "result"];
+    let mut table = output::table(&columns);
+    for device in devices {
+        let target = device.push_target.clone().unwrap_or_default();
+        let transport = match target.transport() {
+            _ if device.push_target.is_none() => "no target",
+            v1::PushTransport::Apns => "APNs",
+            v1::PushTransport::Fcm => "FCM",
+            v1::PushTransport::WebPush => "Web Push",
+            v1::PushTransport::Webhook => "webhook",
+            v1::PushTransport::Unspecified => "unknown",
+        };
+        let result = target.last_result.as_ref();
+        table.add_row([
+            printable(&device.device_id),
+            printable(&device.platform),
+            transport.to_owned(),
+            printable(&target.app_id),
+            result.map_or_else(String::new, |result| format_time(result.attempted_at_ms)),
+            result.map_or_else(String::new, describe),
+        ]);
+    }
+    output::table_text(&table)
+}
+
+fn describe(result: &v1::PushResult) -> String {
+    let outcome = result.outcome().as_str_name().to_lowercase();
+    match result.message.as_str() {
+        "" => format!("{outcome} ({})", result.status),
+        message => format!("{outcome}: {}", printable(message)),
+    }
+}
