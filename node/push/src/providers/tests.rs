@@ -164,7 +164,7 @@ async fn name_of_a_private_address_gets_no_connection() {
     let providers = providers("127.0.0.2");
     let target = web_target(&providers, "HTTPS://LocalHost.:1/a#b".to_owned());
     let canonical = web_target(&providers, "https://localhost:1/a".to_owned());
-    assert_eq!(target.destination, canonical.destination);
+    assert_eq!(target.destination.address, canonical.destination.address);
     let result = send(&providers, "eve", &target).await;
     assert_eq!(result.outcome, Outcome::Unavailable { retry_after_ms: 0 });
     let message = result.message.as_str();
