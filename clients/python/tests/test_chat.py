@@ -27,6 +27,15 @@ SEARCH_INTERVAL_SECONDS = 0.5
 PACKAGE = Path(__file__).resolve().parents[1]
 
 
+def thread_statuses() -> str:
+    statuses = ""
+    for path in Path("/proc/self/task").glob("*/status"):
+        # A thread may end meanwhile.
+        with contextlib.suppress(OSError):
+            statuses += path.read_text()
+    return statuses
+
+
 async def until(view: AsyncIterable[T], condition: Callable[[T], object]) -> T:
     async with asyncio.timeout(WAIT_SECONDS_MAX):
         async for snapshot in view:
@@ -214,8 +223,7 @@ class ChatTest(unittest.IsolatedAsyncioTestCase):
         # Python ignores SIGPIPE, but a Swift program with the same library does not.
         chat = await self.open(self.ann)
         await until(chat.status_updates(), lambda now: now.state is ConnectionState.ONLINE)
-        threads = [path.read_text() for path in Path("/proc/self/task").glob("*/status")]
-        masks = re.findall(r"Name:\tcarillon-net(?s:.*?)SigBlk:\t(\w+)", "".join(threads))
+        masks = re.findall(r"Name:\tcarillon-net(?s:.*?)SigBlk:\t(\w+)", thread_statuses())
         self.assertTrue(masks)
         for mask in masks:
             self.assertTrue(int(mask, 16) & 1 << (signal.SIGPIPE - 1))
