@@ -5,7 +5,7 @@
 //!
 //! Code map:
 //! - [`clock`]: the cluster time. [`leader_epoch`]: the order of a shard's leaders.
-//!   [`grid`]: timers for periodic work.
+//!   [`grid`]: timers for periodic work. [`background`]: threads with a low priority.
 //! - [`error`]: errors for clients. [`limits`]: the limits of the client contract.
 //!   [`pages`]: page sizes and page tokens. [`overload`]: load shedding.
 //! - [`convert`]: core records as messages of the API. [`uploads`]: the files that a message names.
@@ -16,6 +16,7 @@
 //!   [`objects`]: access to object stores. [`damage`]: data that a node must not use.
 //! - [`metrics`], [`trace`], [`stderr`], [`exit`], [`shareable!`].
 
+pub mod background;
 pub mod cgroup;
 pub mod clock;
 pub mod connections;

@@ -257,9 +257,9 @@ commands! {
         63 ClaimPushToken(token) -> TokenClaimed;
         64 ReleasePushToken(token) -> ();
         65 SendNotification(user) -> ();
-        66 NotifyMembers() -> ItemsAccepted;
-        67 BeginNotifications() -> ItemsAccepted;
-        68 CompleteNotifications() -> ();
+        66 NotifyMembers() -> ItemsAccepted, IS_DEFERRABLE;
+        67 BeginNotifications() -> ItemsAccepted, IS_DEFERRABLE;
+        68 CompleteNotifications() -> (), IS_DEFERRABLE;
         69 AdvanceJob(job) -> ();
     }
     since ClusterVersion::MAX.next() => {

@@ -29,5 +29,5 @@ mod webhook;
 
 pub use crate::keys::KeyProblem;
 pub use crate::limiter::Wait;
-pub use crate::providers::{Permit, Prepared, Providers};
+pub use crate::providers::{Permit, Providers};
 pub use crate::target::{TargetError, Upstream};

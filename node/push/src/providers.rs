@@ -253,60 +253,30 @@ pub struct Permit {
     health: Health,
 }
 
-/// A request whose payload is encrypted.
-pub struct Prepared {
-    permit: Permit,
-    payload: Result<Payload, SendError>,
-    created_at_ms: i64,
-}
-
-impl Prepared {
-    /// Makes one attempt. Each request has a timeout. The event of the webhook gets
-    /// `history_generation`.
-    pub async fn send(self, history_generation: &str) -> PushResult {
+impl Permit {
+    /// Cuts and encrypts a notification, which takes about 0.1 ms, and makes one attempt. Each request
+    /// has a timeout. The event of the webhook gets `history_generation`.
+    pub async fn send(
+        mut self,
+        notification: &v1::Notification,
+        history_generation: &str,
+    ) -> PushResult {
         let at = clock::now();
-        let Self {
-            mut permit,
-            payload,
-            created_at_ms,
-        } = self;
-        let sent = match payload {
+        let sent = match Payload::new(&self.target.destination, notification) {
             Ok(payload) => {
-                permit
-                    .attempt(payload, created_at_ms, history_generation)
+                self.attempt(payload, notification.created_at_ms, history_generation)
                     .await
             }
-            Err(error) => Err(error),
+            Err(error) => Err(SendError::rejected(format!(
+                "cannot encode the notification: {error:#}"
+            ))),
         };
-        permit.health = match &sent {
+        self.health = match &sent {
             Err(error) if error.cause == Cause::Upstream => Health::Failed(error.retry_after),
             Err(error) if error.status == 0 => Health::Unknown,
             _ => Health::Responded,
         };
         outcome::result(sent, at)
-    }
-}
-
-impl Permit {
-    /// Cuts and encrypts a notification. Call it on a blocking thread for more than a few.
-    pub fn prepare(self, notification: &v1::Notification) -> Prepared {
-        let payload = Payload::new(&self.target.destination, notification).map_err(|error| {
-            SendError::rejected(format!("cannot encode the notification: {error:#}"))
-        });
-        Prepared {
-            permit: self,
-            payload,
-            created_at_ms: notification.created_at_ms,
-        }
-    }
-
-    /// Calls [`Self::prepare`] and [`Prepared::send`].
-    pub async fn send(
-        self,
-        notification: &v1::Notification,
-        history_generation: &str,
-    ) -> PushResult {
-        self.prepare(notification).send(history_generation).await
     }
 
     async fn attempt(&self, payload: Payload, at_ms: i64, generation: &str) -> SendResult {

@@ -125,25 +125,33 @@ impl Router {
         results
     }
 
-    /// Executes the commands of a job. After an error the job is still due, and can run again.
-    pub async fn run_job(&self, plan: &JobPlan, deadline: Instant) -> Result<(), Failure> {
-        if let Some(notify) = &plan.notify {
-            let ask = |slot: Slot, users: Vec<UserId>| async move {
-                let command = NotifyMembers {
-                    conversation: notify.conversation.clone(),
-                    announcement: notify.announcement.clone(),
-                    priority: notify.priority,
-                    users,
-                };
-                let reply = self.command_at(slot, &command, deadline).await??;
-                if reply.accepted.contains(&false) {
-                    return Err(Failure::from(OperationError::Moved));
-                }
-                Ok(())
+    /// Executes `notify` for some of its users, each in their shard. It can be repeated.
+    pub async fn notify_members(
+        &self,
+        notify: &NotifyMembers,
+        users: &[UserId],
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let ask = |slot: Slot, users: Vec<UserId>| async move {
+            let command = NotifyMembers {
+                conversation: notify.conversation.clone(),
+                announcement: notify.announcement.clone(),
+                priority: notify.priority,
+                users,
             };
-            self.ask_shards(&notify.users, UserId::slot, deadline, ask)
-                .await?;
-        }
+            let reply = self.command_at(slot, &command, deadline).await??;
+            if reply.accepted.contains(&false) {
+                return Err(Failure::from(OperationError::Moved));
+            }
+            Ok(())
+        };
+        self.ask_shards(users, UserId::slot, deadline, ask).await?;
+        Ok(())
+    }
+
+    /// Executes the commands of a job that follow [`Self::notify_members`]. After an error the job is
+    /// still due, and can run again.
+    pub async fn advance_job(&self, plan: &JobPlan, deadline: Instant) -> Result<(), Failure> {
         if let Some(release) = &plan.release {
             self.accepted(release, deadline).await?;
         }

@@ -199,7 +199,13 @@ async fn measure_post(providers: FakeProviders) -> Result<()> {
     let count = variable("CARILLON_TEST_TARGETS", 100_000)? as usize;
     let is_hanging = variable("CARILLON_TEST_HANGING", 0)? != 0;
     ensure!(count > 0, "CARILLON_TEST_TARGETS must not be 0");
-    let setup = Setup::start(providers, "", options()).await?;
+    let nodes = variable("CARILLON_TEST_NODES", 3)?;
+    let options = ClusterOptions {
+        nodes: nodes.into(),
+        replication_factor: nodes.min(3),
+        ..options()
+    };
+    let setup = Setup::start(providers, "", options).await?;
     let (cluster, began) = (&setup.cluster, Instant::now());
     println!("setting {count} targets");
     setup.fill_channel(count, &PROVIDERS).await?;

@@ -12,8 +12,8 @@ use crate::notifications::{
 };
 use crate::view::ReadView;
 
-/// The number of members who are told at once. Their shards apply nothing else meanwhile.
-const MEMBERS_PAGE: usize = 256;
+/// The number of members after which a pass stores its progress.
+const MEMBERS_PAGE: usize = 1_024;
 
 /// The due jobs of one slot and priority.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

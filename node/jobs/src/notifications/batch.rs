@@ -12,13 +12,13 @@ use carillon_core::command::BeginNotifications;
 use carillon_core::decision::{Decision, Outgoing, Pending};
 use carillon_core::{TimestampMs, UserId};
 use carillon_proto::v1;
-use carillon_push::{Permit, Prepared, Wait};
+use carillon_push::{Permit, Wait};
 use carillon_routing::notifications::{Source, Unanswered};
 use carillon_shard::Replica;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::due::Claim;
-use super::{COMMAND_TIMEOUT, Notifications, RETRY_INTERVAL, ROUND_INTERVAL, blocking};
+use super::{COMMAND_TIMEOUT, Notifications, RETRY_INTERVAL, ROUND_INTERVAL};
 use super::{pace, payload};
 
 /// Maximum time that a notification waits in memory for a busy provider.
@@ -34,9 +34,6 @@ struct Item {
     /// One for each send of the decision, once they are reserved.
     permits: Vec<Permit>,
 }
-
-/// A send whose attempt the shard has accepted.
-type Accepted = (Outgoing, Permit, v1::Notification);
 
 impl Notifications {
     /// Runs the jobs of pending notifications. Those that have their permits go ahead of the others.
@@ -174,7 +171,6 @@ impl Notifications {
             return;
         };
         let mut answers = reply.accepted.into_iter();
-        let mut accepted: Vec<Accepted> = Vec::new();
         for mut item in items {
             if item.permits.is_empty() {
                 continue;
@@ -187,38 +183,22 @@ impl Notifications {
             for (outgoing, permit) in item.decision.outgoing.into_iter().zip(item.permits) {
                 if answers.next() == Some(true) {
                     item.claim.sends += 1;
-                    accepted.push((outgoing, permit, notification.clone()));
+                    let send = self.clone().send(outgoing, permit, notification.clone());
+                    self.background.spawn(send);
                 }
             }
         }
-        if !accepted.is_empty() {
-            self.send_all(accepted).await;
-        }
     }
 
-    async fn send_all(self: Arc<Self>, accepted: Vec<Accepted>) {
-        let prepared = blocking(move || prepare(accepted)).await;
-        for (outgoing, request) in prepared.unwrap_or_default() {
-            tokio::spawn(self.clone().send(outgoing, request));
-            // Clients get their turn between two requests.
-            tokio::task::yield_now().await;
-        }
-    }
-
-    async fn send(self: Arc<Self>, outgoing: Outgoing, request: Prepared) {
+    /// Encrypts and sends. Each payload needs a new key pair, which takes too long for the threads
+    /// that serve clients.
+    async fn send(self: Arc<Self>, outgoing: Outgoing, permit: Permit, content: v1::Notification) {
         let generation = self.context.cluster.meta().history_generation();
-        let result = request.send(&generation).await;
+        let result = permit.send(&content, &generation).await;
         let address = &outgoing.target.destination.address;
         self.context.metrics.count_sent(address, result.outcome);
         self.reports.add(outgoing.report(result));
     }
-}
-
-/// Encrypts the payloads. Each needs a new key pair, which takes too long for the runtime's threads.
-fn prepare(accepted: Vec<Accepted>) -> Vec<(Outgoing, Prepared)> {
-    let all = accepted.into_iter();
-    all.map(|(outgoing, permit, notification)| (outgoing, permit.prepare(&notification)))
-        .collect()
 }
 
 /// When to decide again on a notification that cannot be sent within `wait_min`.

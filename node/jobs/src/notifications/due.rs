@@ -1,8 +1,9 @@
 //! Finds the due jobs of a shard, and claims them while they run.
 //!
-//! Owner of the state: one [`ShardJobs`] for each shard that this node leads. Invariant: each job
-//! of the shard is claimed, or the schedule has its slot.
+//! Owner of the state: one [`ShardJobs`] for each shard that this node leads. Invariant: the
+//! schedule has the slot of each job, unless the job is claimed and still where it was found.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -14,10 +15,12 @@ use carillon_store::ShardReader;
 use hashbrown::HashSet;
 use parking_lot::Mutex;
 
-use super::{Notifications, ROUND_INTERVAL};
+use super::Notifications;
 
 /// Maximum number of slots that are read for one batch. Most slots of a new leader have no job.
 const SLOTS_MAX: usize = 512;
+/// Time after which a slot is read again for a job that was claimed, in milliseconds.
+const RECHECK_MS: i64 = 100;
 
 /// The jobs of a shard that this node leads.
 #[derive(Default)]
@@ -109,9 +112,20 @@ impl ShardJobs {
             let Some(slot) = self.take_slot(priority, reader.slots(), now, &mut claimed) else {
                 break;
             };
-            let is_claimed = |job: &Job| claimed.contains(job);
+            let has_skipped = Cell::new(false);
+            let is_claimed = |job: &Job| {
+                let is_claimed = claimed.contains(job);
+                has_skipped.set(has_skipped.get() || is_claimed);
+                is_claimed
+            };
             let due = read::due_jobs(reader, (slot, priority), now, room.jobs, is_claimed);
             let mut next = due.next;
+            // The job may have moved here from another priority, where its claim does not look.
+            if has_skipped.get() {
+                let at = clock::now().max(now).later(RECHECK_MS);
+                let due = Due { priority, at };
+                self.note(&[Wakeup { slot, due }]);
+            }
             for job in due.jobs {
                 if room.is_empty() {
                     next = Some(Wakeup { slot, due: job.due });
@@ -163,16 +177,12 @@ impl ShardJobs {
         state.schedule.take(priority, slots, now)
     }
 
-    /// Ends a claim. Scans have skipped the job, perhaps at a new place, so its slot is read again.
+    /// Ends a claim. The job may be where it was found, so that place is read again.
     fn release(&self, job: &DueJob, at: TimestampMs) {
         let mut state = self.state.lock();
         state.ended.push(job.job.clone());
-        for priority in Priority::ALL {
-            state.schedule.note(Wakeup {
-                slot: job.slot,
-                due: Due { priority, at },
-            });
-        }
+        let (slot, due) = (job.slot, Due { at, ..job.due });
+        state.schedule.note(Wakeup { slot, due });
     }
 }
 
@@ -215,7 +225,8 @@ impl Drop for Claim {
             .running(self.job.due.priority)
             .fetch_sub(1, Ordering::Relaxed);
         worker.budget.lock().settle(self.reserved_sends, self.sends);
-        self.shard.release(&self.job, clock::after(ROUND_INTERVAL));
+        self.shard
+            .release(&self.job, clock::now().later(RECHECK_MS));
         worker.wake.notify_one();
     }
 }
@@ -259,13 +270,13 @@ mod tests {
     }
 
     #[test]
-    fn job_that_changed_its_priority_while_claimed_is_found_again() {
+    fn job_is_found_again_after_its_claim() {
         let Wakeup { slot, due } = wakeup(Priority::Bulk, 1);
         let job = Job::Release(TokenHash(4), MessageId(1));
         let (jobs, mut claimed) = (ShardJobs::default(), HashSet::new());
         claimed.insert(job.clone());
         jobs.release(&DueJob { slot, due, job }, TimestampMs(2));
-        let taken = jobs.take_slot(Priority::Direct, SLOTS, TimestampMs(2), &mut claimed);
+        let taken = jobs.take_slot(Priority::Bulk, SLOTS, TimestampMs(2), &mut claimed);
         assert_eq!((taken, claimed.len()), (Some(slot), 0));
     }
 }

@@ -19,8 +19,8 @@ use carillon_shard::Replica;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
+use super::Notifications;
 use super::payload::Names;
-use super::{Notifications, blocking};
 
 /// Time limit for the sources. Without its source a notification is postponed.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -130,7 +130,7 @@ impl Notifications {
             summaries.insert(user.clone(), LargeGroupSummaries::new());
         }
         let reader = replica.reader().clone();
-        let queries = blocking(move || -> Vec<SummaryQuery> {
+        let queries = self.blocking(move || -> Vec<SummaryQuery> {
             let of_user = |user: &UserId| read::summary_queries(&reader, user);
             users.iter().flat_map(of_user).collect()
         });
@@ -158,7 +158,7 @@ impl Notifications {
             }
         }
         let replica = replica.clone();
-        let badges = blocking(move || read_badges(&replica, summaries));
+        let badges = self.blocking(move || read_badges(&replica, summaries));
         badges.await.unwrap_or_default()
     }
 }

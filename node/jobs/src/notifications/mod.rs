@@ -3,6 +3,8 @@
 //!
 //! The jobs in a shard's state are the source of truth. One task takes the due jobs of all shards
 //! in rounds, by priority, as far as `push.sends_per_s` allows. Without due jobs it sleeps.
+//! The threads that serve clients only pass on small batches. Reads, encryption and requests run on
+//! threads with a low priority, and the commands join log entries that are written anyway.
 //!
 //! Code map:
 //! - `due`: the schedule of a shard, and the claims on its running jobs.
@@ -26,11 +28,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use carillon_base::background::BackgroundRuntime;
 use carillon_base::clock;
+use carillon_base::error::Failure;
 use carillon_config::push::PushConfig;
 use carillon_core::decision::Delays;
 use carillon_core::notifications::{JobStep, Priority, Wakeup};
-use carillon_core::{ShardId, TimestampMs, read};
+use carillon_core::read::{self, JobPlan};
+use carillon_core::{ShardId, TimestampMs};
 use carillon_push::Providers;
 use carillon_routing::calls::PeerCalls;
 use carillon_routing::cluster::Cluster;
@@ -39,6 +44,7 @@ use carillon_routing::sessions::Sessions;
 use carillon_shard::Replica;
 use carillon_shard::events::ShardObserver;
 use carillon_shard::replicas::Replicas;
+use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -49,9 +55,11 @@ use self::pace::{Budget, PagePace};
 use self::reports::Reports;
 
 /// Minimum time between two rounds. What becomes due meanwhile shares queries and log entries.
-const ROUND_INTERVAL: Duration = Duration::from_millis(50);
+const ROUND_INTERVAL: Duration = Duration::from_millis(40);
 /// Maximum number of jobs in a batch. Its shard applies nothing else during its command.
-const BATCH_JOBS_MAX: usize = 64;
+const BATCH_JOBS_MAX: usize = 32;
+/// Maximum number of members who are told at once, for the same reason.
+const TOLD_MEMBERS_MAX: usize = 64;
 /// Maximum number of running jobs of one priority on this node.
 const RUNNING_JOBS_MAX: usize = 1_024;
 /// Time limit for commands.
@@ -81,6 +89,8 @@ pub struct NotificationContext {
 pub struct Notifications {
     context: NotificationContext,
     delays: Delays,
+    /// Reads the store, encrypts, and has the connections to the providers.
+    background: BackgroundRuntime,
     /// The shards that this node leads; none while the cluster is a standby or demoted.
     shards: Mutex<BTreeMap<ShardId, Arc<ShardJobs>>>,
     /// Notified when a job may be due earlier than before.
@@ -97,11 +107,15 @@ type LedShard = (Arc<ShardJobs>, Arc<Replica>);
 
 impl Notifications {
     /// Creates the worker. It sends nothing before [`Self::run`].
-    pub fn new(config: &PushConfig, context: NotificationContext) -> Arc<Self> {
+    ///
+    /// # Errors
+    /// It cannot start its threads.
+    pub fn new(config: &PushConfig, context: NotificationContext) -> std::io::Result<Arc<Self>> {
         let millis = |delay: Duration| u32::try_from(delay.as_millis()).unwrap_or(u32::MAX);
         let now = Instant::now();
-        Arc::new(Self {
+        Ok(Arc::new(Self {
             context,
+            background: BackgroundRuntime::start("notifications")?,
             delays: Delays {
                 delay_ms: millis(config.delay),
                 while_active_ms: millis(config.delay_while_active),
@@ -110,9 +124,9 @@ impl Notifications {
             wake: Notify::new(),
             budget: Mutex::new(Budget::new(config.sends_per_s, now)),
             running: Default::default(),
-            pages: Mutex::new(PagePace::new(now)),
+            pages: Mutex::new(PagePace::new(config.sends_per_s, now)),
             reports: Reports::default(),
-        })
+        }))
     }
 
     /// Runs the due jobs until the node stops.
@@ -173,7 +187,7 @@ impl Notifications {
             {
                 let (worker, reader) = (self.clone(), replica.reader().clone());
                 let claim = move || jobs.claim(&worker, &reader, priority, now, room);
-                let Some(claimed) = blocking(claim).await else {
+                let Some(claimed) = self.blocking(claim).await else {
                     return;
                 };
                 for claim in claimed.others {
@@ -206,7 +220,7 @@ impl Notifications {
         let mut previous = None;
         while replica.is_active() && replica.reader().slots().contains(claim.job.slot) {
             let (reader, job) = (replica.reader().clone(), claim.job.clone());
-            let plan = blocking(move || read::job_plan(&reader, &job)).await;
+            let plan = self.blocking(move || read::job_plan(&reader, &job)).await;
             // The same plan again: another leader has moved the job.
             let Some(plan) = plan
                 .flatten()
@@ -214,18 +228,7 @@ impl Notifications {
             else {
                 return;
             };
-            if let Some(notify) = &plan.notify
-                && notify.priority == Priority::Bulk
-            {
-                let at = self
-                    .pages
-                    .lock()
-                    .reserve(notify.users.len(), Instant::now());
-                sleep_until(at).await;
-            }
-            let deadline = Instant::now() + COMMAND_TIMEOUT;
-            let result = self.context.router.run_job(&plan, deadline).await;
-            if let Err(error) = result {
+            if let Err(error) = self.execute(&plan).await {
                 let shard = replica.shard().0;
                 tracing::debug!(shard, %error, "cannot run a job for notifications; will retry");
                 sleep(RETRY_INTERVAL).await;
@@ -236,6 +239,37 @@ impl Notifications {
             }
             previous = Some(plan);
         }
+    }
+
+    /// Executes the commands of a plan. The members are told in small parts, each at its time, so
+    /// that no shard applies many at once.
+    async fn execute(&self, plan: &JobPlan) -> Result<(), Failure> {
+        let router = &self.context.router;
+        if let Some(notify) = &plan.notify {
+            let nodes = self.context.cluster.meta().map.nodes.len();
+            let parts = notify.users.chunks(TOLD_MEMBERS_MAX).map(|users| {
+                let mut at = Instant::now();
+                if notify.priority == Priority::Bulk {
+                    at = self.pages.lock().reserve(users.len(), nodes, at);
+                }
+                async move {
+                    sleep_until(at).await;
+                    let deadline = Instant::now() + COMMAND_TIMEOUT;
+                    router.notify_members(notify, users, deadline).await
+                }
+            });
+            try_join_all(Vec::from_iter(parts)).await?;
+        }
+        let deadline = Instant::now() + COMMAND_TIMEOUT;
+        router.advance_job(plan, deadline).await
+    }
+
+    /// Runs work that reads the store on a background thread. `None`: the node stops.
+    async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        self.background.spawn_blocking(work).await.ok()
     }
 }
 
@@ -276,9 +310,4 @@ fn longest_due(shards: &[LedShard], priority: Priority, now: TimestampMs) -> Opt
 /// The time from one point to a later one; zero if it is not later.
 fn between(from: TimestampMs, to: TimestampMs) -> Duration {
     Duration::from_millis(u64::try_from(to.0.saturating_sub(from.0)).unwrap_or(0))
-}
-
-/// Runs work that reads the store or needs much CPU on another thread. `None`: the node stops.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
-    tokio::task::spawn_blocking(work).await.ok()
 }

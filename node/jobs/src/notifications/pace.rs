@@ -8,11 +8,14 @@ use tokio::time::Instant;
 
 /// The time whose sends a node can save up. It covers late rounds, and allows no burst that clients
 /// would notice.
-const BURST: Duration = Duration::from_millis(200);
+const BURST: Duration = Duration::from_millis(80);
 /// The cost of a job that sends nothing, in sends. So a backlog for a dead provider is paced, too.
 const IDLE_JOB_SENDS: f64 = 0.25;
-/// The time for each member who is told of the messages of a large group: 6,400 in a second.
-const MEMBER_INTERVAL: Duration = Duration::from_nanos(156_250);
+/// The members of large groups are told this much faster than the cluster sends, so that the nodes
+/// have jobs. A higher rate would only take CPU time from clients.
+const MEMBERS_PER_SEND: f64 = 1.25;
+/// The lowest such rate. Members without targets need no send.
+const MEMBERS_PER_S_MIN: f64 = 2_000.0;
 /// Bounds of a postponement, before its jitter of up to a half.
 const POSTPONEMENT_MIN: Duration = Duration::from_secs(1);
 const POSTPONEMENT_MAX: Duration = Duration::from_secs(200);
@@ -66,19 +69,26 @@ impl Budget {
 /// Spreads the pages of members of all large groups that this node leads. Each member with a target
 /// causes a write.
 pub struct PagePace {
+    sends_per_s: f64,
     free_at: Instant,
 }
 
 impl PagePace {
-    /// A pace whose first page may run at once.
-    pub fn new(now: Instant) -> Self {
-        Self { free_at: now }
+    /// A pace whose first members may be told at once.
+    pub fn new(sends_per_s: u32, now: Instant) -> Self {
+        Self {
+            sends_per_s: f64::from(sends_per_s),
+            free_at: now,
+        }
     }
 
-    /// Returns when a page may run. Groups take turns, since each reserves one page at a time.
-    pub fn reserve(&mut self, members: usize, now: Instant) -> Instant {
+    /// Returns when some members may be told, in a cluster of this many nodes. Groups take turns,
+    /// since each reserves one page at a time.
+    pub fn reserve(&mut self, members: usize, nodes: usize, now: Instant) -> Instant {
+        let members_per_s = self.sends_per_s * nodes as f64 * MEMBERS_PER_SEND;
+        let needed_s = members as f64 / members_per_s.max(MEMBERS_PER_S_MIN);
         let at = self.free_at.max(now);
-        self.free_at = at + MEMBER_INTERVAL * members as u32;
+        self.free_at = at + Duration::from_secs_f64(needed_s);
         at
     }
 }
@@ -130,16 +140,17 @@ mod tests {
         let start = Instant::now();
         let mut budget = Budget::new(1_000, start);
         budget.refill(start + Duration::from_secs(3_600));
-        assert_eq!(budget.available(), 200);
+        assert_eq!(budget.available(), 80);
     }
 
     #[test]
-    fn pages_share_one_rate() {
-        let (start, page) = (Instant::now(), Duration::from_millis(40));
-        let mut pace = PagePace::new(start);
-        assert_eq!(pace.reserve(256, start), start);
-        assert_eq!(pace.reserve(256, start), start + page);
-        assert_eq!(pace.reserve(256, start + page * 9), start + page * 9);
+    fn pages_share_the_rate_at_which_the_cluster_sends() {
+        let (start, second) = (Instant::now(), Duration::from_secs(1));
+        let mut pace = PagePace::new(1_000, start);
+        assert_eq!(pace.reserve(5_000, 4, start), start);
+        assert_eq!(pace.reserve(2_000, 1, start), start + second);
+        assert_eq!(pace.reserve(1, 1, start), start + second * 2);
+        assert_eq!(pace.reserve(1, 1, start + second * 9), start + second * 9);
     }
 
     #[test]

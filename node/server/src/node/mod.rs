@@ -475,8 +475,9 @@ impl Node {
                 sessions: gateway.live(),
                 metrics: NotificationMetrics::register(&mut metrics),
             };
-            Notifications::new(push, context)
+            Notifications::new(push, context).context("cannot start the threads for notifications")
         });
+        let notifications = notifications.transpose()?;
         let observers = [
             webhooks
                 .clone()

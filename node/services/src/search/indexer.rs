@@ -108,16 +108,7 @@ pub(super) fn start(
 ) -> std::io::Result<()> {
     let runtime = Handle::current();
     let run = move || {
-        // Child threads inherit the priority.
-        #[expect(
-            unsafe_code,
-            reason = "rustix bypasses libc, where the simulation answers this call"
-        )]
-        // SAFETY: the call has no pointers.
-        if unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, NICENESS) } != 0 {
-            let error = std::io::Error::last_os_error();
-            tracing::warn!(%error, "cannot lower the priority of the search indexer");
-        }
+        carillon_base::background::lower_priority(NICENESS);
         match Indexer::open(&directory, &options, sources) {
             Ok((indexer, index)) => {
                 opened.get_or_init(|| index);
