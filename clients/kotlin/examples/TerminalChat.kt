@@ -10,7 +10,7 @@ import kotlinx.coroutines.launch
 import kotlinx.coroutines.runBlocking
 import kotlinx.coroutines.withContext
 
-fun main(arguments: Array<String>) = runBlocking {
+fun main(arguments: Array<String>): Unit = runBlocking {
     val (endpoint, user, conversation, directory) = arguments
     val chat = Chat.open(listOf(endpoint), user, File(directory))
     val timeline = chat.timeline(conversation).awaitOpen()

@@ -155,10 +155,10 @@ class Chat private constructor(private val handle: ChatHandle, token: (suspend (
     }
 
     /**
-     * Disconnects at once, and closes all views. Unsent messages stay in the outbox: it logs a
-     * warning, and [unsent] counts them. It also works in a cancelled coroutine.
+     * Disconnects at once, and closes all views. Returns what stays in the outbox, and logs a
+     * warning if that has messages. It also works in a cancelled coroutine.
      */
-    suspend fun close(): Unit =
+    suspend fun close(): Unsent =
         withContext(NonCancellable) {
             val unsent = handle.closeChat()
             if (unsent.messages + unsent.rejected > 0) {
@@ -166,6 +166,7 @@ class Chat private constructor(private val handle: ChatHandle, token: (suspend (
             }
             tokens?.cancel()
             statusFollower.refresh()
+            unsent
         }
 
     companion object {

@@ -148,7 +148,7 @@ class ChatTest {
         val bot = open(ben)
         assertEquals("one", bot.incoming().first().message.text)
         bot.incoming().first().ack()
-        bot.close()
+        assertEquals(0, bot.close().messages)
         assertEquals("two", open(ben).incoming().first().message.text)
     }
 
@@ -157,7 +157,7 @@ class ChatTest {
         val chat = open(ann, UNREACHABLE)
         chat.timeline("@$ben").send("one")
         assertReason("UNSENT") { chat.flush(0.seconds) }
-        chat.close()
+        assertEquals(1, chat.close().messages)
         assertEquals(1, chat.unsent().messages)
     }
 

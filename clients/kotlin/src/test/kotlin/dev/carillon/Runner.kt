@@ -177,7 +177,7 @@ private suspend fun Timeline.execute(command: JsonObject, platform: Platform): S
 fun main() = serve(Platform())
 
 /** Runs the commands of stdin until it closes. */
-fun serve(platform: Platform) = runBlocking {
+fun serve(platform: Platform): Unit = runBlocking {
     val runner = Runner(this, platform)
     val input = System.`in`.bufferedReader(Charsets.UTF_8)
     while (true) {
@@ -195,5 +195,5 @@ fun serve(platform: Platform) = runBlocking {
         }
     }
     coroutineContext.cancelChildren()
-    runner.chat?.close() ?: Unit
+    runner.chat?.close()
 }
