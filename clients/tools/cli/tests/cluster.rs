@@ -287,6 +287,7 @@ fn commands_work(place: &Place) {
     chatting::chat_skips_long_line_and_removes_its_store_after_a_signal(place);
     chatting::chat_shows_changes_live_and_after_returning(place);
     group_settings_apply(place);
+    push::web_chat_has_its_manifest_and_its_service_worker(place);
     push::test_shows_the_answer_of_the_provider(place);
     import_and_export_work(place);
     bench_gets_each_message_on_each_transport(place);

@@ -2,11 +2,12 @@
 
 use anyhow::Context as _;
 use carillon_client::proto::{self as v1, push_result::Outcome, user::Restriction};
-use carillon_client::{BackendClient, ClientError};
+use carillon_client::{Api, BackendClient, ClientError};
 use carillon_proto::errors::Reason;
 use carillon_proto::json::to_value;
 use carillon_proto::limits::NOTIFIED_USERS_MAX;
 use clap::{Args, Subcommand};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::json;
 
 use crate::arguments::{Cluster, Output};
@@ -20,6 +21,9 @@ const NO_TARGET_ADVICE: &str = "allow notifications in the web chat, or call set
     app; see docs/start/notifications.md. An earlier target is deleted if its provider reports it \
     as unregistered, if another user registers the same address, or if the user signs out";
 
+/// Number of users whose devices are listed at the same time.
+const LISTS_CONCURRENT_MAX: usize = 16;
+
 /// Subcommands of `carillon push`.
 #[derive(Debug, Subcommand)]
 pub enum PushCommand {
@@ -31,6 +35,8 @@ pub enum PushCommand {
     /// push target, and all providers accept the notification.
     Test(UserArguments),
     /// Send a custom notification to users
+    ///
+    /// Warns of each user who cannot get it. For that, the API key also needs the scope chat.read.
     Send(SendArguments),
 }
 
@@ -160,8 +166,60 @@ async fn send(arguments: SendArguments, cluster: &Cluster, output: Output) -> an
         let stored = server.call(request).await;
         stored.with_context(|| format!("cannot send the notification {id}"))?;
     }
+    let mut result = json!({ "notification_id": id });
+    match unreachable_users(&arguments.users, cluster).await {
+        Ok(users) => {
+            for (user, cause) in &users {
+                output::note(&format!("warning: {user} gets nothing: {cause}"))?;
+            }
+            result["unreachable_user_ids"] = users.into_iter().map(|(user, _)| user).collect();
+        }
+        // The notification is stored, so a failure would only cause a repetition.
+        Err(error) => output::note(&format!(
+            "warning: cannot check that the users have push targets: {error:#}"
+        ))?,
+    }
     let text = format!("stored the notification {id}; it goes to inactive devices with a target");
-    output::result(output, &text, &json!({ "notification_id": id }))
+    output::result(output, &text, &result)
+}
+
+/// Returns the users who get no notifications, each with the cause.
+async fn unreachable_users(
+    users: &[String],
+    cluster: &Cluster,
+) -> anyhow::Result<Vec<(String, &'static str)>> {
+    let mut checks = Vec::new();
+    let client = api(cluster, users.first().context("no user is named")?)?;
+    for user in users {
+        checks.push(why_unreachable(client.as_user(user)?));
+    }
+    let causes: Vec<Option<&'static str>> = stream::iter(checks)
+        .buffered(LISTS_CONCURRENT_MAX)
+        .try_collect()
+        .await?;
+    let all = users.iter().zip(causes);
+    Ok(all
+        .filter_map(|(user, cause)| Some((user.clone(), cause?)))
+        .collect())
+}
+
+/// Users need no creation, so an unknown user is one without a device.
+async fn why_unreachable(user: Api) -> Result<Option<&'static str>, ClientError> {
+    let devices = match user.call(v1::ListDevicesRequest {}).await {
+        Ok(listed) => listed.devices,
+        Err(error) if error.reason() == Some(Reason::Banned.name()) => {
+            return Ok(Some("the user is banned"));
+        }
+        Err(error) if error.reason() == Some(Reason::UserDeleted.name()) => {
+            return Ok(Some("the user is deleted"));
+        }
+        Err(error) => return Err(error),
+    };
+    if devices.is_empty() {
+        return Ok(Some("the user has no device; check the ID"));
+    }
+    let has_target = devices.iter().any(|one| one.push_target.is_some());
+    Ok((!has_target).then_some("no device has a push target; see docs/start/notifications.md"))
 }
 
 fn is_accepted(device: &v1::Device) -> bool {
