@@ -9,9 +9,10 @@ use anyhow::{Context as _, Result, ensure};
 use carillon_client::admin_proto::{
     CancelDemotionRequest, DemotionPhase, Promotion, PromotionMode, Standby,
 };
-use carillon_client::{AdminClient, Client};
+use carillon_client::{AdminClient, Client, ConversationId, text};
 use carillon_tests::harness::{Cluster, ClusterOptions, MergeEnd};
 use carillon_tests::load::Load;
+use carillon_tests::push::{Answer, FakeDevice, FakeProviders, Provider};
 use carillon_tests::scenario::Scenario;
 use carillon_tests::verify::verify_again;
 use carillon_tests::{eventually, rpc};
@@ -33,6 +34,8 @@ const ROLE_LIMIT: Duration = Duration::from_secs(60);
 const SEND_INTERVAL: Duration = Duration::from_millis(40);
 /// How long a client sends before the demotion.
 const SEND_BEFORE_DEMOTION: Duration = Duration::from_secs(1);
+/// Twice the default of `push.delay`: a standby that sends notifications would have sent one.
+const PUSH_QUIET: Duration = Duration::from_secs(6);
 /// The first shards of the source in the switchover.
 const SHARDS: usize = 4;
 
@@ -254,14 +257,49 @@ async fn switch_over(source: &Cluster, standby: &mut Cluster) -> Result<()> {
     Ok(())
 }
 
+/// Gives Eva a target and a message. Its notification stays pending, because the provider fails.
+async fn leave_notification(source: &Cluster, providers: &FakeProviders) -> Result<FakeDevice> {
+    let phone = providers.device(Provider::WebPush)?;
+    phone.answer(Answer::Error(503, "Unavailable"));
+    api(source, "eva")?.call(phone.request("phone")).await?;
+    let direct = ConversationId::direct("eva", "fay");
+    api(source, "fay")?.send(direct, text("pending")).await?;
+    Ok(phone)
+}
+
+/// Promotes a standby whose source is gone. Only then does it send the pending notification.
+async fn promote_and_notify(standby: &Cluster, phone: &FakeDevice) -> Result<Promotion> {
+    phone.answer(Answer::Accept);
+    sleep(PUSH_QUIET).await;
+    let early = phone.notifications()?;
+    ensure!(early.is_empty(), "the standby has sent {early:?}");
+    let promotion = promote_standby(standby).await?;
+    eventually(ROLE_LIMIT, async || {
+        let all = phone.notifications()?;
+        ensure!(
+            all.iter().any(|one| one.text == "pending"),
+            "the phone has only {all:?}"
+        );
+        Ok(())
+    })
+    .await?;
+    Ok(promotion)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn standby_recovers_from_a_gap_and_fails_over_at_a_checkpoint() -> Result<()> {
     let (store, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    let source = Cluster::start(archived(&store, &cold)).await?;
+    let providers = FakeProviders::start().await?;
+    let with_push = |mut options: ClusterOptions| {
+        options.extra_config += &providers.config("");
+        options
+    };
+    let source = Cluster::start(with_push(archived(&store, &cold))).await?;
     let source_admin = admin(&source)?;
     archived_since(&source_admin, &store, 0).await?;
     let other_cold = tempfile::tempdir()?;
-    let mut standby = Cluster::unstarted(restored(&store, &other_cold, "standby = true"))?;
+    let options = with_push(restored(&store, &other_cold, "standby = true"));
+    let mut standby = Cluster::unstarted(options)?;
     standby.spawn_all()?;
     create_groups(&source).await?;
     let writers = Writers::start(&source)?;
@@ -282,10 +320,11 @@ async fn standby_recovers_from_a_gap_and_fails_over_at_a_checkpoint() -> Result<
     catch_up(&source, &standby, &store).await?;
 
     let generation = source_admin.get_cluster().await?.history_generation;
+    let phone = leave_notification(&source, &providers).await?;
     let archived_ms = archived_since(&source_admin, &store, now_ms()).await?;
     let written = writers.stop().await?;
     drop(source);
-    let promotion = promote_standby(&standby).await?;
+    let promotion = promote_and_notify(&standby, &phone).await?;
     ensure!(send(&standby.client_addresses()[0], "first").await?);
     let through_ms = promotion.replicated_through_ms;
     ensure!(

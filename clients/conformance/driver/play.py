@@ -191,6 +191,22 @@ class Play:
         expected = {} if outdated else {"text": text}
         require(found == expected, f"expected {expected}, found {found}")
 
+    async def step_set_push_target(self, app_id: str, error: str | None = None) -> None:
+        one, token = await self._device(), base64.b64encode(2 * uuid.uuid4().bytes).decode()
+        found = await one.command("set_push_target", error, app_id=app_id, device_token=token)
+        if not error:
+            await self._require_push_targets(found, "registered", [app_id])
+
+    async def step_delete_push_target(self) -> None:
+        found = await (await self._device()).command("delete_push_target")
+        await self._require_push_targets(found, "absent", [])
+
+    async def _require_push_targets(self, answer: dict, state: str, app_ids: list[str]) -> None:
+        require(answer == {"state": state}, f"expected the state {state}, found {answer}")
+        devices = (await self._site.call(self._id("alice"), "ListDevices")).get("devices", [])
+        found = [one["push_target"]["app_id"] for one in devices if "push_target" in one]
+        require(found == app_ids, f"expected targets of {app_ids}, found {devices}")
+
     async def step_set_token(self, token_seconds: int, device: str = "phone") -> None:
         token = self._site.token(self._id(DEVICES[device]), token_seconds)
         await (await self._device(device)).command("set_token", token=token)

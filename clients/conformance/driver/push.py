@@ -1,4 +1,4 @@
-"""Encrypts a notification by RFC 8291, for a runner that has no push target."""
+"""Configures APNs, and encrypts a notification by RFC 8291 for a runner without a push target."""
 
 import base64
 import json
@@ -15,6 +15,17 @@ PRIVATE_KEY, AUTH_SECRET = bytes(range(32)), bytes(range(16))
 # The size of a record, and that of the sender's key.
 SIZES = bytes([0, 0, 16, 0, 65])
 LAST_RECORD = b"\x02"
+
+
+def section(directory: pathlib.Path) -> str:
+    """Returns the configuration of an app with a new key. No scenario notifies its targets."""
+    form = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8
+    key, path = ec.generate_private_key(ec.SECP256R1()), directory / "apns.p8"
+    path.write_bytes(key.private_bytes(*form, serialization.NoEncryption()))
+    return (
+        '[[push.apps]]\nid = "com.example.chat"\n'
+        f'[push.apps.apns]\nkey_file = "{path}"\nkey_id = "ABC123DEFG"\nteam_id = "DEF123GHIJ"\n'
+    )
 
 
 def write_key(directory: pathlib.Path, user: str) -> None:

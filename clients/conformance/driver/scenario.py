@@ -53,6 +53,8 @@ STEPS = {
     "incoming": "text! ack",
     "flush": "seconds error",
     "decrypt": "text! created_at_ms! outdated",
+    "set_push_target": "app_id! error",
+    "delete_push_target": "",
     "foreground": "device",
     "background": "device",
     "kill": "device",

@@ -18,7 +18,7 @@ from signers import Signers
 from websockets.asyncio import client as websocket
 from websockets.exceptions import WebSocketException
 
-from . import Failure
+from . import Failure, push
 from .proxy import Tls
 from .scenario import calls
 
@@ -78,7 +78,7 @@ class Site:
                 f'[auth]\njwks = "{self._jwks}"\nclock_skew = "0s"\n'
                 f'[web]\norigins = ["{ORIGIN}"]\n'
             )
-            extra = SETTINGS + SECURED_CLIENTS + sections
+            extra = SETTINGS + SECURED_CLIENTS + sections + push.section(directory)
             self.cluster = Cluster(nodes=1, shards=1, extra=extra, dev=False)
         tls = self.tls("web")
         self.http = httpx.AsyncClient(

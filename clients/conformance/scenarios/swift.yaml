@@ -41,3 +41,13 @@ notification:
     - start
     - decrypt: {text: héllo, created_at_ms: 2}
     - decrypt: {text: older, created_at_ms: 1, outdated: true}
+
+push_target:
+  about: A device token of APNs becomes the device's push target, if the cluster knows its app.
+  cluster: secured
+  steps:
+    - start
+    - status: online
+    - set_push_target: {app_id: com.example.other, error: PUSH_NOT_CONFIGURED}
+    - set_push_target: com.example.chat
+    - delete_push_target

@@ -18,7 +18,7 @@ async fn plugin(chat: &ChatCluster, arguments: &[&str]) -> anyhow::Result<String
     Ok(String::from_utf8(output.stdout)?)
 }
 
-fn has_problem(seen: &ImCluster, kind: &str) -> bool {
+pub fn has_problem(seen: &ImCluster, kind: &str) -> bool {
     let mut problems = seen.status.iter().flat_map(|status| &status.problems);
     problems.any(|problem| problem.kind == kind)
 }

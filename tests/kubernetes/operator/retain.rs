@@ -4,17 +4,18 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use carillon_crds::ImCluster;
-use carillon_e2e::chat::{ChatCluster, NAME, is, reason, spec};
+use carillon_e2e::chat::{ChatCluster, NAME, READY_LIMIT, is, reason, spec};
 use carillon_e2e::{Cluster, Order, turn, until, until_gone};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt as _;
-use kube::api::DeleteParams;
+use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::json;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
 use crate::command::command;
+use crate::problems::{has_problem, reports_problem};
 
 const GONE_LIMIT: Duration = Duration::from_secs(150);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -22,6 +23,8 @@ const SOME_MESSAGES: u64 = 60;
 const PROGRESS_LIMIT: Duration = Duration::from_secs(60);
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
 const CLAIM: &str = "data-chat-0";
+/// The Secret with the key of APNs.
+const PUSH_SECRET: &str = "chat-push";
 /// The script of docs/kubernetes/reattach.md.
 const REATTACH: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
@@ -164,6 +167,33 @@ async fn recreated_cluster_reuses_retained_volumes() -> anyhow::Result<()> {
     chat.remove().await
 }
 
+/// The wrong key of APNs is a problem, until the running member reloads it from its Secret.
+async fn push_key_is_reported_and_reloaded(chat: &ChatCluster) -> anyhow::Result<()> {
+    const KIND: &str = "PushKeyInvalid";
+    let pods = chat.namespace.api::<Pod>();
+    let containers = |pod: Pod| -> Vec<_> {
+        let all = pod.status.and_then(|status| status.container_statuses);
+        let all = all.into_iter().flatten();
+        all.map(|container| container.container_id).collect()
+    };
+    reports_problem(chat, KIND).await?;
+    let before = containers(pods.get("chat-0").await?);
+    // APNs and VAPID have the same kind of key.
+    let secrets = chat.namespace.api::<Secret>();
+    let vapid = secrets.get("chat-vapid").await?.data.unwrap_or_default();
+    let key = vapid.get("vapid.pem").context("no VAPID key")?;
+    let patch = Patch::Merge(json!({"data": {"apns.p8": key}}));
+    secrets
+        .patch(PUSH_SECRET, &PatchParams::default(), &patch)
+        .await?;
+    let is_mended = |seen: &ImCluster| is(seen, "Available", "True") && !has_problem(seen, KIND);
+    chat.until("to use the new key", READY_LIMIT, is_mended)
+        .await?;
+    let after = containers(pods.get("chat-0").await?);
+    ensure!(after == before, "the member has restarted");
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs a Kubernetes: make e2e"]
 async fn orphaned_cluster_is_adopted_and_deleted_cluster_leaves_no_objects() -> anyhow::Result<()> {
@@ -174,16 +204,23 @@ async fn orphaned_cluster_is_adopted_and_deleted_cluster_leaves_no_objects() -> 
     };
     // The image has another release.
     let (series, _) = RELEASE.rsplit_once('.').context("no patch number")?;
+    let key = json!({"name": PUSH_SECRET, "key": "apns.p8"});
+    let apns = json!({"key": key, "keyId": "ABCDE12345", "teamId": "FGHIJ67890"});
     let wanted = json!({
         "nodes": 1,
         "replicationFactor": 1,
         "shards": 2,
         "version": format!("{series}.9999"),
         "podTemplate": {"serviceAccountName": "default"},
-        "push": {"web": {"subject": "mailto:ops@example.com"}},
+        "push": {
+            "web": {"subject": "mailto:ops@example.com"},
+            "apps": [{"id": "com.example.chat", "apns": apns}],
+        },
     });
-    let chat = ChatCluster::create(&cluster, "deleted", &wanted).await?;
+    let wrong = json!({"metadata": {"name": PUSH_SECRET}, "stringData": {"apns.p8": "no key"}});
+    let chat = ChatCluster::create_with(&cluster, "deleted", &wanted, vec![wrong]).await?;
     chat.ready().await?;
+    push_key_is_reported_and_reloaded(&chat).await?;
     let pods = chat.namespace.api::<Pod>();
     let before = pods.get("chat-0").await?;
     let secrets = chat.namespace.api::<Secret>();

@@ -12,7 +12,7 @@ private struct Command: Decodable {
     let limits: Limits?
     let user, directory, token, caPem, conversation, text, path, mimeType, reaction, id: String?
     let around, replyTo, seq: Int64?
-    let payload: String?
+    let payload, appId, deviceToken: String?
     let seconds: Double?
     let ack: Bool?
 }
@@ -67,6 +67,14 @@ final class Runner {
             let found = try decryptNotification(directory: directory, userInfo: userInfo)
             guard let found else { return [:] }
             return ["text": found.text]
+        case "set_push_target":
+            let token = Data(base64Encoded: command.deviceToken!)!
+            let target = PushTarget.apns(deviceToken: token, appId: command.appId!, sandbox: true)
+            try await chat.setPushTarget(target)
+            return ["state": "\(chat.pushStatus.state)"]
+        case "delete_push_target":
+            try await chat.deletePushTarget()
+            return ["state": "\(chat.pushStatus.state)"]
         default:
             guard let id = try await execute(command) else { return [:] }
             return ["id": id]
