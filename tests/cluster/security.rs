@@ -244,9 +244,13 @@ async fn rejects_plaintext_and_foreign_certificates() -> Result<()> {
     let trusts_other = Credentials::default()
         .ca(other.pem())
         .token(secured.token("alice")?);
-    let answer = api(&cluster, "alice", trusts_other)?;
-    let answer = answer.list_conversations(1, "").await;
-    not_reached(answer);
+    let alice = api(&cluster, "alice", trusts_other)?;
+    not_reached(alice.list_conversations(1, "").await);
+    let cause = alice.diagnose().await.unwrap_or_default();
+    ensure!(
+        cause.contains("invalid peer certificate") && cause.contains(" CA "),
+        "{cause}"
+    );
     Ok(())
 }
 

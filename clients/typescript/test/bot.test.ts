@@ -1,6 +1,8 @@
 // What bots and scripts need, against a real node.
+import { execSync } from "node:child_process";
 import { once } from "node:events";
 import { createServer } from "node:http";
+import { createServer as createSecureServer } from "node:https";
 import type { AddressInfo } from "node:net";
 import { afterAll, afterEach, beforeAll, expect, test, vi } from "vitest";
 import { flush, incoming, type Incoming } from "../src/bot/index.ts";
@@ -129,7 +131,15 @@ test("the error of a wrong endpoint names its cause", async ({ onTestFinished })
   const other = createServer((_, response) => response.writeHead(404).end("not here"));
   await once(other.listen(0, "127.0.0.1"), "listening");
   onTestFinished(() => other.close().closeAllConnections());
+  const request = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=localhost -keyout -";
+  const pem = execSync(`openssl req -x509 ${request}`, { stdio: "pipe" });
+  const untrusted = createSecureServer({ key: pem, cert: pem });
+  await once(untrusted.listen(0, "127.0.0.1"), "listening");
+  onTestFinished(() => untrusted.close().closeAllConnections());
   const causes = {
+    // No name has so long a label, so the lookup needs no server.
+    [`http://${"x".repeat(64)}.invalid:7801`]: "getaddrinfo ENOTFOUND",
+    [`https://127.0.0.1:${(untrusted.address() as AddressInfo).port}`]: "self-signed certificate",
     "http://127.0.0.1:2": "ECONNREFUSED",
     [cluster.endpoint.replace("http", "https")]: "wrong version number; check the scheme",
     [cluster.grpcEndpoint]: "does not match the HTTP/1.1 protocol",

@@ -161,7 +161,10 @@ async fn responding(response: &'static [u8]) -> String {
 async fn diagnosis_names_the_cause_unless_an_endpoint_is_a_node() {
     let cluster = FakeCluster::start(1).await;
     let tls_alert = b"\x15\x03\x03\x00\x02\x02\x32";
+    // No name has so long a label, so the lookup needs no server.
+    let unknown_host = format!("{}.invalid:7400", "x".repeat(64));
     for (endpoint, expected) in [
+        (unknown_host, "check the host name"),
         (unused_endpoint().await, "connection refused"),
         (responding(b"HTTP/1.1 400 \r\n\r\n").await, "web port"),
         (responding(tls_alert).await, "with https://"),
