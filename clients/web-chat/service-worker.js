@@ -1,5 +1,7 @@
 // Shows notifications, and keeps a copy of the page, so that it opens without a network.
+import { openChat } from "@carillon/client";
 import { handleNotifications } from "@carillon/client/push/worker";
+import { fetchToken } from "./src/token.ts";
 
 const CACHE = "carillon-web-chat";
 /** After this time without an answer, the copy is shown. */
@@ -28,6 +30,11 @@ handleNotifications({
   url({ user_id, conversation_id: conversation, seq }) {
     const route = new URLSearchParams({ ...(conversation && { conversation }), ...(seq && { seq }) });
     return user_id ? `.?${new URLSearchParams({ as: user_id })}#${route}` : ".?last";
+  },
+  openChat() {
+    const { user, tokenUrl } = Object.fromEntries(new URLSearchParams(location.search));
+    const token = tokenUrl ? () => fetchToken(tokenUrl, user) : undefined;
+    return openChat({ endpoints: [PAGE], user, token });
   },
 });
 

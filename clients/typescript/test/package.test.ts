@@ -26,6 +26,20 @@ declare module "expo-secure-store" {
   export function setItemAsync(key: string, value: string): Promise<void>;
   export function deleteItemAsync(key: string): Promise<void>;
 }
+declare const keys: import("@carillon/client/push").KeyStorage;
+declare module "expo-file-system" {
+  export const Paths: { appleSharedContainers: Record<string, Directory> };
+  export class Directory {
+    constructor(parent: Directory, name: string);
+    exists: boolean;
+    create(): void;
+    delete(): void;
+  }
+  export class File {
+    constructor(parent: Directory, name: string);
+    write(content: Uint8Array): void;
+  }
+}
 declare module "react-native" {
   export const AppState: { addEventListener(type: "change", listener: (state: string) => void): void };
 }`;

@@ -11,7 +11,7 @@ import { openChat } from "../src/index.ts";
 import { memoryStore } from "../src/memory.ts";
 import { sqliteStore } from "../src/node.ts";
 import { decryptNotification, describeNotification, nativePush, signOut } from "../src/push/index.ts";
-import { decrypt } from "../src/push/keys.ts";
+import { decrypt, keyFileOf } from "../src/push/keys.ts";
 import { unlessOutdated } from "../src/push/times.ts";
 import { handleNotifications } from "../src/push/worker.ts";
 import { startCluster } from "./support/cluster.ts";
@@ -94,6 +94,13 @@ test("the example of RFC 8291 decrypts", async () => {
   expect(await decrypt(new Uint8Array(payload), key)).toBe("When I grow up, I want to be a watermelon");
 });
 
+// A test of clients/sdk decrypts the payload of this example with its file.
+test("the shared key is a file of the native SDKs", async () => {
+  const example = readFileSync(new URL("../../conformance/push-key.json", import.meta.url), "utf8");
+  const { key, file } = JSON.parse(example);
+  expect(Buffer.from(await keyFileOf(key)).toString("base64")).toBe(file);
+});
+
 test("an app that is not active gets notifications, and cannot read them after an offline sign-out", async ({
   onTestFinished,
 }) => {
@@ -120,7 +127,9 @@ test("an app that is not active gets notifications, and cannot read them after a
   ann.setActive(false);
   // The platform reports its token before the chat is online.
   await ann.suspend();
-  await nativePush(ann, keys).setPushTarget(target);
+  const shareKey = vi.fn();
+  await nativePush(ann, keys, { shareKey }).setPushTarget(target);
+  expect(shareKey.mock.calls).toEqual([[await keyFileOf(JSON.parse(keys.texts.get("carillon-key")!))]]);
   ann.resume();
   await expect.poll(() => targets("ann"), POLL).toBe(1);
   const message = { conversation_id: "@ann", client_message_id: "1", content: { text: "a secret" } };
@@ -136,6 +145,7 @@ test("an app that is not active gets notifications, and cannot read them after a
   offline.mockRestore();
   expect(await decryptNotification(payloads[0]!, keys)).toBeUndefined();
   expect([...keys.texts]).toEqual([]);
+  expect(shareKey).toHaveBeenLastCalledWith(undefined);
   for (const file of readdirSync(directory))
     expect(readFileSync(`${directory}/${file}`, "latin1")).not.toContain("a secret");
 

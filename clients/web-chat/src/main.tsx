@@ -12,6 +12,7 @@ import { navigate } from "./route.ts";
 import { applyTheme } from "./settings.tsx";
 import { LAST_USER_KEY, SignIn } from "./sign-in.tsx";
 import { readSetting, writeSetting } from "./storage.ts";
+import { fetchToken } from "./token.ts";
 import "./style.css";
 
 const parameters = new URLSearchParams(location.search);
@@ -26,15 +27,8 @@ function endpoints(): string[] {
   return [new URL(".", location.href).href, ...ports.map(port => `http://${location.hostname}:${port}`)];
 }
 
-/** Your backend returns a token only for the user who has signed in. */
-async function fetchToken(user: string): Promise<string> {
-  const response = await fetch(tokenUrl + encodeURIComponent(user));
-  if (!response.ok) throw new Error(`cannot get a token: ${await response.text()}`);
-  return response.text();
-}
-
 async function start(user: string) {
-  const token = tokenUrl ? () => fetchToken(user) : undefined;
+  const token = tokenUrl ? () => fetchToken(tokenUrl, user) : undefined;
   // Only the first endpoint is known to exist. The nodes spread their clients later.
   const connection = { endpoints: endpoints(), preferFirst: true };
   const chat = await openChat({ ...connection, user, token, app: "web-chat", onError: reportError });
@@ -43,7 +37,7 @@ async function start(user: string) {
   if (other && !location.hash) navigate({ id: direct(user, other) }, { replace: true });
   return (
     <ChatProvider chat={chat}>
-      <PushContext value={startPush(chat)}>
+      <PushContext value={startPush(chat, tokenUrl)}>
         <App />
       </PushContext>
     </ChatProvider>

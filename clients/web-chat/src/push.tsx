@@ -12,10 +12,12 @@ const DISMISSED_KEY = "carillon-push-dismissed";
 
 export const PushContext = createContext<WebPush>(undefined!);
 
-export function startPush(chat: Chat): WebPush {
+export function startPush(chat: Chat, tokenUrl?: string): WebPush {
   // A scope has one subscription. With a scope for each user, alice and bob can share a browser.
   const scope = `push/${btoa(chat.user)}/`;
-  return webPush(chat, navigator.serviceWorker?.register("service-worker.js", { scope }), {
+  // The worker opens the chat to renew the push target.
+  const script = `service-worker.js?${new URLSearchParams({ user: chat.user, tokenUrl: tokenUrl ?? "" })}`;
+  return webPush(chat, navigator.serviceWorker?.register(script, { scope }), {
     onClick: ({ conversation_id: id, seq }) => id && navigate({ id, seq }),
   });
 }

@@ -2,6 +2,7 @@
 
 import base64
 import contextlib
+import copy
 import http.server
 import itertools
 import json
@@ -108,6 +109,25 @@ class Tab(Window):
         self._context = self.command("browsingContext.create", type="tab")["context"]
         self.command("browsingContext.navigate", context=self._context, url=url, wait="complete")
 
+    def follow(self, part: str) -> None:
+        """Closes the tab, and continues in the one that the browser opens with this part in its URL."""
+        deadline = time.monotonic() + WAIT_SECONDS_MAX
+        while not (opened := self._find(part, "content")):
+            assert time.monotonic() < deadline, f"no tab has {part} in its URL"
+            time.sleep(POLL_SECONDS)
+        self.command("browsingContext.close", context=self._context)
+        self._context = opened
+
+    def browser(self) -> "Tab":
+        """Returns the browser's own window, whose scripts may do all that the browser does."""
+        window = copy.copy(self)
+        window._context = self._find("browser.xhtml", "chrome")
+        return window
+
+    def _find(self, part: str, scope: str) -> str | None:
+        tree = self.command("browsingContext.getTree", maxDepth=0, **{"moz:scope": scope})
+        return next((one["context"] for one in tree["contexts"] if part in one["url"]), None)
+
     def run(self, script: str) -> object:
         answer = self.command(
             "script.evaluate",
@@ -129,6 +149,7 @@ def firefox(profile: pathlib.Path, relay: Relay) -> Iterator[Tab]:
         "".join(f'user_pref("{name}", {json.dumps(value)});\n' for name, value in preferences.items())
     )
     command = ["firefox-esr", "--headless", "--no-remote", "--profile", profile, "--remote-debugging-port=0"]
+    command.append("--remote-allow-system-access")
     # The browser exits when the process of the tests is killed.
     if setpriv := shutil.which("setpriv"):
         command = [setpriv, "--pdeathsig", "KILL", *command]

@@ -8,12 +8,18 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from websockets.sync import client as websocket
 
-from browser import POLL_SECONDS, WAIT_SECONDS_MAX, Window
+from browser import POLL_SECONDS, WAIT_SECONDS_MAX, Window, element
 from firefox import Relay, firefox
 from page import Page, labelled
 from servers import Site, User
 
 DECRYPTED = 100
+# Scripts for Firefox's own window. It ends all subscriptions like this if its push service has lost them.
+CLICK_ALERT = """(alert => alert?.document.readyState === "complete"
+    && (alert.document.getElementById("alertBox").click(), true))(
+    Services.wm.getMostRecentWindow("alert:alert"))"""
+END_SUBSCRIPTIONS = """ChromeUtils.importESModule("resource://gre/modules/PushService.sys.mjs")
+    .PushService.dropUnexpiredRegistrations().then(() => true)"""
 PUSH = """[push]
 delay = "100ms"
 allowed_private_hosts = ["127.0.0.1"]
@@ -60,6 +66,12 @@ def test_firefox_subscribes_and_notifies_with_its_tab_closed(tmp_path):
             devices = bob.call("ListDevices").get("devices", [])
             return [one["push_target"] for one in devices if "push_target" in one]
 
+        def wait_for_target_after(old: dict) -> None:
+            wait_until(
+                lambda: any(one["registered_at_ms"] > old["registered_at_ms"] for one in targets()),
+                "the new push target",
+            )
+
         tab.replace(bob.url)
         tab.click(".carillon-push-banner .carillon-link-button")
         tab.shows(".carillon-push-banner")
@@ -71,6 +83,22 @@ def test_firefox_subscribes_and_notifies_with_its_tab_closed(tmp_path):
         assert relay.codes.get() == DECRYPTED
         tab.wait_for(shown(bob), ["Alice: Lunch?"])
 
+        # A click on the browser's alert opens the message.
+        tab.browser().wait_for(CLICK_ALERT, True)
+        tab.follow(f"seq={seq}")
+        highlighted = element(".carillon-message[data-highlighted=true]")
+        tab.wait_for(f"{highlighted}?.textContent.includes('Lunch?')", True)
+
+        # The worker replaces a subscription that ends while the chat is closed.
+        tab.replace(f"{site.url}carillon.js")
+        (old_target,) = targets()
+        relay.channels.clear()
+        tab.browser().run(END_SUBSCRIPTIONS)
+        wait_until(lambda: relay.channels, "the new subscription")
+        wait_for_target_after(old_target)
+        seq = alice.say(f"@{bob.id}", "Now?")
+        tab.wait_for(shown(bob), ["Alice: Now?"])
+
         # The chat closes the notification of a read message, and follows a new key of the cluster.
         bob.call("MarkRead", conversation_id=f"@{alice.id}", read_seq=seq)
         old_channels, (old_target,) = set(relay.channels), targets()
@@ -79,10 +107,7 @@ def test_firefox_subscribes_and_notifies_with_its_tab_closed(tmp_path):
             pass
         tab.replace(bob.url)
         tab.wait_for(shown(bob), [])
-        wait_until(
-            lambda: any(one["registered_at_ms"] > old_target["registered_at_ms"] for one in targets()),
-            "the new push target",
-        )
+        wait_for_target_after(old_target)
         assert len(relay.channels - old_channels) == 1
 
         tab.click(labelled("Settings"))
@@ -130,7 +155,7 @@ def test_chromium_shows_the_newest_notification_and_opens_its_message(site, alic
         worker = Window(socket)
 
         def click() -> None:
-            # No protocol can click a notification. After a script's event, `focus` and `waitUntil` fail.
+            # DevTools cannot click a notification. After a script's event, `focus` and `waitUntil` fail.
             worker.run("""void registration.getNotifications().then(all => dispatchEvent(new NotificationEvent(
                 "notificationclick", { notification: all.find(one => one.title === "Team") })))""")
 

@@ -21,7 +21,7 @@ pub use self::payload::decrypt_notification;
 use crate::error::{Error, Result};
 use crate::model::{PushTarget, PushTransport};
 
-/// The key, and then the user's id.
+/// The key, and then the user's id. The TypeScript SDK writes it, too, for an extension of iOS.
 const KEY_FILE: &str = "push-key";
 /// The request that sets or deletes the target. A confirmed deletion deletes the file.
 const TARGET_FILE: &str = "push-target";

@@ -121,11 +121,28 @@ fn parse(json: &[u8]) -> Option<v1::Notification> {
 
 #[cfg(test)]
 mod tests {
+    use base64::Engine as _;
+    use base64::engine::general_purpose::STANDARD;
     use carillon_proto::json;
 
     use super::*;
     use crate::model::{PushTarget, PushTransport};
     use crate::push::PushFiles;
+
+    /// A test of `clients/typescript` checks that it writes the file of this example.
+    #[test]
+    fn key_that_react_native_shares_decrypts() {
+        let example = include_str!("../../../conformance/push-key.json");
+        let example: Value = serde_json::from_str(example).expect("JSON");
+        let bytes = |name: &str| {
+            let text = example[name].as_str().expect("a text");
+            STANDARD.decode(text).expect("base64")
+        };
+        let directory = tempfile::tempdir().expect("a directory");
+        fs::write(directory.path().join("push-key"), bytes("file")).expect("written");
+        let found = decrypt_notification(directory.path(), &bytes("payload")).expect("read");
+        assert_eq!(found.expect("decrypted").text, "Lunch?");
+    }
 
     #[test]
     fn only_current_payloads_of_the_user_become_notifications() {

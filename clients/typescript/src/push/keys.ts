@@ -61,6 +61,16 @@ export const deleteKey = (storage: KeyStorage) =>
 
 const utf8 = (text: string) => new TextEncoder().encode(text);
 
+/** Returns the file `push-key` of the native SDKs: the private number, the secret, and the user's id. */
+export async function keyFileOf(key: Key): Promise<Bytes> {
+  const { subtle } = crypto;
+  const imported = await subtle.importKey("pkcs8", fromBase64(key.private_key), CURVE, true, ["deriveBits"]);
+  // 32 bytes in Base64 for URLs, without the padding.
+  const { d } = await subtle.exportKey("jwk", imported);
+  const number = fromBase64(`${d!.replaceAll("-", "+").replaceAll("_", "/")}=`);
+  return Uint8Array.of(...number, ...fromBase64(key.auth_secret), ...utf8(key.user));
+}
+
 async function hkdf(secret: BufferSource, salt: Bytes, info: Bytes, bytes: number) {
   const key = await crypto.subtle.importKey("raw", secret, "HKDF", false, ["deriveBits"]);
   return crypto.subtle.deriveBits({ name: "HKDF", hash: "SHA-256", salt, info }, key, 8 * bytes);

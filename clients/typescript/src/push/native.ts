@@ -3,7 +3,7 @@ import type { SetPushTargetRequest } from "../contract.ts";
 import { CarillonError, closedError } from "../errors.ts";
 import { deviceOf } from "../internals.ts";
 import { serial } from "../tasks.ts";
-import { deleteKey, keyOf, requireWebCrypto, type KeyStorage } from "./keys.ts";
+import { deleteKey, keyFileOf, keyOf, requireWebCrypto, type KeyStorage } from "./keys.ts";
 import { onSignOut } from "./sign-out.ts";
 import { TargetSync, whenOnline } from "./target.ts";
 
@@ -23,14 +23,36 @@ export interface NativePush {
   deletePushTarget(): Promise<void>;
 }
 
+export interface NativePushOptions {
+  /**
+   * Gives the key to a notification service extension of iOS. Write `file` as `push-key` into a directory of
+   * the App Group, where the Swift package reads it. Without `file`, delete that directory.
+   */
+  shareKey?: (file: Uint8Array | undefined) => unknown;
+}
+
 /** The push target of an app that decrypts itself. Create it once for each chat: `signOut` then deletes the key. */
-export function nativePush(chat: Chat, keys: KeyStorage): NativePush {
+export function nativePush(chat: Chat, keys: KeyStorage, { shareKey }: NativePushOptions = {}): NativePush {
   const device = deviceOf(chat);
   const sync = new TargetSync(device);
   const inTurn = serial();
   // `signOut` waits for a key that is being created, but for no call.
   const keyTurn = serial();
-  onSignOut(device, () => keyTurn(() => deleteKey(keys)));
+  const createKey = () =>
+    keyTurn(async () => {
+      const key = await keyOf(keys, device.user);
+      if (shareKey) await shareKey(await keyFileOf(key));
+      return key;
+    });
+  const deleteKeys = () =>
+    keyTurn(async () => {
+      try {
+        await deleteKey(keys);
+      } finally {
+        await shareKey?.(undefined);
+      }
+    });
+  onSignOut(device, deleteKeys);
   whenOnline(device, () => sync.send());
   return {
     setPushTarget: target =>
@@ -41,13 +63,13 @@ export function nativePush(chat: Chat, keys: KeyStorage): NativePush {
           throw new CarillonError("invalid_argument", message, "INVALID_PUSH_TARGET");
         }
         if (device.ended.signal.aborted) throw closedError();
-        const { public_key, auth_secret } = await keyTurn(() => keyOf(keys, device.user));
+        const { public_key, auth_secret } = await createKey();
         await sync.set({ ...target, public_key, auth_secret });
       }),
     deletePushTarget: () =>
       inTurn(async () => {
         await sync.set({});
-        await keyTurn(() => deleteKey(keys));
+        await deleteKeys();
       }),
   };
 }

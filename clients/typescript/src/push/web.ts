@@ -7,9 +7,9 @@ import { CarillonError } from "../errors.ts";
 import { deviceOf } from "../internals.ts";
 import { serial, type Timer } from "../tasks.ts";
 import { LiveView } from "../views/view.ts";
-import { fromBase64, toBase64 } from "./base64.ts";
 import { payloadOf, type Click } from "./click.ts";
 import { onSignOut } from "./sign-out.ts";
+import { subscribe } from "./subscription.ts";
 import { notConfigured, TargetSync, whenOnline } from "./target.ts";
 import { cacheNameOf } from "./times.ts";
 
@@ -185,22 +185,11 @@ class WebPushView extends LiveView<WebPushSnapshot> implements WebPush {
       throw new CarillonError("unimplemented", "this page has no Web Push: it needs HTTPS", "NOT_SUPPORTED");
     const vapidKey = await this.#fetchVapidKey();
     if (!vapidKey) throw notConfigured("key for Web Push");
-    const subscribe = async () => {
-      const old = await pushManager.getSubscription();
-      const oldKey = old?.options.applicationServerKey;
-      if (old && oldKey && toBase64(oldKey) === vapidKey) return old;
-      await old?.unsubscribe();
-      return pushManager.subscribe({ userVisibleOnly: true, applicationServerKey: fromBase64(vapidKey) });
-    };
-    const subscription = await within(SUBSCRIBE_TIMEOUT_MS, subscribe()).catch(error => {
+    const target = await within(SUBSCRIBE_TIMEOUT_MS, subscribe(pushManager, vapidKey)).catch(error => {
       const message = `cannot subscribe at the browser's push service: ${error.message}; check the network and the browser's settings`;
       throw new CarillonError("unavailable", message, "SUBSCRIPTION_FAILED");
     });
-    await this.#sync.set({
-      web_push_url: subscription.endpoint,
-      public_key: toBase64(subscription.getKey("p256dh")!),
-      auth_secret: toBase64(subscription.getKey("auth")!),
-    });
+    await this.#sync.set(target);
     this.#error = undefined;
   }
 

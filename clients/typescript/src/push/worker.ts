@@ -1,7 +1,9 @@
-// Shows notifications in a service worker. It opens no chat and no store.
+// Shows notifications in a service worker. For that it opens no chat and no store.
+import type { Chat } from "../api.ts";
 import type { Notification as Payload } from "../contract.ts";
 import { serial } from "../tasks.ts";
 import { payloadOf, type Click } from "./click.ts";
+import { resubscribe } from "./subscription.ts";
 import { describeNotification, ENGLISH, tagOf, type NotificationTexts } from "./texts.ts";
 import { cacheNameOf, unlessOutdated } from "./times.ts";
 
@@ -19,6 +21,11 @@ export interface WorkerOptions {
   texts?: Partial<NotificationTexts> | (() => Promise<Partial<NotificationTexts>>);
   /** The URL of the notifications' picture. */
   icon?: string;
+  /**
+   * Opens the user's chat, with the store of its pages. The worker then renews the push target when the
+   * browser changes the subscription. Without it, notifications stop until the user opens a page.
+   */
+  openChat?: () => Promise<Chat>;
 }
 
 // TypeScript cannot load the types of a worker beside those of a page. These are the parts in use.
@@ -107,6 +114,10 @@ export function handleNotifications(options: WorkerOptions) {
   worker.addEventListener("push", event => {
     const payload = read(event);
     event.waitUntil(inTurn(() => show(payload)));
+  });
+  worker.addEventListener("pushsubscriptionchange", event => {
+    const renewed = options.openChat?.().then(chat => resubscribe(chat, worker.registration.pushManager));
+    if (renewed) event.waitUntil(renewed);
   });
   worker.addEventListener("notificationclick", event => {
     const payload = payloadOf(event.notification);
