@@ -8,9 +8,10 @@ use prost::Message;
 use protox::prost_reflect::DescriptorPool;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    const FILES: [&str; 5] = [
+    const FILES: [&str; 6] = [
         "carillon/v1/chat.proto",
         "carillon/v1/backend.proto",
+        "carillon/v1/moderation.proto",
         "carillon/admin/v1/admin.proto",
         "carillon/internal/v1/peer.proto",
         "carillon/internal/v1/query.proto",

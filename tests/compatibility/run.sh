@@ -27,7 +27,7 @@ sum() {
 
 # Creates the Python stubs, in a directory for each version of the .proto files.
 make_stubs() {
-    local files=(carillon/v1/chat.proto carillon/v1/backend.proto carillon/admin/v1/admin.proto)
+    local files=(carillon/v1/{chat,backend,moderation}.proto carillon/admin/v1/admin.proto)
     stubs=$venv/stubs/$(cd "$proto" && sum "${files[@]}")
     if [ -d "$stubs" ]; then
         return

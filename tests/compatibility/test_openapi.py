@@ -13,7 +13,7 @@ from types import ModuleType
 import openapi_spec_validator
 import pytest
 import requests
-from carillon.v1 import backend_pb2, chat_pb2
+from carillon.v1 import backend_pb2, chat_pb2, moderation_pb2
 from client import WAIT_SECONDS_MAX, unique
 from openapi_schema_validator import OAS30Validator
 
@@ -57,6 +57,7 @@ def test_description_is_valid():
 def test_description_has_every_unary_call():
     services = [chat_pb2.DESCRIPTOR.services_by_name["Chat"]]
     services += [backend_pb2.DESCRIPTOR.services_by_name["Backend"]]
+    services += [moderation_pb2.DESCRIPTOR.services_by_name["Moderation"]]
     paths = {f"/{one.full_name}/{method.name}" for one in services for method in one.methods}
     assert set(DESCRIPTION["paths"]) == paths - {"/carillon.v1.Chat/Connect"}
 

@@ -18,8 +18,9 @@ venv=$("$root/tests/compatibility/venv.sh")
 output=$(mktemp -d)
 trap 'rm -rf "$output"' EXIT
 options=module=carillon.dev/backend,Mcarillon/v1/chat.proto=$PACKAGE,Mcarillon/v1/backend.proto=$PACKAGE
+options+=,Mcarillon/v1/moderation.proto=$PACKAGE
 PATH=$CARILLON_CACHE/bin:$PATH "$venv/bin/python" -m grpc_tools.protoc -I "$root/node/proto/proto" \
-    --go_out="$options:$output" --go-grpc_out="$options:$output" carillon/v1/{chat,backend}.proto
+    --go_out="$options:$output" --go-grpc_out="$options:$output" carillon/v1/{chat,backend,moderation}.proto
 
 if [ "${1:-}" != --check ]; then
     rm -rf "$here/carillonv1"

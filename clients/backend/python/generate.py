@@ -11,7 +11,7 @@ from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSe
 from grpc_tools import protoc
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-FILES = ["carillon/v1/chat.proto", "carillon/v1/backend.proto"]
+FILES = ["carillon/v1/chat.proto", "carillon/v1/backend.proto", "carillon/v1/moderation.proto"]
 # The field numbers in the path of a method's comment, from descriptor.proto.
 SERVICE_FIELD, METHOD_FIELD = 6, 2
 
@@ -19,6 +19,7 @@ MESSAGES = '''"""The messages of carillon.v1."""
 
 from .backend_pb2 import *
 from .chat_pb2 import *  # type: ignore[no-redef, unused-ignore]
+from .moderation_pb2 import *  # type: ignore[no-redef, unused-ignore]
 '''
 SERVICES = '''"""The calls of carillon.v1."""
 

@@ -1,4 +1,4 @@
-//! The calls of `carillon.v1.Backend`, for application backends.
+//! The calls of `carillon.v1.Backend` and `carillon.v1.Moderation`, for application backends.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +39,8 @@ impl BackendClient {
         })
     }
 
-    /// Makes any call with its request, such as a [`v1::SignOutUserRequest`].
+    /// Makes any call with its request, such as a [`v1::SignOutUserRequest`]. Calls of
+    /// `carillon.v1.Moderation`, such as a [`v1::ListReportsRequest`], need the scope `moderation`.
     pub async fn call<R: BackendRequest>(&self, request: R) -> Result<R::Response, ClientError> {
         request.send(&self.caller).await
     }

@@ -6,6 +6,7 @@
 use carillon_proto::admin::admin_client::AdminClient;
 use carillon_proto::v1::backend_client::BackendClient;
 use carillon_proto::v1::chat_client::ChatClient;
+use carillon_proto::v1::moderation_client::ModerationClient;
 use futures_util::future::BoxFuture;
 
 use crate::caller::{ANSWER_BYTES_MAX, Caller};
@@ -65,7 +66,13 @@ mod backend {
     carillon_proto::backend_methods!(stubs);
 }
 
-/// The request of a call of `carillon.v1.Backend`, for [`crate::BackendClient::call`].
+mod moderation {
+    use super::{ANSWER_BYTES_MAX, BoxFuture, Caller, ClientError, ModerationClient as Stub};
+    carillon_proto::moderation_methods!(stubs);
+}
+
+/// The request of a call of `carillon.v1.Backend` or `carillon.v1.Moderation`, for
+/// [`crate::BackendClient::call`].
 pub trait BackendRequest {
     /// The response of the call.
     type Response;
@@ -86,6 +93,19 @@ macro_rules! backend_requests {
     )*};
 }
 carillon_proto::backend_methods!(backend_requests);
+
+macro_rules! moderation_requests {
+    (unary { $($name:ident($request:ty) -> $response:ty;)* } server_streaming {}) => {$(
+        impl BackendRequest for $request {
+            type Response = $response;
+
+            fn send(self, caller: &Caller) -> BoxFuture<'_, Result<$response, ClientError>> {
+                moderation::$name(caller, self)
+            }
+        }
+    )*};
+}
+carillon_proto::moderation_methods!(moderation_requests);
 
 #[expect(dead_code, reason = "the SDK does not offer `BenchmarkReplication`")]
 pub(crate) mod admin {

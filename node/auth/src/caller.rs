@@ -149,6 +149,24 @@ impl Caller {
         }
     }
 
+    /// Checks whether the caller may moderate: see reports, and read and delete what users wrote.
+    ///
+    /// # Errors
+    /// [`AuthorizationError`].
+    pub fn may_moderate(&self) -> Result<(), AuthorizationError> {
+        match self {
+            Self::Anyone => Ok(()),
+            Self::Backend(key) if key.scopes.contains(&Scope::Moderation) => Ok(()),
+            Self::Backend(key) => Err(AuthorizationError::Scope {
+                name: key.name.clone(),
+                scope: Scope::Moderation,
+            }),
+            Self::User(_) | Self::Operator(_) | Self::Local => Err(AuthorizationError::Kind(
+                "moderation needs an API key with the scope moderation",
+            )),
+        }
+    }
+
     /// Checks whether the caller may read the messages of all users, without being one of them.
     ///
     /// # Errors

@@ -33,11 +33,19 @@ pub enum Scope {
     /// Manage users: all calls of `carillon.v1.Backend`.
     #[serde(rename = "users")]
     Users,
+    /// Moderate: all calls of `carillon.v1.Moderation`.
+    #[serde(rename = "moderation")]
+    Moderation,
 }
 
 impl Scope {
     /// All scopes.
-    pub const ALL: [Self; 3] = [Self::ChatRead, Self::ChatWrite, Self::Users];
+    pub const ALL: [Self; 4] = [
+        Self::ChatRead,
+        Self::ChatWrite,
+        Self::Users,
+        Self::Moderation,
+    ];
 
     /// Returns the scope with this name.
     #[must_use]
@@ -54,6 +62,7 @@ impl fmt::Display for Scope {
             Self::ChatRead => "chat.read",
             Self::ChatWrite => "chat.write",
             Self::Users => "users",
+            Self::Moderation => "moderation",
         })
     }
 }

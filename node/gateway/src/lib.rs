@@ -6,7 +6,7 @@
 //! directly into the session's queue. All other calls are unary.
 //!
 //! Code map, from the top down. A module uses only those below it.
-//! - [`web`]: the services for browsers. [`backend`]: the service for the application backend.
+//! - [`web`]: the services for browsers. [`backend`]: the services for the application backend.
 //! - [`service`]: the tower service of `Chat`. It passes `Connect` to [`connect`], which reads a
 //!   stream's frames, and all other calls to [`unary`].
 //! - [`intake`]: checks and reviews content before it becomes a command.
@@ -70,7 +70,7 @@ use tokio::time::Instant;
 pub use crate::accounts::{ACCOUNT_CACHE_TTL, Accounts};
 use crate::admission::limits::Limits;
 pub use crate::admission::{Admission, guard, limits};
-pub use crate::backend::BackendService;
+pub use crate::backend::{BackendService, ModerationService};
 use crate::connect::Streams;
 use crate::connect::cursors::Cursors;
 pub use crate::features::Features;
@@ -320,11 +320,17 @@ impl Gateway {
         BackendService::new(self.clone())
     }
 
+    /// The `Moderation` service for moderators' tools.
+    pub fn moderation_service(self: &Arc<Self>) -> ModerationService {
+        ModerationService::new(self.clone())
+    }
+
     /// What [`web::serve`] needs.
     pub fn web_services(self: &Arc<Self>) -> web::Services {
         web::Services {
             chat: self.service(),
             backend: self.backend_service(),
+            moderation: self.moderation_service(),
             admission: self.admission.clone(),
             sessions: self.sessions.clone(),
         }

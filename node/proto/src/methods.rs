@@ -2,9 +2,9 @@
 //!
 //! There, `option idempotency_level = NO_SIDE_EFFECTS` marks the methods that only read.
 //!
-//! The macros `chat_methods!`, `backend_methods!` and `admin_methods!` give the same list at compile
-//! time, without methods whose requests are a stream. The gateway routes calls with them, and the
-//! SDK defines its stubs. `chat_methods!(callback)` expands to:
+//! The macros `chat_methods!`, `backend_methods!`, `moderation_methods!` and `admin_methods!` give
+//! the same list at compile time, without methods whose requests are a stream. The gateway routes
+//! calls with them, and the SDK defines its stubs. `chat_methods!(callback)` expands to:
 //!
 //! ```text
 //! callback! {
@@ -25,9 +25,10 @@ use crate::{admin, v1};
 include!(concat!(env!("OUT_DIR"), "/methods.rs"));
 
 /// The services of the API.
-const SERVICES: [&str; 3] = [
+const SERVICES: [&str; 4] = [
     v1::chat_server::SERVICE_NAME,
     v1::backend_server::SERVICE_NAME,
+    v1::moderation_server::SERVICE_NAME,
     admin::admin_server::SERVICE_NAME,
 ];
 

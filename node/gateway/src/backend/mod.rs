@@ -6,6 +6,7 @@
 
 mod dead_letters;
 mod import;
+mod moderation;
 mod push;
 mod search_names;
 
@@ -16,7 +17,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use carillon_auth::caller::Caller;
+use carillon_auth::caller::{AuthorizationError, Caller};
 use carillon_core::command::{ChangeAccount, ChangeProfile, RoutedCommand};
 use carillon_core::records::UserRecord;
 use carillon_core::users::{AccountChange, ProfileChange};
@@ -33,6 +34,7 @@ use tonic::server::NamedService;
 use tower_service::Service;
 
 use crate::accounts::{check_count, parse_users, profile_change};
+pub use crate::backend::moderation::ModerationService;
 use crate::service::{counted, timeout};
 use crate::unary::deadline;
 use crate::{Gateway, history};
@@ -63,16 +65,20 @@ impl BackendService {
             inner: BackendServer::new(users).max_decoding_message_size(REQUEST_BYTES_MAX),
         }
     }
+}
 
-    fn admit(&self, request: &mut Request<Body>) -> Result<(), Failure> {
-        let caller = crate::admission::guard::caller(&self.gateway.admission.security, request)?;
-        let allowed = caller.may_manage_users();
-        allowed.map_err(|why| denied(&why))?;
-        request.extensions_mut().insert(caller);
-        let method = Method::at(request.uri().path());
-        self.gateway.check_standby(method)?;
-        history::check_header(&self.gateway.cluster, request.headers())
-    }
+/// Authenticates the caller, and checks with `may` that they can use the service.
+fn admit(
+    gateway: &Gateway,
+    request: &mut Request<Body>,
+    may: fn(&Caller) -> Result<(), AuthorizationError>,
+) -> Result<(), Failure> {
+    let caller = crate::admission::guard::caller(&gateway.admission.security, request)?;
+    may(&caller).map_err(|why| denied(&why))?;
+    request.extensions_mut().insert(caller);
+    let method = Method::at(request.uri().path());
+    gateway.check_standby(method)?;
+    history::check_header(&gateway.cluster, request.headers())
 }
 
 impl NamedService for BackendService {
@@ -89,7 +95,7 @@ impl Service<Request<Body>> for BackendService {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        if let Err(failure) = self.admit(&mut request) {
+        if let Err(failure) = admit(&self.gateway, &mut request, Caller::may_manage_users) {
             return Box::pin(ready(Ok(failure.into_status().into_http())));
         }
         let method = Method::at(request.uri().path()).map(Method::name);
@@ -103,7 +109,7 @@ impl Service<Request<Body>> for BackendService {
     }
 }
 
-/// Implements the generated `Backend` trait.
+/// Implements the generated traits `Backend` and `Moderation`.
 #[derive(Clone)]
 struct Users {
     gateway: Arc<Gateway>,

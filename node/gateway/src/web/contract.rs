@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use carillon_proto::json;
-use carillon_proto::v1::{backend_server, chat_server};
+use carillon_proto::v1::{backend_server, chat_server, moderation_server};
 use prost_reflect::MessageDescriptor;
 use tonic::Status;
 
@@ -31,7 +31,11 @@ impl Contract {
         // At the start, so that no client waits for it.
         LazyLock::force(&SCHEMA);
         let (mut calls, mut stream) = (HashMap::new(), None);
-        for name in [chat_server::SERVICE_NAME, backend_server::SERVICE_NAME] {
+        for name in [
+            chat_server::SERVICE_NAME,
+            backend_server::SERVICE_NAME,
+            moderation_server::SERVICE_NAME,
+        ] {
             let service = json::CONTRACT.get_service_by_name(name);
             for method in service.expect("a service of the contract").methods() {
                 let call = Call {

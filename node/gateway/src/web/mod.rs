@@ -25,7 +25,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::response::Html;
 use axum::routing::{get, post};
-use carillon_proto::v1::{backend_server, chat_server};
+use carillon_proto::v1::{backend_server, chat_server, moderation_server};
 use carillon_proto::{HISTORY_GENERATION_METADATA_KEY, USER_METADATA_KEY};
 use http::{HeaderName, Method, header};
 use tokio::sync::watch;
@@ -35,7 +35,7 @@ use tower_service::Service as _;
 
 use crate::admission::Admission;
 use crate::admission::guard::{Guard, PortKind, serve_http1};
-use crate::backend::BackendService;
+use crate::backend::{BackendService, ModerationService};
 use crate::service::ChatService;
 use crate::session::SessionTable;
 use crate::web::contract::Contract;
@@ -71,6 +71,7 @@ const HEADERS: [HeaderName; 6] = [
 struct Web {
     chat: ChatService,
     backend: BackendService,
+    moderation: ModerationService,
     contract: Arc<Contract>,
     origins: Arc<Origins>,
     admission: Arc<Admission>,
@@ -82,6 +83,7 @@ impl Web {
         let service = call.uri().path().split('/').nth(1);
         let answer = match service {
             Some(backend_server::SERVICE_NAME) => self.backend.clone().call(call).await,
+            Some(moderation_server::SERVICE_NAME) => self.moderation.clone().call(call).await,
             _ => self.chat.clone().call(call).await,
         };
         match answer {
@@ -95,6 +97,7 @@ impl Web {
 pub struct Services {
     pub(crate) chat: ChatService,
     pub(crate) backend: BackendService,
+    pub(crate) moderation: ModerationService,
     pub(crate) admission: Arc<Admission>,
     pub(crate) sessions: Arc<SessionTable>,
 }
@@ -109,6 +112,7 @@ pub async fn serve(
     let Services {
         chat,
         backend,
+        moderation,
         admission,
         sessions,
     } = services;
@@ -117,6 +121,7 @@ pub async fn serve(
     let web = Web {
         chat,
         backend,
+        moderation,
         contract: Arc::new(Contract::load()),
         origins: Arc::new(origins),
         admission: admission.clone(),

@@ -56,6 +56,7 @@ const CLIENT_STREAM_WINDOW_BYTES: u32 = 256 << 10;
 const CLIENT_CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
 const CHAT: &str = "carillon.v1.Chat";
 const BACKEND: &str = "carillon.v1.Backend";
+const MODERATION: &str = "carillon.v1.Moderation";
 const ADMIN: &str = "carillon.admin.v1.Admin";
 /// Interval of keep-alive pings on client connections.
 const CLIENT_KEEPALIVE: Duration = Duration::from_secs(30);
@@ -138,10 +139,11 @@ pub(super) async fn serve_clients(
     .under(overload)
     .incoming()
     .map(|stream| stream.map(CorkedStream::of_client));
-    let mut services = vec![CHAT, BACKEND];
+    let mut services = vec![CHAT, BACKEND, MODERATION];
     let mut routes = routes();
     routes.add_service(node.gateway.service());
     routes.add_service(node.gateway.backend_service());
+    routes.add_service(node.gateway.moderation_service());
     if node.config.listen.admin.is_none() {
         services.push(ADMIN);
         routes.add_service(admin(&node, AdminTransport::Connection));

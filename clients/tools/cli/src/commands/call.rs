@@ -3,7 +3,7 @@
 use anyhow::{Context, ensure};
 use carillon_client::{Api, BackendClient};
 use carillon_proto::json::{CONTRACT, from_value, to_value};
-use carillon_proto::v1::chat_server;
+use carillon_proto::v1::{chat_server, moderation_server};
 use clap::Args;
 use prost_reflect::{Kind, MethodDescriptor};
 use serde_json::Value;
@@ -15,7 +15,7 @@ use crate::output;
 
 #[derive(Debug, Args)]
 pub struct CallArguments {
-    /// User who acts; not for methods of `Backend`
+    /// User who acts; not for methods of `Backend` and `Moderation`
     #[arg(long = "as", visible_alias = "user", value_name = "USER")]
     user: Option<String>,
     /// Method, such as ListPins
@@ -51,7 +51,11 @@ pub async fn run(arguments: CallArguments, cluster: &Cluster) -> anyhow::Result<
             "{name} is a call of the application backend, not of a user; remove --as"
         );
         let client = BackendClient::new(&cluster.endpoints, cluster.credentials()?)?;
-        backend::call(&client, name, request).await
+        if method.parent_service().full_name() == moderation_server::SERVICE_NAME {
+            moderation::call(&client, name, request).await
+        } else {
+            backend::call(&client, name, request).await
+        }
     };
     let response = response.with_context(|| format!("cannot call {name}"))?;
     Ok(output::json(&response)?)
@@ -135,4 +139,9 @@ mod chat {
 mod backend {
     use super::{BackendClient as Client, Context as _, Value, from_value, to_value};
     carillon_proto::backend_methods!(call_by_name);
+}
+
+mod moderation {
+    use super::{BackendClient as Client, Context as _, Value, from_value, to_value};
+    carillon_proto::moderation_methods!(call_by_name);
 }

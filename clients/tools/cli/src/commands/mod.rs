@@ -81,7 +81,7 @@ pub enum Command {
     Group(group::GroupCommand),
     /// Call any method of the API, with JSON
     ///
-    /// Takes the unary methods of `carillon.v1.Chat` and `carillon.v1.Backend`, and prints the
+    /// Takes the unary methods of the services `Chat`, `Backend` and `Moderation`, and prints the
     /// response in JSON. The error for an unknown method or field lists the valid ones.
     ///
     /// Example: carillon call --as alice ListPins '{"conversation_id": "@bob"}'
