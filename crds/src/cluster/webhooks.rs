@@ -21,9 +21,9 @@ pub struct Webhooks {
     /// no device of a user has received. MessageRead: read positions. PresenceChanged: devices that
     /// connect and disconnect. MessageAnnotated: reactions and pins. The last three are sent
     /// at most once. NotificationCreated: notifications that your backend passes to a provider; it
-    /// needs spec.push.
+    /// needs spec.push. ReportCreated: new reports in the moderators' queue.
     #[serde(default = "usual")]
-    #[schemars(length(max = 6))]
+    #[schemars(length(max = 7))]
     pub events: Vec<WebhookEvent>,
     /// Timeout of a request. If unset: the node's default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -64,6 +64,7 @@ pub enum WebhookEvent {
     PresenceChanged,
     MessageAnnotated,
     NotificationCreated,
+    ReportCreated,
 }
 
 fn usual() -> Vec<WebhookEvent> {

@@ -13,8 +13,9 @@ use std::time::Duration;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::PAGE_ENTRIES_MAX;
 use carillon_base::uploads::{MediaId, uploads};
-use carillon_core::command::{EraseConsentRecords, EraseMessage};
+use carillon_core::command::{EraseConsentRecords, EraseFromReport, EraseMessage};
 use carillon_core::consent::RecordOwner;
+use carillon_core::reports::ReportId;
 use carillon_core::{ConversationId, Seq, Slot, SlotRange, UserId};
 use carillon_gateway::{ACCOUNT_CACHE_TTL, Gateway};
 use carillon_proto::admin::{EraseUserRequest, EraseUserResponse};
@@ -237,12 +238,17 @@ impl Erasure {
                 let erased = stream::iter(messages.map(|message| self.message(message, deadline)));
                 let erased = erased.buffer_unordered(ERASED_CONCURRENT_MAX);
                 erased.try_collect::<()>().await?;
-                if !page.record_owners.is_empty() {
+                let has_reports = !page.report_ids.is_empty();
+                let reports = page.report_ids.into_iter();
+                let erased = stream::iter(reports.map(|report| self.report(report, deadline)));
+                let erased = erased.buffer_unordered(ERASED_CONCURRENT_MAX);
+                erased.try_collect::<()>().await?;
+                if has_reports || !page.record_owners.is_empty() {
                     let owners = page.record_owners.into_iter();
                     let erased = stream::iter(owners.map(|owner| self.records(owner, deadline)));
                     let erased = erased.buffer_unordered(ERASED_CONCURRENT_MAX);
                     erased.try_collect::<()>().await?;
-                    // The same page names the owners that did not fit.
+                    // The same page names the owners and reports that did not fit.
                     continue;
                 }
             }
@@ -269,6 +275,15 @@ impl Erasure {
                     outsider: user,
                 }
             },
+            user: self.user.clone(),
+        };
+        self.gateway.execute(&command, deadline).await
+    }
+
+    async fn report(&self, id: String, deadline: Instant) -> Result<(), Failure> {
+        let report = ReportId::parse(&id);
+        let command = EraseFromReport {
+            report: report.ok_or_else(|| Failure::internal("a shard named an invalid report"))?,
             user: self.user.clone(),
         };
         self.gateway.execute(&command, deadline).await

@@ -360,6 +360,7 @@ fn deletion(record: &MessageRecord, deleted: &Deletion) -> v1::Deletion {
     let reason = match (&deleted.by, record.expires) {
         (Some(by), _) if *by == record.sender => deletion::Reason::Sender,
         (Some(_), _) => deletion::Reason::Moderator,
+        (None, _) if deleted.is_moderated => deletion::Reason::Moderator,
         (None, Some(Expires::At(at))) if at <= deleted.at => deletion::Reason::Expired,
         (None, _) => deletion::Reason::Erased,
     };

@@ -343,6 +343,11 @@ impl From<CommandError> for Failure {
             CommandError::NewContactsLimit { max, until } => {
                 full("new_contacts_per_day", max).with("until_ms", until)
             }
+            CommandError::ReportNotFound => of(Reason::ReportNotFound),
+            CommandError::NotReportable => of(Reason::MessageNotFound),
+            CommandError::ReportsLimit { max, until } => {
+                full("reports_per_day", max).with("until_ms", until)
+            }
             CommandError::UploadsLimit { max, until } => of(Reason::QuotaReached)
                 .with("limit", "upload_bytes_per_day")
                 .with("max", max)

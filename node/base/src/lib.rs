@@ -37,6 +37,7 @@ pub mod metrics;
 pub mod objects;
 pub mod overload;
 pub mod pages;
+pub mod reports;
 pub mod security;
 mod shareable;
 pub mod stderr;

@@ -29,6 +29,7 @@ mod media;
 pub mod push;
 mod raft;
 pub mod rate_limits;
+pub mod reports;
 pub mod reserve;
 mod restore;
 mod search;
@@ -368,6 +369,9 @@ pub struct ClientConfig {
     /// Strangers whom a user may contact in a day. 0: no limit. Application backends have no limit.
     /// The same on all nodes. Default: 50, in development mode no limit.
     pub new_contacts_per_day: Option<u32>,
+    /// Reports that a user may make in a day. 0: no limit. Application backends have no limit. The
+    /// same on all nodes. Default: 20, in development mode no limit.
+    pub reports_per_day: Option<u32>,
     /// Kinds of conversations that only application backends create. Default: none.
     pub reserved_kinds: Vec<consent::KindConfig>,
     /// Beginnings of the group ids that only application backends choose. Default: none.
@@ -447,6 +451,7 @@ impl Default for ClientConfig {
             allow_messages_from_non_contacts: true,
             can_add: consent::WhoConfig::default(),
             new_contacts_per_day: None,
+            reports_per_day: None,
             reserved_kinds: Vec::new(),
             reserved_prefixes: Vec::new(),
             sends_per_s: None,

@@ -66,6 +66,8 @@ pub enum WebhookEventKind {
     MessageAnnotated,
     /// Notifications for push targets with a `webhook_token`. Needs `[push]`.
     NotificationCreated,
+    /// New reports in the moderators' queue.
+    ReportCreated,
 }
 
 impl WebhookEventKind {

@@ -32,6 +32,7 @@ mod open_group;
 mod push;
 mod push_deletion;
 mod readers;
+mod reports;
 mod retention;
 mod revisions;
 mod rewind;
@@ -65,11 +66,13 @@ use crate::records::{
     ContactRecord, MessageRecord, Record, RoleRecord, ShardClock, ShardRole, UserRecord,
 };
 use crate::reply::Reply;
+use crate::reports::ReportId;
 use crate::settings::GroupSize;
 use crate::view::View;
 use crate::webhooks::EventId;
 
 pub use self::inbox::EXPIRED_TOGETHER;
+pub use self::unread::received;
 
 /// The maximum number of members of a group.
 pub const MEMBERS_MAX: u32 = 100_000;
@@ -361,6 +364,11 @@ pub enum SideEffect {
         user: UserId,
         /// The user's new record.
         record: Box<UserRecord>,
+    },
+    /// The webhook event of a new report waits.
+    Reported {
+        /// The report.
+        report: ReportId,
     },
     /// New dead letters evicted older ones.
     DeadLettersEvicted {

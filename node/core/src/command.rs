@@ -11,6 +11,7 @@ mod batch;
 mod borrowed;
 mod groups;
 mod messages;
+mod moderation;
 mod push;
 mod roles;
 mod shards;
@@ -31,6 +32,9 @@ pub use self::groups::{
 pub use self::messages::{
     AnnotateMessage, ChangeMessage, EraseMessage, HideMessages, ImportMessage, SendMessage,
     UpdateReceipt,
+};
+pub use self::moderation::{
+    CreateReport, EraseFromReport, ModerateMessage, ResolveReport, SpendReportBudget,
 };
 pub use self::push::{
     AdvanceJob, BeginNotifications, ChangePushTarget, ClaimPushToken, CompleteNotifications,
@@ -55,6 +59,7 @@ use crate::reply::{
     GroupChanged, GroupCreated, ItemsAccepted, MessageChanged, MessageSent, MessagesHidden,
     PushTargetSet, ReadMarked, RelationChanged, Reply, RoleProgress, TokenClaimed,
 };
+use crate::reports::Resolution;
 use crate::user_settings::UserSettings;
 use crate::version::ClusterVersion;
 
@@ -251,6 +256,11 @@ commands! {
         55 EraseConsentRecords(owner) -> ();
         56 SpendUploadBudget(user) -> ();
         57 RewindInbox(user) -> ();
+        78 SpendReportBudget(user) -> ();
+        79 CreateReport(subject) -> ();
+        80 ResolveReport(report) -> Box<Resolution>;
+        81 EraseFromReport(report) -> ();
+        82 ModerateMessage(conversation) -> ();
         60 RunRoleStep() -> RoleProgress, ALLOWED_WHILE_READ_ONLY;
         61 SetPushTarget(user) -> PushTargetSet;
         62 ChangePushTarget(user) -> ();

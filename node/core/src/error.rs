@@ -267,6 +267,26 @@ pub enum CommandError {
         /// When the budget is whole again.
         until: TimestampMs,
     },
+    /// There is no report with this id.
+    #[error("the report does not exist, or was resolved over 30 days ago; check its id")]
+    #[codec(tag = 67)]
+    ReportNotFound,
+    /// The caller's budget of reports is spent.
+    #[error("the caller has made {max} reports in a day, the maximum; try again later")]
+    #[codec(tag = 68)]
+    ReportsLimit {
+        /// The limit.
+        max: u32,
+        /// When the budget is whole again.
+        until: TimestampMs,
+    },
+    /// A reported message does not exist or is not for the caller, or none is the reported user's.
+    #[error(
+        "the caller cannot report these messages; name messages that the caller has received, at \
+         least one of them from the reported user"
+    )]
+    #[codec(tag = 69)]
+    NotReportable,
     /// The room would have too many bans.
     #[error("the room would have more than {max} banned users; lift some bans, or mute the user")]
     #[codec(tag = 60)]

@@ -104,6 +104,8 @@ pub enum SharedErasure {
     WithMessages,
     /// [`crate::command::EraseConsentRecords`] removes the user from them.
     WithConsent,
+    /// [`crate::command::EraseFromReport`] deletes what the user has written from them.
+    WithReports,
     /// The deletion of the user's push targets leaves jobs that remove the user from them.
     WithPushTargets,
 }

@@ -33,6 +33,7 @@
 //! - [`settings`]: a group's profile and rules, and changes to them.
 //! - [`joining`]: limits of join requests.
 //! - [`support`]: support conversations between customers and a team.
+//! - [`reports`]: what users report to moderators.
 //! - [`offloading`]: messages in the cold tier.
 //! - [`timers`]: expiry, retention and scheduled messages.
 //! - [`permissions`]: what each role may do in a group.
@@ -73,6 +74,7 @@ pub mod push;
 pub mod read;
 pub mod records;
 pub mod reply;
+pub mod reports;
 pub mod settings;
 pub mod slots;
 pub mod support;

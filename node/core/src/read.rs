@@ -20,11 +20,13 @@ mod jobs;
 mod joining;
 mod large;
 mod live;
+mod moderation;
 pub(crate) mod notification_sources;
 pub(crate) mod notifications;
 pub(crate) mod offloading;
 mod pages;
 mod readers;
+mod reports;
 mod schedule;
 mod sent;
 mod slots;
@@ -54,6 +56,10 @@ pub use self::large::{
     LargeGroupSummaries, LargeGroupSummary, large_group_summary, large_rows, recipients,
 };
 pub use self::live::LiveAudience;
+pub use self::moderation::{
+    SenderConversations, conversations_with_row, conversations_without_row, moderated_page,
+    reacted_since, sent_since,
+};
 pub use self::notification_sources::{NotificationSource, notification_source};
 pub use self::notifications::{badge, pending_notification, push_targets, summary_queries};
 pub use self::offloading::{
@@ -64,6 +70,9 @@ pub use self::pages::{
     Changes, Page, PageLimit, PageQuery, PageStart, VisibleTimeline, changes, entries, revision,
 };
 pub use self::readers::{HiddenMessages, ReadCheck, read_check, receipt};
+pub use self::reports::{
+    has_pending_report_event, report, report_ids, reported_messages, reports_with, statements,
+};
 pub use self::schedule::scheduled;
 pub use self::sent::{MessagesBySenderPage, messages_by_sender};
 pub use self::slots::used_slots;

@@ -17,6 +17,7 @@ mod joining;
 mod notifications;
 mod offloading;
 mod push;
+mod reports;
 mod roles;
 mod schedule;
 mod support;
@@ -46,6 +47,9 @@ pub use self::joining::JoinRecord;
 pub use self::notifications::{Attempt, MembersMarker, NotificationRecord, TargetProgress};
 pub use self::offloading::OffloadedRangeRecord;
 pub use self::push::{PushDevices, PushTargetRecord, TokenOwners};
+pub use self::reports::{
+    ReportBudgetRecord, ReportRecord, ReportedMessageRecord, ReporterRecord, StatementRecord,
+};
 pub use self::roles::{RoleEpoch, RoleRecord, ShardRole, SourcePosition, SourceShard};
 pub use self::schedule::ScheduledRecord;
 pub use self::support::SupportRecord;
@@ -106,12 +110,17 @@ records! {
     PushTargetRecord: "push target";
     ReaderRecord: "reader", plain: true;
     Relation: "relation", plain: true;
+    ReportBudgetRecord: "budget of reports";
+    ReportRecord: "report";
+    ReportedMessageRecord: "reported message";
+    ReporterRecord: "reporter";
     RevisionRecord: "revision";
     RoleRecord: "shard role", plain: true;
     ScheduledRecord: "scheduled message";
     SeqBlock: "message block", plain: true;
     ShardClock: "shard clock";
     SourceShard: "source shard", plain: true;
+    StatementRecord: "statement of a reporter";
     SupportRecord: "support";
     TokenOwners: "token owners";
     UploadBudgetRecord: "budget of uploads", plain: true;

@@ -13,6 +13,7 @@ use crate::records::{
     BlockedUsers, ContactRecord, ConversationHead, ConversationInfo, ConversationKind,
     ScheduledRecord, ShardClock, SupportRecord, UserRecord,
 };
+use crate::reports::Resolution;
 use crate::settings::{GroupRules, Profile};
 use crate::user_settings::UserSettings;
 
@@ -267,6 +268,9 @@ pub enum Reply {
     /// See [`RoleProgress`].
     #[codec(tag = 21)]
     RoleProgress(RoleProgress),
+    /// The first decision on the report.
+    #[codec(tag = 67)]
+    Resolution(Box<Resolution>),
     /// See [`PushTargetSet`].
     #[codec(tag = 22)]
     PushTargetSet(PushTargetSet),
@@ -322,6 +326,7 @@ conversions! {
     ReadMarked(ReadMarked),
     UserSettings(UserSettings),
     RoleProgress(RoleProgress),
+    Resolution(Box<Resolution>),
     PushTargetSet(PushTargetSet),
     TokenClaimed(TokenClaimed),
     ItemsAccepted(ItemsAccepted),

@@ -10,6 +10,7 @@ use carillon_codec::{Decode, Encode};
 
 use crate::error::CommandError;
 use crate::ids::{ClientMessageId, ConversationId, InboxSeq, Seq, Slot, TimestampMs, UserId};
+use crate::reports::ReportId;
 
 /// The maximum lifetime of an expiring message, in seconds: one year.
 pub const EXPIRY_SECONDS_MAX: u32 = 31_536_000;
@@ -46,6 +47,9 @@ pub enum Timer {
     /// Trims a conversation to its retention.
     #[codec(tag = Timer::TRIM)]
     Trim(ConversationId),
+    /// Deletes a resolved report.
+    #[codec(tag = Timer::DELETE_REPORT)]
+    DeleteReport(ReportId),
     /// Sends a user's scheduled message.
     #[codec(tag = Timer::SEND)]
     Send(UserId, ClientMessageId),
@@ -60,16 +64,18 @@ pub enum Timer {
 impl Timer {
     pub(crate) const EXPIRE: u8 = 1;
     pub(crate) const TRIM: u8 = 2;
+    pub(crate) const DELETE_REPORT: u8 = 12;
     pub(crate) const SEND: u8 = 3;
     pub(crate) const EXPIRE_INBOX: u8 = 4;
     pub(crate) const PURGE_REACTIONS: u8 = 5;
 
-    /// The slot of the timer's conversation or user.
+    /// The slot of the timer's conversation, user or report.
     pub fn slot(&self) -> Slot {
         match self {
             Timer::Expire(conversation, _)
             | Timer::Trim(conversation)
             | Timer::PurgeReactions(conversation, _) => conversation.slot(),
+            Timer::DeleteReport(report) => report.slot,
             Timer::Send(user, _) | Timer::ExpireInbox(user, _) => user.slot(),
         }
     }

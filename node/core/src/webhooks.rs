@@ -1,4 +1,4 @@
-//! Webhook events: entries of timelines, and inbox entries that offline users have missed.
+//! Webhook events: entries of timelines, inbox entries that offline users have missed, and reports.
 //!
 //! These are pure values with their binary forms. [`crate::apply`] stores a
 //! [`crate::records::WebhookRecord`] for each timeline with unsent events. The shard's leader sends
@@ -10,6 +10,7 @@ use std::fmt;
 use carillon_codec::{Decode, Encode};
 
 use crate::ids::{ConversationId, Slot, TimestampMs, UserId};
+use crate::reports::ReportId;
 
 /// Which events the commands of a batch produce. It is part of the batch, so that all replicas
 /// store the same.
@@ -56,10 +57,17 @@ pub enum TimelineId {
     /// The inbox of a user.
     #[codec(tag = OF_INBOX)]
     Inbox(UserId),
+    /// A report. Its only entry is its creation, at [`REPORT_CREATED_SEQ`].
+    #[codec(tag = OF_REPORT)]
+    Report(ReportId),
 }
+
+/// The position of the only event of a report.
+pub const REPORT_CREATED_SEQ: u64 = 1;
 
 pub(crate) const OF_CONVERSATION: u8 = 1;
 pub(crate) const OF_INBOX: u8 = 2;
+pub(crate) const OF_REPORT: u8 = 3;
 
 impl TimelineId {
     /// The slot of the timeline.
@@ -67,6 +75,7 @@ impl TimelineId {
         match self {
             TimelineId::Conversation(conversation) => conversation.slot(),
             TimelineId::Inbox(user) => user.slot(),
+            TimelineId::Report(report) => report.slot,
         }
     }
 }
@@ -84,8 +93,8 @@ pub struct WebhookPosition {
 pub const DEAD_LETTERS_MAX: usize = 64;
 
 /// The id of an event, which is an entry of a timeline. Its text form is
-/// `message_created/CONVERSATION/SEQ` or `message_missed/USER/INBOX_SEQ`. The application backend
-/// sees it with the history generation at its end.
+/// `message_created/CONVERSATION/SEQ`, `message_missed/USER/INBOX_SEQ` or `report_created/REPORT/1`.
+/// The application backend sees it with the history generation at its end.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Decode, Encode)]
 pub struct EventId {
     /// The timeline of the entry.
@@ -97,12 +106,16 @@ pub struct EventId {
 // The names of the events in `carillon.v1.WebhookEvent`.
 const MESSAGE_CREATED: &str = "message_created";
 const MESSAGE_MISSED: &str = "message_missed";
+const REPORT_CREATED: &str = "report_created";
 
 impl fmt::Display for EventId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (what, id) = match &self.timeline {
             TimelineId::Conversation(conversation) => (MESSAGE_CREATED, conversation.as_str()),
             TimelineId::Inbox(user) => (MESSAGE_MISSED, user.as_str()),
+            TimelineId::Report(report) => {
+                return write!(f, "{REPORT_CREATED}/{report}/{}", self.seq);
+            }
         };
         write!(f, "{what}/{id}/{}", self.seq)
     }
@@ -121,6 +134,7 @@ impl EventId {
         let timeline = match what {
             MESSAGE_CREATED => TimelineId::Conversation(ConversationId::copied(id).ok()?),
             MESSAGE_MISSED => TimelineId::Inbox(UserId::copied(id).ok()?),
+            REPORT_CREATED => TimelineId::Report(ReportId::parse(id)?),
             _ => return None,
         };
         let seq = seq.parse().ok()?;
@@ -167,6 +181,7 @@ mod tests {
             "message_created/direct:ann,bob/1",
             "message_created/direct:auth0|5f7,f:1f3:ann/1",
             "message_missed/bob/17",
+            "report_created/4095-77/1",
         ] {
             let event = EventId::parse(id).expect(id);
             assert_eq!(event.to_string(), id);
@@ -181,6 +196,8 @@ mod tests {
             "message_created/team/7/8",
             "message_missed/direct:ann,bob/1",
             "message_read/bob/7",
+            "report_created/4096-77/1",
+            "report_created/07-77/1",
         ] {
             assert_eq!(EventId::parse(other), None, "{other}");
         }

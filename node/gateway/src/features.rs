@@ -8,7 +8,7 @@ use carillon_core::version::ClusterVersion;
 /// call or field that older releases lack needs a new row, so that applications can ask for it.
 type Feature = (&'static str, ClusterVersion, fn(&Config) -> bool);
 
-static FEATURES: [Feature; 9] = [
+static FEATURES: [Feature; 10] = [
     ("consent", ClusterVersion::V1, |_| true),
     ("history_generation", ClusterVersion::V1, |_| true),
     ("live_messages", ClusterVersion::V1, |_| true),
@@ -18,6 +18,7 @@ static FEATURES: [Feature; 9] = [
         let webhooks = config.webhooks.as_ref();
         webhooks.is_some_and(|webhooks| webhooks.review.is_some())
     }),
+    ("moderation", ClusterVersion::V1, |_| true),
     ("push", ClusterVersion::V1, |config| config.push.is_some()),
     ("search", ClusterVersion::V1, |config| {
         let search = config.search.as_ref();

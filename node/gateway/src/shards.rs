@@ -2,13 +2,16 @@
 
 use std::sync::Arc;
 
+use carillon_base::clock::now;
 use carillon_base::error::Failure;
-use carillon_core::command::RoutedCommand;
-use carillon_core::{ConversationId, Slot, UserId};
+use carillon_core::command::{CreateReport, RoutedCommand};
+use carillon_core::reports::ProfileCopy;
+use carillon_core::{ConversationId, Slot, TimestampMs, UserId};
 use carillon_proto::{internal, v1};
 use carillon_routing::query::TypedQuery;
 use carillon_routing::resolve::slot_of;
 use carillon_routing::router::Router;
+use prost::Message as _;
 use tokio::time::Instant;
 
 use crate::admission::work;
@@ -61,6 +64,30 @@ impl Shards {
         let answers = self.router.ask_shards(refs, slot_of, deadline, ask);
         let answers = answers.await?.into_iter();
         Ok(answers.flat_map(|(_, answer)| answer.summaries).collect())
+    }
+
+    /// Creates a report of a user or a filter. Adds the profile of the reported user to `command`.
+    pub async fn create_report(
+        &self,
+        mut command: CreateReport,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        if let Some(user) = command.subject.user() {
+            let query = internal::UsersQuery {
+                user_ids: vec![user.as_str().to_owned()],
+                now_ms: now().0,
+                ..Default::default()
+            };
+            let mut answer = self.query(user.slot(), query, deadline).await?;
+            let profile = answer.users.pop().and_then(|user| user.profile);
+            command.profile = profile.map(|profile| {
+                Box::new(ProfileCopy {
+                    changed_at: TimestampMs(profile.changed_at_ms),
+                    encoded: profile.encode_to_vec().into(),
+                })
+            });
+        }
+        self.execute(&command, deadline).await
     }
 
     /// Reads a conversation that the user may see.

@@ -130,6 +130,8 @@ reasons! {
              in `MarkRead`: not in the caller's list";
         MessageNotFound = "MESSAGE_NOT_FOUND": NotFound, No,
             "no message at this `seq`, a system message, or a message that the caller cannot see";
+        ReportNotFound = "REPORT_NOT_FOUND": NotFound, No,
+            "no [report](../backend/moderation.md) has this id, or it was resolved over 30 days ago";
         NotScheduled = "NOT_SCHEDULED": NotFound, No,
             "no message with this id is scheduled";
         UserNotAContact = "USER_NOT_A_CONTACT": NotFound, No,

@@ -70,6 +70,13 @@ queries! {
         14 Delivered: DeliveredQuery(user_id) -> internal::DeliveredAnswer;
         15 Blockers: BlockersQuery(user_id) -> internal::BlockersAnswer;
         16 MessagesBySender: MessagesBySenderQuery(slot) -> internal::MessagesBySenderAnswer;
+        67 Received: ReceivedQuery(user_id) -> internal::ReceivedAnswer;
+        68 Report: ReportQuery(slot) -> internal::ReportAnswer;
+        69 ModeratedMessages: ModeratedMessagesQuery(conversation_id)
+            -> internal::ModeratedMessagesAnswer;
+        70 SentSince: SentSinceQuery(conversation_id) -> internal::SentSinceAnswer;
+        71 ConversationsWithRow: ConversationsWithRowQuery(user_id)
+            -> internal::SenderConversationsAnswer;
         17 SearchNames: SearchNamesQuery(slot) -> internal::SearchNamesAnswer;
         18 ReadCheck: ReadCheckQuery(conversation_id) -> internal::ReadCheckAnswer;
         19 PushTargets: PushTargetsQuery(user_id) -> internal::PushTargetsAnswer;
@@ -86,6 +93,9 @@ queries! {
         // The shard's leader checks the slots of an application backend's search.
         57 Search: SearchQuery(conversation_ids) -> internal::SearchAnswer;
         58 DeadLetters: DeadLettersQuery(first_slot, last_slot) -> internal::DeadLettersAnswer;
+        72 ReportIds: ReportIdsQuery(first_slot, last_slot) -> internal::ReportIdsAnswer;
+        110 ConversationsWithoutRow: ConversationsWithoutRowQuery(first_slot, last_slot)
+            -> internal::SenderConversationsAnswer;
         59 ColdTier: ColdTierQuery(first_slot, last_slot) -> internal::ColdTierAnswer;
         60 RewriteSegments: RewriteSegmentsQuery(first_slot, last_slot)
             -> internal::RewriteSegmentsAnswer;

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use carillon_core::notifications::Wakeup;
+use carillon_core::reports::ReportId;
 use carillon_core::webhooks::{EventId, WebhookPolicy};
 use carillon_core::{ConversationId, ShardId, UserId};
 
@@ -32,6 +33,9 @@ pub trait ShardObserver: Send + Sync {
 
     /// Called for new messages in inboxes.
     fn delivered(&self, _shard: ShardId, _users: &mut dyn Iterator<Item = &UserId>) {}
+
+    /// Called for a new report whose webhook event waits.
+    fn reported(&self, _shard: ShardId, _report: ReportId) {}
 
     /// Called for jobs for notifications that were stored or moved.
     fn on_jobs_set(&self, _shard: ShardId, _wakeups: &[Wakeup]) {}

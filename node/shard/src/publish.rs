@@ -90,6 +90,11 @@ impl Replica {
                 let subject = contact(other, record).encode_to_vec();
                 self.push_entry(EntryKind::Contact, &subject.into(), [target].into_iter());
             }
+            (SideEffect::Reported { report }, _) => {
+                for observer in self.services.observers.iter() {
+                    observer.reported(self.shard, *report);
+                }
+            }
             (SideEffect::DeadLettersEvicted { events }, _) => {
                 for observer in self.services.observers.iter() {
                     observer.on_dead_letters_dropped(events);

@@ -200,6 +200,7 @@ impl Timers {
             Timer::Send(user, id) => Some((user.clone(), id.clone())),
             Timer::Expire(..)
             | Timer::Trim(_)
+            | Timer::DeleteReport(_)
             | Timer::ExpireInbox(..)
             | Timer::PurgeReactions(..) => None,
         };

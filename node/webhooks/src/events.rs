@@ -4,7 +4,8 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use carillon_core::records::MessageRecord;
-use carillon_core::webhooks::{EventId, TimelineId};
+use carillon_core::reports::ReportId;
+use carillon_core::webhooks::{EventId, REPORT_CREATED_SEQ, TimelineId};
 use carillon_core::{ConversationId, InboxSeq, Seq, UserId};
 use carillon_proto::{json, v1};
 use prost::Message;
@@ -46,6 +47,19 @@ pub fn message_missed(
     v1::WebhookEvent {
         id: id.to_string(),
         event: Some(v1::webhook_event::Event::MessageMissed(Box::new(missed))),
+        ..Default::default()
+    }
+}
+
+/// The event for a new report.
+pub fn report_created(report: ReportId, created: v1::ReportCreated) -> v1::WebhookEvent {
+    let id = EventId {
+        timeline: TimelineId::Report(report),
+        seq: REPORT_CREATED_SEQ,
+    };
+    v1::WebhookEvent {
+        id: id.to_string(),
+        event: Some(v1::webhook_event::Event::ReportCreated(created)),
         ..Default::default()
     }
 }

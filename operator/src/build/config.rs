@@ -211,6 +211,7 @@ fn webhooks(webhooks: &Webhooks) -> Value {
         WebhookEvent::MessageRead => "message_read",
         WebhookEvent::PresenceChanged => "presence_changed",
         WebhookEvent::NotificationCreated => "notification_created",
+        WebhookEvent::ReportCreated => "report_created",
     });
     let mut table = json!({
         "url": webhooks.url,

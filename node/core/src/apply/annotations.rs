@@ -214,7 +214,7 @@ fn pin(
     Ok(true)
 }
 
-/// Deletes the reactions of an erased user to a message.
+/// Deletes all reactions of a user to a message, for an erasure or a moderator.
 pub(super) fn erase_reactions(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,

@@ -1,4 +1,4 @@
-//! A user's budgets of new contacts and of uploads.
+//! A user's budgets of new contacts, of uploads and of reports.
 //!
 //! Invariants: within one period, a user contacts at most as many strangers as the budget allows.
 //! Each of them counts once, ever. A user invites another one to at most [`RECENT_GROUPS_MAX`]
@@ -6,12 +6,14 @@
 
 use super::members::distinct;
 use super::{Apply, ApplyContext, count};
-use crate::command::{CountInvitations, SpendContactBudget, SpendUploadBudget};
+use crate::command::{CountInvitations, SpendContactBudget, SpendReportBudget, SpendUploadBudget};
 use crate::consent::{BUDGET_PERIOD_MS, RECENT_GROUPS_MAX, is_recent, repeat_period_end};
 use crate::error::CommandError;
 use crate::ids::{ConversationId, TimestampMs};
 use crate::keys::UserKeys;
-use crate::records::{BudgetRecord, ContactedRecord, RecentGroup, UploadBudgetRecord};
+use crate::records::{
+    BudgetRecord, ContactedRecord, RecentGroup, ReportBudgetRecord, UploadBudgetRecord,
+};
 use crate::view::View;
 
 /// Whether the period that began at `since` still lasts. The clock of a new leader may be behind
@@ -45,6 +47,34 @@ impl Apply for SpendUploadBudget {
                 until: period_end(since),
             });
         }
+        cx.save(view, &key, &budget);
+        Ok(())
+    }
+}
+
+impl Apply for SpendReportBudget {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let key = UserKeys::new(&self.user).report_budget();
+        let last_request = (self.request_id, *self.subject);
+        let (since, spent) = match key
+            .get(view)
+            .filter(|budget| is_current(budget.since, cx.at))
+        {
+            Some(budget) if budget.last_request == last_request => return Ok(()),
+            Some(budget) => (budget.since, budget.spent),
+            None => (cx.at, 0),
+        };
+        if spent >= self.reports_per_day {
+            return Err(CommandError::ReportsLimit {
+                max: self.reports_per_day,
+                until: period_end(since),
+            });
+        }
+        let budget = ReportBudgetRecord {
+            since,
+            spent: spent + 1,
+            last_request,
+        };
         cx.save(view, &key, &budget);
         Ok(())
     }

@@ -46,6 +46,7 @@ fn is_pending(view: &impl View, event: &EventId) -> bool {
     let marker = match &event.timeline {
         TimelineId::Conversation(conversation) => ConversationKeys::new(conversation).webhook(),
         TimelineId::Inbox(user) => UserKeys::new(user).webhook(),
+        TimelineId::Report(report) => SlotKeys(report.slot).report_webhooks().key(report.number),
     };
     let marker = marker.get(view);
     marker.is_some_and(|marker| marker.sent_through < event.seq)

@@ -13,7 +13,7 @@ use super::contacts::is_change_shadow_blocked;
 use super::revisions::{annotations_of, next_revision, revise_record};
 use super::timeline::{NewEntry, append, classify, current_member, may_write, visible_message};
 use super::{Apply, ApplyContext, annotations, jobs, large, offloading, support};
-use crate::command::{ChangeMessage, EraseMessage};
+use crate::command::{ChangeMessage, EraseMessage, ModerateMessage};
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, EntryClass};
@@ -142,7 +142,7 @@ pub(super) fn expire(
     let now = cx.at;
     let is_over =
         |message: &MessageRecord| matches!(message.expires, Some(Expires::At(at)) if at <= now);
-    remove_content(view, cx, conversation, seq, &is_over);
+    remove_content(view, cx, conversation, seq, &is_over, false);
 }
 
 impl Apply for EraseMessage {
@@ -155,7 +155,33 @@ impl Apply for EraseMessage {
         offloading::check_not_offloaded(view, &ConversationKeys::new(&conversation), seq)?;
         annotations::erase_reactions(view, cx, &conversation, seq, &sender);
         let is_theirs = |message: &MessageRecord| message.countable && message.sender == sender;
-        remove_content(view, cx, conversation, seq, &is_theirs);
+        remove_content(view, cx, conversation, seq, &is_theirs, false);
+        Ok(())
+    }
+}
+
+impl Apply for ModerateMessage {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let ModerateMessage {
+            conversation,
+            seq,
+            reactor,
+        } = self;
+        let keys = ConversationKeys::new(&conversation);
+        if keys.head().get(view).is_none() {
+            return Err(CommandError::ConversationNotFound);
+        }
+        if let Some(reactor) = reactor {
+            // Reactions stay in the state when their message is offloaded.
+            annotations::erase_reactions(view, cx, &conversation, seq, &reactor);
+            return Ok(());
+        }
+        offloading::check_not_offloaded(view, &keys, seq)?;
+        let message = keys.messages().get(view, seq);
+        if !message.is_some_and(|message| message.countable) {
+            return Err(CommandError::MessageNotFound);
+        }
+        remove_content(view, cx, conversation, seq, &|_| true, true);
         Ok(())
     }
 }
@@ -167,6 +193,7 @@ fn remove_content(
     conversation: ConversationId,
     seq: Seq,
     is_meant: &dyn Fn(&MessageRecord) -> bool,
+    is_moderated: bool,
 ) {
     let keys = ConversationKeys::new(&conversation);
     let head = keys.head().get(view);
@@ -177,6 +204,9 @@ fn remove_content(
         return;
     };
     clear_content(view, cx, &keys, &mut head, (seq, &mut message), None);
+    if let Some(deletion) = &mut message.changes_mut().deleted {
+        deletion.is_moderated = is_moderated;
+    }
     if head.member_count == 0 {
         // No member is left to notify, and no entry may follow a group's deletion.
         cx.save(view, &keys.messages().key(seq), &message);
@@ -212,7 +242,11 @@ fn clear_content(
     message.content = Bytes::new();
     let changes = message.changes_mut();
     changes.revision = next_revision(view, cx, keys, head, seq, before);
-    changes.deleted = Some(Deletion { by, at: cx.at });
+    changes.deleted = Some(Deletion {
+        by,
+        at: cx.at,
+        is_moderated: false,
+    });
 }
 
 /// Deletes the message; false when it was already deleted.

@@ -4,12 +4,12 @@
 
 use super::ApplyContext;
 use crate::error::CommandError;
-use crate::ids::{ConversationId, InboxSeq, Seq};
+use crate::ids::{ConversationId, InboxSeq, Seq, UserId};
 use crate::keys::{BlockKind, UserKeys};
 use crate::records::{
     ConversationPreferences, ConversationRow, InboxRecord, SKIP_STRIDES, SeqBlock,
 };
-use crate::view::View;
+use crate::view::{ReadView, View};
 
 /// Records that all unread messages of the conversation are in the inbox.
 fn clear_timeline_only(
@@ -199,6 +199,21 @@ pub(super) fn check_position(
     }
 }
 
+/// Those of `seqs` that are in a user's inbox; none if the user has no row of the conversation.
+pub fn received(
+    view: &impl ReadView,
+    user: &UserId,
+    conversation: &ConversationId,
+    mut seqs: Vec<Seq>,
+) -> Option<Vec<Seq>> {
+    let keys = UserKeys::new(user);
+    let row = keys.rows().get(view, conversation)?;
+    seqs.retain(|seq| {
+        matches!(last_through(view, &keys, &row, *seq), Position::At(entry) if entry.seq == *seq)
+    });
+    Some(seqs)
+}
+
 /// A position among the entries of one conversation in an inbox.
 enum Position {
     /// At this entry or after it, and before the next one.
@@ -212,7 +227,7 @@ enum Position {
 /// then entry by entry (fewer than [`SKIP_STRIDES`]`[0]`). A link to an expired entry leads too far
 /// back, so it is not followed.
 fn last_through(
-    view: &impl View,
+    view: &impl ReadView,
     keys: &UserKeys<'_>,
     row: &ConversationRow,
     seq: Seq,

@@ -6,10 +6,10 @@
 use super::{Apply, ApplyContext, inbox};
 use crate::command::AdvanceWebhooks;
 use crate::error::CommandError;
-use crate::keys::{ConversationKeys, Key, UserKeys};
+use crate::keys::{ConversationKeys, Key, SlotKeys, UserKeys};
 use crate::records::WebhookRecord;
 use crate::view::View;
-use crate::webhooks::{TimelineId, WebhookPosition};
+use crate::webhooks::{REPORT_CREATED_SEQ, TimelineId, WebhookPosition};
 
 /// Records that entries after `sent_through` must be sent.
 pub(super) fn mark_pending(
@@ -39,6 +39,10 @@ impl Apply for AdvanceWebhooks {
                 TimelineId::Inbox(user) => {
                     let keys = UserKeys::new(user);
                     (keys.webhook(), inbox::inbox_head(view, &keys, user).0)
+                }
+                TimelineId::Report(report) => {
+                    let markers = SlotKeys(report.slot).report_webhooks();
+                    (markers.key(report.number), REPORT_CREATED_SEQ)
                 }
             };
             // Without a record, everything was sent. This is a late command of an old leader.

@@ -4,12 +4,16 @@
 use bytes::Bytes;
 
 use super::{Key, KeyRange, ParsePart, Part, RawKey, SharedErasure, Table};
-use crate::ids::{Slot, TimestampMs};
+use crate::ids::{MessageId, Seq, Slot, TimestampMs, UserId};
 use crate::notifications::{Due, Job, Priority};
 use crate::push::TokenHash;
-use crate::records::{DeadLetterRecord, RoleRecord, SourceShard, TokenOwners};
+use crate::records::{
+    DeadLetterRecord, ReportRecord, ReportedMessageRecord, ReporterRecord, RoleRecord, SourceShard,
+    StatementRecord, TokenOwners, WebhookRecord,
+};
+use crate::reports::{ReportId, ReportState};
 use crate::timers::Timer;
-use crate::webhooks::{EventId, OF_CONVERSATION, OF_INBOX, TimelineId};
+use crate::webhooks::{EventId, OF_CONVERSATION, OF_INBOX, OF_REPORT, TimelineId};
 
 /// The keys of one slot.
 pub struct SlotKeys(pub Slot);
@@ -22,6 +26,22 @@ crate::kinds! {
     /// The dead letters, in the order of their rejection.
     DEAD_LETTER = 37: dead_letters() -> Table<(TimestampMs, EventId), DeadLetterRecord>,
         erase: Keep;
+    /// The reports in a state, by their number.
+    REPORT = 72: reports(state: ReportState) -> Table<MessageId, ReportRecord>, erase: WithReports;
+    /// The copies of a report's messages.
+    REPORTED_MESSAGE = 73:
+        reported_messages(report: MessageId) -> Table<Seq, ReportedMessageRecord>,
+        erase: WithReports;
+    /// The users who have made a report.
+    REPORTER = 74: reporters(report: MessageId) -> Table<UserId, ReporterRecord>,
+        erase: WithReports;
+    /// The statements of a report, numbered in the order of their reporters.
+    STATEMENT = 75: statements(report: MessageId) -> Table<u32, StatementRecord>,
+        erase: WithReports;
+    /// The reports whose subjects have a fingerprint.
+    REPORT_SUBJECT = 76: reports_about(fingerprint: u64) -> Table<MessageId, ()>, erase: Keep;
+    /// The reports whose webhook event is unsent.
+    WEBHOOK_REPORT = 77: report_webhooks() -> Table<MessageId, WebhookRecord>, erase: Keep;
     /// The jobs for notifications, earliest first. Those of a user's notifications are erased with
     /// them.
     JOB = 55: jobs(priority: Priority) -> Table<(TimestampMs, Job), ()>, erase: Keep;
@@ -68,6 +88,7 @@ impl Part for Timer {
         match self {
             Timer::Expire(of, seq) => (Timer::EXPIRE, (of, seq)).write(key),
             Timer::Trim(of) => (Timer::TRIM, (of, ())).write(key),
+            Timer::DeleteReport(report) => (Timer::DELETE_REPORT, report).write(key),
             Timer::Send(user, id) => (Timer::SEND, (user, id)).write(key),
             Timer::ExpireInbox(user, before) => (Timer::EXPIRE_INBOX, (user, before)).write(key),
             Timer::PurgeReactions(of, seq) => (Timer::PURGE_REACTIONS, (of, seq)).write(key),
@@ -81,6 +102,7 @@ impl ParsePart for Timer {
         match *tag {
             Timer::EXPIRE => ParsePart::parse(rest).map(|(of, seq)| Timer::Expire(of, seq)),
             Timer::TRIM => ParsePart::parse(rest).map(|(of, ())| Timer::Trim(of)),
+            Timer::DELETE_REPORT => ParsePart::parse(rest).map(Timer::DeleteReport),
             Timer::SEND => ParsePart::parse(rest).map(|(user, id)| Timer::Send(user, id)),
             Timer::EXPIRE_INBOX => {
                 ParsePart::parse(rest).map(|(user, before)| Timer::ExpireInbox(user, before))
@@ -90,6 +112,29 @@ impl ParsePart for Timer {
             }
             _ => None,
         }
+    }
+}
+
+impl Part for ReportState {
+    const BYTES: Option<usize> = Some(1);
+
+    fn write(&self, key: &mut RawKey) {
+        key.push(&[*self as u8]);
+    }
+}
+
+impl Part for ReportId {
+    const BYTES: Option<usize> = Some(4 + 8);
+
+    fn write(&self, key: &mut RawKey) {
+        (u32::from(self.slot.0), self.number).write(key);
+    }
+}
+
+impl ParsePart for ReportId {
+    fn parse(bytes: &[u8]) -> Option<ReportId> {
+        let (slot, number): (u32, MessageId) = ParsePart::parse(bytes)?;
+        ReportId::new(slot, number)
     }
 }
 
@@ -130,6 +175,7 @@ impl Part for EventId {
         match &self.timeline {
             TimelineId::Conversation(id) => (OF_CONVERSATION, (id, self.seq)).write(key),
             TimelineId::Inbox(id) => (OF_INBOX, (id, self.seq)).write(key),
+            TimelineId::Report(id) => (OF_REPORT, (id, self.seq)).write(key),
         }
     }
 }
@@ -142,6 +188,7 @@ impl ParsePart for EventId {
                 ParsePart::parse(rest).map(|(id, seq)| (TimelineId::Conversation(id), seq))?
             }
             OF_INBOX => ParsePart::parse(rest).map(|(id, seq)| (TimelineId::Inbox(id), seq))?,
+            OF_REPORT => ParsePart::parse(rest).map(|(id, seq)| (TimelineId::Report(id), seq))?,
             _ => return None,
         };
         Some(EventId { timeline, seq })

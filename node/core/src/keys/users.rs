@@ -6,8 +6,8 @@ use crate::notifications::Subject;
 use crate::records::{
     BlockedUsers, BlockerRecord, BudgetRecord, ContactRecord, ContactedRecord, ConversationRow,
     CursorRecord, DeviceRecord, DraftRecord, ExpiredRecord, InboxEntry, InboxRecord,
-    NotificationRecord, PushDevices, PushTargetRecord, ScheduledRecord, SeqBlock,
-    UploadBudgetRecord, UserRecord, WebhookRecord,
+    NotificationRecord, PushDevices, PushTargetRecord, ReportBudgetRecord, ScheduledRecord,
+    SeqBlock, UploadBudgetRecord, UserRecord, WebhookRecord,
 };
 use crate::timers::Timer;
 use crate::user_settings::UserSettings;
@@ -80,6 +80,8 @@ crate::kinds! {
     BLOCKER = 48: blockers() -> Table<UserId, BlockerRecord>, erase: Delete;
     /// The users whom the user blocks.
     BLOCKED = 49: blocked() -> Key<BlockedUsers>, erase: Delete;
+    /// The budget of reports.
+    REPORT_BUDGET = 78: report_budget() -> Key<ReportBudgetRecord>, erase: Delete;
     /// The budget of uploads.
     UPLOAD_BUDGET = 50: upload_budget() -> Key<UploadBudgetRecord>, erase: Delete;
     /// The devices that have a push target.

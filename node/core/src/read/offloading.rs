@@ -273,7 +273,11 @@ pub fn tombstones(
             countable: true,
             content: Bytes::new(),
             changes: Some(Box::new(MessageChanges {
-                deleted: Some(Deletion { by: None, at: now }),
+                deleted: Some(Deletion {
+                    by: None,
+                    at: now,
+                    is_moderated: false,
+                }),
                 ..MessageChanges::default()
             })),
             deletes: None,

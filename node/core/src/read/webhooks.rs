@@ -4,15 +4,16 @@ use std::collections::HashMap;
 
 use super::{devices_have, inbox_page, messages_page, used_slots, user_settings};
 use crate::ids::{ConversationId, InboxSeq, Seq, SlotRange, TimestampMs, UserId};
-use crate::keys::{BlockKind, ConversationKeys, UserKeys};
+use crate::keys::{BlockKind, ConversationKeys, SlotKeys, UserKeys};
 use crate::read::{Direction, MessagesPage, MessagesQuery};
 use crate::records::{ConversationRow, InboxEntry, SeqBlock};
+use crate::reports::ReportId;
 use crate::user_settings::{NotificationLevel, UserSettings};
 use crate::view::ReadView;
 use crate::webhooks::TimelineId;
 
 /// At most `limit` timelines of a slot range with unsent events, after `after`. Ordered by slot,
-/// conversations before inboxes. New leaders use it.
+/// then conversations, inboxes and reports. New leaders use it.
 pub fn pending_webhook_timelines(
     view: &impl ReadView,
     slots: SlotRange,
@@ -23,21 +24,29 @@ pub fn pending_webhook_timelines(
     let first = after.map_or(slots.first, TimelineId::slot);
     for slot in used_slots(view, slots, first) {
         let after = after.filter(|_| slot == first);
-        let (after_conversation, after_user) = match after {
-            None => (None, None),
-            Some(TimelineId::Conversation(id)) => (Some((id.clone(), ())), None),
-            Some(TimelineId::Inbox(id)) => (None, Some((id.clone(), ()))),
+        let (after_conversation, after_user, after_report) = match after {
+            None => (None, None, None),
+            Some(TimelineId::Conversation(id)) => (Some((id.clone(), ())), None, None),
+            Some(TimelineId::Inbox(id)) => (None, Some((id.clone(), ())), None),
+            Some(TimelineId::Report(id)) => (None, None, Some(id.number)),
         };
-        if after_user.is_none() {
+        if after_user.is_none() && after_report.is_none() {
             let markers = ConversationKeys::in_slot(slot, ConversationKeys::webhook);
             let range = markers.after(after_conversation.as_ref());
             let ids = range.ids(view, limit - found.len());
             found.extend(ids.into_iter().map(|(id, ())| TimelineId::Conversation(id)));
         }
-        let markers = UserKeys::in_slot(slot, UserKeys::webhook);
-        let range = markers.after(after_user.as_ref());
-        let ids = range.ids(view, limit - found.len());
-        found.extend(ids.into_iter().map(|(id, ())| TimelineId::Inbox(id)));
+        if after_report.is_none() {
+            let markers = UserKeys::in_slot(slot, UserKeys::webhook);
+            let range = markers.after(after_user.as_ref());
+            let ids = range.ids(view, limit - found.len());
+            found.extend(ids.into_iter().map(|(id, ())| TimelineId::Inbox(id)));
+        }
+        let range = SlotKeys(slot)
+            .report_webhooks()
+            .after(after_report.as_ref());
+        let numbers = range.ids(view, limit - found.len()).into_iter();
+        found.extend(numbers.map(|number| TimelineId::Report(ReportId { number, slot })));
         if found.len() >= limit {
             break;
         }

@@ -433,10 +433,12 @@ impl MessageChanges {
 /// The deletion of a message.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct Deletion {
-    /// The sender or moderator who deleted the message; none if it expired or was erased.
+    /// The sender or moderator who deleted the message; none if no user did.
     pub by: Option<UserId>,
     /// When it was deleted.
     pub at: TimestampMs,
+    /// A moderator of the cluster deleted it, who is no user.
+    pub is_moderated: bool,
 }
 
 impl MessageRecord {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use carillon_config::consent::ConsentRules;
 use carillon_config::rate_limits::RateLimits;
+use carillon_config::reports::ReportRules;
 use carillon_core::devices::ConcurrentDevices;
 
 /// Limits that an operator may change.
@@ -32,6 +33,8 @@ pub struct Limits {
     pub message_change_window: Duration,
     /// What users may do to strangers, and what they may create.
     pub consent: ConsentRules,
+    /// How often users may report, and whether the application backend is told.
+    pub reports: ReportRules,
     /// The rate limits of each user.
     pub rate_limits: RateLimits,
     /// Which of a user's devices may be connected at the same time.
@@ -52,6 +55,7 @@ impl Default for Limits {
             op_timeout: Duration::from_secs(10),
             message_change_window: Duration::from_secs(24 * 60 * 60),
             consent: ConsentRules::default(),
+            reports: ReportRules::default(),
             rate_limits: RateLimits::default(),
             concurrent_devices: ConcurrentDevices::default(),
         }

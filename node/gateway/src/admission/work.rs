@@ -61,6 +61,8 @@ pub(crate) const INDEXED_BYTES_FREE: usize = 2 << 10;
 /// The price of setting a push target: up to five commands on all replicas, and a job that releases
 /// the previous token.
 pub(crate) const PUSH_TARGET_PRICE: Duration = Duration::from_millis(5);
+/// The price of a report, which copies up to 20 messages with their edits on all replicas.
+pub(crate) const REPORT_PRICE: Duration = Duration::from_millis(10);
 /// The price of opening a stream.
 pub(crate) const STREAM_PRICE: Duration = Duration::from_millis(2);
 /// The highest price of the time that one search takes, which may include an election.

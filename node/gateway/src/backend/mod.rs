@@ -6,8 +6,10 @@
 
 mod dead_letters;
 mod import;
+mod messages;
 mod moderation;
 mod push;
+mod reports;
 mod search_names;
 
 use std::collections::BTreeSet;

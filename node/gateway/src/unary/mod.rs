@@ -21,6 +21,7 @@ mod messages;
 pub(crate) mod page_token;
 mod profiles;
 mod push;
+mod reports;
 mod rewind;
 mod schedule;
 mod search;

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use bytes::{Buf as _, BufMut as _};
 use carillon_base::pages::{PageKey, PageToken};
 use carillon_core::webhooks::EventId;
-use carillon_core::{ConversationId, TimestampMs};
+use carillon_core::{ConversationId, SLOTS, TimestampMs};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub(super) const CONVERSATIONS: PageToken<ConversationPosition> = PageToken::new(1);
@@ -17,6 +17,67 @@ pub(super) const CONVERSATION_MATCHES: PageToken<MatchPosition> = PageToken::new
 /// The key is the time at which the backend rejected an event, and the event.
 pub(crate) const DEAD_LETTERS: PageToken<(TimestampMs, EventId)> = PageToken::new(13);
 pub(super) const CHANGES: PageToken<ChangeToken> = PageToken::new(24);
+
+/// The key is the number of a report.
+pub(crate) const REPORTS: PageToken<u64> = PageToken::new(72);
+/// The two directions of `ReadMessages`. The key is a seq.
+pub(crate) const READ_BACKWARD: PageToken<u64> = PageToken::new(73);
+pub(crate) const READ_FORWARD: PageToken<u64> = PageToken::new(74);
+pub(crate) const DELETION: PageToken<DeletionPosition> = PageToken::new(75);
+
+/// The position at which the deletion of a sender's messages continues.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct DeletionPosition {
+    /// The slot from which conversations are listed, or [`Self::ROWS`].
+    pub list: u16,
+    /// The last conversation of that list that was begun.
+    pub conversation: Option<ConversationId>,
+    /// Its scan for messages continues before this seq; 0: it has ended.
+    pub messages_before: u64,
+    /// The same for reactions.
+    pub reactions_before: u64,
+}
+
+impl DeletionPosition {
+    /// The list of the sender's rows, which follows the last slot.
+    pub const ROWS: u16 = SLOTS;
+
+    /// The position at the newest message of a conversation.
+    pub fn begin(list: u16, conversation: ConversationId) -> Self {
+        Self {
+            list,
+            conversation: Some(conversation),
+            messages_before: u64::MAX,
+            reactions_before: u64::MAX,
+        }
+    }
+}
+
+impl PageKey for DeletionPosition {
+    fn write(&self, bytes: &mut Vec<u8>) {
+        bytes.put_u16(self.list);
+        bytes.put_u64(self.messages_before);
+        bytes.put_u64(self.reactions_before);
+        if let Some(conversation) = &self.conversation {
+            conversation.write(bytes);
+        }
+    }
+
+    fn read(mut bytes: &[u8]) -> Option<Self> {
+        Some(Self {
+            list: bytes
+                .try_get_u16()
+                .ok()
+                .filter(|list| *list <= Self::ROWS)?,
+            messages_before: bytes.try_get_u64().ok()?,
+            reactions_before: bytes.try_get_u64().ok()?,
+            conversation: match bytes {
+                [] => None,
+                id => Some(ConversationId::read(id)?),
+            },
+        })
+    }
+}
 
 /// The orders of `ListMessages`. Each has its own kind of token, with a seq or a revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

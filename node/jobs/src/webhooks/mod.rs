@@ -1,5 +1,5 @@
-//! Sends the events of this node's shards to the application backend: entries of conversations, and
-//! messages that users miss. `docs/backend/webhooks.md` describes the events.
+//! Sends the events of this node's shards to the application backend: entries of conversations,
+//! messages that users miss, and reports. `docs/backend/webhooks.md` describes the events.
 //!
 //! The webhook markers in a shard's state are the source of truth. A worker on the shard's leader
 //! processes them. Applying entries notifies the worker of new ones, and it reads all markers when
@@ -24,6 +24,7 @@ use carillon_base::time_zones::is_quiet;
 use carillon_config::{WebhookEventKind, WebhooksConfig};
 use carillon_core::command::{AdvanceWebhooks, ChangeDeadLetter, TypedCommand};
 use carillon_core::read::MissedMessage;
+use carillon_core::reports::ReportId;
 use carillon_core::webhooks::{
     DEAD_LETTERS_MAX, DeadLetterChange, EventId, TimelineId, WebhookPolicy, WebhookPosition,
 };
@@ -409,6 +410,10 @@ impl ShardObserver for Webhooks {
         if self.policy.missed {
             self.hint(shard, users.cloned().map(TimelineId::Inbox));
         }
+    }
+
+    fn reported(&self, shard: ShardId, report: ReportId) {
+        self.hint(shard, std::iter::once(TimelineId::Report(report)));
     }
 
     /// Counts and logs dead letters that were deleted to make space for newer ones.

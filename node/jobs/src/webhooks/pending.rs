@@ -7,12 +7,12 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use carillon_core::UserId;
 use carillon_core::webhooks::TimelineId;
-use carillon_core::{ConversationId, UserId};
 use hashbrown::HashSet;
 use tokio::time::Instant;
 
-/// Maximum number of listed conversations, and of listed users. Beyond it, the markers are read
+/// Maximum number of listed conversations and reports, and of listed users. Beyond it, the markers are read
 /// again later.
 const LISTED_MAX: usize = 100_000;
 /// A message is missed if no device has acknowledged it after this time. Devices acknowledge once a
@@ -21,8 +21,9 @@ pub const MISSED_AFTER: Duration = Duration::from_secs(3);
 
 /// The timelines of a shard that have events to deliver, as far as the leader knows.
 pub struct PendingTimelines {
-    conversations: VecDeque<ConversationId>,
-    listed: HashSet<ConversationId>,
+    /// Conversations and reports, whose events are due at once.
+    due: VecDeque<TimelineId>,
+    listed: HashSet<TimelineId>,
     /// Sorted by the time at which the inbox must be checked.
     inboxes: VecDeque<(Instant, UserId)>,
     listed_users: HashSet<UserId>,
@@ -33,7 +34,7 @@ pub struct PendingTimelines {
 impl Default for PendingTimelines {
     fn default() -> Self {
         Self {
-            conversations: VecDeque::new(),
+            due: VecDeque::new(),
             listed: HashSet::new(),
             inboxes: VecDeque::new(),
             listed_users: HashSet::new(),
@@ -47,11 +48,11 @@ impl PendingTimelines {
     /// Adds a timeline that may have new events.
     pub fn add(&mut self, timeline: TimelineId) {
         match timeline {
-            TimelineId::Conversation(conversation) => {
+            TimelineId::Conversation(_) | TimelineId::Report(_) => {
                 if self.listed.len() >= LISTED_MAX {
                     self.is_incomplete = true;
-                } else if self.listed.insert(conversation.clone()) {
-                    self.conversations.push_back(conversation);
+                } else if self.listed.insert(timeline.clone()) {
+                    self.due.push_back(timeline);
                 }
             }
             TimelineId::Inbox(user) => {
@@ -67,9 +68,9 @@ impl PendingTimelines {
 
     /// Removes the next timeline that can be checked now.
     pub fn next(&mut self) -> Option<TimelineId> {
-        if let Some(conversation) = self.conversations.pop_front() {
-            self.listed.remove(&conversation);
-            return Some(TimelineId::Conversation(conversation));
+        if let Some(timeline) = self.due.pop_front() {
+            self.listed.remove(&timeline);
+            return Some(timeline);
         }
         let (at, _) = self.inboxes.front()?;
         if *at > Instant::now() {
@@ -82,7 +83,7 @@ impl PendingTimelines {
 
     /// When the next timeline can be checked without a new hint.
     pub fn next_at(&self) -> Option<Instant> {
-        let is_now = !self.conversations.is_empty() || (self.is_incomplete && self.has_space());
+        let is_now = !self.due.is_empty() || (self.is_incomplete && self.has_space());
         if is_now {
             Some(Instant::now())
         } else {
@@ -108,6 +109,8 @@ impl PendingTimelines {
 
 #[cfg(test)]
 mod tests {
+    use carillon_core::ConversationId;
+
     use super::*;
 
     fn conversation(id: u64) -> TimelineId {

@@ -3,9 +3,11 @@
 //! Has no state.
 
 use carillon_base::clock::now;
+use carillon_base::reports;
 use carillon_core::read::{self, LargeGroupSummaries, MissedMessagesPage};
+use carillon_core::reports::ReportId;
 use carillon_core::view::ReadView;
-use carillon_core::webhooks::{TimelineId, WebhookPosition};
+use carillon_core::webhooks::{REPORT_CREATED_SEQ, TimelineId, WebhookPosition};
 use carillon_core::{ConversationId, UserId};
 use carillon_proto::v1;
 use carillon_shard::Replica;
@@ -86,6 +88,7 @@ pub fn collect(pending: &Mutex<PendingTimelines>, replica: &Replica) -> Round {
                 entries(reader, conversation, &mut round);
             }
             Some(TimelineId::Inbox(user)) => inbox(replica, user, &mut round),
+            Some(TimelineId::Report(id)) => report(reader, id, &mut round),
             None => break,
         }
     }
@@ -129,6 +132,19 @@ fn entries(reader: &ShardReader, conversation: ConversationId, round: &mut Round
     if through < page.last_seq {
         round.remaining.push(timeline);
     }
+}
+
+fn report(reader: &ShardReader, id: ReportId, round: &mut Round) {
+    if !read::has_pending_report_event(reader, id) {
+        return;
+    }
+    let created = reports::created(reader, id);
+    let at_ms = created.created_at_ms;
+    round.add(events::report_created(id, created), at_ms);
+    round.positions.push(WebhookPosition {
+        timeline: TimelineId::Report(id),
+        through: REPORT_CREATED_SEQ,
+    });
 }
 
 fn inbox(replica: &Replica, user: UserId, round: &mut Round) {

@@ -650,6 +650,7 @@ fn limits(config: &Config) -> anyhow::Result<Limits> {
         streams_per_user_max: config.clients.streams_per_user_max,
         message_change_window: config.clients.message_change_window,
         consent: config.clients.consent_rules()?,
+        reports: config.report_rules(),
         rate_limits: config.clients.rate_limits()?,
         concurrent_devices: config.clients.concurrent_devices.into(),
     })

@@ -12,6 +12,7 @@ use prost::Message as _;
 
 use crate::query::{Answerable, QueryError};
 use carillon_base::convert::message;
+use carillon_base::reports;
 
 /// Maximum size of the events in an answer, in bytes.
 const EVENTS_BYTES_MAX: usize = 1 << 20;
@@ -59,6 +60,7 @@ fn dead_letter(reader: &impl ReadView, letter: &DeadLetter) -> v1::DeadLetter {
                 None => message_reference(conversation.as_str(), seq),
             }))
         }
+        TimelineId::Report(report) => Event::ReportCreated(reports::created(reader, *report)),
         TimelineId::Inbox(user) => {
             let before = InboxSeq(seq.saturating_sub(1));
             let page = read::inbox_page(reader, user, before, 1);

@@ -16,6 +16,8 @@ use carillon_routing::query::slot;
 
 /// Maximum number of owners of consent records in an answer.
 const RECORD_OWNERS_MAX: usize = 1_024;
+/// Maximum number of reports in an answer.
+const REPORTS_MAX: usize = 256;
 
 impl Answerable for internal::MessagesBySenderQuery {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
@@ -46,6 +48,10 @@ impl Answerable for internal::MessagesBySenderQuery {
             Some(_) => Vec::new(),
             None => read::record_owners(reader, slot, &sender, RECORD_OWNERS_MAX),
         };
+        let reports = match page.next {
+            Some(_) => Vec::new(),
+            None => read::reports_with(reader, slot, &sender, REPORTS_MAX),
+        };
         let (next_conversation_id, next_seq) = match page.next {
             Some((conversation, seq)) => (conversation.as_str().to_owned(), seq.0),
             None => (String::new(), 0),
@@ -69,6 +75,7 @@ impl Answerable for internal::MessagesBySenderQuery {
                 .collect(),
             record_owners: owners.iter().map(record_owner).collect(),
             entries: page.entries,
+            report_ids: reports.iter().map(ToString::to_string).collect(),
             next_conversation_id,
             next_seq,
             ranges_lost: 0,

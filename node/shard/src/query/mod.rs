@@ -22,6 +22,7 @@ mod large;
 mod members;
 mod messages;
 mod messages_by_sender;
+mod moderation;
 mod notifications;
 mod push;
 mod resolve;

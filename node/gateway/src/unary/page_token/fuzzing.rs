@@ -5,7 +5,9 @@ use carillon_base::pages::{PageKey, PageToken, RECEIPTS};
 use carillon_proto::v1;
 use carillon_routing::query::ClientRead;
 
-use super::{CHANGES, CONVERSATION_MATCHES, CONVERSATIONS, DEAD_LETTERS, FEED, MessageOrder};
+use super::{
+    CHANGES, CONVERSATION_MATCHES, CONVERSATIONS, DEAD_LETTERS, DELETION, FEED, MessageOrder,
+};
 
 fn reencode<K: PageKey>(list: PageToken<K>, token: &str) -> Option<String> {
     Some(list.after(Some(&list.parse(token).ok()??)))
@@ -18,6 +20,7 @@ pub fn reencode_page_token(token: &str) -> Vec<String> {
         reencode(CONVERSATION_MATCHES, token),
         reencode(CONVERSATIONS, token),
         reencode(DEAD_LETTERS, token),
+        reencode(DELETION, token),
         reencode(FEED, token),
         reencode(RECEIPTS, token),
         reencode(MessageOrder::NewestFirst.token(), token),

@@ -1,0 +1,144 @@
+//! Converts reports to protobuf messages.
+
+use carillon_core::records::{ReportRecord, ReportedMessageRecord, StatementRecord};
+use carillon_core::reports::{ReportId, ReportReason, Resolution};
+use carillon_core::{ConversationId, ReadView, Seq, UserId, read};
+use carillon_proto::v1;
+use prost::Message as _;
+
+use crate::convert;
+
+fn reason(reason: ReportReason) -> v1::ReportReason {
+    match reason {
+        ReportReason::Spam => v1::ReportReason::Spam,
+        ReportReason::Harassment => v1::ReportReason::Harassment,
+        ReportReason::Hate => v1::ReportReason::Hate,
+        ReportReason::SexualContent => v1::ReportReason::SexualContent,
+        ReportReason::Violence => v1::ReportReason::Violence,
+        ReportReason::ChildSafety => v1::ReportReason::ChildSafety,
+        ReportReason::Other => v1::ReportReason::Other,
+        ReportReason::Filter => v1::ReportReason::Filter,
+    }
+}
+
+/// The reason that a value of the protocol names; `None` if users cannot choose it.
+pub fn chosen_reason(reason: v1::ReportReason) -> Option<ReportReason> {
+    match reason {
+        v1::ReportReason::Unspecified | v1::ReportReason::Filter => None,
+        v1::ReportReason::Spam => Some(ReportReason::Spam),
+        v1::ReportReason::Harassment => Some(ReportReason::Harassment),
+        v1::ReportReason::Hate => Some(ReportReason::Hate),
+        v1::ReportReason::SexualContent => Some(ReportReason::SexualContent),
+        v1::ReportReason::Violence => Some(ReportReason::Violence),
+        v1::ReportReason::ChildSafety => Some(ReportReason::ChildSafety),
+        v1::ReportReason::Other => Some(ReportReason::Other),
+    }
+}
+
+/// Reads the webhook event of a report. If the report is deleted, the event has only its id.
+pub fn created(view: &impl ReadView, id: ReportId) -> v1::ReportCreated {
+    match read::report(view, id) {
+        Some(record) => summary(id, &record),
+        None => v1::ReportCreated {
+            report_id: id.to_string(),
+            ..Default::default()
+        },
+    }
+}
+
+fn summary(id: ReportId, record: &ReportRecord) -> v1::ReportCreated {
+    let subject = &record.subject;
+    v1::ReportCreated {
+        report_id: id.to_string(),
+        conversation_id: subject
+            .conversation()
+            .map_or("", ConversationId::as_str)
+            .to_owned(),
+        seqs: subject.seqs().iter().map(|seq| seq.0).collect(),
+        user_id: subject.user().map_or("", UserId::as_str).to_owned(),
+        reason: reason(record.reason).into(),
+        created_at_ms: record.created_at.0,
+    }
+}
+
+/// Reads a report with its statements and copies.
+pub fn report(view: &impl ReadView, id: ReportId) -> Option<v1::Report> {
+    let record = read::report(view, id)?;
+    let summary = summary(id, &record);
+    let mut messages = Vec::new();
+    if let Some(conversation) = record.subject.conversation() {
+        let copies = read::reported_messages(view, id).into_iter();
+        messages.extend(copies.map(|(seq, copy)| reported_message(conversation, seq, copy)));
+    }
+    let statements = read::statements(view, id).into_iter();
+    Some(v1::Report {
+        report_id: summary.report_id,
+        conversation_id: summary.conversation_id,
+        user_id: summary.user_id,
+        reason: summary.reason,
+        created_at_ms: summary.created_at_ms,
+        reporter_count: record.reporter_count,
+        statements: statements.map(|(_, stored)| statement(&stored)).collect(),
+        messages,
+        resolution: record.resolution.as_ref().map(resolution),
+        profile: record
+            .profile
+            .and_then(|copy| v1::Profile::decode(copy.encoded).ok()),
+    })
+}
+
+fn reported_message(
+    conversation: &ConversationId,
+    seq: Seq,
+    copy: ReportedMessageRecord,
+) -> v1::ReportedMessage {
+    let changes = copy.message.changes();
+    let omitted_edits = match changes.deleted {
+        Some(_) => 0,
+        None => changes.edits.saturating_sub(copy.edits.len() as u32),
+    };
+    let edits = copy.edits.into_iter();
+    v1::ReportedMessage {
+        message: Some(convert::message(conversation, seq, copy.message)),
+        edits: edits
+            .map(|edit| convert::edit(conversation, seq, edit))
+            .collect(),
+        omitted_edits,
+    }
+}
+
+fn statement(stored: &StatementRecord) -> v1::ReportStatement {
+    let texts = stored.statement.unverified_texts.iter();
+    let texts = texts.map(|(seq, text)| v1::UnverifiedText {
+        seq: seq.0,
+        text: text.as_str().to_owned(),
+    });
+    v1::ReportStatement {
+        reporter_id: stored
+            .reporter
+            .as_ref()
+            .map_or("", UserId::as_str)
+            .to_owned(),
+        reason: reason(stored.statement.reason).into(),
+        comment: stored.statement.comment.as_str().to_owned(),
+        unverified_texts: texts.collect(),
+        created_at_ms: stored.at.0,
+    }
+}
+
+/// Converts the first decision on a report.
+pub fn resolution(resolution: &Resolution) -> v1::ReportResolution {
+    let stored = &resolution.decision;
+    let decision = if stored.is_upheld {
+        v1::ReportDecision::Upheld
+    } else {
+        v1::ReportDecision::Dismissed
+    };
+    v1::ReportResolution {
+        decision: decision.into(),
+        moderator: stored.moderator.as_str().to_owned(),
+        comment: stored.comment.as_str().to_owned(),
+        api_key_name: stored.api_key_name.as_str().to_owned(),
+        resolved_at_ms: resolution.at.0,
+    }
+}

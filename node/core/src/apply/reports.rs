@@ -1,0 +1,329 @@
+//! Reports: their creation with copies of messages, their resolution, and their end.
+//!
+//! Invariants: a report is either open or resolved, and a resolved one has a timer; its first
+//! decision stays; each reporter counts once; a copied content stays until the report is deleted or
+//! its sender is erased; `senders` names the senders of all copies.
+
+use super::{Apply, ApplyContext, SideEffect, count, offloading, webhooks};
+use crate::command::{CreateReport, EraseFromReport, ResolveReport};
+use crate::error::CommandError;
+use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
+use crate::keys::{ConversationKeys, SlotKeys};
+use crate::read::{self, Membership};
+use crate::records::{
+    MessageRecord, ReportRecord, ReportedMessageRecord, ReporterRecord, StatementRecord,
+};
+use crate::reports::{
+    ProfileCopy, REPORT_EDITS_BYTES_MAX, REPORT_MESSAGES_MAX, RESOLVED_RETENTION_MS, ReportId,
+    ReportState, ReportSubject, Reporter, Resolution, STATEMENTS_MAX,
+};
+use crate::timers::Timer;
+use crate::view::View;
+
+/// The maximum number of reporters that one run of a timer deletes.
+const REPORTERS_DELETED_MAX: usize = 1_024;
+
+impl Apply for CreateReport {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let (subject, profile) = (*self.subject, self.profile.map(|profile| *profile));
+        let (reporter, keys) = (self.reporter.as_deref(), SlotKeys(subject.slot()));
+        let newest = newest_report(view, &subject);
+        if let (Some((id, _)), Some(reporter)) = (&newest, reporter)
+            && let Some(known) = keys.reporters(id.number).get(view, &reporter.user)
+            && known.request_id == reporter.request_id
+        {
+            return Ok(());
+        }
+        let messages = reported_messages(view, &subject, reporter)?;
+        let open = newest.filter(|(_, report)| is_joinable(report, profile.as_ref()));
+        let (id, mut report) = match open {
+            Some(open) => open,
+            None => {
+                let report = ReportRecord {
+                    subject,
+                    reason: self.statement.reason,
+                    created_at: cx.at,
+                    reporter_count: 0,
+                    senders: Vec::new(),
+                    profile,
+                    resolution: None,
+                };
+                (begin(view, cx, &report.subject, self.has_webhook), report)
+            }
+        };
+        for (_, message) in &messages {
+            if !report.senders.contains(&message.sender) {
+                report.senders.push(message.sender.clone());
+            }
+        }
+        if let Some(conversation) = report.subject.conversation() {
+            copy_messages(view, cx, id, conversation, messages);
+        }
+        if let Some(reporter) = reporter {
+            let key = keys.reporters(id.number).key(&reporter.user);
+            let is_new = view.get(&key).is_none();
+            report.reporter_count = report.reporter_count.saturating_add(is_new.into());
+            let request_id = reporter.request_id.clone();
+            cx.save(view, &key, &ReporterRecord { request_id });
+        }
+        let statement = StatementRecord {
+            reporter: reporter.map(|reporter| reporter.user.clone()),
+            at: cx.at,
+            statement: *self.statement,
+        };
+        add_statement(view, cx, id, &statement);
+        save(view, cx, id, &report);
+        Ok(())
+    }
+}
+
+fn newest_report(view: &impl View, subject: &ReportSubject) -> Option<(ReportId, ReportRecord)> {
+    let slot = subject.slot();
+    let reports = SlotKeys(slot).reports_about(subject.fingerprint());
+    let number = reports.all().reversed(true).ids(view, 1).pop()?;
+    let id = ReportId { number, slot };
+    let report = read::report(view, id)?;
+    (report.subject == *subject).then_some((id, report))
+}
+
+/// Whether another reporter joins this report. Without messages the profile is the evidence, so a
+/// changed one needs its own report.
+fn is_joinable(report: &ReportRecord, profile: Option<&ProfileCopy>) -> bool {
+    let changed_at = |profile: &ProfileCopy| profile.changed_at;
+    let is_same = report.profile.as_ref().map(changed_at) == profile.map(changed_at);
+    report.resolution.is_none() && (is_same || !report.subject.seqs().is_empty())
+}
+
+/// Reads the messages of a subject, if the reporter may report it.
+fn reported_messages(
+    view: &impl View,
+    subject: &ReportSubject,
+    reporter: Option<&Reporter>,
+) -> Result<Vec<(Seq, MessageRecord)>, CommandError> {
+    let Some(conversation) = subject.conversation() else {
+        return Ok(Vec::new());
+    };
+    let visible_from = match reporter {
+        None => Some(Seq(1)),
+        Some(reporter) => match read::membership(view, conversation, &reporter.user) {
+            Membership::Member(member) => Some(read::visible_from(view, conversation, &member)),
+            Membership::NotAMember if reporter.received.is_some() => None,
+            Membership::NotAMember => return Err(CommandError::NotAMember),
+            Membership::NoConversation => return Err(CommandError::ConversationNotFound),
+        },
+    };
+    // Former members get the same error as outsiders, as in all other calls.
+    let rejection = match visible_from {
+        Some(_) => CommandError::NotReportable,
+        None => CommandError::NotAMember,
+    };
+    let received = reporter.and_then(|reporter| reporter.received.as_deref());
+    let keys = ConversationKeys::new(conversation);
+    let mut messages = Vec::new();
+    for &seq in subject.seqs() {
+        let may_read = visible_from.is_some_and(|first| seq >= first);
+        if !may_read && !received.is_some_and(|received| received.contains(&seq)) {
+            return Err(rejection);
+        }
+        offloading::check_not_offloaded(view, &keys, seq)?;
+        let message = keys.messages().get(view, seq).filter(|message| {
+            !message.is_unlisted
+                && reporter.is_none_or(|reporter| message.is_seen_by(&reporter.user))
+        });
+        let Some(message) = message else {
+            return Err(rejection);
+        };
+        messages.push((seq, message));
+    }
+    let mut senders = messages.iter().map(|(_, message)| Some(&message.sender));
+    if !messages.is_empty() && !senders.any(|sender| sender == subject.user()) {
+        return Err(rejection);
+    }
+    Ok(messages)
+}
+
+/// Gives a new report its id, its place in the index of subjects, and its webhook event.
+fn begin(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    subject: &ReportSubject,
+    has_webhook: bool,
+) -> ReportId {
+    let (number, slot) = (cx.version(), subject.slot());
+    let (report, keys) = (ReportId { number, slot }, SlotKeys(slot));
+    view.put(&keys.reports_about(subject.fingerprint()).key(number), b"");
+    if has_webhook {
+        webhooks::mark_pending(view, cx, &keys.report_webhooks().key(number), 0);
+        cx.side_effect = Some(SideEffect::Reported { report });
+    }
+    report
+}
+
+/// Copies messages with their former contents. A known copy changes only to get later edits.
+fn copy_messages(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    id: ReportId,
+    conversation: &ConversationId,
+    messages: Vec<(Seq, MessageRecord)>,
+) {
+    let keys = ConversationKeys::new(conversation);
+    let copies = read::reported_messages(view, id);
+    let copied = copies.iter().flat_map(|(_, copy)| &copy.edits);
+    let used_bytes: usize = copied.map(|edit| edit.content.len()).sum();
+    let mut free_bytes = REPORT_EDITS_BYTES_MAX.saturating_sub(used_bytes);
+    for (seq, message) in messages {
+        let known = copies.iter().find(|(other, _)| *other == seq);
+        let known = known.map(|(_, copy)| copy);
+        let mut edits = known.map(|copy| copy.edits.clone()).unwrap_or_default();
+        // A deleted message has no former contents.
+        for number in count(edits.len())..message.changes().edits {
+            let edit = keys.edit_records().get(view, (seq, number));
+            let Some(edit) = edit.filter(|edit| edit.content.len() <= free_bytes) else {
+                break;
+            };
+            free_bytes -= edit.content.len();
+            edits.push(edit);
+        }
+        // The content of the known copy must be among the former contents of the new one.
+        if known.is_none_or(|copy| count(edits.len()) > copy.message.changes().edits) {
+            let key = SlotKeys(id.slot).reported_messages(id.number).key(seq);
+            cx.save(view, &key, &ReportedMessageRecord { message, edits });
+        }
+    }
+}
+
+/// Replaces the statement of the same reporter, or adds it if there is room.
+fn add_statement(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    id: ReportId,
+    new: &StatementRecord,
+) {
+    let stored = read::statements(view, id);
+    let own = stored.iter().find(|(_, old)| old.reporter == new.reporter);
+    let number = match own {
+        Some((number, _)) => *number,
+        None if stored.len() >= STATEMENTS_MAX => return,
+        None => stored.last().map_or(0, |(last, _)| last + 1),
+    };
+    cx.save(
+        view,
+        &SlotKeys(id.slot).statements(id.number).key(number),
+        new,
+    );
+}
+
+fn save(view: &mut impl View, cx: &mut ApplyContext<'_>, id: ReportId, report: &ReportRecord) {
+    let state = match report.resolution {
+        None => ReportState::Open,
+        Some(_) => ReportState::Resolved,
+    };
+    cx.save(
+        view,
+        &SlotKeys(id.slot).reports(state).key(id.number),
+        report,
+    );
+}
+
+impl Apply for ResolveReport {
+    fn apply(
+        self,
+        view: &mut impl View,
+        cx: &mut ApplyContext<'_>,
+    ) -> Result<Box<Resolution>, CommandError> {
+        let (id, keys) = (self.report, SlotKeys(self.report.slot));
+        let mut report = read::report(view, id).ok_or(CommandError::ReportNotFound)?;
+        if let Some(first) = report.resolution {
+            return Ok(Box::new(first));
+        }
+        let resolution = Resolution {
+            decision: *self.decision,
+            at: cx.at,
+        };
+        report.resolution = Some(resolution.clone());
+        view.delete(&keys.reports(ReportState::Open).key(id.number));
+        save(view, cx, id, &report);
+        let end = cx.at.later(RESOLVED_RETENTION_MS);
+        cx.set_timer(
+            view,
+            end,
+            &keys.timers().key((end, Timer::DeleteReport(id))),
+        );
+        Ok(Box::new(resolution))
+    }
+}
+
+/// Runs the timer of the time `at` that deletes a resolved report.
+pub(super) fn delete(view: &mut impl View, id: ReportId, at: TimestampMs) {
+    let (keys, number) = (SlotKeys(id.slot), id.number);
+    let timer = keys.timers().key((at, Timer::DeleteReport(id)));
+    if view.get(&timer).is_none() {
+        return;
+    }
+    let reporters = keys
+        .reporters(number)
+        .all()
+        .ids(view, REPORTERS_DELETED_MAX);
+    for reporter in &reporters {
+        view.delete(&keys.reporters(number).key(reporter));
+    }
+    if reporters.len() == REPORTERS_DELETED_MAX {
+        // The timer stays due, so it runs again.
+        return;
+    }
+    for seq in keys
+        .reported_messages(number)
+        .all()
+        .ids(view, REPORT_MESSAGES_MAX)
+    {
+        view.delete(&keys.reported_messages(number).key(seq));
+    }
+    for statement in keys.statements(number).all().ids(view, STATEMENTS_MAX) {
+        view.delete(&keys.statements(number).key(statement));
+    }
+    let key = keys.reports(ReportState::Resolved).key(number);
+    if let Some(report) = key.get(view) {
+        view.delete(&keys.reports_about(report.subject.fingerprint()).key(number));
+    }
+    view.delete(&key);
+    view.delete(&keys.report_webhooks().key(number));
+    view.delete(&timer);
+}
+
+impl Apply for EraseFromReport {
+    /// Afterwards [`read::reports_with`] no longer finds the report, so that the erasure ends.
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let EraseFromReport { report: id, user } = self;
+        let Some(mut report) = read::report(view, id) else {
+            return Ok(());
+        };
+        let keys = SlotKeys(id.slot);
+        let mut erased = Vec::new();
+        for (seq, copy) in read::reported_messages(view, id) {
+            if copy.message.sender == user {
+                view.delete(&keys.reported_messages(id.number).key(seq));
+                erased.push(seq);
+            }
+        }
+        for (number, mut stored) in read::statements(view, id) {
+            let key = keys.statements(id.number).key(number);
+            // A filter quotes the reported user.
+            let author: Option<&UserId> = stored.reporter.as_ref().or(report.subject.user());
+            if author == Some(&user) {
+                view.delete(&key);
+            } else {
+                let texts = &mut stored.statement.unverified_texts;
+                texts.retain(|(seq, _)| !erased.contains(seq));
+                cx.save(view, &key, &stored);
+            }
+        }
+        view.delete(&keys.reporters(id.number).key(&user));
+        report.senders.retain(|sender| *sender != user);
+        if report.subject.user() == Some(&user) {
+            report.profile = None;
+        }
+        save(view, cx, id, &report);
+        Ok(())
+    }
+}

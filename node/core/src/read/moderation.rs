@@ -1,0 +1,178 @@
+//! What moderators read: pages of any timeline, and what a user has written since some time.
+//!
+//! No index by sender exists. A user can have written only in conversations of which they have a
+//! row, in rooms and broadcasts, and in conversations with undelivered entries. Read the rows last:
+//! a conversation whose entries were delivered meanwhile has its row by then.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+
+use super::{Page, PageQuery, VisibleTimeline, message, outbox_marker, own_reactions, slots};
+use crate::annotations::{Reaction, Revision};
+use crate::ids::{ConversationId, Seq, SlotRange, TimestampMs, UserId};
+use crate::keys::{ConversationKeys, UserKeys};
+use crate::records::{MemberRecord, MessageRecord};
+use crate::settings::Role;
+use crate::view::ReadView;
+
+/// The maximum number of conversations that one page reads.
+const CONVERSATIONS_MAX: usize = 2_048;
+/// The maximum number of timeline entries that one page reads, so that other work does not wait long.
+const ENTRIES_MAX: usize = 1_024;
+/// The maximum size of these entries, in bytes, which limits the reads from the cold tier.
+const BYTES_MAX: usize = 512 << 10;
+/// The maximum number of the user's messages on a page. Each needs a command.
+const FOUND_MAX: usize = 128;
+/// The maximum number of annotated messages that one page reads.
+const ANNOTATED_MAX: usize = 256;
+
+/// A page of a timeline with all that its members see; none if the conversation does not exist.
+pub fn moderated_page(
+    view: &impl ReadView,
+    conversation: &ConversationId,
+    query: &PageQuery,
+) -> Option<Page> {
+    ConversationKeys::new(conversation).head().get(view)?;
+    // No user can have this id, so this reader has hidden nothing.
+    let reader = UserId::from_stored(Bytes::from_static(b","))?;
+    let member = MemberRecord::joined(Role::Owner, Seq(1));
+    Some(VisibleTimeline::of(view, conversation, &reader, &member).page(query))
+}
+
+/// A page of the conversations in which a user may have written.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SenderConversations {
+    /// The conversations.
+    pub conversations: Vec<ConversationId>,
+    /// The next page starts after this conversation; none at the end.
+    pub next_after: Option<ConversationId>,
+}
+
+/// The conversations of a slot range in which a user may have written or reacted since a time,
+/// without having a row.
+pub fn conversations_without_row(
+    view: &impl ReadView,
+    range: SlotRange,
+    (user, since): (&UserId, TimestampMs),
+    after: Option<&ConversationId>,
+) -> SenderConversations {
+    let heads = |slot| ConversationKeys::in_slot(slot, ConversationKeys::head);
+    let after = after.map(|after| (after.slot(), (after.clone(), ())));
+    let all = slots::select(view, range, heads, after, CONVERSATIONS_MAX, |entry| {
+        (entry.id().0, entry.record())
+    });
+    let last = all.last().filter(|_| all.len() == CONVERSATIONS_MAX);
+    let next_after = last.map(|(conversation, _)| conversation.clone());
+    let mut conversations = Vec::new();
+    for (conversation, head) in all {
+        let pair = conversation.direct_pair();
+        let may_write = pair.is_none_or(|(one, other)| one == *user || other == *user);
+        // Reactions do not move `last_at`.
+        let is_active = head.last_at >= since || head.revision > Revision(0);
+        if may_write
+            && is_active
+            && (head.is_open() || outbox_marker(view, &conversation).is_some())
+        {
+            conversations.push(conversation);
+        }
+    }
+    SenderConversations {
+        conversations,
+        next_after,
+    }
+}
+
+/// The conversations of which a user has a row. A row stays when its user leaves.
+pub fn conversations_with_row(
+    view: &impl ReadView,
+    user: &UserId,
+    after: Option<&ConversationId>,
+) -> SenderConversations {
+    let rows = UserKeys::new(user).rows().after(after);
+    let (conversations, more) = rows.page(view, CONVERSATIONS_MAX, |entry| Some(entry.id()));
+    SenderConversations {
+        next_after: conversations.last().filter(|_| more).cloned(),
+        conversations,
+    }
+}
+
+/// Scans a timeline backward from before `before`, for the messages that a user has sent or edited
+/// since a time and that have content. Also returns the start of the next page; 0 at the end.
+pub fn sent_since(
+    view: &impl ReadView,
+    conversation: &ConversationId,
+    (user, since): (&UserId, TimestampMs),
+    before: Seq,
+) -> (BTreeSet<Seq>, Seq) {
+    let keys = ConversationKeys::new(conversation);
+    let head = keys.head().get(view).unwrap_or_default();
+    let first = head.trimmed_through.next();
+    let last = head.last_seq.min(Seq(before.0.saturating_sub(1)));
+    let (mut found, mut next) = (BTreeSet::new(), Seq(0));
+    if first > last || head.last_at < since {
+        return (found, next);
+    }
+    let is_theirs = |record: &MessageRecord| {
+        record.sender == *user && record.countable && record.changes().deleted.is_none()
+    };
+    let (mut changed, mut entries, mut bytes) = (Vec::new(), 0, 0);
+    keys.messages()
+        .between(first, last)
+        .reversed(true)
+        .scan(view, |entry| {
+            let (seq, record) = (entry.id(), entry.record_without_contents());
+            if record.at < since {
+                return ControlFlow::Break(());
+            }
+            if entries >= ENTRIES_MAX
+                || bytes >= BYTES_MAX
+                || found.len() + changed.len() >= FOUND_MAX
+            {
+                next = seq.next();
+                return ControlFlow::Break(());
+            }
+            entries += 1;
+            bytes += entry.value.len();
+            if is_theirs(&record) {
+                found.insert(seq);
+            } else if record.sender == *user {
+                changed.extend(record.changed.map(|change| change.seq));
+            }
+            ControlFlow::Continue(())
+        });
+    for seq in changed {
+        if message(view, conversation, seq).is_some_and(|record| is_theirs(&record)) {
+            found.insert(seq);
+        }
+    }
+    (found, next)
+}
+
+/// Scans the annotated messages backward from before `before`, for those to which a user has reacted
+/// since a time. Also returns the start of the next page; 0 at the end.
+pub fn reacted_since(
+    view: &impl ReadView,
+    conversation: &ConversationId,
+    (user, since): (&UserId, TimestampMs),
+    before: Seq,
+) -> (Vec<Seq>, Seq) {
+    if before <= Seq(1) {
+        return (Vec::new(), Seq(0));
+    }
+    let keys = ConversationKeys::new(conversation);
+    let annotated = keys.annotations().range(Seq(1), before).reversed(true);
+    let (mut seqs, more) = annotated.page(view, ANNOTATED_MAX, |entry| Some(entry.id()));
+    let next = seqs.last().filter(|_| more).copied().unwrap_or_default();
+    seqs.retain(|seq| {
+        let is_recent = |reaction: &Reaction| {
+            let record = keys.reactions(*seq, reaction).get(view, user);
+            record.is_some_and(|record| record.at >= since)
+        };
+        own_reactions(view, conversation, *seq, user)
+            .iter()
+            .any(is_recent)
+    });
+    (seqs, next)
+}

@@ -1,0 +1,321 @@
+//! `ReadMessages` and `DeleteMessages`: moderators read and delete in any conversation.
+//!
+//! The deletion of a sender's messages has no state: its page token is the position of the scan, and
+//! each step can be repeated. So it continues through any node. The scan visits the conversations of
+//! all slots in which the sender needs no row, and then the sender's rows.
+
+use std::time::Duration;
+
+use carillon_core::command::ModerateMessage;
+use carillon_core::text::Text;
+use carillon_core::{ConversationId, SLOTS, Seq, Slot, TimestampMs, UserId};
+use carillon_proto::internal::moderated_messages_query::Start;
+use carillon_proto::v1::read_messages_request::Start as RequestedStart;
+use carillon_proto::{internal, v1};
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use tokio::time::Instant;
+
+use crate::backend::Call;
+use crate::unary::page_token::{DELETION, DeletionPosition, READ_BACKWARD, READ_FORWARD};
+use carillon_base::error::{Failure, Reason};
+use carillon_base::limits::{
+    PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX, QUERIES_CONCURRENT_MAX, text, time,
+};
+use carillon_base::pages::page_entries;
+
+/// Maximum size of the reason of a call, in bytes.
+const REASON_BYTES_MAX: usize = 256;
+/// A deletion begins steps during 1/N of the call's time, so that the last one can end; N is this
+/// value.
+const STEPS_TIME_PART: u32 = 4;
+/// Maximum time during which it begins steps, so that the caller sees progress.
+const STEPS_TIME_MAX: Duration = Duration::from_secs(2);
+
+fn invalid(message: &str) -> Failure {
+    Failure::new(Reason::InvalidRequest, message)
+}
+
+fn reason(reason: String) -> Result<Text<REASON_BYTES_MAX>, Failure> {
+    text("reason_bytes_max", reason)
+}
+
+impl Call {
+    pub(super) async fn read_messages(
+        &self,
+        request: v1::ReadMessagesRequest,
+    ) -> Result<v1::ReadMessagesResponse, Failure> {
+        let conversation = ConversationId::parse(request.conversation_id)?;
+        let reason = reason(request.reason)?;
+        if reason.as_str().trim().is_empty() {
+            return Err(invalid(
+                "the reason is empty; say why you read these messages",
+            ));
+        }
+        let is_forward = matches!(request.start, Some(RequestedStart::AfterSeq(_)));
+        let token = if is_forward {
+            READ_FORWARD
+        } else {
+            READ_BACKWARD
+        };
+        let start = match (token.parse(&request.page_token)?, request.start) {
+            (Some(seq), _) if is_forward => Some(Start::AfterSeq(seq)),
+            (Some(seq), _) | (None, Some(RequestedStart::BeforeSeq(seq))) => {
+                Some(Start::BeforeSeq(seq))
+            }
+            (None, Some(RequestedStart::AfterSeq(seq))) => Some(Start::AfterSeq(seq)),
+            (None, Some(RequestedStart::AroundSeq(seq))) => Some(Start::AroundSeq(seq)),
+            (None, None) => None,
+        };
+        let query = internal::ModeratedMessagesQuery {
+            conversation_id: conversation.as_str().to_owned(),
+            start,
+            limit: page_entries(request.page_size, PAGE_ENTRIES_DEFAULT),
+        };
+        let actor = self.by.name().unwrap_or("anyone");
+        tracing::info!(target: "audit", actor, %conversation, ?reason, "moderator reads messages");
+        let page = self
+            .gateway
+            .query(conversation.slot(), query, self.deadline)
+            .await?;
+        Ok(v1::ReadMessagesResponse {
+            next_page_token: token.after(page.next_seq.as_ref()),
+            messages: page.messages,
+        })
+    }
+
+    pub(super) async fn delete_messages(
+        &self,
+        request: v1::DeleteMessagesRequest,
+    ) -> Result<v1::DeleteMessagesResponse, Failure> {
+        let reason = reason(request.reason)?;
+        let conversation = match request.conversation_id.as_str() {
+            "" => None,
+            id => Some(ConversationId::copied(id)?),
+        };
+        let since = time("since_ms", request.since_ms)?;
+        let position = DELETION.parse(&request.page_token)?;
+        let (sender, seqs) = (request.sender_id, request.seqs);
+        let deleted = match (conversation, since) {
+            (Some(conversation), None) if sender.is_empty() && position.is_none() => {
+                self.delete_seqs(&conversation, seqs).await
+            }
+            (only, Some(since)) if !sender.is_empty() && seqs.is_empty() => {
+                let deletion = SenderDeletion::new(self, UserId::copied(&sender)?, since);
+                deletion.run(only, position).await
+            }
+            _ => {
+                return Err(invalid(
+                    "the request names no messages, or mixes two forms; give either conversation_id and seqs, or sender_id and since_ms",
+                ));
+            }
+        };
+        let actor = self.by.name().unwrap_or("anyone");
+        let conversation = request.conversation_id.as_str();
+        let messages = deleted.as_ref().ok().map(|page| page.deleted_messages);
+        let error = deleted.as_ref().err().map(|failure| failure.reason.name());
+        tracing::info!(target: "audit", actor, conversation, %sender, ?reason, messages, error, "moderator deletes messages");
+        deleted
+    }
+
+    async fn delete_seqs(
+        &self,
+        conversation: &ConversationId,
+        mut seqs: Vec<u64>,
+    ) -> Result<v1::DeleteMessagesResponse, Failure> {
+        Failure::check_list("seqs", seqs.len(), "seqs_max", PAGE_ENTRIES_MAX as usize)?;
+        seqs.sort_unstable();
+        seqs.dedup();
+        let requested = seqs.len();
+        let not_found_seqs = self.moderate_messages(conversation, seqs, None).await?;
+        Ok(v1::DeleteMessagesResponse {
+            deleted_messages: (requested - not_found_seqs.len()) as u32,
+            not_found_seqs,
+            ..Default::default()
+        })
+    }
+
+    /// Deletes messages, or a user's reactions to them. Returns the seqs at which no message is.
+    async fn moderate_messages(
+        &self,
+        conversation: &ConversationId,
+        seqs: Vec<u64>,
+        reactor: Option<&UserId>,
+    ) -> Result<Vec<u64>, Failure> {
+        let commands = seqs.into_iter().map(|seq| async move {
+            let command = ModerateMessage {
+                conversation: conversation.clone(),
+                seq: Seq(seq),
+                reactor: reactor.cloned(),
+            };
+            match self.gateway.execute(&command, self.deadline).await {
+                Ok(()) => Ok(None),
+                Err(failure) if failure.reason == Reason::MessageNotFound => Ok(Some(seq)),
+                Err(failure) => Err(failure),
+            }
+        });
+        let results = futures_util::stream::iter(commands).buffered(QUERIES_CONCURRENT_MAX);
+        let not_found: Vec<Option<u64>> = results.try_collect().await?;
+        Ok(not_found.into_iter().flatten().collect())
+    }
+}
+
+/// The part of one call in the deletion of a sender's messages.
+struct SenderDeletion<'a> {
+    call: &'a Call,
+    sender: UserId,
+    since: TimestampMs,
+    /// No step begins after this time, except the first.
+    pause_at: Instant,
+    response: v1::DeleteMessagesResponse,
+}
+
+impl<'a> SenderDeletion<'a> {
+    fn new(call: &'a Call, sender: UserId, since: TimestampMs) -> Self {
+        let now = Instant::now();
+        let steps_time = call.deadline.saturating_duration_since(now) / STEPS_TIME_PART;
+        Self {
+            call,
+            sender,
+            since,
+            pause_at: now + steps_time.min(STEPS_TIME_MAX),
+            response: v1::DeleteMessagesResponse::default(),
+        }
+    }
+
+    /// Deletes from `position` on: in the conversation `only`, or else in all.
+    async fn run(
+        mut self,
+        only: Option<ConversationId>,
+        position: Option<DeletionPosition>,
+    ) -> Result<v1::DeleteMessagesResponse, Failure> {
+        let next = match only {
+            Some(conversation) => {
+                let mut position =
+                    position.unwrap_or_else(|| DeletionPosition::begin(0, conversation.clone()));
+                let query = internal::ModeratedMessagesQuery {
+                    conversation_id: conversation.as_str().to_owned(),
+                    start: Some(Start::BeforeSeq(1)),
+                    limit: 1,
+                };
+                // This page is empty. It only fails if the conversation does not exist.
+                self.call
+                    .gateway
+                    .query(conversation.slot(), query, self.call.deadline)
+                    .await?;
+                position.conversation = Some(conversation);
+                self.in_conversation(position).await?
+            }
+            None => self.everywhere(position.unwrap_or_default()).await?,
+        };
+        self.response.next_page_token = DELETION.after(next.as_ref());
+        Ok(self.response)
+    }
+
+    /// Returns the position at which the time is up; `None` at the end.
+    async fn everywhere(
+        &mut self,
+        mut position: DeletionPosition,
+    ) -> Result<Option<DeletionPosition>, Failure> {
+        if let Some(paused) = self.in_conversation(position.clone()).await? {
+            return Ok(Some(paused));
+        }
+        loop {
+            let (ids, next) = self.conversations_after(&position).await?;
+            for id in ids {
+                let begin = DeletionPosition::begin(position.list, ConversationId::parse(id)?);
+                if let Some(paused) = self.in_conversation(begin).await? {
+                    return Ok(Some(paused));
+                }
+            }
+            match next {
+                Some(next) if Instant::now() < self.pause_at => position = next,
+                next => return Ok(next),
+            }
+        }
+    }
+
+    /// The next page of conversations, and the position after it; `None` at the end.
+    async fn conversations_after(
+        &self,
+        position: &DeletionPosition,
+    ) -> Result<(Vec<String>, Option<DeletionPosition>), Failure> {
+        let (gateway, deadline) = (&self.call.gateway, self.call.deadline);
+        let user_id = self.sender.as_str().to_owned();
+        let after = position.conversation.as_ref();
+        let after_conversation_id = after.map_or("", ConversationId::as_str).to_owned();
+        let (page, next_list) = if position.list == DeletionPosition::ROWS {
+            let query = internal::ConversationsWithRowQuery {
+                user_id,
+                after_conversation_id,
+            };
+            (
+                gateway.query(self.sender.slot(), query, deadline).await?,
+                None,
+            )
+        } else {
+            let first = after.map_or(Slot(position.list), ConversationId::slot);
+            let shard = gateway.router.shard_of(first);
+            let mut end = first.0 + 1;
+            while end < SLOTS && gateway.router.shard_of(Slot(end)) == shard {
+                end += 1;
+            }
+            let query = internal::ConversationsWithoutRowQuery {
+                first_slot: first.0.into(),
+                last_slot: (end - 1).into(),
+                user_id,
+                since_ms: self.since.0,
+                after_conversation_id,
+            };
+            (gateway.query(first, query, deadline).await?, Some(end))
+        };
+        let next = match page.next_after_conversation_id.as_str() {
+            "" => next_list.map(|list| DeletionPosition {
+                list,
+                ..Default::default()
+            }),
+            id => Some(DeletionPosition {
+                list: position.list,
+                conversation: Some(ConversationId::copied(id)?),
+                ..Default::default()
+            }),
+        };
+        Ok((page.conversation_ids, next))
+    }
+
+    /// Deletes in the conversation of a position. Returns the position at which the time is up; `None`
+    /// if the conversation is complete before.
+    async fn in_conversation(
+        &mut self,
+        mut position: DeletionPosition,
+    ) -> Result<Option<DeletionPosition>, Failure> {
+        let (call, Some(conversation)) = (self.call, position.conversation.clone()) else {
+            return Ok(None);
+        };
+        while position.messages_before > 0 || position.reactions_before > 0 {
+            let query = internal::SentSinceQuery {
+                conversation_id: conversation.as_str().to_owned(),
+                user_id: self.sender.as_str().to_owned(),
+                since_ms: self.since.0,
+                messages_before: position.messages_before,
+                reactions_before: position.reactions_before,
+            };
+            let page = call
+                .gateway
+                .query(conversation.slot(), query, call.deadline)
+                .await?;
+            self.response.deleted_messages += page.seqs.len() as u32;
+            self.response.deleted_reactions += page.reacted_seqs.len() as u32;
+            call.moderate_messages(&conversation, page.reacted_seqs, Some(&self.sender))
+                .await?;
+            // A message that is not found was trimmed meanwhile.
+            call.moderate_messages(&conversation, page.seqs, None)
+                .await?;
+            position.messages_before = page.messages_before;
+            position.reactions_before = page.reactions_before;
+            if Instant::now() >= self.pause_at {
+                return Ok(Some(position));
+            }
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,129 @@
+//! `ListReports` and `ResolveReport`: the moderators' queue.
+//!
+//! Reports can be large. So each shard names only the ids of its oldest ones, and the call reads
+//! those that fit on the page.
+
+use std::pin::pin;
+
+use carillon_core::SlotRange;
+use carillon_core::command::ResolveReport;
+use carillon_core::error::CommandError;
+use carillon_core::reports::{ModeratorName, ReportDecision, ReportId};
+use carillon_proto::{internal, v1};
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use prost::Message as _;
+
+use crate::backend::Call;
+use crate::unary::page_token::REPORTS;
+use carillon_base::error::{Failure, Reason};
+use carillon_base::limits::{PAGE_BYTES_MAX, text};
+use carillon_base::reports::resolution;
+
+/// Maximum number of reports that a call reads at the same time. Each may have almost 4 MiB.
+const REPORTS_CONCURRENT_MAX: usize = 8;
+
+impl Call {
+    pub(super) async fn list_reports(
+        &self,
+        request: v1::ListReportsRequest,
+    ) -> Result<v1::ListReportsResponse, Failure> {
+        let mut response = v1::ListReportsResponse::default();
+        if !request.report_id.is_empty() {
+            let (_, report) = self.read_report(report_id(&request.report_id)?).await?;
+            response
+                .reports
+                .push(report.ok_or(CommandError::ReportNotFound)?);
+            return Ok(response);
+        }
+        let page = REPORTS.page(request.page_size, &request.page_token)?;
+        let mut ids = self
+            .oldest_reports(request.resolved, page.after, page.limit + 1)
+            .await?;
+        let mut more = ids.len() > page.limit;
+        ids.truncate(page.limit);
+        let reports = futures_util::stream::iter(ids.into_iter().map(|id| self.read_report(id)));
+        let mut reports = pin!(reports.buffered(REPORTS_CONCURRENT_MAX));
+        let (mut bytes, mut last) = (0, None);
+        while let Some((id, report)) = reports.try_next().await? {
+            // It may have been resolved or deleted meanwhile.
+            let report = report.filter(|report| report.resolution.is_some() == request.resolved);
+            bytes += report.as_ref().map_or(0, v1::Report::encoded_len);
+            if bytes > PAGE_BYTES_MAX as usize && !response.reports.is_empty() {
+                more = true;
+                break;
+            }
+            response.reports.extend(report);
+            last = Some(id.number.0);
+        }
+        response.next_page_token = REPORTS.after(last.as_ref().filter(|_| more));
+        Ok(response)
+    }
+
+    /// At least the oldest `limit` reports of the cluster whose numbers follow `after`, in order.
+    async fn oldest_reports(
+        &self,
+        resolved: bool,
+        after: Option<u64>,
+        limit: usize,
+    ) -> Result<Vec<ReportId>, Failure> {
+        let ask = |slots: SlotRange| {
+            let query = internal::ReportIdsQuery {
+                first_slot: slots.first.0.into(),
+                last_slot: slots.last.0.into(),
+                resolved,
+                after_number: after.unwrap_or(0),
+                limit: limit as u32,
+            };
+            self.gateway.query(slots.first, query, self.deadline)
+        };
+        let parts = self.gateway.router.ask_all(self.deadline, ask).await?;
+        let ids = parts.iter().flat_map(|part| &part.report_ids);
+        let mut ids: Vec<ReportId> = ids.filter_map(|id| ReportId::parse(id)).collect();
+        ids.sort_unstable();
+        Ok(ids)
+    }
+
+    async fn read_report(&self, id: ReportId) -> Result<(ReportId, Option<v1::Report>), Failure> {
+        let query = internal::ReportQuery {
+            slot: id.slot.0.into(),
+            number: id.number.0,
+        };
+        let answer = self.gateway.query(id.slot, query, self.deadline).await?;
+        Ok((id, answer.report))
+    }
+
+    pub(super) async fn resolve_report(
+        &self,
+        request: v1::ResolveReportRequest,
+    ) -> Result<v1::ResolveReportResponse, Failure> {
+        let report = report_id(&request.report_id)?;
+        let is_upheld = match request.decision() {
+            v1::ReportDecision::Upheld => true,
+            v1::ReportDecision::Dismissed => false,
+            v1::ReportDecision::Unspecified => {
+                let message = "the decision is missing or unknown; choose REPORT_DECISION_UPHELD or REPORT_DECISION_DISMISSED";
+                return Err(Failure::new(Reason::InvalidRequest, message));
+            }
+        };
+        let decision = Box::new(ReportDecision {
+            is_upheld,
+            moderator: text("moderator_bytes_max", request.moderator)?,
+            comment: text("comment_bytes_max", request.comment)?,
+            api_key_name: ModeratorName::cut(self.by.name().unwrap_or_default()),
+        });
+        let command = ResolveReport { report, decision };
+        let first = self.gateway.execute(&command, self.deadline).await?;
+        Ok(v1::ResolveReportResponse {
+            resolution: Some(resolution(&first)),
+            already_resolved: first.decision != *command.decision,
+        })
+    }
+}
+
+fn report_id(id: &str) -> Result<ReportId, Failure> {
+    ReportId::parse(id).ok_or_else(|| {
+        let message =
+            format!("{id:?} is not the id of a report; use one that ListReports returned");
+        Failure::new(Reason::InvalidId, message).with("field", "report id")
+    })
+}

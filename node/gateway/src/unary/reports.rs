@@ -1,0 +1,134 @@
+//! `CreateReport`.
+
+use carillon_core::command::{CreateReport, SpendReportBudget};
+use carillon_core::reports::{
+    REPORT_MESSAGES_MAX, ReportSubject, Reporter, Statement, UNVERIFIED_BYTES_MAX,
+};
+use carillon_core::{ConversationId, RequestId, Seq, UserId};
+use carillon_proto::{internal, v1};
+
+use crate::admission::work::{self, REPORT_PRICE};
+use crate::unary::Call;
+use carillon_base::error::{Failure, Reason};
+use carillon_base::limits::text;
+use carillon_base::reports::chosen_reason;
+
+impl Call {
+    pub(super) async fn create_report(
+        self,
+        request: v1::CreateReportRequest,
+    ) -> Result<v1::CreateReportResponse, Failure> {
+        let request_id = RequestId::copied(&request.request_id)?;
+        let subject = Box::new(subject(&request, &self.user)?);
+        let statement = Box::new(statement(request)?);
+        work::prepay(REPORT_PRICE)?;
+        let rules = self.gateway.limits.reports;
+        if let Some(reports_per_day) = rules.budget(&self.caller) {
+            let spend = SpendReportBudget {
+                user: self.user.clone(),
+                request_id: request_id.clone(),
+                subject: subject.clone(),
+                reports_per_day,
+            };
+            self.execute(&spend).await?;
+        }
+        let reporter = Reporter {
+            user: self.user.clone(),
+            request_id,
+            received: self.received(&subject).await?,
+        };
+        let command = CreateReport {
+            subject,
+            reporter: Some(Box::new(reporter)),
+            statement,
+            profile: None,
+            has_webhook: rules.has_webhook,
+        };
+        self.gateway
+            .shards
+            .create_report(command, self.deadline)
+            .await?;
+        Ok(v1::CreateReportResponse {})
+    }
+
+    /// Reads [`Reporter::received`].
+    async fn received(&self, subject: &ReportSubject) -> Result<Option<Vec<Seq>>, Failure> {
+        let Some(conversation) = subject.conversation() else {
+            return Ok(None);
+        };
+        let query = internal::ReceivedQuery {
+            user_id: self.user_id(),
+            conversation_id: conversation.as_str().to_owned(),
+            seqs: subject.seqs().iter().map(|seq| seq.0).collect(),
+        };
+        let answer = self.query(self.user.slot(), query).await?;
+        let seqs = answer.seqs.into_iter().map(Seq).collect();
+        Ok(answer.has_row.then_some(seqs))
+    }
+}
+
+fn invalid(message: &str) -> Failure {
+    Failure::new(Reason::InvalidRequest, message)
+}
+
+fn subject(request: &v1::CreateReportRequest, caller: &UserId) -> Result<ReportSubject, Failure> {
+    if request.seqs.len() > REPORT_MESSAGES_MAX {
+        let (max, actual) = (REPORT_MESSAGES_MAX as u64, request.seqs.len() as u64);
+        return Err(Failure::argument_limit("report_messages_max", max, actual));
+    }
+    if request.user_id == caller.as_str() {
+        return Err(invalid("user_id is the caller; name the user to report"));
+    }
+    let mut seqs: Vec<Seq> = request.seqs.iter().copied().map(Seq).collect();
+    seqs.sort_unstable();
+    seqs.dedup();
+    match (request.conversation_id.as_str(), request.user_id.as_str()) {
+        ("", "") => Err(invalid(
+            "the report is about nothing; set user_id, conversation_id or both",
+        )),
+        ("", _) | (_, "") if !seqs.is_empty() => Err(invalid(
+            "seqs need their conversation and sender; set conversation_id and user_id",
+        )),
+        ("", user) => Ok(ReportSubject::User(UserId::copied(user)?)),
+        (conversation, "") => Ok(ReportSubject::Conversation(ConversationId::copied(
+            conversation,
+        )?)),
+        (conversation, user) => Ok(ReportSubject::Messages {
+            conversation: ConversationId::copied(conversation)?,
+            user: UserId::copied(user)?,
+            seqs,
+        }),
+    }
+}
+
+fn statement(request: v1::CreateReportRequest) -> Result<Statement, Failure> {
+    const LIMIT: &str = "unverified_bytes_max";
+    let reason = chosen_reason(request.reason());
+    let reason = reason.ok_or_else(|| {
+        invalid("the reason is missing, unknown or only for filters; choose one such as REPORT_REASON_SPAM")
+    })?;
+    let bytes: usize = request
+        .unverified_texts
+        .iter()
+        .map(|one| one.text.len())
+        .sum();
+    if bytes > UNVERIFIED_BYTES_MAX {
+        let (max, actual) = (UNVERIFIED_BYTES_MAX as u64, bytes as u64);
+        return Err(Failure::argument_limit(LIMIT, max, actual));
+    }
+    let mut statement = Statement {
+        reason,
+        comment: text("comment_bytes_max", request.comment)?,
+        unverified_texts: Vec::new(),
+    };
+    let texts = &mut statement.unverified_texts;
+    for one in request.unverified_texts {
+        if !request.seqs.contains(&one.seq) || texts.iter().any(|(seq, _)| seq.0 == one.seq) {
+            return Err(invalid(
+                "an unverified text is repeated, or its seq is not in seqs; give one for each message at most",
+            ));
+        }
+        texts.push((Seq(one.seq), text(LIMIT, one.text)?));
+    }
+    Ok(statement)
+}
