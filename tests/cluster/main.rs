@@ -16,6 +16,7 @@ mod faults;
 mod large_groups;
 mod media;
 mod merges;
+mod moderation;
 mod node_failures;
 mod notifications;
 mod overload;

@@ -318,6 +318,8 @@ async fn api_keys_are_limited_to_their_scopes() -> Result<()> {
         user_ids: vec!["bob".to_owned()],
     };
     assert_eq!(rejected(users.call(request).await)?, denied());
+    let request = carillon_proto::v1::ListReportsRequest::default();
+    assert_eq!(rejected(users.call(request).await)?, denied());
     Ok(())
 }
 

@@ -133,7 +133,7 @@ impl ReceivedEvents {
         events
     }
 
-    fn be_away(&self, is_away: bool) {
+    pub(super) fn be_away(&self, is_away: bool) {
         self.receiver.is_away.store(is_away, Ordering::Relaxed);
     }
 

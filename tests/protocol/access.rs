@@ -77,6 +77,14 @@ async fn outcomes(
     call!(assign_support_conversation, AssignSupportConversationRequest, agent_id: user.to_owned());
     call!(close_support_conversation, CloseSupportConversationRequest);
     call!(rate_support_conversation, RateSupportConversationRequest, rating: 5);
+    call!(
+        create_report,
+        CreateReportRequest,
+        request_id: "r".to_owned(),
+        seqs: vec![2],
+        user_id: other.clone(),
+        reason: v1::ReportReason::Spam.into()
+    );
     call!(search, SearchRequest, query: "hello".to_owned());
     let mute = v1::update_member_request::Change::MuteSeconds(60);
     call!(update_member, UpdateMemberRequest, member_id: other, change: Some(mute));

@@ -20,6 +20,7 @@ mod joining;
 mod large_groups;
 mod live_messages;
 mod messages;
+mod moderation;
 mod name_search;
 mod pages;
 mod per_user_state;

@@ -87,6 +87,21 @@ fn managing_users_requires_users_scope() {
 }
 
 #[test]
+fn moderation_requires_moderation_scope() {
+    let moderator = server(&[Scope::Moderation]);
+    moderator.may_moderate().expect("in scope");
+    moderator.may_manage_users().expect_err("another scope");
+    moderator.may_read_messages().expect_err("another scope");
+    for caller in [
+        server(&[Scope::ChatWrite, Scope::Users]),
+        token("alice", None),
+        operator(Role::Admin),
+    ] {
+        caller.may_moderate().expect_err("not in scope");
+    }
+}
+
+#[test]
 fn reading_all_messages_requires_chat_scope() {
     for caller in [
         Caller::Anyone,

@@ -9,6 +9,7 @@ use crate::annotations::{REACTION_BYTES_MAX, Reaction, Revision};
 use crate::ids::{ClientMessageId, ConversationId, DeviceId, InboxSeq, MessageId, Seq, UserId};
 use crate::notifications::{Due, Job, Priority, Subject};
 use crate::push::TokenHash;
+use crate::reports::{ReportId, ReportState};
 use crate::support::SupportState;
 use crate::timers::Timer;
 use crate::webhooks::{EventId, TimelineId};
@@ -165,6 +166,39 @@ fn shard_keys_keep_their_stored_bytes() {
     check(&keys.source_role(), 61, "");
     check(&keys.source_shard(), 62, "");
     check(&keys.staged(5).key(7_u64), 63, "\0\0\0\x05#\x07");
+}
+
+#[test]
+fn report_keys_keep_their_stored_bytes() {
+    let (slot, number, at, al) = (Slot(5), MessageId(7), TimestampMs(9), user("al"));
+    let (keys, report) = (SlotKeys(slot), ReportId { number, slot });
+    let check = |key: &[u8], kind, rest| assert_layout(key, slot, kind, rest);
+    check(
+        &keys.reports(ReportState::Resolved).key(number),
+        72,
+        "\x02#\x07",
+    );
+    check(
+        &keys.reported_messages(number).key(Seq(3)),
+        73,
+        "#\x07#\x03",
+    );
+    check(&keys.reporters(number).key(&al), 74, "#\x07al");
+    check(&keys.statements(number).key(3_u32), 75, "#\x07\0\0\0\x03");
+    check(&keys.reports_about(3).key(number), 76, "#\x03#\x07");
+    check(&keys.report_webhooks().key(number), 77, "#\x07");
+    assert_layout(&UserKeys::new(&al).report_budget(), al.slot(), 78, "al\0");
+    let timer = (at, Timer::DeleteReport(report));
+    let key = keys.timers().key(&timer);
+    check(&key, 32, "#\x09\x0c\0\0\0\x05#\x07");
+    assert_eq!(keys.timers().parse(&key), Ok(timer));
+    let letter = (
+        at,
+        EventId::parse("report_created/5-7/1").expect("an event"),
+    );
+    let key = keys.dead_letters().key(&letter);
+    check(&key, 37, "#\x09\x03\0\0\0\x05#\x07#\x01");
+    assert_eq!(keys.dead_letters().parse(&key), Ok(letter));
 }
 
 #[test]

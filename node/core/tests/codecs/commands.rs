@@ -12,6 +12,7 @@ use carillon_core::notifications::CustomContent;
 use carillon_core::offloading::{BlockSize, MessageRangeValue, SegmentId, SegmentLocation};
 use carillon_core::push::{Address, Destination, TokenHash};
 use carillon_core::records::ConversationKind;
+use carillon_core::reports::ReportId;
 use carillon_core::settings::{GroupChange, GroupSize, SettingsChange};
 use carillon_core::support::SupportChange;
 use carillon_core::timers::{ScheduleChange, Timer};
@@ -66,6 +67,13 @@ fn any_settings() -> impl Strategy<Value = SettingsChange> {
 }
 
 /// Generates commands for timers, scheduled messages, joining, support, imports and offloading.
+fn any_report() -> impl Strategy<Value = ReportId> {
+    (any::<u64>(), 0..SLOTS).prop_map(|(number, slot)| ReportId {
+        number: MessageId(number),
+        slot: Slot(slot),
+    })
+}
+
 fn any_timed_command() -> impl Strategy<Value = Command> {
     let change = prop_oneof![
         any_scheduled().prop_map(|scheduled| ScheduleChange::Set(Box::new(scheduled))),
@@ -76,6 +84,7 @@ fn any_timed_command() -> impl Strategy<Value = Command> {
     let timer = prop_oneof![
         (any_conversation(), any::<u64>()).prop_map(|(of, seq)| Timer::Expire(of, Seq(seq))),
         any_conversation().prop_map(Timer::Trim),
+        any_report().prop_map(Timer::DeleteReport),
         (any_conversation(), any::<u64>())
             .prop_map(|(of, seq)| Timer::PurgeReactions(of, Seq(seq))),
         (any_user(), any_client_message_id()).prop_map(|(user, id)| Timer::Send(user, id)),
@@ -343,6 +352,7 @@ fn any_position() -> impl Strategy<Value = WebhookPosition> {
     let timeline = prop_oneof![
         any_conversation().prop_map(TimelineId::Conversation),
         any_user().prop_map(TimelineId::Inbox),
+        any_report().prop_map(TimelineId::Report),
     ];
     (timeline, any::<u64>()).prop_map(|(timeline, through)| WebhookPosition { timeline, through })
 }

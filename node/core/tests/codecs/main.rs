@@ -216,6 +216,7 @@ proptest! {
             deleted: deleted.then(|| Deletion {
                 by: on_level.then(|| sender.clone()),
                 at: TimestampMs(at),
+                is_moderated: flags[0],
             }),
             revision: Revision(numbers[5]),
         }));

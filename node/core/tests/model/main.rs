@@ -118,6 +118,8 @@ fn any_op(conversation: Range<u8>) -> impl Strategy<Value = Op> {
             .prop_map(|(actor, conversation, seq, content)| Op::Change { actor, conversation, seq, content }),
         1 => (user.clone(), conversation.clone(), 0u8..20)
             .prop_map(|(sender, conversation, seq)| Op::Erase { sender, conversation, seq }),
+        1 => (conversation.clone(), 0u8..20)
+            .prop_map(|(conversation, seq)| Op::Moderate { conversation, seq }),
         2 => (user.clone(), 0u8..60).prop_map(|(user, before)| Op::ExpireInbox { user, before }),
         1 => Just(Op::ClearCache),
         4 => (conversation.clone(), prop_oneof![Just(0), 0i64..(60 * 3_600_000)], any::<bool>())
@@ -170,6 +172,7 @@ fn any_op_of_busy_group() -> impl Strategy<Value = Op> {
             }),
         2 => (prop_oneof![Just(SENDER), user.clone()], recent.clone())
             .prop_map(move |(sender, seq)| Op::Erase { sender, conversation, seq }),
+        1 => recent.clone().prop_map(move |seq| Op::Moderate { conversation, seq }),
         2 => (user, recent).prop_map(move |(user, seq)| {
             Op::Hide { user, conversation, seqs: vec![seq], crash: false }
         }),

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use carillon_core::annotations::Revision;
-use carillon_core::command::{ChangeMessage, EraseMessage};
+use carillon_core::command::{ChangeMessage, EraseMessage, ModerateMessage};
 use carillon_core::records::EDITS_MAX;
 use carillon_core::reply::MessageChanged;
 use carillon_core::{CommandError, ConversationId, Effects, Reply, Seq, UserId};
@@ -92,6 +92,32 @@ impl Driver {
             self.expect_content_removed(&effects, &of, seq)
         } else {
             assert_eq!(effects.side_effect, None)
+        }
+    }
+
+    /// A moderator deletes any message of a user, whatever its age, its tier and the members.
+    pub fn moderate_message(&mut self, of: ConversationId, seq: Seq) {
+        let effects = self.apply(ModerateMessage {
+            conversation: of.clone(),
+            seq,
+            reactor: None,
+        });
+        let Some(timeline) = self.chat.conversations.get(&of) else {
+            assert_eq!(
+                effects.reply,
+                Reply::Rejected(CommandError::ConversationNotFound)
+            );
+            return;
+        };
+        let is_stored = timeline.trimmed < seq && seq <= timeline.end();
+        if is_stored && timeline.entry(seq).client_message_id.is_some() {
+            assert_eq!(effects.reply, Reply::Done);
+            self.expect_content_removed(&effects, &of, seq);
+        } else {
+            assert_eq!(
+                effects.reply,
+                Reply::Rejected(CommandError::MessageNotFound)
+            );
         }
     }
 

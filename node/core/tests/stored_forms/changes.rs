@@ -194,10 +194,12 @@ fn add_states(forms: &mut Forms) {
     forms.add_variants(&[
         TimelineId::Conversation(id("team")),
         TimelineId::Inbox(id("ann")),
+        TimelineId::Report(crate::reports::REPORT),
     ]);
     forms.add_variants(&[
         Timer::Expire(id("team"), Seq(300)),
         Timer::Trim(id("team")),
+        Timer::DeleteReport(crate::reports::REPORT),
         Timer::Send(id("ann"), id("m-1")),
         Timer::ExpireInbox(id("ann"), InboxSeq(300)),
         Timer::PurgeReactions(id("team"), Seq(300)),

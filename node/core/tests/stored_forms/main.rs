@@ -10,6 +10,7 @@ mod fixture;
 mod push;
 mod records;
 mod replies;
+mod reports;
 
 use std::str::FromStr;
 
@@ -41,6 +42,7 @@ fn binary_forms_are_unchanged() {
     replies::add(&mut forms);
     records::add(&mut forms);
     consent::add(&mut forms);
+    reports::add(&mut forms);
     push::add(&mut forms);
     forms.compare();
 }

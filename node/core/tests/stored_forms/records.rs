@@ -176,9 +176,15 @@ fn add_message_records(forms: &mut Forms) {
         deleted: Some(Deletion {
             by: Some(id("bob")),
             at: TimestampMs(401),
+            is_moderated: false,
         }),
         revision: Revision(303),
     };
+    forms.add(&Deletion {
+        by: None,
+        at: TimestampMs(401),
+        is_moderated: true,
+    });
     let message = MessageRecord {
         message_id: MessageId(300),
         sender: id("ann"),

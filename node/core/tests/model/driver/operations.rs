@@ -157,6 +157,11 @@ pub enum Op {
         conversation: u8,
         seq: u8,
     },
+    /// A moderator deletes a message of any age.
+    Moderate {
+        conversation: u8,
+        seq: u8,
+    },
     /// Sets or removes the reaction with this number, or a pin without a number.
     Annotation {
         actor: u8,
@@ -378,6 +383,14 @@ impl Driver {
                 let of = conversation(of);
                 let seq = self.place(&of, seq);
                 self.change_message(self.actor(actor, &of, seq), of, seq, content);
+            }
+            Op::Moderate {
+                conversation: of,
+                seq,
+            } => {
+                let of = conversation(of);
+                let seq = self.place(&of, seq);
+                self.moderate_message(of, seq);
             }
             Op::Erase {
                 sender,

@@ -1,0 +1,90 @@
+//! The queries with which moderators find what a user has written. The model has the deletion.
+
+use std::collections::BTreeSet;
+
+use carillon_core::annotations::{Annotation, Reaction};
+use carillon_core::command::{AnnotateMessage, ChangeMessage, ModerateMessage};
+use carillon_core::{Reply, Seq, SlotRange, read};
+
+use crate::chat::{Chat, conversation, user};
+
+const NEWEST: Seq = Seq(u64::MAX);
+
+fn react(chat: &mut Chat, actor: &str, seq: u64) {
+    let reply = chat
+        .apply(AnnotateMessage {
+            conversation: conversation("team"),
+            actor: user(actor),
+            seq: Seq(seq),
+            annotation: Annotation::Reaction(Reaction::parse("+1").expect("a valid reaction")),
+            is_set: true,
+            reactor: None,
+        })
+        .reply;
+    assert!(matches!(reply, Reply::MessageChanged(_)), "{reply:?}");
+}
+
+#[test]
+fn scans_find_what_sender_wrote_edited_or_reacted_to_since_a_time() {
+    let mut chat = Chat::new();
+    let (team, eve) = (conversation("team"), user("eve"));
+    chat.create("team", "al", &["eve"]);
+    let [_, edited] = ["kept", "edited"].map(|id| chat.sent("team", "eve", id).0);
+    let [early, late] = ["early", "late"].map(|id| chat.sent("team", "al", id).0);
+    react(&mut chat, "eve", early);
+    chat.now = chat.now.later(1_000);
+    let sender = (&eve, chat.now);
+    react(&mut chat, "eve", late);
+    react(&mut chat, "al", late);
+    chat.apply(ChangeMessage {
+        conversation: team.clone(),
+        actor: eve.clone(),
+        seq: Seq(edited),
+        content: Some("spam".into()),
+        window_ms: u64::MAX,
+    });
+    let mut expected = BTreeSet::from([Seq(edited)]);
+    // More than a page of each.
+    for number in 0..300 {
+        expected.insert(Seq(chat.sent("team", "eve", &format!("spam{number}")).0));
+        let (answer, _) = chat.sent("team", "al", &format!("answer{number}"));
+        react(&mut chat, "al", answer);
+    }
+    let (mut found, mut before) = (BTreeSet::new(), NEWEST);
+    while before > Seq(0) {
+        let (page, next) = read::sent_since(&chat.view, &team, sender, before);
+        found.extend(page);
+        before = next;
+    }
+    assert_eq!(found, expected);
+    let (first, next) = read::reacted_since(&chat.view, &team, sender, NEWEST);
+    let rest = read::reacted_since(&chat.view, &team, sender, next);
+    assert_eq!((first, rest), (vec![], (vec![Seq(late)], Seq(0))));
+
+    chat.apply(ModerateMessage {
+        conversation: team.clone(),
+        seq: Seq(late),
+        reactor: Some(eve.clone()),
+    });
+    let left = |of: &str| read::own_reactions(&chat.view, &team, Seq(late), &user(of)).len();
+    assert_eq!((left("eve"), left("al")), (0, 1));
+}
+
+#[test]
+fn conversation_is_found_before_its_delivery_and_after_sender_left() {
+    let mut chat = Chat::new();
+    let (team, eve) = (conversation("team"), user("eve"));
+    let lists = |chat: &Chat| {
+        let without =
+            read::conversations_without_row(&chat.view, SlotRange::ALL, (&eve, chat.now), None);
+        let with = read::conversations_with_row(&chat.view, &eve, None);
+        (without.conversations, with.conversations)
+    };
+    chat.create("team", "al", &["eve"]);
+    chat.sent("team", "eve", "m");
+    chat.sent("direct:al,bo", "al", "m");
+    chat.remove("team", "eve", &["eve"]);
+    assert_eq!(lists(&chat), (vec![team.clone()], vec![]));
+    chat.deliver_all("team");
+    assert_eq!(lists(&chat), (vec![], vec![team]));
+}

@@ -1,0 +1,155 @@
+//! The commands, values and records of reports and moderators.
+
+use carillon_core::command::{
+    Command, CreateReport, EraseFromReport, ModerateMessage, ResolveReport, SpendReportBudget,
+};
+use carillon_core::ids::{MessageId, Seq, Slot, TimestampMs};
+use carillon_core::records::{
+    EditRecord, MessageRecord, ReportBudgetRecord, ReportRecord, ReportedMessageRecord,
+    ReporterRecord, StatementRecord,
+};
+use carillon_core::reports::{
+    ProfileCopy, ReportDecision, ReportId, ReportReason, ReportSubject, Reporter, Resolution,
+    Statement,
+};
+
+use crate::fixture::Forms;
+use crate::{id, text};
+
+pub const REPORT: ReportId = ReportId {
+    number: MessageId(300),
+    slot: Slot(7),
+};
+
+fn subject() -> ReportSubject {
+    ReportSubject::Messages {
+        conversation: id("team"),
+        user: id("eve"),
+        seqs: vec![Seq(300)],
+    }
+}
+
+fn statement() -> Statement {
+    Statement {
+        reason: ReportReason::Hate,
+        comment: text("rude"),
+        unverified_texts: vec![(Seq(301), text("hi"))],
+    }
+}
+
+fn profile() -> ProfileCopy {
+    ProfileCopy {
+        changed_at: TimestampMs(401),
+        encoded: "profile".into(),
+    }
+}
+
+pub fn resolution() -> Resolution {
+    let decision = ReportDecision {
+        is_upheld: true,
+        moderator: text("mia"),
+        comment: text("banned"),
+        api_key_name: text("console"),
+    };
+    Resolution {
+        decision,
+        at: TimestampMs(402),
+    }
+}
+
+pub fn commands() -> Vec<Command> {
+    let reporter = Reporter {
+        user: id("ann"),
+        request_id: id("r-1"),
+        received: Some(vec![Seq(302)]),
+    };
+    vec![
+        Command::from(SpendReportBudget {
+            user: id("ann"),
+            request_id: id("r-1"),
+            subject: Box::new(subject()),
+            reports_per_day: 20,
+        }),
+        Command::from(CreateReport {
+            subject: Box::new(subject()),
+            reporter: Some(Box::new(reporter)),
+            statement: Box::new(statement()),
+            profile: Some(Box::new(profile())),
+            has_webhook: false,
+        }),
+        Command::from(ResolveReport {
+            report: REPORT,
+            decision: Box::new(resolution().decision),
+        }),
+        Command::from(EraseFromReport {
+            report: REPORT,
+            user: id("ann"),
+        }),
+        Command::from(ModerateMessage {
+            conversation: id("team"),
+            seq: Seq(300),
+            reactor: Some(id("eve")),
+        }),
+    ]
+}
+
+pub fn add(forms: &mut Forms) {
+    forms.add_variants(&[
+        ReportSubject::User(id("eve")),
+        ReportSubject::Conversation(id("team")),
+        subject(),
+    ]);
+    forms.add_variants(&[
+        ReportReason::Spam,
+        ReportReason::Harassment,
+        ReportReason::Hate,
+        ReportReason::SexualContent,
+        ReportReason::Violence,
+        ReportReason::ChildSafety,
+        ReportReason::Other,
+        ReportReason::Filter,
+    ]);
+    forms.add(&ReportRecord {
+        subject: subject(),
+        reason: ReportReason::Hate,
+        created_at: TimestampMs(400),
+        reporter_count: 301,
+        senders: vec![id("bob")],
+        profile: Some(profile()),
+        resolution: Some(resolution()),
+    });
+    let message = MessageRecord {
+        message_id: MessageId(300),
+        sender: id("eve"),
+        client_message_id: Some(id("m-1")),
+        at: TimestampMs(400),
+        countable: true,
+        content: "hi".into(),
+        changes: None,
+        deletes: None,
+        is_withheld: false,
+        expires: None,
+        reads: None,
+        is_unlisted: false,
+        changed: None,
+        last_message: None,
+    };
+    let edits = vec![EditRecord {
+        until: TimestampMs(401),
+        content: "ho".into(),
+    }];
+    forms.add(&ReportedMessageRecord { message, edits });
+    forms.add(&ReporterRecord {
+        request_id: id("r-1"),
+    });
+    forms.add(&StatementRecord {
+        reporter: Some(id("ann")),
+        at: TimestampMs(400),
+        statement: statement(),
+    });
+    forms.add(&ReportBudgetRecord {
+        since: TimestampMs(400),
+        spent: 19,
+        last_request: (id("r-1"), subject()),
+    });
+}
