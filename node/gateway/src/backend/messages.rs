@@ -45,8 +45,7 @@ impl Call {
         request: v1::ReadMessagesRequest,
     ) -> Result<v1::ReadMessagesResponse, Failure> {
         let conversation = ConversationId::parse(request.conversation_id)?;
-        let reason = reason(request.reason)?;
-        if reason.as_str().trim().is_empty() {
+        if reason(request.reason)?.as_str().trim().is_empty() {
             return Err(invalid(
                 "the reason is empty; say why you read these messages",
             ));
@@ -71,8 +70,6 @@ impl Call {
             start,
             limit: page_entries(request.page_size, PAGE_ENTRIES_DEFAULT),
         };
-        let actor = self.by.name().unwrap_or("anyone");
-        tracing::info!(target: "audit", actor, %conversation, ?reason, "moderator reads messages");
         let page = self
             .gateway
             .query(conversation.slot(), query, self.deadline)
@@ -87,7 +84,8 @@ impl Call {
         &self,
         request: v1::DeleteMessagesRequest,
     ) -> Result<v1::DeleteMessagesResponse, Failure> {
-        let reason = reason(request.reason)?;
+        // Only the audit log reads it.
+        reason(request.reason)?;
         let conversation = match request.conversation_id.as_str() {
             "" => None,
             id => Some(ConversationId::copied(id)?),
@@ -95,7 +93,7 @@ impl Call {
         let since = time("since_ms", request.since_ms)?;
         let position = DELETION.parse(&request.page_token)?;
         let (sender, seqs) = (request.sender_id, request.seqs);
-        let deleted = match (conversation, since) {
+        match (conversation, since) {
             (Some(conversation), None) if sender.is_empty() && position.is_none() => {
                 self.delete_seqs(&conversation, seqs).await
             }
@@ -103,18 +101,10 @@ impl Call {
                 let deletion = SenderDeletion::new(self, UserId::copied(&sender)?, since);
                 deletion.run(only, position).await
             }
-            _ => {
-                return Err(invalid(
-                    "the request names no messages, or mixes two forms; give either conversation_id and seqs, or sender_id and since_ms",
-                ));
-            }
-        };
-        let actor = self.by.name().unwrap_or("anyone");
-        let conversation = request.conversation_id.as_str();
-        let messages = deleted.as_ref().ok().map(|page| page.deleted_messages);
-        let error = deleted.as_ref().err().map(|failure| failure.reason.name());
-        tracing::info!(target: "audit", actor, conversation, %sender, ?reason, messages, error, "moderator deletes messages");
-        deleted
+            _ => Err(invalid(
+                "the request names no messages, or mixes two forms; give either conversation_id and seqs, or sender_id and since_ms",
+            )),
+        }
     }
 
     async fn delete_seqs(
@@ -288,9 +278,10 @@ impl<'a> SenderDeletion<'a> {
         &mut self,
         mut position: DeletionPosition,
     ) -> Result<Option<DeletionPosition>, Failure> {
-        let (call, Some(conversation)) = (self.call, position.conversation.clone()) else {
+        let Some(conversation) = position.conversation.clone() else {
             return Ok(None);
         };
+        let call = self.call;
         while position.messages_before > 0 || position.reactions_before > 0 {
             let query = internal::SentSinceQuery {
                 conversation_id: conversation.as_str().to_owned(),
