@@ -1,4 +1,4 @@
-//! A report on its way from a user through the moderators' queue.
+//! Users report, and moderators decide on reports, read messages and delete them.
 
 use anyhow::{Context as _, Result};
 use carillon_client::{BackendClient, ClientError, Credentials};

@@ -19,7 +19,7 @@ use crate::view::ReadView;
 
 /// The maximum number of conversations that one page reads.
 const CONVERSATIONS_MAX: usize = 2_048;
-/// The maximum number of timeline entries that one page reads, so that other work does not wait long.
+/// The maximum number of timeline entries that one page reads, so that others do not wait long.
 const ENTRIES_MAX: usize = 1_024;
 /// The maximum size of these entries, in bytes, which limits the reads from the cold tier.
 const BYTES_MAX: usize = 512 << 10;

@@ -272,8 +272,8 @@ impl<'a> SenderDeletion<'a> {
         Ok((page.conversation_ids, next))
     }
 
-    /// Deletes in the conversation of a position. Returns the position at which the time is up; `None`
-    /// if the conversation is complete before.
+    /// Deletes in the conversation of a position. Returns the position at which the time is up;
+    /// `None` if the conversation is complete before.
     async fn in_conversation(
         &mut self,
         mut position: DeletionPosition,

@@ -12,8 +12,8 @@ use carillon_core::webhooks::TimelineId;
 use hashbrown::HashSet;
 use tokio::time::Instant;
 
-/// Maximum number of listed conversations and reports, and of listed users. Beyond it, the markers are read
-/// again later.
+/// Maximum number of listed conversations and reports, and of listed users. Beyond it, the markers
+/// are read again later.
 const LISTED_MAX: usize = 100_000;
 /// A message is missed if no device has acknowledged it after this time. Devices acknowledge once a
 /// second.
