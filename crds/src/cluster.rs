@@ -39,4 +39,4 @@ pub use status::{
 };
 pub use status::{RoleStatus, StandbyStatus};
 pub use web::{Web, WebIngress, WebRoute};
-pub use webhooks::{FailurePolicy, Review, WebhookEvent, Webhooks};
+pub use webhooks::{FailurePolicy, Review, ReviewKind, WebhookEvent, Webhooks};

@@ -48,6 +48,24 @@ pub struct Review {
     /// What happens to a message if the review fails. If unset, it is accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure_policy: Option<FailurePolicy>,
+    /// Texts to review. Message: sent, scheduled and edited messages. Profile and Conversation:
+    /// names, avatars, attributes, statuses and announcements. ContactRequest, JoinRequest and
+    /// SupportRating: their texts. Reaction: reactions. Upload: names of files. If unset: Message.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 8))]
+    pub kinds: Option<Vec<ReviewKind>>,
+}
+
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReviewKind {
+    Message,
+    Profile,
+    Conversation,
+    ContactRequest,
+    JoinRequest,
+    Reaction,
+    SupportRating,
+    Upload,
 }
 
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]

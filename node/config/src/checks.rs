@@ -193,6 +193,10 @@ impl Config {
             return invalid("webhooks.events", problem.into());
         }
         let review = webhooks.review.as_ref();
+        if review.is_some_and(|review| review.kinds.is_empty()) {
+            let problem = "is empty: remove the field to review messages, or the whole section";
+            return invalid("webhooks.review.kinds", problem.into());
+        }
         let urls = [
             ("webhooks.url", Some(&webhooks.url)),
             ("webhooks.review.url", review.map(|review| &review.url)),

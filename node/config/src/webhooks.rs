@@ -25,7 +25,7 @@ pub struct WebhooksConfig {
     pub review: Option<ReviewConfig>,
 }
 
-/// The webhook that reviews messages of users before they are stored.
+/// The webhook that reviews messages and other texts of users before they are stored.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReviewConfig {
@@ -37,6 +37,37 @@ pub struct ReviewConfig {
     /// Whether a message is accepted if the review fails. Default: `accept`.
     #[serde(default)]
     pub failure_policy: FailurePolicy,
+    /// The kinds of texts to review. Default: `message`.
+    #[serde(default = "ReviewKind::usual")]
+    pub kinds: Vec<ReviewKind>,
+}
+
+/// A kind of text that other users see.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ReviewKind {
+    /// Sent, scheduled and edited messages.
+    Message,
+    /// The name, avatar, status and attributes of a user.
+    Profile,
+    /// The id, name, avatar, announcement and attributes of a group.
+    Conversation,
+    /// The message of a contact request.
+    ContactRequest,
+    /// The message of a join request.
+    JoinRequest,
+    /// Reactions.
+    Reaction,
+    /// The comment of a support rating.
+    SupportRating,
+    /// The name of an uploaded file.
+    Upload,
+}
+
+impl ReviewKind {
+    fn usual() -> Vec<Self> {
+        vec![Self::Message]
+    }
 }
 
 /// The decision about a message if its review fails.

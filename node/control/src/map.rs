@@ -29,6 +29,7 @@ mod canary;
 mod command;
 mod error;
 mod events;
+mod filters;
 mod initial;
 mod merges;
 mod moves;
@@ -59,6 +60,7 @@ pub use self::command::{
 pub use self::command::{CancelDemotion, Demote, UpdateDemotion};
 pub use self::error::MetaCommandError;
 pub use self::events::{ACTOR_BYTES_MAX, Actor, ClusterEvent, ClusterEventKind, EVENTS_MAX};
+pub use self::filters::PublishFilters;
 pub use self::initial::{MapError, initial_map};
 pub use self::merges::{MERGES_MAX, Merge, MergeError, MergeReason, MergeStep};
 pub use self::moves::{Move, MoveId, MoveReason, MoveStep};

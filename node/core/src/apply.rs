@@ -17,6 +17,7 @@ mod deliveries;
 mod devices;
 mod erasure;
 mod expiry;
+mod filters;
 mod groups;
 mod importing;
 mod inbox;

@@ -9,6 +9,7 @@
 
 mod batch;
 mod borrowed;
+mod filters;
 mod groups;
 mod messages;
 mod push;
@@ -24,6 +25,7 @@ pub use self::batch::{
     offloaded, push_command, pushed_bytes,
 };
 pub use self::borrowed::{DeliverRef, SendMessageRef};
+pub use self::filters::SaveFilters;
 pub use self::groups::{
     AddMembers, ChangeGroup, ChangeSupport, CreateGroup, DeclineInvitation, JoinGroup,
     RejectJoinRequests, RemoveMembers, SetInviteCode,
@@ -226,6 +228,7 @@ commands! {
         20 AdvanceOutbox() -> (), IS_DEFERRABLE;
         21 AdvanceWebhooks() -> ();
         22 ChangeDeadLetter(event) -> ();
+        86 SaveFilters(filters) -> ItemsAccepted;
         23 Offload(conversation) -> ();
         24 Rehydrate(conversation) -> ();
         25 Deliver() -> ();

@@ -115,6 +115,8 @@ reasons! {
         JoinRequestRejected = "JOIN_REQUEST_REJECTED": PermissionDenied,
             Once("`until_ms` has passed"),
             "the group has rejected or removed the caller, or they have just joined and left (`until_ms`)";
+        RejectedByFilter = "REJECTED_BY_FILTER": PermissionDenied, No,
+            "a text has a word or a domain that a [filter](../backend/filters.md) rejects (`field`)";
         RejectedByReview = "REJECTED_BY_REVIEW": PermissionDenied, No,
             "the application backend [rejected the \
              message](../backend/webhooks.md#review-messages); the text has its reason";
@@ -226,6 +228,9 @@ reasons! {
              Sends, read positions and open streams continue";
         NoLeader = "NO_LEADER": Unavailable, After(1_000),
             "the shard has no leader that responds; this call had no effect (`shard`)";
+        FiltersUnavailable = "FILTERS_UNAVAILABLE": Unavailable, After(1_000),
+            "the node has not yet loaded the [filters](../backend/filters.md#backups-and-standbys), \
+             for example after a restore";
         ReviewUnavailable = "REVIEW_UNAVAILABLE": Unavailable, After(1_000),
             "the application backend did not respond to the review of the message";
         MediaUnavailable = "MEDIA_UNAVAILABLE": Unavailable, After(1_000),

@@ -63,6 +63,14 @@ pub const REQUEST_BYTES_MAX: usize = 1 << 20;
 pub const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 /// Maximum number of messages in one `ImportMessages` call.
 pub const IMPORTED_MAX: usize = 500;
+/// Maximum number of filters of a cluster.
+pub const FILTERS_MAX: usize = 20_000;
+/// Maximum size of all encoded filters of a cluster, in bytes.
+pub const FILTERS_BYTES_MAX: usize = 512 << 10;
+/// Maximum size of a filter's word or domain, in bytes.
+pub const FILTER_BYTES_MAX: usize = 256;
+/// Maximum number of matches in a response of `TestFilters`.
+pub const FILTER_MATCHES_MAX: usize = 1_000;
 /// Maximum number of events in one `DeleteDeadLetters` call.
 pub const DEAD_LETTERS_MAX: usize = 100;
 

@@ -67,6 +67,7 @@ queries! {
         11 ConversationIds: ConversationIdsQuery(user_id) -> internal::ConversationIdsAnswer;
         12 LargeGroups: LargeGroupsQuery(user_id) -> internal::LargeGroupsAnswer;
         13 Settings: SettingsQuery(user_id) -> v1::UserSettings;
+        73 Filters: FiltersQuery(slot) -> internal::FiltersAnswer;
         14 Delivered: DeliveredQuery(user_id) -> internal::DeliveredAnswer;
         15 Blockers: BlockersQuery(user_id) -> internal::BlockersAnswer;
         16 MessagesBySender: MessagesBySenderQuery(slot) -> internal::MessagesBySenderAnswer;

@@ -23,7 +23,7 @@ use tokio::time::{Instant, timeout};
 use crate::breaker::{Breaker, BreakerTransition};
 use crate::client::WebhookClient;
 use crate::events::json;
-use carillon_config::{FailurePolicy, WebhooksConfig};
+use carillon_config::{FailurePolicy, ReviewKind, WebhooksConfig};
 
 /// Maximum number of concurrent reviews of a node. Each uses a connection; further ones wait.
 const IN_FLIGHT_MAX: usize = 1_024;
@@ -33,6 +33,7 @@ static VERDICT: LazyLock<MessageDescriptor> = LazyLock::new(|| descriptor("Revie
 
 /// Asks the application backend whether it accepts a message before the message is stored.
 pub struct Review {
+    kinds: Vec<ReviewKind>,
     client: WebhookClient,
     /// Maximum time that a sender waits.
     limit: Duration,
@@ -87,6 +88,7 @@ impl Review {
             return Ok(None);
         };
         Ok(Some(Self {
+            kinds: review.kinds.clone(),
             client: WebhookClient::new(&review.url, &webhooks.secret_file, review.timeout)?,
             limit: review.timeout,
             failure_policy: review.failure_policy,
@@ -94,6 +96,11 @@ impl Review {
             breaker: Mutex::default(),
             metrics,
         }))
+    }
+
+    /// Whether the application backend reviews texts of this kind.
+    pub fn covers(&self, kind: ReviewKind) -> bool {
+        self.kinds.contains(&kind)
     }
 
     /// Reviews a message.

@@ -4,7 +4,7 @@
 
 use carillon_crds::cluster::spec::Section;
 use carillon_crds::cluster::{
-    ColdTier, FailurePolicy, ImClusterSpec, Media, NodeConfig, Review, WebhookEvent, Webhooks,
+    ColdTier, FailurePolicy, ImClusterSpec, Media, NodeConfig, Review, ReviewKind, WebhookEvent, Webhooks,
 };
 use carillon_crds::quantity;
 use carillon_operator_plan::MemberName;
@@ -236,6 +236,19 @@ fn review(review: &Review) -> Value {
             FailurePolicy::Accept => "accept",
             FailurePolicy::Reject => "reject",
         });
+    }
+    if let Some(kinds) = &review.kinds {
+        let names = kinds.iter().map(|kind| match kind {
+            ReviewKind::Message => "message",
+            ReviewKind::Profile => "profile",
+            ReviewKind::Conversation => "conversation",
+            ReviewKind::ContactRequest => "contact_request",
+            ReviewKind::JoinRequest => "join_request",
+            ReviewKind::Reaction => "reaction",
+            ReviewKind::SupportRating => "support_rating",
+            ReviewKind::Upload => "upload",
+        });
+        table["kinds"] = json!(names.collect::<Vec<_>>());
     }
     table
 }

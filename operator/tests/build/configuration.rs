@@ -44,6 +44,7 @@ fn only_bootstrap_members_get_initial_peers() {
             [review]
             url = "https://chat.example.com/review"
             failure_policy = "reject"
+            kinds = ["message", "contact_request"]
         };
         assert_eq!(webhooks, toml::Value::Table(wanted));
     }

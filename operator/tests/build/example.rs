@@ -71,7 +71,11 @@ pub(crate) fn cluster(change: impl Fn(&mut Value)) -> ImCluster {
                 "url": "https://chat.example.com/events",
                 "secret": {"name": "hooks", "key": "secret"},
                 "timeout": "5s",
-                "review": {"url": "https://chat.example.com/review", "failurePolicy": "Reject"}
+                "review": {
+                    "url": "https://chat.example.com/review",
+                    "failurePolicy": "Reject",
+                    "kinds": ["Message", "ContactRequest"]
+                }
             },
             "media": {
                 "store": "s3://chat/media",

@@ -34,6 +34,7 @@ const VALUES: &[(&str, Parser)] = round_trips! {
     AnnotationRecord BlockedUsers BlockerRecord BudgetRecord ContactRecord ConversationHead
     ConversationInfo ConversationRow CursorRecord DeadLetterRecord DedupRecord DepartureRecord
     DeviceRecord DraftRecord EditRecord ExpiredRecord InboxEntry InboxRecord InvitationRecord
+    FiltersRecord
     JoinRecord MemberRecord MessageAnnotations MessageRecord OffloadedRangeRecord OutboxRecord
     OwnReactions ReaderRecord Relation RevisionRecord ScheduledRecord SeqBlock ShardClock
     SupportRecord UserRecord UserSettings WebhookRecord ContactedRecord UploadBudgetRecord

@@ -25,6 +25,7 @@ use super::command::{
 };
 use super::error::MetaCommandError;
 use super::events::{self, ACTOR_BYTES_MAX, ClusterEvent, ClusterEventKind};
+use super::filters::PublishFilters;
 use super::initial::checked_map;
 use super::moves::MoveId;
 use super::registry::{JOIN_TOKEN_BYTES_MAX, NODE_TEXT_BYTES_MAX, NodeState};
@@ -89,6 +90,7 @@ fn apply(state: &mut MetaState, command: MetaCommand) -> Result<MetaReply, MetaC
         MetaCommand::RotateJoinToken(command) => execute(state, command, rotate),
         MetaCommand::UpdateClusterSettings(command) => execute(state, command, settings::update),
         MetaCommand::SetCanary(command) => execute(state, command, set_canary),
+        MetaCommand::PublishFilters(command) => execute(state, command, publish_filters),
         MetaCommand::SetNodeState(command) => execute(state, command, registry::set_node_state),
         MetaCommand::RemoveNode(command) => execute(state, command, registry::remove),
         MetaCommand::SetPreferredLeaders(command) => {
@@ -230,6 +232,7 @@ fn initial_state(command: CreateCluster) -> Result<MetaState, MetaCommandError> 
         rules: PlacementRules::default(),
         manager: None,
         canary: None,
+        filters: None,
         standby: source.map(roles::new_standby),
         restored_from: command.restored_from.filter(|from| !from.is_standby),
         promotion: None,
@@ -278,6 +281,19 @@ fn set_canary(
         state.canary = canary;
         state.record(at, ClusterEventKind::CanaryChanged { node_id });
         state.next_epoch();
+    }
+    Ok(state.updated(changed))
+}
+
+/// Keeps the epoch, because no plan depends on the filters.
+fn publish_filters(
+    state: &mut MetaState,
+    PublishFilters { filters }: PublishFilters,
+) -> Result<MetaStateUpdated, MetaCommandError> {
+    let published = state.filters.as_ref();
+    let changed = published.is_none_or(|published| published.version < filters.version);
+    if changed {
+        state.filters = Some(filters);
     }
     Ok(state.updated(changed))
 }

@@ -20,6 +20,7 @@ pub use self::shards::{
 };
 use super::canary::SetCanary;
 use super::events::Actor;
+use super::filters::PublishFilters;
 use super::reply::{ClusterCreated, MetaReply, MetaStateUpdated, MoveStarted, NodeJoined};
 
 /// A command with its own type of reply.
@@ -51,6 +52,9 @@ pub enum MetaCommand {
     /// See [`SetCanary`].
     #[codec(tag = 43)]
     SetCanary(SetCanary),
+    /// See [`PublishFilters`].
+    #[codec(tag = 86)]
+    PublishFilters(PublishFilters),
     /// See [`SetNodeState`].
     #[codec(tag = 6)]
     SetNodeState(SetNodeState),
@@ -191,6 +195,7 @@ replies! {
     RotateJoinToken -> MetaStateUpdated;
     UpdateClusterSettings -> MetaStateUpdated;
     SetCanary -> MetaStateUpdated;
+    PublishFilters -> MetaStateUpdated;
     SetNodeState -> MetaStateUpdated;
     RemoveNode -> MetaStateUpdated;
     SetPreferredLeaders -> MetaStateUpdated;

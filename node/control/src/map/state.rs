@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use carillon_codec::{Decode, Encode, Record};
 use carillon_core::ids::{NodeId, Replica, ReplicaId, ShardId, Slot, TimestampMs};
 use carillon_core::merge::MergeId;
-use carillon_core::records::RoleEpoch;
+use carillon_core::records::{FiltersRecord, RoleEpoch};
 
 use super::canary::Canary;
 use super::command::{RestoredFrom, StartMove};
@@ -70,6 +70,8 @@ pub struct MetaState {
     pub manager: Option<Manager>,
     /// The last canary that was set and not cleared. It may have expired.
     pub canary: Option<Canary>,
+    /// The filters that the gateways apply; none before the first are published.
+    pub filters: Option<FiltersRecord>,
     /// The shard map.
     pub map: ShardMap,
     /// The state of each node in the map.
@@ -161,6 +163,13 @@ impl MetaState {
         } else {
             Err("nodes and node states differ")
         }
+    }
+
+    /// Whether the shards have the data of another cluster, whose filters are not yet published.
+    pub fn lacks_filters(&self) -> bool {
+        let has_source =
+            self.restored_from.is_some() || self.is_standby() || self.promotion.is_some();
+        has_source && self.filters.is_none()
     }
 
     /// The canary, unless it has expired.

@@ -5,7 +5,7 @@ use carillon_control::map::{
     ClusterVersion, CommitMerge, CreateCluster, FinalizeUpgrade, FinishMerge, FinishMergeCancel,
     FinishMove, FinishMoveCancel, FinishRecovery, FinishSplit, JoinNode, JoinToken, MergeReason,
     MetaCommand, MetaCommandError, MetaReply, MetaStateUpdated, MoveId, MoveReason, MoveStarted,
-    NodeJoined, NodeState, PrepareMerge, Promote, RecordRewind, RecoverShard, RemoveNode,
+    NodeJoined, NodeState, PrepareMerge, Promote, PublishFilters, RecordRewind, RecoverShard, RemoveNode,
     RestartVoterChange, RotateJoinToken, SetCanary, SetNodeState, SetPreferredLeaders, SplitReason,
     StartMerge, StartMove, StartSplit, UpdateClusterSettings, UpdateNode, UpdateStandby, WithActor,
 };
@@ -19,7 +19,7 @@ use carillon_core::records::RoleEpoch;
 
 use crate::fixture::Forms;
 use crate::roles::source_checkpoint;
-use crate::state::{canary, node, restored_from, rule, shard};
+use crate::state::{canary, filters, node, restored_from, rule, shard};
 
 /// A position in the log of a shard.
 pub const POSITION: LogPosition = LogPosition {
@@ -97,6 +97,7 @@ fn commands() -> Vec<MetaCommand> {
             at,
         }),
         MetaCommand::RotateJoinToken(RotateJoinToken { token, at }),
+        MetaCommand::PublishFilters(PublishFilters { filters: filters() }),
         MetaCommand::SetCanary(SetCanary {
             canary: Some(canary()),
             at,

@@ -13,7 +13,7 @@ use carillon_core::ids::{
     UserId,
 };
 use carillon_core::merge::MergeId;
-use carillon_core::records::RoleEpoch;
+use carillon_core::records::{FiltersRecord, RoleEpoch};
 
 use crate::commands::POSITION;
 use crate::fixture::Forms;
@@ -237,6 +237,7 @@ fn state(map: ShardMap) -> MetaState {
         }),
         map,
         canary: Some(canary()),
+        filters: Some(filters()),
         node_states: [(NODE, NodeState::Draining)].into(),
         drains: [(
             NODE,
@@ -344,4 +345,11 @@ fn events() -> Vec<ClusterEventKind> {
             replica_id: ReplicaId(300),
         },
     ]
+}
+
+pub fn filters() -> FiltersRecord {
+    FiltersRecord {
+        version: 303,
+        list: "hi".into(),
+    }
 }

@@ -7,7 +7,7 @@ use super::{Key, KeyRange, ParsePart, Part, RawKey, SharedErasure, Table};
 use crate::ids::{Slot, TimestampMs};
 use crate::notifications::{Due, Job, Priority};
 use crate::push::TokenHash;
-use crate::records::{DeadLetterRecord, RoleRecord, SourceShard, TokenOwners};
+use crate::records::{DeadLetterRecord, FiltersRecord, RoleRecord, SourceShard, TokenOwners};
 use crate::timers::Timer;
 use crate::webhooks::{EventId, OF_CONVERSATION, OF_INBOX, TimelineId};
 
@@ -22,6 +22,8 @@ crate::kinds! {
     /// The dead letters, in the order of their rejection.
     DEAD_LETTER = 37: dead_letters() -> Table<(TimestampMs, EventId), DeadLetterRecord>,
         erase: Keep;
+    /// The filters of the cluster, in [`FILTERS_SLOT`](crate::records::FILTERS_SLOT).
+    FILTERS = 80: filters() -> Key<FiltersRecord>, erase: Keep;
     /// The jobs for notifications, earliest first. Those of a user's notifications are erased with
     /// them.
     JOB = 55: jobs(priority: Priority) -> Table<(TimestampMs, Job), ()>, erase: Keep;

@@ -163,6 +163,7 @@ fn shard_keys_keep_their_stored_bytes() {
     }
     check(&keys.role(), 60, "");
     check(&keys.source_role(), 61, "");
+    check(&keys.filters(), 80, "");
     check(&keys.source_shard(), 62, "");
     check(&keys.staged(5).key(7_u64), 63, "\0\0\0\x05#\x07");
 }

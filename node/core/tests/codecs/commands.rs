@@ -11,7 +11,7 @@ use carillon_core::merge::MergeId;
 use carillon_core::notifications::CustomContent;
 use carillon_core::offloading::{BlockSize, MessageRangeValue, SegmentId, SegmentLocation};
 use carillon_core::push::{Address, Destination, TokenHash};
-use carillon_core::records::ConversationKind;
+use carillon_core::records::{ConversationKind, FiltersRecord};
 use carillon_core::settings::{GroupChange, GroupSize, SettingsChange};
 use carillon_core::support::SupportChange;
 use carillon_core::timers::{ScheduleChange, Timer};
@@ -629,6 +629,10 @@ pub fn any_command() -> impl Strategy<Value = Command> {
                 device: DeviceId::copied(&device).expect("a valid id"),
                 inbox_seq: InboxSeq(inbox_seq),
             })
+        }),
+        (any::<[u64; 2]>(), any_bytes()).prop_map(|([replaces, version], list)| {
+            let filters = FiltersRecord { version, list };
+            Command::from(SaveFilters { replaces, filters })
         }),
         any::<u64>().prop_map(|nonce| Command::from(Checksum { nonce })),
         Just(Command::from(NextVersion)),

@@ -13,7 +13,7 @@ use carillon_core::ids::{
 use carillon_core::merge::MergeId;
 use carillon_core::offloading::MessageRangeValue;
 use carillon_core::records::{
-    BlockerRecord, ConversationKind, Draft, LastMessage, RoleEpoch, SourcePosition,
+    BlockerRecord, ConversationKind, Draft, FiltersRecord, LastMessage, RoleEpoch, SourcePosition,
 };
 use carillon_core::settings::{GroupChange, GroupSize};
 use carillon_core::support::SupportChange;
@@ -359,6 +359,13 @@ fn shard_commands() -> Vec<Command> {
                 seq: 300,
             },
             change: DeadLetterChange::Remove,
+        }),
+        Command::from(SaveFilters {
+            replaces: 300,
+            filters: FiltersRecord {
+                version: 301,
+                list: "hi".into(),
+            },
         }),
         Command::from(Offload {
             conversation: id("team"),

@@ -407,5 +407,9 @@ fn add_shard_records(forms: &mut Forms) {
         merges: MergeState::default(),
     });
     forms.add(&WebhookRecord { sent_through: 300 });
+    forms.add(&FiltersRecord {
+        version: 300,
+        list: "hi".into(),
+    });
     forms.add(&DeadLetterRecord { status: 404 });
 }

@@ -1,0 +1,11 @@
+//! The copy of the filters that each node has.
+
+use carillon_codec::{Decode, Encode};
+use carillon_core::records::FiltersRecord;
+
+/// Gives all nodes the filters that a shard has stored, unless they have this version or a later one.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct PublishFilters {
+    /// The filters.
+    pub filters: FiltersRecord,
+}

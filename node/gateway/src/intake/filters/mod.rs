@@ -1,0 +1,233 @@
+//! The filters of the cluster: changes them, and keeps this node's compiled copy current.
+//!
+//! A change is first stored in a shard, so that backups and standbys have it. Then it is published
+//! in the meta group, from which each node compiles its [`Matcher`]. So no send depends on that
+//! shard. A restored or promoted cluster publishes the filters that it finds in the shard.
+//!
+//! - [`list`]: checks and changes the list. [`matcher`]: finds matches. [`fold`]: normalizes texts.
+//!
+//! Owner of the state: [`Filters::run`] writes the compiled copy.
+
+mod fold;
+mod list;
+mod matcher;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use carillon_base::clock::now;
+use carillon_base::error::{Failure, Reason};
+use carillon_base::limits::CONTENT_BYTES_MAX;
+use carillon_control::map::PublishFilters;
+use carillon_core::command::SaveFilters;
+use carillon_core::records::{FILTERS_SLOT, FiltersRecord};
+use carillon_proto::{internal, v1};
+use carillon_routing::cluster::Cluster;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use self::list::FilterList;
+pub(crate) use self::matcher::Matcher;
+use crate::shards::Shards;
+
+/// Maximum number of attempts of a change that other changes overtake.
+const UPDATE_ATTEMPTS_MAX: u64 = 16;
+/// Time limit of an attempt to publish restored filters, and the pause after a failed one.
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
+const PUBLISH_RETRY_DELAY: Duration = Duration::from_millis(250);
+
+/// The filters of the cluster.
+pub(crate) struct Filters {
+    cluster: Arc<Cluster>,
+    shards: Shards,
+    /// The version and its matcher; `None` while this node does not know the filters.
+    compiled: watch::Sender<Option<(u64, Arc<Matcher>)>>,
+}
+
+impl Filters {
+    pub fn new(cluster: Arc<Cluster>, shards: Shards) -> Self {
+        Self {
+            cluster,
+            shards,
+            compiled: watch::Sender::new(None),
+        }
+    }
+
+    /// Whether the filters are known, and there are none or `passes` is true for them.
+    pub fn allow(&self, passes: impl FnOnce(&Matcher) -> bool) -> bool {
+        let compiled = self.compiled.borrow();
+        let matcher = compiled.as_ref().map(|(_, matcher)| &**matcher);
+        matcher.is_some_and(|matcher| matcher.is_empty() || passes(matcher))
+    }
+
+    /// Waits until this node applies at least this version. Each known list has at least version 0.
+    ///
+    /// # Errors
+    /// FILTERS_UNAVAILABLE at the deadline.
+    pub async fn matcher(&self, version: u64, deadline: Instant) -> Result<Arc<Matcher>, Failure> {
+        let mut compiled = self.compiled.subscribe();
+        loop {
+            let known = compiled.borrow_and_update().clone();
+            if let Some((_, matcher)) = known.filter(|(known, _)| *known >= version) {
+                return Ok(matcher);
+            }
+            if !matches!(timeout_at(deadline, compiled.changed()).await, Ok(Ok(()))) {
+                let message = "this node has not yet loaded the filters; try again later";
+                return Err(Failure::new(Reason::FiltersUnavailable, message));
+            }
+        }
+    }
+
+    /// Follows the filters of the meta group, until the node stops.
+    pub async fn run(&self) {
+        let mut changes = self.cluster.watch_meta();
+        loop {
+            let meta = changes.borrow_and_update().clone();
+            if !meta.lacks_filters() && meta.exists() {
+                self.load(meta.filters.clone().unwrap_or_default()).await;
+            } else if meta.lacks_filters()
+                && !meta.is_read_only()
+                && let Err(error) = self.current(Instant::now() + PUBLISH_TIMEOUT).await
+            {
+                tracing::debug!(%error, "cannot publish the restored filters; will retry");
+                sleep(PUBLISH_RETRY_DELAY).await;
+                continue;
+            }
+            if changes.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn load(&self, FiltersRecord { version, list }: FiltersRecord) {
+        let known = self.compiled.borrow().as_ref().map(|(known, _)| *known);
+        if known == Some(version) {
+            return;
+        }
+        let matcher = if list.is_empty() {
+            compile(list)
+        } else {
+            blocking(move || compile(list)).await
+        };
+        match matcher {
+            Ok(matcher) => drop(self.compiled.send_replace(Some((version, matcher.into())))),
+            Err(error) => tracing::error!(%error, version, "cannot load the filters"),
+        }
+    }
+
+    /// Answers `GetFilters`.
+    pub async fn get(&self, deadline: Instant) -> Result<Vec<v1::Filter>, Failure> {
+        list::decode(self.current(deadline).await?.list)
+    }
+
+    /// Answers `UpdateFilters`. Returns the number of filters.
+    pub async fn update(
+        &self,
+        change: v1::UpdateFiltersRequest,
+        deadline: Instant,
+    ) -> Result<usize, Failure> {
+        let change = Arc::new(change);
+        for _ in 0..UPDATE_ATTEMPTS_MAX {
+            let (replaces, mut filters) = self.read(deadline).await?;
+            let (known, change) = (filters.list.clone(), change.clone());
+            let (list, count) = blocking(move || FilterList::decode(known)?.changed(&change)).await?;
+            if list != filters.list || replaces != filters.version {
+                // With the time, no version repeats after a recovery has lost changes.
+                let version = (filters.version + 1).max(now().0.unsigned_abs());
+                let command = SaveFilters {
+                    replaces,
+                    filters: FiltersRecord { version, list },
+                };
+                let saved = self.shards.execute(&command, deadline).await?;
+                if saved.accepted != [true] {
+                    continue;
+                }
+                filters = command.filters;
+            }
+            self.publish(&filters, deadline).await?;
+            self.matcher(filters.version, deadline).await?;
+            return Ok(count);
+        }
+        let (limit, max) = ("filter_update_attempts_max", UPDATE_ATTEMPTS_MAX);
+        Err(Failure::rate_limited(limit, max, max + 1))
+    }
+
+    /// Answers `TestFilters`.
+    pub async fn test(
+        &self,
+        v1::TestFiltersRequest { text, filters }: v1::TestFiltersRequest,
+        deadline: Instant,
+    ) -> Result<v1::TestFiltersResponse, Failure> {
+        if text.len() > CONTENT_BYTES_MAX {
+            let (max, actual) = (CONTENT_BYTES_MAX as u64, text.len() as u64);
+            return Err(Failure::argument_limit("content_bytes_max", max, actual));
+        }
+        let matcher = if filters.is_empty() {
+            self.matcher(0, deadline).await?
+        } else {
+            let change = v1::UpdateFiltersRequest {
+                filters,
+                ..Default::default()
+            };
+            Arc::new(blocking(move || compile_change(&change)).await?)
+        };
+        blocking(move || Ok(matcher.test(text))).await
+    }
+
+    /// Reads the filters, and publishes them if a restore or a failed change has not.
+    async fn current(&self, deadline: Instant) -> Result<FiltersRecord, Failure> {
+        // Before the read: a standby may still replay a change after it.
+        let is_read_only = self.cluster.meta().is_read_only();
+        let (_, filters) = self.read(deadline).await?;
+        if !is_read_only {
+            self.publish(&filters, deadline).await?;
+        }
+        Ok(filters)
+    }
+
+    /// Returns the version in the shard, and the latest filters. Those of the meta group are later
+    /// only if a recovery of the shard has lost changes.
+    async fn read(&self, deadline: Instant) -> Result<(u64, FiltersRecord), Failure> {
+        let published = self.cluster.meta().filters.clone();
+        let query = internal::FiltersQuery {
+            slot: FILTERS_SLOT.0.into(),
+        };
+        let internal::FiltersAnswer { version, list } =
+            self.shards.query(FILTERS_SLOT, query, deadline).await?;
+        let later = published.filter(|published| published.version > version);
+        Ok((version, later.unwrap_or(FiltersRecord { version, list })))
+    }
+
+    async fn publish(&self, filters: &FiltersRecord, deadline: Instant) -> Result<(), Failure> {
+        let meta = self.cluster.meta();
+        let published = meta.filters.as_ref().map_or(0, |known| known.version);
+        if published < filters.version || meta.lacks_filters() {
+            let filters = filters.clone();
+            let reply = self.shards.router.meta(PublishFilters { filters }, deadline);
+            let reply = reply.await?;
+            reply.map_err(|error| Failure::internal(error.to_string()))?;
+        }
+        Ok(())
+    }
+}
+
+fn compile(list: Bytes) -> Result<Matcher, Failure> {
+    Matcher::new(FilterList::decode(list)?)
+}
+
+/// Compiles the filters that a change would give a cluster without any.
+fn compile_change(change: &v1::UpdateFiltersRequest) -> Result<Matcher, Failure> {
+    compile(FilterList::default().changed(change)?.0)
+}
+
+/// Does work on a whole list where it delays no client.
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
+) -> Result<T, Failure> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|_| Failure::draining())?
+}
+
+#[cfg(test)]
+mod tests;
