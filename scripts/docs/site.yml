@@ -63,6 +63,7 @@ nav:
           - backend/api-keys.md
       - Tasks:
           - backend/webhooks.md
+          - backend/filters.md
           - backend/broadcasts.md
           - backend/import-history.md
           - backend/import-export.md

@@ -210,6 +210,7 @@ async fn restore_into_different_cluster_size() -> Result<()> {
     api(&cluster, "eva")?.call(target).await?;
     let targets = push_targets(&cluster, "eva").await?;
     ensure!(targets.len() == 1, "{targets:?}");
+    super::filters::add_one(&cluster).await?;
     tiers::import(&cluster).await?;
     wait_offloaded(&cluster).await?;
     create_groups(&cluster).await?;
@@ -249,6 +250,7 @@ async fn restore_into_different_cluster_size() -> Result<()> {
     );
     check_new_history_generation(&cluster, list.history_generation).await?;
     assert_eq!(push_targets(&cluster, "eva").await?, targets);
+    super::filters::check_kept(&cluster).await?;
     for user in USERS {
         let api = api(&cluster, user)?;
         let now = timeline(&api, &group(user)).await?;

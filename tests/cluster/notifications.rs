@@ -4,7 +4,7 @@
 //! reports each one that has failed.
 
 mod faults;
-mod figures;
+pub(crate) mod figures;
 mod rules;
 
 use std::time::Duration;

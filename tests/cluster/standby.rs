@@ -264,6 +264,7 @@ async fn standby_recovers_from_a_gap_and_fails_over_at_a_checkpoint() -> Result<
     let mut standby = Cluster::unstarted(restored(&store, &other_cold, "standby = true"))?;
     standby.spawn_all()?;
     create_groups(&source).await?;
+    super::filters::add_one(&source).await?;
     let writers = Writers::start(&source)?;
     catch_up(&source, &standby, &store).await?;
 
@@ -287,6 +288,7 @@ async fn standby_recovers_from_a_gap_and_fails_over_at_a_checkpoint() -> Result<
     drop(source);
     let promotion = promote_standby(&standby).await?;
     ensure!(send(&standby.client_addresses()[0], "first").await?);
+    super::filters::check_kept(&standby).await?;
     let through_ms = promotion.replicated_through_ms;
     ensure!(
         !promotion.lossless && through_ms >= archived_ms,

@@ -432,7 +432,7 @@ async fn review(
 #[tokio::test(flavor = "multi_thread")]
 async fn review_webhook_rejects_and_changes_messages() -> Result<()> {
     let told = ReceivedEvents::listen().await?;
-    let policy = Some("failure_policy = \"reject\"");
+    let policy = Some("failure_policy = \"reject\"\nkinds = [\"message\", \"contact_request\"]");
     let (cluster, _secret) = cluster(&told, &[], policy).await?;
     let ann = api(&cluster, "ann")?;
     let client = Client::builder(cluster.client_addresses())
@@ -459,6 +459,17 @@ async fn review_webhook_rejects_and_changes_messages() -> Result<()> {
     ann.edit_message(GROUP, 2, text("spam"))
         .await
         .expect_err("the rejected edit was accepted");
+    for says in ["spam", "darn"] {
+        let request = v1::AddContactRequest {
+            user_id: "cem".to_owned(),
+            message: says.to_owned(),
+        };
+        let added = ann.call(request).await;
+        let reason = added.as_ref().err().and_then(|error| error.reason());
+        ensure!(reason == Some("REJECTED_BY_REVIEW"), "{says}: {added:?}");
+    }
+    // Names of groups are not among the kinds.
+    ann.create_group(None, "spam", &[]).await?;
     told.be_away(true);
     let once = Client::builder(cluster.client_addresses())
         .user("ann")

@@ -1,22 +1,24 @@
 //! The features that `Welcome` and `GetServerInfo` announce: what the finalized cluster version has
 //! and the operator has configured. `docs/sdks/protocol/versions.md` describes them to clients.
 
-use carillon_config::Config;
+use carillon_config::{Config, ReviewKind};
 use carillon_core::version::ClusterVersion;
 
 /// A feature: its name, the first cluster version that has it, and whether it is configured. A new
 /// call or field that older releases lack needs a new row, so that applications can ask for it.
 type Feature = (&'static str, ClusterVersion, fn(&Config) -> bool);
 
-static FEATURES: [Feature; 9] = [
+static FEATURES: [Feature; 10] = [
     ("consent", ClusterVersion::V1, |_| true),
+    ("filters", ClusterVersion::V1, |_| true),
     ("history_generation", ClusterVersion::V1, |_| true),
     ("live_messages", ClusterVersion::V1, |_| true),
     ("mark_read_frame", ClusterVersion::V1, |_| true),
     ("media", ClusterVersion::V1, |config| config.media.is_some()),
     ("message_review", ClusterVersion::V1, |config| {
         let webhooks = config.webhooks.as_ref();
-        webhooks.is_some_and(|webhooks| webhooks.review.is_some())
+        let review = webhooks.and_then(|webhooks| webhooks.review.as_ref());
+        review.is_some_and(|review| review.kinds.contains(&ReviewKind::Message))
     }),
     ("push", ClusterVersion::V1, |config| config.push.is_some()),
     ("search", ClusterVersion::V1, |config| {

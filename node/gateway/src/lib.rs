@@ -75,6 +75,8 @@ use crate::connect::Streams;
 use crate::connect::cursors::Cursors;
 pub use crate::features::Features;
 pub use crate::intake::Intake;
+use crate::intake::filter_reports::FilterReports;
+use crate::intake::filters::Filters;
 use crate::live::Live;
 pub use crate::metrics::GatewayMetrics;
 use crate::read_marks::ReadMarks;
@@ -198,6 +200,8 @@ impl Gateway {
         let intake = Arc::new(Intake {
             admission: admission.clone(),
             shards: shards.clone(),
+            filters: Filters::new(cluster.clone(), shards.clone()),
+            reports: FilterReports::new(metrics.clone()),
             webhook: review,
             media,
             has_search: features.is_configured("search"),
@@ -367,15 +371,17 @@ impl Gateway {
     }
 
     /// Wakes streams to send pushed messages, stores their cursors, and ends them when the history
-    /// generation changes or the cluster is demoted, until the node stops.
+    /// generation changes or the cluster is demoted, until the node stops. Also follows the filters,
+    /// and creates their reports.
     pub async fn run(self: Arc<Self>) {
         let rounds = self.live.push_rounds.clone().run();
         let demotions = self.streams.disconnect_on_demotion();
-        futures_util::future::join4(
+        futures_util::future::join5(
             rounds,
             self.streams.disconnect_on_history_change(),
             demotions,
             self.streams.store_cursors(),
+            futures_util::future::join(self.intake.filters.run(), self.intake.create_reports()),
         )
         .await;
     }

@@ -371,6 +371,7 @@ fn is_server_error(error: &RequestError, timeout: Option<Duration>) -> bool {
 fn is_failure(error: &RequestError, timeout: Option<Duration>) -> bool {
     let unavailable = [
         Reason::Overloaded,
+        Reason::FiltersUnavailable,
         Reason::ReviewUnavailable,
         Reason::MediaUnavailable,
         Reason::ColdTierUnavailable,

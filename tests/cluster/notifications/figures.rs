@@ -43,7 +43,7 @@ fn variable(name: &str, default: u32) -> Result<u32> {
 }
 
 /// Returns the options of a cluster with the defaults that the harness would replace.
-fn options() -> ClusterOptions {
+pub(crate) fn options() -> ClusterOptions {
     ClusterOptions {
         extra_config: "\n[log]\nsegment_bytes = 67108864\n".to_owned(),
         has_retrying_clients: true,
@@ -70,11 +70,13 @@ impl Acks {
 struct Senders {
     all: Vec<(Api, ConversationId)>,
     pause: Duration,
+    /// The text of each message.
+    says: &'static str,
 }
 
 impl Senders {
     /// Creates their conversations, and warms up the nodes.
-    async fn start(cluster: &Cluster) -> Result<Self> {
+    async fn start(cluster: &Cluster, says: &'static str) -> Result<Self> {
         let sends_per_s = variable("CARILLON_TEST_SENDS_PER_S", 200)?;
         ensure!(sends_per_s > 0, "CARILLON_TEST_SENDS_PER_S must not be 0");
         cluster.wait_preferred_leaders(LEADERS_LIMIT).await?;
@@ -87,7 +89,7 @@ impl Senders {
             all.push((api, direct));
         }
         let pause = Duration::from_secs(1) / sends_per_s;
-        let senders = Self { all, pause };
+        let senders = Self { all, pause, says };
         senders.during(wait(WARM_UP)).await?;
         Ok(senders)
     }
@@ -103,9 +105,10 @@ impl Senders {
                 }
                 _ = ticks.tick() => {}
             }
+            let content = text(self.says);
             sends.spawn(async move {
                 let began = Instant::now();
-                let sent = api.send(direct, text("hello")).await;
+                let sent = api.send(direct, content).await;
                 sent.map(|_| began.elapsed())
             });
         }
@@ -204,7 +207,7 @@ async fn measure_post(providers: FakeProviders) -> Result<()> {
     println!("setting {count} targets");
     setup.fill_channel(count, &PROVIDERS).await?;
     println!("they are set after {:.1?}", began.elapsed());
-    let senders = Senders::start(cluster).await?;
+    let senders = Senders::start(cluster, "hello").await?;
     let mut served = count;
     if is_hanging {
         let [.., last] = PROVIDERS;
@@ -246,23 +249,30 @@ async fn send_cost_us(cluster: &Cluster, senders: &Senders) -> Result<f64> {
     Ok((cpu_s(cluster)? - before_s) * 1e6 / acks.0.len() as f64)
 }
 
-/// Both clusters run at the same time, so that a change of the machine's speed affects both.
+/// Prints what a send of the text `says` costs without and with a feature. Both clusters run at the
+/// same time, so that a change of the machine's speed affects both.
+pub(crate) async fn compare_sends(
+    (off, on): (&Cluster, &Cluster),
+    feature: &str,
+    says: &'static str,
+) -> Result<()> {
+    let (to_off, to_on) = tokio::try_join!(Senders::start(off, says), Senders::start(on, says))?;
+    for round in 1..=ROUNDS {
+        let (off_us, on_us) =
+            tokio::try_join!(send_cost_us(off, &to_off), send_cost_us(on, &to_on))?;
+        let percent = (on_us / off_us - 1.0) * 100.0;
+        println!(
+            "round {round}: CPU time for a send: {off_us:.0} µs without {feature}, \
+             {on_us:.0} µs with it, {percent:+.1} %"
+        );
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a measurement: see docs/internals/measured-operations.md"]
 async fn send_without_targets_in_real_time() -> Result<()> {
     let off = Cluster::start(options()).await?;
     let on = Setup::start(FakeProviders::start().await?, "", options()).await?;
-    let (to_off, to_on) = tokio::try_join!(Senders::start(&off), Senders::start(&on.cluster))?;
-    for round in 1..=ROUNDS {
-        let (off_us, on_us) = tokio::try_join!(
-            send_cost_us(&off, &to_off),
-            send_cost_us(&on.cluster, &to_on)
-        )?;
-        let percent = (on_us / off_us - 1.0) * 100.0;
-        println!(
-            "round {round}: CPU time for a send: {off_us:.0} µs without [push], \
-             {on_us:.0} µs with it, {percent:+.1} %"
-        );
-    }
-    Ok(())
+    compare_sends((&off, &on.cluster), "[push]", "hello").await
 }

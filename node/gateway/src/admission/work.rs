@@ -58,6 +58,10 @@ pub(crate) const MEMBER_PRICE: Duration = Duration::from_micros(20);
 const INDEXED_KIB_PRICE: Duration = Duration::from_micros(300);
 /// Size of the text of a message that is indexed for free, in bytes. The rate limits bound its sum.
 pub(crate) const INDEXED_BYTES_FREE: usize = 2 << 10;
+/// The price of filtering 1 KiB of a request. It is that of text that is not ASCII.
+const FILTERED_KIB_PRICE: Duration = Duration::from_micros(100);
+/// Size of a request that is filtered for free, in bytes. The rate limits bound its sum.
+pub(crate) const FILTERED_BYTES_FREE: usize = 2 << 10;
 /// The price of setting a push target: up to five commands on all replicas, and a job that releases
 /// the previous token.
 pub(crate) const PUSH_TARGET_PRICE: Duration = Duration::from_millis(5);
@@ -144,6 +148,25 @@ impl Admission {
             && let Some(meter) = self.meter_of(caller, user)
         {
             meter.prepay(indexing_price(content))?;
+        }
+        Ok(())
+    }
+
+    /// Charges the filtering of a request of this size to its user.
+    ///
+    /// # Errors
+    /// The same as [`Meter::prepay`].
+    pub(crate) fn pay_filtering(
+        self: &Arc<Self>,
+        caller: &Caller,
+        user: &UserId,
+        bytes: usize,
+    ) -> Result<(), Failure> {
+        let kib = bytes.saturating_sub(FILTERED_BYTES_FREE) >> 10;
+        if kib > 0
+            && let Some(meter) = self.meter_of(caller, user.as_bytes())
+        {
+            meter.prepay(price(FILTERED_KIB_PRICE, kib))?;
         }
         Ok(())
     }

@@ -28,9 +28,18 @@ impl CommandSink for DiscardReplies {
 impl Reader {
     pub(super) fn connected_event(&self, identity: &Identity) -> DeviceEvent {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        // Other users see the platform in the presence.
+        let mut hello = v1::Hello {
+            platform: text(&identity.platform),
+            ..Default::default()
+        };
+        let intake = &self.streams.intake;
+        if !intake.allows_at_once(self.session.caller(), &hello) {
+            hello.platform.clear();
+        }
         DeviceEvent::Connected {
             // The lossy conversion can make a text longer than its limit.
-            platform: Text::parse(text(&identity.platform)).unwrap_or_default(),
+            platform: Text::parse(hello.platform).unwrap_or_default(),
             client: Text::parse(text(&identity.client)).unwrap_or_default(),
             node: self.streams.node,
             concurrent_devices: self.streams.limits.concurrent_devices,

@@ -54,11 +54,15 @@ impl Reader {
             return self.reject_send(request_id, failure);
         }
         let message = accepted.command();
+        let mut sink = self.sink(message.conversation);
+        if let Some(flagged) = accepted.flagged() {
+            sink = flagged.before(sink);
+        }
         let send = PendingSend {
             slot: message.conversation.slot(),
             command: message.encoded(),
             deadline: self.heard_at + streams.limits.op_timeout,
-            sink: self.sink(message.conversation),
+            sink,
             context: RequestContext {
                 request: request_id,
                 at: self.heard_at,

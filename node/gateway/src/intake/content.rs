@@ -48,6 +48,14 @@ pub(crate) fn is_plain(mut encoded: &[u8]) -> bool {
     first == Ok(1) && !encoded.is_empty() && length == Ok(encoded.len() as u64)
 }
 
+/// The text of a checked content that has nothing else.
+pub(crate) fn plain_text(encoded: &[u8]) -> Option<&str> {
+    let mut text = is_plain(encoded).then_some(encoded)?;
+    decode_key(&mut text).ok()?;
+    decode_varint(&mut text).ok()?;
+    std::str::from_utf8(text).ok()
+}
+
 /// Checks a part and all parts in it.
 fn walk(part: &Part, mut rest: &[u8], depth: u32) -> Result<(), Failure> {
     let mut found = [0_u32; FIELDS_MAX];

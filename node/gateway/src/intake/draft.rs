@@ -1,6 +1,8 @@
 //! The purposes of content: for each, how a request becomes a [`Draft`], and which command the
 //! [`Accepted`] draft becomes.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use carillon_base::clock::now;
 use carillon_base::error::Failure;
@@ -13,7 +15,8 @@ use carillon_core::{ClientMessageId, ConversationId, Seq, TimestampMs};
 use carillon_proto::v1;
 use prost::Message as _;
 
-use crate::intake::{Accepted, Actor};
+use crate::intake::filter_reports::Flagged;
+use crate::intake::{Accepted, Actor, is_exempt};
 use crate::session::frames;
 
 /// A content that is not checked yet, with the parsed fields of its request. Its constructors fail
@@ -24,14 +27,30 @@ pub(crate) struct Draft<'a, P> {
     pub(super) purpose: P,
     /// The encoded `Content`.
     pub(super) content: Bytes,
+    /// What a filter reports once the content is stored.
+    pub(super) flagged: Option<Arc<Flagged>>,
+}
+
+impl<P: Purpose> Draft<'_, P> {
+    /// Whether neither the filters nor the webhook see the content.
+    pub(super) fn is_exempt(&self) -> bool {
+        P::IS_HISTORY || is_exempt(self.actor.caller)
+    }
+}
+
+impl<P> Accepted<'_, P> {
+    /// What the caller must report after the command has succeeded.
+    pub fn flagged(&self) -> Option<Arc<Flagged>> {
+        self.0.flagged.clone()
+    }
 }
 
 /// What a request does with its content. It selects the steps that apply.
 pub(crate) trait Purpose {
     /// Whether the conversation's rate limit and the rule for broadcasts apply.
     const HAS_CONVERSATION_LIMIT: bool;
-    /// Whether another system has accepted the content already. Then it has no price, and the
-    /// webhook does not see it.
+    /// Whether another system has accepted the content already. Then it has no price, and neither
+    /// the filters nor the webhook see it.
     const IS_HISTORY: bool = false;
 
     /// Names the message in the request to the webhook.
@@ -65,6 +84,7 @@ impl<'a> Draft<'a, NewMessage> {
                 first_attempt: limits::first_attempt(send.first_attempt_ms, now().0),
             },
             content: send.content,
+            flagged: None,
         })
     }
 
@@ -130,6 +150,7 @@ impl<'a> Draft<'a, Schedule> {
                 at: send_time(request.send_at_ms)?,
             },
             content: encoded(request.content),
+            flagged: None,
         })
     }
 }
@@ -193,6 +214,7 @@ impl<'a> Draft<'a, Edit> {
                 seq: Seq(request.seq),
             },
             content: encoded(request.content),
+            flagged: None,
         })
     }
 }
@@ -244,6 +266,7 @@ impl<'a> Draft<'a, Import> {
                 sent_at: TimestampMs(message.sent_at_ms.clamp(0, now().0)),
             },
             content: encoded(message.content),
+            flagged: None,
         })
     }
 }

@@ -9,25 +9,28 @@
 //! | [`Intake::check`] | 2. the size and the form of the [`content`] | all |
 //! | | 3. the conversation: its rate limit, and no user writes to a broadcast | sent and scheduled messages |
 //! | [`Intake::review`] | 4. the price of indexing a long text | all but imports |
-//! | | 5. the files are stored ([`media`]) | all |
-//! | | 6. the review webhook | all but imports and the backend's own messages |
+//! | | 5. the [`filters`]; `check` already passes a short text without a match | all but imports and the backend's own messages |
+//! | | 6. the files are stored ([`media`]) | all |
+//! | | 7. the review webhook | as the filters |
 //!
 //! So a content that the first three steps reject costs no request to another system. The files
 //! come before the webhook, so that they cannot change after it. A content that the webhook
-//! replaces takes steps 2 and 5 again. Add a rule for all content to `check` if it needs no I/O,
+//! replaces takes steps 2 and 6 again. Add a rule for all content to `check` if it needs no I/O,
 //! and else to `review`.
 //!
 //! The sender's own rate limits come before all steps: see [`crate::admission`]. An overloaded shard
 //! rejects a new message after step 1, and [`retry_order`] then keeps a stream's sends in order.
 //!
 //! Other checks of requests:
+//! - [`screening`]: filters and reviews the [`visible_text`] of other requests, such as names.
+//!   [`filter_reports`]: creates the reports that filters ask for.
 //! - [`request_size`]: counts the fields of a request before it is decoded.
 //! - [`direct`]: replaces conversation ids of the form `@bob`.
 //! - [`consent`]: asks users before they are added, and spends the budget of new contacts.
 //!   [`direct_sends`]: keeps the sends of a stream in order while a first message is checked.
 //! - [`emoji`]: the form of emoji in reactions.
 //!
-//! Owner of no state.
+//! Owner of the state: [`Intake`] has the compiled filters, and the queue of their reports.
 
 pub(crate) mod consent;
 pub(crate) mod content;
@@ -35,15 +38,20 @@ pub(crate) mod direct;
 pub(crate) mod direct_sends;
 mod draft;
 pub(crate) mod emoji;
+pub(crate) mod filter_reports;
+pub(crate) mod filters;
 mod media;
 pub(crate) mod request_size;
 pub(crate) mod retry_order;
 mod reviews;
+mod screening;
+mod visible_text;
 
 use std::sync::Arc;
 
 use carillon_auth::caller::Caller;
 use carillon_base::error::Failure;
+use carillon_config::ReviewKind;
 use carillon_core::{CommandError, UserId};
 use carillon_services::media::Media;
 use carillon_webhooks::review::Review;
@@ -51,6 +59,8 @@ use carillon_webhooks::review::Review;
 use crate::admission::Admission;
 use crate::admission::work::INDEXED_BYTES_FREE;
 pub(crate) use crate::intake::draft::{Draft, NewMessage, Purpose};
+use crate::intake::filter_reports::FilterReports;
+use crate::intake::filters::Filters;
 use crate::shards::Shards;
 
 /// A caller, and the user for whom it acts.
@@ -68,7 +78,7 @@ pub(crate) enum Checked<'a, P> {
     Unreviewed(Unreviewed<'a, P>),
 }
 
-/// A checked draft that has a price or files, or that the webhook must see.
+/// A checked draft that has a price or files, or that the filters or the webhook must see.
 pub(crate) struct Unreviewed<'a, P>(Draft<'a, P>);
 
 /// A draft that has passed all steps. Its methods make the commands.
@@ -78,6 +88,8 @@ pub(crate) struct Accepted<'a, P>(Draft<'a, P>);
 pub struct Intake {
     pub(crate) admission: Arc<Admission>,
     pub(crate) shards: Shards,
+    pub(crate) filters: Filters,
+    pub(crate) reports: FilterReports,
     pub(crate) webhook: Option<Review>,
     pub(crate) media: Option<Arc<Media>>,
     /// Whether texts are indexed for the search.
@@ -106,6 +118,7 @@ impl Intake {
         if self.may_have_price(&draft)
             || self.names_media(&draft.content)
             || self.webhook_for(&draft).is_some()
+            || !self.passes_filters(&draft)
         {
             Ok(Checked::Unreviewed(Unreviewed(draft)))
         } else {
@@ -113,11 +126,11 @@ impl Intake {
         }
     }
 
-    /// Takes the remaining steps, if any. The webhook may replace the content.
+    /// Takes the remaining steps, if any. The filters and the webhook may replace the content.
     ///
     /// # Errors
     /// RESOURCE_EXHAUSTED when the sender cannot pay the price; the errors of the store of files;
-    /// REJECTED_BY_REVIEW and REVIEW_UNAVAILABLE.
+    /// REJECTED_BY_FILTER, FILTERS_UNAVAILABLE, REJECTED_BY_REVIEW and REVIEW_UNAVAILABLE.
     pub(crate) async fn review<'a, P: Purpose>(
         &self,
         checked: Checked<'a, P>,
@@ -130,6 +143,7 @@ impl Intake {
             let Actor { caller, user } = draft.actor;
             self.admission.pay_indexing(caller, user, &draft.content)?;
         }
+        self.filter_draft(&mut draft).await?;
         self.store_media(&draft.content).await?;
         if let Some(webhook) = self.webhook_for(&draft)
             && let Some(replacement) = reviews::ask(webhook, &draft).await?
@@ -148,7 +162,12 @@ impl Intake {
 
     /// The webhook that must review the draft, if any.
     fn webhook_for<P: Purpose>(&self, draft: &Draft<'_, P>) -> Option<&Review> {
-        let is_exempt = P::IS_HISTORY || matches!(draft.actor.caller, Caller::Backend(_));
-        self.webhook.as_ref().filter(|_| !is_exempt)
+        let webhook = self.webhook.as_ref();
+        webhook.filter(|webhook| !draft.is_exempt() && webhook.covers(ReviewKind::Message))
     }
+}
+
+/// Whether neither the filters nor the webhook see the texts of a caller.
+fn is_exempt(caller: &Caller) -> bool {
+    matches!(caller, Caller::Backend(_))
 }

@@ -1,11 +1,15 @@
-//! Has the application backend review a message before it is accepted.
+//! Has the application backend review a message or another text before it is accepted.
 
 use bytes::Bytes;
 use carillon_base::error::{Failure, Reason};
+use carillon_config::ReviewKind;
+use carillon_core::{ConversationId, UserId};
 use carillon_proto::v1;
 use carillon_webhooks::review::{Review, ReviewOutcome};
 use prost::Message as _;
+use prost_reflect::DynamicMessage;
 
+use crate::intake::visible_text::for_each_visible_text;
 use crate::intake::{Draft, Purpose};
 
 /// Asks the webhook about a checked draft. Returns the encoded content that replaces the draft's,
@@ -19,12 +23,76 @@ pub(super) async fn ask(
         conversation_id: draft.conversation.to_string(),
         sender_id: draft.actor.user.to_string(),
         content: Some(content.map_err(|error| Failure::internal(error.to_string()))?),
+        kind: v1::ReviewKind::Message.into(),
         ..Default::default()
     };
     draft.purpose.identify(&mut request);
-    match webhook.ask(&request).await {
+    let changed = outcome(webhook, &request).await?;
+    Ok(changed.map(|changed| changed.encode_to_vec().into()))
+}
+
+/// Asks the webhook about the visible texts of a request without a content, if it has any.
+pub(super) async fn ask_about_texts(
+    webhook: &Review,
+    user: &UserId,
+    kind: ReviewKind,
+    message: &mut DynamicMessage,
+) -> Result<(), Failure> {
+    let mut texts = Vec::new();
+    for_each_visible_text(message, &mut |visible| {
+        let (field, text) = (visible.field.to_owned(), visible.text.to_owned());
+        texts.push(v1::ReviewText { field, text });
+        Ok(None)
+    })?;
+    if texts.is_empty() {
+        return Ok(());
+    }
+    let lines: Vec<&str> = texts.iter().map(|one| one.text.as_str()).collect();
+    let lines = lines.join("\n");
+    let conversation = message.get_field_by_name("conversation_id");
+    let conversation = conversation.and_then(|id| id.as_str().map(ConversationId::copied));
+    let request = v1::ReviewRequest {
+        conversation_id: conversation
+            .and_then(Result::ok)
+            .map(|id| id.to_string())
+            .unwrap_or_default(),
+        sender_id: user.to_string(),
+        content: Some(v1::Content::plain(lines.clone())),
+        kind: to_proto(kind).into(),
+        texts,
+        ..Default::default()
+    };
+    match outcome(webhook, &request).await? {
+        // The lines of a replacement cannot be assigned to the fields.
+        Some(changed) if changed.text != lines => {
+            let message = "the review does not accept the text; change it";
+            Err(Failure::new(Reason::RejectedByReview, message))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn to_proto(kind: ReviewKind) -> v1::ReviewKind {
+    match kind {
+        ReviewKind::Message => v1::ReviewKind::Message,
+        ReviewKind::Profile => v1::ReviewKind::Profile,
+        ReviewKind::Conversation => v1::ReviewKind::Conversation,
+        ReviewKind::ContactRequest => v1::ReviewKind::ContactRequest,
+        ReviewKind::JoinRequest => v1::ReviewKind::JoinRequest,
+        ReviewKind::Reaction => v1::ReviewKind::Reaction,
+        ReviewKind::SupportRating => v1::ReviewKind::SupportRating,
+        ReviewKind::Upload => v1::ReviewKind::Upload,
+    }
+}
+
+/// Asks the webhook. Returns the content that it accepts instead, if any.
+async fn outcome(
+    webhook: &Review,
+    request: &v1::ReviewRequest,
+) -> Result<Option<v1::Content>, Failure> {
+    match webhook.ask(request).await {
         ReviewOutcome::Accepted => Ok(None),
-        ReviewOutcome::Changed(changed) => Ok(Some(changed.encode_to_vec().into())),
+        ReviewOutcome::Changed(changed) => Ok(Some(changed)),
         ReviewOutcome::Rejected(why) => {
             let message = format!("the review rejected the message: {why}");
             Err(Failure::new(Reason::RejectedByReview, message))

@@ -17,8 +17,12 @@ impl Call {
         request: v1::EditMessageRequest,
     ) -> Result<v1::EditMessageResponse, Failure> {
         let accepted = self.accept(Draft::edit(self.actor(), request)?).await?;
+        let flagged = accepted.flagged();
         let command = accepted.command(self.change_window_ms());
         let changed = self.execute(&command).await?;
+        if let Some(flagged) = flagged {
+            flagged.report(Some(command.seq));
+        }
         Ok(v1::EditMessageResponse {
             revision: changed.revision.0,
         })

@@ -40,6 +40,9 @@ impl Call {
             let rate_limiter = &self.gateway.admission.rate_limiter;
             rate_limiter.charge_conversation(&self.caller, conversation);
         }
+        if let Some(flagged) = accepted.flagged() {
+            flagged.report(Some(sent.seq));
+        }
         Ok(v1::SendMessageResponse {
             seq: sent.seq.0,
             sent_at_ms: sent.at.0,

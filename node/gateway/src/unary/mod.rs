@@ -41,7 +41,7 @@ use carillon_core::{Slot, UserId};
 use carillon_proto::requests::ClientRequest;
 use carillon_proto::v1::chat_server::Chat;
 use carillon_proto::{USER_METADATA_KEY, v1};
-use prost::Message;
+use prost::{Message, Name};
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
@@ -49,6 +49,7 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::Gateway;
 use crate::accounts::active_users::Activity;
 use crate::admission::work;
+use crate::intake::filter_reports::Flagged;
 use crate::intake::{Accepted, Actor, Draft, Purpose, direct};
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::{CALL_TIMEOUT_MAX, announced};
@@ -143,6 +144,24 @@ impl Call {
     ) -> Result<Accepted<'a, P>, Failure> {
         let intake = &self.gateway.intake;
         intake.review(intake.check(draft)?).await
+    }
+
+    /// Filters and reviews the text that other users see, unless the request has a content. Returns
+    /// what to report if the call succeeds.
+    async fn screen<R>(&self, request: &mut R) -> Result<Option<Arc<Flagged>>, Failure>
+    where
+        R: Message + Name + Default,
+    {
+        let intake = &self.gateway.intake;
+        let Some(kind) = intake.screened_kind(&self.caller, R::NAME) else {
+            return Ok(None);
+        };
+        let encoded = request.encode_to_vec().into();
+        // Boxed: otherwise each call would hold the memory of a review.
+        let screened = intake.screen(self.actor(), (R::NAME, kind), encoded, self.deadline);
+        let (masked, flagged) = Box::pin(screened).await?;
+        *request = R::decode(masked).map_err(|error| Failure::internal(error.to_string()))?;
+        Ok(flagged)
     }
 
     /// Executes a command. A rejection becomes an error.
@@ -256,12 +275,17 @@ macro_rules! answer {
         }))
     }};
     ($unary:expr, $request:expr, $method:ident) => {{
-        let (call, request) = $unary.begin($request)?;
+        let (call, mut request) = $unary.begin($request)?;
         // A ban after this ends the call, and one before it is found by the check.
         let mut activity = call.begin_activity();
         let answer = async move {
             call.check_account().await?;
-            call.$method(request).await
+            let flagged = call.screen(&mut request).await?;
+            let response = call.$method(request).await?;
+            if let Some(flagged) = flagged {
+                flagged.report(None);
+            }
+            Ok::<_, Failure>(response)
         };
         Ok(Response::new(run(&mut activity, answer).await?))
     }};

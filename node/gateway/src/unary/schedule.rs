@@ -29,7 +29,11 @@ impl Call {
                 .spend_budget(self.actor(), &both, self.deadline)
                 .await?;
         }
+        let flagged = accepted.flagged();
         self.execute(&accepted.command()).await?;
+        if let Some(flagged) = flagged {
+            flagged.report(None);
+        }
         Ok(v1::ScheduleMessageResponse {})
     }
 

@@ -1,0 +1,168 @@
+//! Applies the filters to the visible text of a request, and has the webhook review those kinds that
+//! are not messages.
+//!
+//! The application backend is exempt from both.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use carillon_auth::caller::Caller;
+use carillon_base::error::{Failure, Reason};
+use carillon_base::limits::CONTENT_BYTES_MAX;
+use carillon_config::ReviewKind;
+use carillon_core::ConversationId;
+use carillon_proto::json::descriptor;
+use carillon_proto::v1;
+use prost::{Message, Name};
+use prost_reflect::DynamicMessage;
+use tokio::time::Instant;
+
+use crate::admission::work::FILTERED_BYTES_FREE;
+use crate::intake::filter_reports::Flagged;
+use crate::intake::filters::Matcher;
+use crate::intake::visible_text::{VisibleText, for_each_visible_text, kind_of};
+use crate::intake::{Actor, Draft, Intake, Purpose, content, is_exempt, reviews};
+
+/// What the filters have done with a message of the contract.
+#[derive(Default)]
+struct Filtered {
+    is_masked: bool,
+    /// The first text to report, and the filter that reports it.
+    reported: Option<(v1::ReviewText, v1::Filter)>,
+}
+
+impl Intake {
+    /// Whether a draft needs no more work from the filters. This is cheap for a short, plain text.
+    pub(super) fn passes_filters<P: Purpose>(&self, draft: &Draft<'_, P>) -> bool {
+        draft.is_exempt()
+            || self.filters.allow(|matcher| {
+                draft.content.len() <= FILTERED_BYTES_FREE
+                    && content::plain_text(&draft.content)
+                        .is_some_and(|text| !matcher.is_match(text))
+            })
+    }
+
+    /// Whether no filter rejects or masks a short message for which nobody can wait.
+    pub(crate) fn allows_at_once<M: Message + Name>(&self, caller: &Caller, message: &M) -> bool {
+        let is_unchanged = |matcher: &Matcher| {
+            let message = decode(M::NAME, message.encode_to_vec().into());
+            let filtered = message.and_then(|mut message| filter(matcher, &mut message));
+            filtered.is_ok_and(|filtered| !filtered.is_masked)
+        };
+        is_exempt(caller)
+            || self.filters.allow(|matcher| {
+                message.encoded_len() <= FILTERED_BYTES_FREE && is_unchanged(matcher)
+            })
+    }
+
+    /// Whether an ephemeral event may reach other users.
+    pub(crate) fn allows_event(&self, caller: &Caller, event: &v1::EphemeralEvent) -> bool {
+        match &event.kind {
+            Some(v1::ephemeral_event::Kind::Custom(custom)) => self.allows_at_once(caller, custom),
+            _ => true,
+        }
+    }
+
+    /// Applies the filters to a checked draft.
+    pub(super) async fn filter_draft<P: Purpose>(
+        &self,
+        draft: &mut Draft<'_, P>,
+    ) -> Result<(), Failure> {
+        if draft.is_exempt() {
+            return Ok(());
+        }
+        let deadline = Instant::now() + self.admission.limits.op_timeout;
+        let matcher = self.filters.matcher(0, deadline).await?;
+        if matcher.is_empty() {
+            return Ok(());
+        }
+        let Actor { caller, user } = draft.actor;
+        let bytes = draft.content.len();
+        self.admission.pay_filtering(caller, user, bytes)?;
+        let mut content = decode(v1::Content::NAME, draft.content.clone())?;
+        let filtered = filter(&matcher, &mut content)?;
+        if filtered.is_masked {
+            // The generated type sorts the attributes, so that equal contents have equal bytes.
+            let masked: v1::Content = content.transcode_to().map_err(internal)?;
+            draft.content = masked.encode_to_vec().into();
+        }
+        draft.flagged = self.flag(draft.actor, Some(&draft.conversation), filtered);
+        Ok(())
+    }
+
+    /// The kind of a request with the name `request`, if it must pass [`Intake::screen`].
+    pub(crate) fn screened_kind(&self, caller: &Caller, request: &str) -> Option<ReviewKind> {
+        let kind = kind_of(request).filter(|_| !is_exempt(caller))?;
+        let is_reviewed = self.webhook.as_ref().is_some_and(|hook| hook.covers(kind));
+        (is_reviewed || !self.filters.allow(|_| false)).then_some(kind)
+    }
+
+    /// Filters and reviews an encoded request with the name `request`. Returns the request with its
+    /// masks, and what to report if the call succeeds.
+    ///
+    /// # Errors
+    /// REJECTED_BY_FILTER, FILTERS_UNAVAILABLE, TOO_LARGE, and those of [`Intake::review`].
+    pub(crate) async fn screen(
+        &self,
+        actor: Actor<'_>,
+        (request, kind): (&str, ReviewKind),
+        encoded: Bytes,
+        deadline: Instant,
+    ) -> Result<(Bytes, Option<Arc<Flagged>>), Failure> {
+        let matcher = self.filters.matcher(0, deadline).await?;
+        self.admission
+            .pay_filtering(actor.caller, actor.user, encoded.len())?;
+        let mut message = decode(request, encoded)?;
+        let filtered = filter(&matcher, &mut message)?;
+        if let Some(webhook) = self.webhook.as_ref().filter(|hook| hook.covers(kind)) {
+            reviews::ask_about_texts(webhook, actor.user, kind, &mut message).await?;
+        }
+        let flagged = self.flag(actor, None, filtered);
+        Ok((message.encode_to_vec().into(), flagged))
+    }
+
+    fn flag(
+        &self,
+        actor: Actor<'_>,
+        conversation: Option<&ConversationId>,
+        filtered: Filtered,
+    ) -> Option<Arc<Flagged>> {
+        let (text, filter) = filtered.reported?;
+        Some(self.reports.flag(actor.user, conversation, &text, &filter))
+    }
+}
+
+/// Masks the visible text of a message.
+fn filter(matcher: &Matcher, message: &mut DynamicMessage) -> Result<Filtered, Failure> {
+    let (mut filtered, mut bytes) = (Filtered::default(), 0);
+    for_each_visible_text(message, &mut |VisibleText { field, class, text }| {
+        // The call checks the size of each field only later. No valid request has this much text.
+        bytes += text.len();
+        if bytes > CONTENT_BYTES_MAX {
+            let (max, actual) = (CONTENT_BYTES_MAX as u64, bytes as u64);
+            return Err(Failure::argument_limit("text_bytes_max", max, actual));
+        }
+        let verdict = matcher.judge(text, class);
+        if verdict.is_rejected {
+            let message = format!("{field} has a word or a link that is not allowed; remove it");
+            return Err(Failure::new(Reason::RejectedByFilter, message).with("field", field));
+        }
+        if let Some(filter) = verdict.reported_by
+            && filtered.reported.is_none()
+        {
+            let (field, text) = (field.to_owned(), text.to_owned());
+            filtered.reported = Some((v1::ReviewText { field, text }, filter.clone()));
+        }
+        filtered.is_masked |= verdict.masked.is_some();
+        Ok(verdict.masked)
+    })?;
+    Ok(filtered)
+}
+
+fn decode(name: &str, encoded: Bytes) -> Result<DynamicMessage, Failure> {
+    DynamicMessage::decode(descriptor(name), encoded).map_err(internal)
+}
+
+fn internal(error: prost::DecodeError) -> Failure {
+    Failure::internal(format!("cannot decode a checked request: {error}"))
+}

@@ -1,0 +1,152 @@
+//! Lists all text of a request that other users see, for the filters and the review webhook.
+//!
+//! A test fails when a request of `Chat` has a field of the type `string` or `bytes` that is neither
+//! in [`VISIBLE`] nor in the test's lists of other fields.
+
+use carillon_base::error::Failure;
+use carillon_config::ReviewKind;
+use prost_reflect::{DynamicMessage, FieldDescriptor, Value};
+
+use self::TextClass::{Label, Link, Prose};
+
+/// How a text is used, which decides what a filter may do with it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TextClass {
+    /// People read it, so a mask may change it.
+    Prose,
+    /// Programs depend on its exact value, so a mask would break it.
+    Label,
+    /// A URL. Only its domains count, and a mask would break it.
+    Link,
+}
+
+/// The fields that other users see. The names in a map are labels.
+const VISIBLE: &[(&str, TextClass)] = &[
+    // Contents
+    ("Attachment.fallback", Prose),
+    ("ContactCard.name", Prose),
+    ("Content.attributes", Prose),
+    ("Content.text", Prose),
+    ("Custom.data", Label),
+    ("Custom.type", Label),
+    ("Forwarded.title", Prose),
+    ("LinkPreview.description", Prose),
+    ("LinkPreview.site_name", Prose),
+    ("LinkPreview.title", Prose),
+    ("LinkPreview.url", Link),
+    ("Location.address", Prose),
+    ("Location.name", Prose),
+    ("Media.name", Prose),
+    ("Media.url", Link),
+    ("Sticker.url", Link),
+    ("TextStyle.code_language", Label),
+    ("TextStyle.link_url", Link),
+    // Users
+    ("Hello.platform", Label),
+    ("ProfileUpdate.attributes", Prose),
+    ("ProfileUpdate.avatar_url", Link),
+    ("ProfileUpdate.name", Prose),
+    ("UserStatus.text", Prose),
+    // Groups, also in invitations
+    ("ConversationUpdate.announcement", Prose),
+    ("ConversationUpdate.attributes", Prose),
+    ("ConversationUpdate.avatar_url", Link),
+    ("ConversationUpdate.name", Prose),
+    ("CreateConversationRequest.conversation_id", Label),
+    ("CreateConversationRequest.name", Prose),
+    // Other requests
+    ("AddContactRequest.message", Prose),
+    ("AddReactionRequest.reaction", Label),
+    ("CreateUploadRequest.name", Prose),
+    ("JoinConversationRequest.message", Prose),
+    ("RateSupportConversationRequest.comment", Prose),
+];
+
+/// The kind of a unary request that has visible text. Those with a content make a draft instead.
+pub(crate) fn kind_of(request: &str) -> Option<ReviewKind> {
+    Some(match request {
+        "AddContactRequest" => ReviewKind::ContactRequest,
+        "AddReactionRequest" => ReviewKind::Reaction,
+        "CreateConversationRequest" | "UpdateConversationRequest" => ReviewKind::Conversation,
+        "CreateUploadRequest" => ReviewKind::Upload,
+        "JoinConversationRequest" => ReviewKind::JoinRequest,
+        "RateSupportConversationRequest" => ReviewKind::SupportRating,
+        "UpdateProfileRequest" => ReviewKind::Profile,
+        _ => return None,
+    })
+}
+
+/// A text that other users see. It is not empty.
+#[derive(Clone, Copy)]
+pub(super) struct VisibleText<'a> {
+    /// Its message type and field, such as `ProfileUpdate.name`.
+    pub field: &'static str,
+    pub class: TextClass,
+    pub text: &'a str,
+}
+
+/// Gets each text, and may return a replacement for [`TextClass::Prose`].
+type Visit<'a> = dyn FnMut(VisibleText<'_>) -> Result<Option<String>, Failure> + 'a;
+
+/// Passes each visible text of a message and of its parts to `visit`, until that fails.
+pub(super) fn for_each_visible_text(
+    message: &mut DynamicMessage,
+    visit: &mut Visit<'_>,
+) -> Result<(), Failure> {
+    let mut fields = message.fields_mut();
+    fields.try_for_each(|(field, value)| visit_value(row_of(&field), value, visit))
+}
+
+fn row_of(field: &FieldDescriptor) -> Option<(&'static str, TextClass)> {
+    let name = field.full_name().strip_prefix("carillon.v1.")?;
+    VISIBLE.iter().find(|(known, _)| *known == name).copied()
+}
+
+fn visit_value(
+    row: Option<(&'static str, TextClass)>,
+    value: &mut Value,
+    visit: &mut Visit<'_>,
+) -> Result<(), Failure> {
+    match value {
+        Value::Message(part) => for_each_visible_text(part, visit)?,
+        Value::List(items) => {
+            for item in items {
+                visit_value(row, item, visit)?;
+            }
+        }
+        Value::Map(entries) => {
+            let mut entries: Vec<_> = entries.iter_mut().collect();
+            entries.sort_unstable_by_key(|(name, _)| *name);
+            for (name, value) in entries {
+                let of_name = row.map(|(field, _)| (field, Label));
+                visit_text(of_name, name.as_str().unwrap_or_default(), visit)?;
+                visit_value(row, value, visit)?;
+            }
+        }
+        Value::String(text) => {
+            if let Some(replacement) = visit_text(row, text, visit)? {
+                *text = replacement;
+            }
+        }
+        // An app's own data counts if it is text, such as JSON.
+        Value::Bytes(data) if row.is_some() => {
+            visit_text(row, std::str::from_utf8(data).unwrap_or_default(), visit)?;
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+fn visit_text(
+    row: Option<(&'static str, TextClass)>,
+    text: &str,
+    visit: &mut Visit<'_>,
+) -> Result<Option<String>, Failure> {
+    match row {
+        Some((field, class)) if !text.is_empty() => visit(VisibleText { field, class, text }),
+        _ => Ok(None),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,185 @@
+//! Filters reject, mask and report all text that other users see. They apply to a whole cluster, so
+//! the test has its own. `backup.rs` and `standby.rs` test that they stay.
+
+use std::fmt::Debug;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use carillon_client::proto::filter::{Action, Pattern};
+use carillon_client::proto::{self as v1, attachment};
+use carillon_client::{Api, BackendClient, Client, ClientError, Credentials, Range, text};
+use carillon_tests::eventually;
+use carillon_tests::harness::{Cluster, ClusterOptions};
+
+use crate::notifications::figures;
+use crate::tiers::api;
+
+const GROUP: &str = "team";
+/// Time limit until all nodes apply a change, and until a report exists.
+const ARRIVE_LIMIT: Duration = Duration::from_secs(30);
+/// Number of words in the measurement.
+const MEASURED_WORDS: u64 = 10_000;
+
+fn word(word: &str, action: Action) -> v1::Filter {
+    v1::Filter {
+        pattern: Some(Pattern::Word(word.to_owned())),
+        action: action.into(),
+    }
+}
+
+fn moderator(addresses: &[String]) -> Result<BackendClient> {
+    Ok(BackendClient::new(addresses, Credentials::default())?)
+}
+
+/// Adds filters, and waits until each node matches `sample`.
+async fn add(cluster: &Cluster, filters: Vec<v1::Filter>, sample: &str) -> Result<()> {
+    let request = v1::UpdateFiltersRequest {
+        filters,
+        ..Default::default()
+    };
+    moderator(&cluster.client_addresses())?
+        .call(request)
+        .await?;
+    for address in cluster.client_addresses() {
+        let node = moderator(&[address])?;
+        eventually(ARRIVE_LIMIT, async || {
+            let request = v1::TestFiltersRequest {
+                text: sample.to_owned(),
+                filters: Vec::new(),
+            };
+            let tested = node.call(request).await?;
+            ensure!(!tested.matches.is_empty(), "{sample}: {tested:?}");
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+fn check_rejected<T: Debug>(what: &str, result: Result<T, ClientError>) -> Result<()> {
+    let reason = result.as_ref().err().and_then(ClientError::reason);
+    ensure!(reason == Some("REJECTED_BY_FILTER"), "{what}: {result:?}");
+    Ok(())
+}
+
+/// Adds a filter that [`check_kept`] expects.
+pub(super) async fn add_one(cluster: &Cluster) -> Result<()> {
+    add(cluster, vec![word("ass", Action::Reject)], "ass").await
+}
+
+/// Checks that a cluster applies the filter of its source, before any call has read it.
+pub(super) async fn check_kept(cluster: &Cluster) -> Result<()> {
+    let sent = api(cluster, "eve")?.send("@bob", text("ass")).await;
+    check_rejected("a message to the new cluster", sent)?;
+    let moderator = moderator(&cluster.client_addresses())?;
+    let filters = moderator.call(v1::GetFiltersRequest {}).await?.filters;
+    ensure!(filters == [word("ass", Action::Reject)], "{filters:?}");
+    Ok(())
+}
+
+fn picture(name: &str) -> v1::Content {
+    let media = v1::Media {
+        url: "https://files.example/1.png".to_owned(),
+        name: name.to_owned(),
+        ..Default::default()
+    };
+    let image = v1::Image {
+        media: Some(media),
+        ..Default::default()
+    };
+    v1::Content {
+        attachments: vec![v1::Attachment {
+            kind: Some(attachment::Kind::Image(Box::new(image))),
+            ..Default::default()
+        }],
+        ..Default::default()
+    }
+}
+
+fn named(name: &str) -> v1::UpdateProfileRequest {
+    v1::UpdateProfileRequest {
+        update: Some(v1::ProfileUpdate {
+            name: Some(name.to_owned()),
+            ..Default::default()
+        }),
+    }
+}
+
+async fn check_other_texts(eve: &Api) -> Result<()> {
+    let request = v1::AddContactRequest {
+        user_id: "bob".to_owned(),
+        message: "you ass".to_owned(),
+    };
+    check_rejected("a contact request", eve.call(request).await)?;
+    let created = eve.create_group(None, "ass", &["bob"]).await;
+    check_rejected("a group's name", created)?;
+    check_rejected("a user's name", eve.call(named("ass")).await)?;
+    let profile = eve.call(named("darn Eve")).await?.profile;
+    assert_eq!(profile.context("no profile")?.name, "**** Eve");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn filters_reject_mask_and_report_all_visible_text() -> Result<()> {
+    let options = ClusterOptions {
+        shards: 2,
+        ..ClusterOptions::default()
+    };
+    let cluster = Cluster::start(options).await?;
+    let rejected = ["ass", "привет", "赌博"].map(|one| word(one, Action::Reject));
+    let others = [word("darn", Action::Mask), word("casino", Action::Report)];
+    add(&cluster, [&rejected[..], &others[..]].concat(), "ass").await?;
+    let eve = api(&cluster, "eve")?;
+    eve.create_group(Some(GROUP.into()), GROUP, &["bob"])
+        .await?;
+    let phone = Client::builder(cluster.client_addresses())
+        .user("eve")
+        .device("phone")
+        .connect()
+        .await?;
+
+    for says in ["ＡＳＳ", "ПРИВЕТ", "去赌博吧"] {
+        check_rejected(says, eve.send(GROUP, text(says)).await)?;
+        check_rejected(says, phone.send(GROUP, text(says)).await)?;
+    }
+    check_rejected("a file's name", eve.send(GROUP, picture("ass.png")).await)?;
+    let class = phone.send(GROUP, text("class")).await?;
+    let edited = eve.edit_message(GROUP, class.seq, text("ass")).await;
+    check_rejected("an edit", edited)?;
+    phone.send(GROUP, picture("")).await?;
+    phone.send(GROUP, text("oh DARN it")).await?;
+    let reported = phone.send(GROUP, text("casino")).await?;
+    let page = eve.list_messages(GROUP, Range::after(0)).await?;
+    let said = page.messages.iter().filter_map(v1::Message::content);
+    let said: Vec<&str> = said.map(|content| content.text.as_str()).collect();
+    assert_eq!(said, ["class", "", "oh **** it", "casino"]);
+    check_other_texts(&eve).await?;
+    check_reports(&cluster, &eve, reported.seq).await?;
+    phone.close().await;
+    Ok(())
+}
+
+//REPORTS
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "a measurement: see docs/internals/measured-operations.md"]
+async fn send_with_many_filters_in_real_time() -> Result<()> {
+    // Words of 5 to 10 letters that begin in all ways, so that a text keeps the automaton busy.
+    let letters = |number: u64| -> String {
+        let hash = (number + 1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+        let letter = |place| char::from(b'a' + (hash / 26_u64.pow(place) % 26) as u8);
+        (0..5 + (number % 6) as u32).map(letter).collect()
+    };
+    let words = (0..MEASURED_WORDS).map(|number| word(&letters(number), Action::Reject));
+    let off = Cluster::start(figures::options()).await?;
+    let on = Cluster::start(figures::options()).await?;
+    add(&on, words.collect(), &letters(0)).await?;
+    for says in [
+        "Are we still meeting for lunch tomorrow? I can book a table for four.",
+        "Мы завтра обедаем вместе? Я могу заказать столик на четверых.",
+    ] {
+        println!("{says}");
+        figures::compare_sends((&off, &on), "the list of filters", says).await?;
+    }
+    Ok(())
+}
