@@ -42,6 +42,7 @@ pub struct GatewayMetrics {
     /// Room messages that newer ones replaced in a stream's queue.
     pub(super) skipped: Counter,
     pub(super) bytes_out: Counter,
+    pub(super) filter_reports_dropped: Counter,
     /// The outcomes of sends. They are looked up once, because they are counted for each message.
     sends_stored: Counter,
     sends_duplicate: Counter,
@@ -142,6 +143,7 @@ impl Default for GatewayMetrics {
             live_messages: Counter::default(),
             skipped: Counter::default(),
             bytes_out: Counter::default(),
+            filter_reports_dropped: Counter::default(),
             sends_stored: with_outcome("stored"),
             sends_duplicate: with_outcome("duplicate"),
             sends_rejected: with_outcome("rejected"),
@@ -196,6 +198,11 @@ impl GatewayMetrics {
             "room_messages_skipped",
             "Room messages left out of streams that were read too slowly",
             self.skipped.clone(),
+        );
+        registry.register(
+            "filter_reports_dropped",
+            "Reports of filters that were not created because the cluster was busy or unavailable",
+            self.filter_reports_dropped.clone(),
         );
         registry.register(
             "resyncs",

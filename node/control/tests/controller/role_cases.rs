@@ -2,12 +2,13 @@
 
 use carillon_control::controller::{Step, plan};
 use carillon_control::map::{
+    PublishFilters,
     CancelDemotion, CommitMerge, Demote, DemotionStep, FinishMerge, FinishSplit, MetaCommand,
     MetaReply, MetaState, NodeState, PlacementRule, PrepareMerge, Promote, PromotionMode,
     RecordRewind, SourceCheckpoint, SplitReason, Standby, StandbyStep, StartSplit, UpdateDemotion,
     UpdateStandby, apply_meta,
 };
-use carillon_core::records::{RoleEpoch, SourcePosition};
+use carillon_core::records::{FiltersRecord, RoleEpoch, SourcePosition};
 use carillon_core::{NodeId, ShardId, Slot, SlotRange, TimestampMs};
 
 use crate::cases::{AT, cluster, healthy, make_unreachable, set};
@@ -315,4 +316,19 @@ fn standby_deletes_segments_only_behind_its_position() {
     let (clearing, base) = (StandbyStep::Clearing { backup }, checkpoint(&[(1, 0)]));
     assert!(advances(&mut state, Some(clearing), Some(base)));
     assert_eq!(state.segments_referenced_through(now), None);
+}
+
+#[test]
+fn standby_lacks_filters_until_the_latest_are_published() {
+    let mut state = standby(&[(1, 0)]);
+    assert!(state.lacks_filters());
+    for (published, expected) in [(0, 0), (5, 5), (4, 5), (6, 6)] {
+        let filters = FiltersRecord {
+            version: published,
+            ..FiltersRecord::default()
+        };
+        assert!(accepts(&mut state, PublishFilters { filters }));
+        let version = state.filters.as_ref().map(|filters| filters.version);
+        assert_eq!((version, state.lacks_filters()), (Some(expected), false));
+    }
 }

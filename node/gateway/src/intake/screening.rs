@@ -42,7 +42,7 @@ impl Intake {
             })
     }
 
-    /// Whether no filter rejects or masks a short message for which nobody can wait.
+    /// Whether no filter rejects or masks a short message that cannot wait for the filters.
     pub(crate) fn allows_at_once<M: Message + Name>(&self, caller: &Caller, message: &M) -> bool {
         let is_unchanged = |matcher: &Matcher| {
             let message = decode(M::NAME, message.encode_to_vec().into());

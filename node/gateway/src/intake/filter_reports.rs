@@ -1,0 +1,117 @@
+//! Creates the reports that filters ask for, once the text is stored. No sender waits for that.
+//!
+//! Owner of the state: [`FilterReports`] has the queue. A node that fails loses it.
+
+use std::sync::Arc;
+
+use carillon_core::{ConversationId, Reply, Seq, UserId};
+use carillon_proto::v1;
+use carillon_proto::v1::filter::Pattern;
+use carillon_routing::operation::{CommandSink, OperationError, RequestContext};
+use futures_util::StreamExt as _;
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+use crate::intake::Intake;
+use crate::metrics::GatewayMetrics;
+
+/// Maximum number of reports that wait on a node. Further ones are dropped.
+const REPORTS_WAITING_MAX: usize = 1_024;
+/// Maximum number of reports that a node creates at the same time.
+const REPORTS_IN_FLIGHT_MAX: usize = 64;
+
+/// A stored text, and the position of its message if it has one.
+type Waiting = (Arc<Flagged>, Option<Seq>);
+
+/// The reports that wait on this node.
+pub(crate) struct FilterReports {
+    queue: mpsc::Sender<Waiting>,
+    /// [`Intake::create_reports`] takes it.
+    waiting: Mutex<Option<mpsc::Receiver<Waiting>>>,
+    metrics: Arc<GatewayMetrics>,
+}
+
+/// A text that a filter reports if its request succeeds.
+pub(crate) struct Flagged {
+    user: UserId,
+    conversation: Option<ConversationId>,
+    /// Names the filter and the field, and quotes the text.
+    comment: String,
+    queue: mpsc::Sender<Waiting>,
+    metrics: Arc<GatewayMetrics>,
+}
+
+impl FilterReports {
+    pub fn new(metrics: Arc<GatewayMetrics>) -> Self {
+        let (queue, waiting) = mpsc::channel(REPORTS_WAITING_MAX);
+        Self {
+            queue,
+            waiting: Mutex::new(Some(waiting)),
+            metrics,
+        }
+    }
+
+    pub(super) fn flag(
+        &self,
+        user: &UserId,
+        conversation: Option<&ConversationId>,
+        v1::ReviewText { field, text }: &v1::ReviewText,
+        filter: &v1::Filter,
+    ) -> Arc<Flagged> {
+        let pattern = match &filter.pattern {
+            Some(Pattern::Word(pattern) | Pattern::Domain(pattern)) => pattern.as_str(),
+            None => "",
+        };
+        Arc::new(Flagged {
+            user: user.clone(),
+            conversation: conversation.cloned(),
+            comment: format!("The filter {pattern:?} matches {field}: {text}"),
+            queue: self.queue.clone(),
+            metrics: self.metrics.clone(),
+        })
+    }
+}
+
+impl Flagged {
+    /// Reports the text, which is stored now. `seq` is that of its message, if it has one.
+    pub fn report(self: Arc<Self>, seq: Option<Seq>) {
+        if self.queue.try_send((self.clone(), seq)).is_err() {
+            self.metrics.filter_reports_dropped.inc();
+        }
+    }
+
+    /// A sink that reports a stored message, and then passes the reply on.
+    pub fn before(self: Arc<Self>, sink: Arc<dyn CommandSink>) -> Arc<dyn CommandSink> {
+        Arc::new(ReportingSink(self, sink))
+    }
+}
+
+struct ReportingSink(Arc<Flagged>, Arc<dyn CommandSink>);
+
+impl CommandSink for ReportingSink {
+    fn complete(&self, context: RequestContext, result: Result<Reply, OperationError>) {
+        if let Ok(Reply::Sent(sent)) = &result {
+            self.0.clone().report(Some(sent.seq));
+        }
+        self.1.complete(context, result);
+    }
+}
+
+impl Intake {
+    /// Creates the waiting reports, until the node stops.
+    pub(crate) async fn create_reports(&self) {
+        let Some(waiting) = self.reports.waiting.lock().take() else {
+            return;
+        };
+        let create = |(flagged, seq): Waiting| async move {
+            if let Err(error) = self.create_report(&flagged, seq).await {
+                tracing::debug!(%error, user = %flagged.user, "report of a filter dropped");
+                self.reports.metrics.filter_reports_dropped.inc();
+            }
+        };
+        let waiting = ReceiverStream::new(waiting);
+        waiting.for_each_concurrent(REPORTS_IN_FLIGHT_MAX, create).await;
+    }
+//CREATE
+}
