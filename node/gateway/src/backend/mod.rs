@@ -7,8 +7,10 @@
 mod dead_letters;
 mod filters;
 mod import;
+mod messages;
 mod moderation;
 mod push;
+mod reports;
 mod search_names;
 
 use std::collections::BTreeSet;
