@@ -17,6 +17,8 @@ use crate::tiers::api;
 const GROUP: &str = "team";
 /// Time limit until all nodes apply a change, and until a report exists.
 const ARRIVE_LIMIT: Duration = Duration::from_secs(30);
+/// Number of reports that filters create about one user in a day.
+const REPORTS_PER_DAY: usize = 20;
 /// Number of words in the measurement.
 const MEASURED_WORDS: u64 = 10_000;
 
@@ -159,7 +161,39 @@ async fn filters_reject_mask_and_report_all_visible_text() -> Result<()> {
     Ok(())
 }
 
-//REPORTS
+/// Checks the report of a message, and that further matches fill only the sender's budget.
+async fn check_reports(cluster: &Cluster, eve: &Api, seq: u64) -> Result<()> {
+    let moderator = moderator(&cluster.client_addresses())?;
+    let report = eventually(ARRIVE_LIMIT, async || {
+        let request = v1::ListReportsRequest::default();
+        let mut reports = moderator.call(request).await?.reports;
+        reports.pop().context("the queue has no report")
+    })
+    .await?;
+    let copy = report.messages.first().and_then(|one| one.message.as_ref());
+    let found = (report.reason(), &*report.user_id, copy.map(|one| one.seq));
+    ensure!(
+        found == (v1::ReportReason::Filter, "eve", Some(seq)),
+        "{report:?}"
+    );
+    for number in 0..REPORTS_PER_DAY + 5 {
+        eve.call(named(&format!("casino {number}"))).await?;
+        eve.send(GROUP, text("casino")).await?;
+    }
+    api(cluster, "bob")?.send(GROUP, text("casino")).await?;
+    eventually(ARRIVE_LIMIT, async || {
+        let request = v1::ListReportsRequest::default();
+        let reports = moderator.call(request).await?.reports;
+        let about = |user: &str| reports.iter().filter(|one| one.user_id == user).count();
+        let (of_eve, of_bob) = (about("eve"), about("bob"));
+        ensure!(
+            (2..=REPORTS_PER_DAY).contains(&of_eve) && of_bob == 1,
+            "{of_eve} reports about eve, {of_bob} about bob"
+        );
+        Ok(())
+    })
+    .await
+}
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a measurement: see docs/internals/measured-operations.md"]

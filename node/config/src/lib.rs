@@ -61,7 +61,9 @@ pub use crate::search::SearchConfig;
 pub use crate::security::{AuthConfig, ClientCertificate, TlsConfig};
 pub use crate::storage::{DiskConfig, LogConfig, StoreConfig};
 pub use crate::web::WebConfig;
-pub use crate::webhooks::{FailurePolicy, ReviewConfig, ReviewKind, WebhookEventKind, WebhooksConfig};
+pub use crate::webhooks::{
+    FailurePolicy, ReviewConfig, ReviewKind, WebhookEventKind, WebhooksConfig,
+};
 
 /// Maximum share of the disk for cached messages of the cold tier: one part in this many.
 const COLD_CACHE_PARTS: u64 = 32;

@@ -26,7 +26,7 @@ pub use self::batch::{
     offloaded, push_command, pushed_bytes,
 };
 pub use self::borrowed::{DeliverRef, SendMessageRef};
-pub use self::filters::SaveFilters;
+pub use self::filters::{SaveFilters, SpendFilterReportBudget};
 pub use self::groups::{
     AddMembers, ChangeGroup, ChangeSupport, CreateGroup, DeclineInvitation, JoinGroup,
     RejectJoinRequests, RemoveMembers, SetInviteCode,
@@ -234,6 +234,7 @@ commands! {
         21 AdvanceWebhooks() -> ();
         22 ChangeDeadLetter(event) -> ();
         86 SaveFilters(filters) -> ItemsAccepted;
+        87 SpendFilterReportBudget(spend) -> ();
         23 Offload(conversation) -> ();
         24 Rehydrate(conversation) -> ();
         25 Deliver() -> ();

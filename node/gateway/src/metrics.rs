@@ -201,7 +201,7 @@ impl GatewayMetrics {
         );
         registry.register(
             "filter_reports_dropped",
-            "Reports of filters that were not created because the cluster was busy or unavailable",
+            "Reports of filters that were dropped, because of the daily limit for their user or a failure",
             self.filter_reports_dropped.clone(),
         );
         registry.register(

@@ -4,7 +4,8 @@
 
 use carillon_crds::cluster::spec::Section;
 use carillon_crds::cluster::{
-    ColdTier, FailurePolicy, ImClusterSpec, Media, NodeConfig, Review, ReviewKind, WebhookEvent, Webhooks,
+    ColdTier, FailurePolicy, ImClusterSpec, Media, NodeConfig, Review, ReviewKind, WebhookEvent,
+    Webhooks,
 };
 use carillon_crds::quantity;
 use carillon_operator_plan::MemberName;

@@ -2,11 +2,10 @@
 
 use carillon_control::controller::{Step, plan};
 use carillon_control::map::{
-    PublishFilters,
     CancelDemotion, CommitMerge, Demote, DemotionStep, FinishMerge, FinishSplit, MetaCommand,
     MetaReply, MetaState, NodeState, PlacementRule, PrepareMerge, Promote, PromotionMode,
-    RecordRewind, SourceCheckpoint, SplitReason, Standby, StandbyStep, StartSplit, UpdateDemotion,
-    UpdateStandby, apply_meta,
+    PublishFilters, RecordRewind, SourceCheckpoint, SplitReason, Standby, StandbyStep, StartSplit,
+    UpdateDemotion, UpdateStandby, apply_meta,
 };
 use carillon_core::records::{FiltersRecord, RoleEpoch, SourcePosition};
 use carillon_core::{NodeId, ShardId, Slot, SlotRange, TimestampMs};

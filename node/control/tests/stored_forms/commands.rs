@@ -5,9 +5,10 @@ use carillon_control::map::{
     ClusterVersion, CommitMerge, CreateCluster, FinalizeUpgrade, FinishMerge, FinishMergeCancel,
     FinishMove, FinishMoveCancel, FinishRecovery, FinishSplit, JoinNode, JoinToken, MergeReason,
     MetaCommand, MetaCommandError, MetaReply, MetaStateUpdated, MoveId, MoveReason, MoveStarted,
-    NodeJoined, NodeState, PrepareMerge, Promote, PublishFilters, RecordRewind, RecoverShard, RemoveNode,
-    RestartVoterChange, RotateJoinToken, SetCanary, SetNodeState, SetPreferredLeaders, SplitReason,
-    StartMerge, StartMove, StartSplit, UpdateClusterSettings, UpdateNode, UpdateStandby, WithActor,
+    NodeJoined, NodeState, PrepareMerge, Promote, PublishFilters, RecordRewind, RecoverShard,
+    RemoveNode, RestartVoterChange, RotateJoinToken, SetCanary, SetNodeState, SetPreferredLeaders,
+    SplitReason, StartMerge, StartMove, StartSplit, UpdateClusterSettings, UpdateNode,
+    UpdateStandby, WithActor,
 };
 use carillon_control::map::{
     CancelDemotion, Demote, DemotionStep, PromotionMode, StandbyStep, UpdateDemotion,

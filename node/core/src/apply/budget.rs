@@ -6,11 +6,14 @@
 
 use super::members::distinct;
 use super::{Apply, ApplyContext, count};
-use crate::command::{CountInvitations, SpendContactBudget, SpendReportBudget, SpendUploadBudget};
+use crate::command::{
+    CountInvitations, SpendContactBudget, SpendFilterReportBudget, SpendReportBudget,
+    SpendUploadBudget,
+};
 use crate::consent::{BUDGET_PERIOD_MS, RECENT_GROUPS_MAX, is_recent, repeat_period_end};
 use crate::error::CommandError;
 use crate::ids::{ConversationId, TimestampMs};
-use crate::keys::UserKeys;
+use crate::keys::{Key, UserKeys};
 use crate::records::{
     BudgetRecord, ContactedRecord, RecentGroup, ReportBudgetRecord, UploadBudgetRecord,
 };
@@ -55,6 +58,24 @@ impl Apply for SpendUploadBudget {
 impl Apply for SpendReportBudget {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         let key = UserKeys::new(&self.user).report_budget();
+        self.spend(view, cx, key)
+    }
+}
+
+impl Apply for SpendFilterReportBudget {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let key = UserKeys::new(&self.spend.user).filter_report_budget();
+        self.spend.spend(view, cx, key)
+    }
+}
+
+impl SpendReportBudget {
+    fn spend(
+        self,
+        view: &mut impl View,
+        cx: &mut ApplyContext<'_>,
+        key: Key<ReportBudgetRecord>,
+    ) -> Result<(), CommandError> {
         let last_request = (self.request_id, *self.subject);
         let (since, spent) = match key
             .get(view)

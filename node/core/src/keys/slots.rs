@@ -8,8 +8,8 @@ use crate::ids::{MessageId, Seq, Slot, TimestampMs, UserId};
 use crate::notifications::{Due, Job, Priority};
 use crate::push::TokenHash;
 use crate::records::{
-    DeadLetterRecord, FiltersRecord, ReportRecord, ReportedMessageRecord, ReporterRecord, RoleRecord, SourceShard,
-    StatementRecord, TokenOwners, WebhookRecord,
+    DeadLetterRecord, FiltersRecord, ReportRecord, ReportedMessageRecord, ReporterRecord,
+    RoleRecord, SourceShard, StatementRecord, TokenOwners, WebhookRecord,
 };
 use crate::reports::{ReportId, ReportState};
 use crate::timers::Timer;

@@ -128,6 +128,7 @@ fn user_keys_keep_their_stored_bytes() {
     );
     check(&keys.settings(), 42, "al\0");
     check(&keys.budget(), 46, "al\0");
+    check(&keys.filter_report_budget(), 81, "al\0");
     check(&keys.contacted().key(&bo), 47, "al\0bo");
     check(&keys.blockers().key(&bo), 48, "al\0bo");
     check(&keys.blocked(), 49, "al\0");

@@ -82,6 +82,8 @@ crate::kinds! {
     BLOCKED = 49: blocked() -> Key<BlockedUsers>, erase: Delete;
     /// The budget of reports.
     REPORT_BUDGET = 78: report_budget() -> Key<ReportBudgetRecord>, erase: Delete;
+    /// The budget of reports that filters create about the user.
+    FILTER_REPORT_BUDGET = 81: filter_report_budget() -> Key<ReportBudgetRecord>, erase: Delete;
     /// The budget of uploads.
     UPLOAD_BUDGET = 50: upload_budget() -> Key<UploadBudgetRecord>, erase: Delete;
     /// The devices that have a push target.

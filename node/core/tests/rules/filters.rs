@@ -1,11 +1,12 @@
-//! Changes of the filters.
+//! Changes of the filters, and the budget of their reports.
 
 use carillon_core::Reply;
-use carillon_core::command::SaveFilters;
+use carillon_core::command::{SaveFilters, SpendFilterReportBudget, SpendReportBudget};
 use carillon_core::records::FiltersRecord;
 use carillon_core::reply::ItemsAccepted;
+use carillon_core::reports::ReportSubject;
 
-use crate::chat::Chat;
+use crate::chat::{Chat, user};
 
 #[test]
 fn change_of_filters_never_overwrites_an_unread_one() {
@@ -25,4 +26,21 @@ fn change_of_filters_never_overwrites_an_unread_one() {
         let expected: Reply = ItemsAccepted { accepted }.into();
         assert_eq!(reply, expected, "{why}");
     }
+}
+
+#[test]
+fn reports_of_filters_have_their_own_budget() {
+    let mut chat = Chat::new();
+    let spend = |request_id: &str| SpendReportBudget {
+        user: user("eve"),
+        request_id: request_id.parse().expect("a valid id"),
+        subject: Box::new(ReportSubject::User(user("eve"))),
+        reports_per_day: 1,
+    };
+    for (request_id, is_allowed) in [("a", true), ("a", true), ("b", false)] {
+        let spend = spend(request_id);
+        let reply = chat.apply(SpendFilterReportBudget { spend }).reply;
+        assert_eq!(reply == Reply::Done, is_allowed, "{request_id}: {reply:?}");
+    }
+    assert_eq!(chat.apply(spend("c")).reply, Reply::Done);
 }

@@ -360,6 +360,14 @@ fn shard_commands() -> Vec<Command> {
             },
             change: DeadLetterChange::Remove,
         }),
+        Command::from(SpendFilterReportBudget {
+            spend: SpendReportBudget {
+                user: id("ann"),
+                request_id: id("r1"),
+                subject: Box::new(carillon_core::reports::ReportSubject::User(id("bob"))),
+                reports_per_day: 300,
+            },
+        }),
         Command::from(SaveFilters {
             replaces: 300,
             filters: FiltersRecord {

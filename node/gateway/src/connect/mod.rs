@@ -439,7 +439,10 @@ impl Reader {
                 if self
                     .ephemeral_events
                     .acquire(EPHEMERAL_EVENT_RATE, self.heard_at)
-                    && self.streams.intake.allows_event(self.session.caller(), &event)
+                    && self
+                        .streams
+                        .intake
+                        .allows_event(self.session.caller(), &event)
                 {
                     self.streams
                         .live

@@ -4,18 +4,24 @@
 
 use std::sync::Arc;
 
-use carillon_core::{ConversationId, Reply, Seq, UserId};
+use carillon_base::error::Failure;
+use carillon_core::command::{CreateReport, SpendFilterReportBudget, SpendReportBudget};
+use carillon_core::reports::{ReportComment, ReportReason, ReportSubject, Statement};
+use carillon_core::{ConversationId, Reply, RequestId, Seq, UserId};
 use carillon_proto::v1;
 use carillon_proto::v1::filter::Pattern;
 use carillon_routing::operation::{CommandSink, OperationError, RequestContext};
 use futures_util::StreamExt as _;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::intake::Intake;
 use crate::metrics::GatewayMetrics;
 
+/// Maximum number of reports that filters create about one user in a day.
+const REPORTS_PER_DAY: u32 = 20;
 /// Maximum number of reports that wait on a node. Further ones are dropped.
 const REPORTS_WAITING_MAX: usize = 1_024;
 /// Maximum number of reports that a node creates at the same time.
@@ -37,7 +43,7 @@ pub(crate) struct Flagged {
     user: UserId,
     conversation: Option<ConversationId>,
     /// Names the filter and the field, and quotes the text.
-    comment: String,
+    comment: ReportComment,
     queue: mpsc::Sender<Waiting>,
     metrics: Arc<GatewayMetrics>,
 }
@@ -63,10 +69,11 @@ impl FilterReports {
             Some(Pattern::Word(pattern) | Pattern::Domain(pattern)) => pattern.as_str(),
             None => "",
         };
+        let comment = format!("The filter {pattern:?} matches {field}: {text}");
         Arc::new(Flagged {
             user: user.clone(),
             conversation: conversation.cloned(),
-            comment: format!("The filter {pattern:?} matches {field}: {text}"),
+            comment: ReportComment::cut(&comment),
             queue: self.queue.clone(),
             metrics: self.metrics.clone(),
         })
@@ -101,7 +108,8 @@ impl CommandSink for ReportingSink {
 impl Intake {
     /// Creates the waiting reports, until the node stops.
     pub(crate) async fn create_reports(&self) {
-        let Some(waiting) = self.reports.waiting.lock().take() else {
+        let waiting = self.reports.waiting.lock().take();
+        let Some(waiting) = waiting else {
             return;
         };
         let create = |(flagged, seq): Waiting| async move {
@@ -111,7 +119,42 @@ impl Intake {
             }
         };
         let waiting = ReceiverStream::new(waiting);
-        waiting.for_each_concurrent(REPORTS_IN_FLIGHT_MAX, create).await;
+        waiting
+            .for_each_concurrent(REPORTS_IN_FLIGHT_MAX, create)
+            .await;
     }
-//CREATE
+
+    async fn create_report(&self, flagged: &Flagged, seq: Option<Seq>) -> Result<(), Failure> {
+        let (limits, user) = (&self.admission.limits, &flagged.user);
+        let deadline = Instant::now() + limits.op_timeout;
+        let subject = Box::new(match &flagged.conversation {
+            Some(conversation) => ReportSubject::Messages {
+                conversation: conversation.clone(),
+                user: user.clone(),
+                seqs: seq.into_iter().collect(),
+            },
+            None => ReportSubject::User(user.clone()),
+        });
+        let spend = SpendReportBudget {
+            user: user.clone(),
+            // A repeated subject counts, too: each new profile would get a new report.
+            request_id: RequestId::parse(format!("{:016x}", rand::random::<u64>()))?,
+            subject: subject.clone(),
+            reports_per_day: REPORTS_PER_DAY,
+        };
+        let spend = SpendFilterReportBudget { spend };
+        self.shards.execute(&spend, deadline).await?;
+        let command = CreateReport {
+            subject,
+            reporter: None,
+            statement: Box::new(Statement {
+                reason: ReportReason::Filter,
+                comment: flagged.comment.clone(),
+                unverified_texts: Vec::new(),
+            }),
+            profile: None,
+            has_webhook: limits.reports.has_webhook,
+        };
+        self.shards.create_report(command, deadline).await
+    }
 }

@@ -3,13 +3,13 @@
 use bytes::Bytes;
 use carillon_base::error::{Failure, Reason};
 use carillon_config::ReviewKind;
-use carillon_core::{ConversationId, UserId};
+use carillon_core::UserId;
 use carillon_proto::v1;
 use carillon_webhooks::review::{Review, ReviewOutcome};
 use prost::Message as _;
 use prost_reflect::DynamicMessage;
 
-use crate::intake::visible_text::for_each_visible_text;
+use crate::intake::visible_text::{conversation_of, for_each_visible_text};
 use crate::intake::{Draft, Purpose};
 
 /// Asks the webhook about a checked draft. Returns the encoded content that replaces the draft's,
@@ -49,13 +49,9 @@ pub(super) async fn ask_about_texts(
     }
     let lines: Vec<&str> = texts.iter().map(|one| one.text.as_str()).collect();
     let lines = lines.join("\n");
-    let conversation = message.get_field_by_name("conversation_id");
-    let conversation = conversation.and_then(|id| id.as_str().map(ConversationId::copied));
+    let conversation = conversation_of(message).map(|id| id.to_string());
     let request = v1::ReviewRequest {
-        conversation_id: conversation
-            .and_then(Result::ok)
-            .map(|id| id.to_string())
-            .unwrap_or_default(),
+        conversation_id: conversation.unwrap_or_default(),
         sender_id: user.to_string(),
         content: Some(v1::Content::plain(lines.clone())),
         kind: to_proto(kind).into(),

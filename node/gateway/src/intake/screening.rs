@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use crate::admission::work::FILTERED_BYTES_FREE;
 use crate::intake::filter_reports::Flagged;
 use crate::intake::filters::Matcher;
-use crate::intake::visible_text::{VisibleText, for_each_visible_text, kind_of};
+use crate::intake::visible_text::{VisibleText, conversation_of, for_each_visible_text, kind_of};
 use crate::intake::{Actor, Draft, Intake, Purpose, content, is_exempt, reviews};
 
 /// What the filters have done with a message of the contract.
@@ -117,7 +117,7 @@ impl Intake {
         if let Some(webhook) = self.webhook.as_ref().filter(|hook| hook.covers(kind)) {
             reviews::ask_about_texts(webhook, actor.user, kind, &mut message).await?;
         }
-        let flagged = self.flag(actor, None, filtered);
+        let flagged = self.flag(actor, conversation_of(&message).as_ref(), filtered);
         Ok((message.encode_to_vec().into(), flagged))
     }
 

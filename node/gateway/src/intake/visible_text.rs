@@ -5,6 +5,7 @@
 
 use carillon_base::error::Failure;
 use carillon_config::ReviewKind;
+use carillon_core::ConversationId;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Value};
 
 use self::TextClass::{Label, Link, Prose};
@@ -74,6 +75,12 @@ pub(crate) fn kind_of(request: &str) -> Option<ReviewKind> {
         "UpdateProfileRequest" => ReviewKind::Profile,
         _ => return None,
     })
+}
+
+/// The conversation that a request names, if any.
+pub(super) fn conversation_of(request: &DynamicMessage) -> Option<ConversationId> {
+    let id = request.get_field_by_name("conversation_id")?;
+    ConversationId::copied(id.as_str()?).ok()
 }
 
 /// A text that other users see. It is not empty.

@@ -131,7 +131,8 @@ impl Filters {
         for _ in 0..UPDATE_ATTEMPTS_MAX {
             let (replaces, mut filters) = self.read(deadline).await?;
             let (known, change) = (filters.list.clone(), change.clone());
-            let (list, count) = blocking(move || FilterList::decode(known)?.changed(&change)).await?;
+            let (list, count) =
+                blocking(move || FilterList::decode(known)?.changed(&change)).await?;
             if list != filters.list || replaces != filters.version {
                 // With the time, no version repeats after a recovery has lost changes.
                 let version = (filters.version + 1).max(now().0.unsigned_abs());
@@ -204,7 +205,10 @@ impl Filters {
         let published = meta.filters.as_ref().map_or(0, |known| known.version);
         if published < filters.version || meta.lacks_filters() {
             let filters = filters.clone();
-            let reply = self.shards.router.meta(PublishFilters { filters }, deadline);
+            let reply = self
+                .shards
+                .router
+                .meta(PublishFilters { filters }, deadline);
             let reply = reply.await?;
             reply.map_err(|error| Failure::internal(error.to_string()))?;
         }

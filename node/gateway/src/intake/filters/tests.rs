@@ -1,9 +1,9 @@
 //! Tests of the matches of filters, and of changes of their list.
 
 use carillon_proto::v1::filter::{Action, Pattern};
+use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::SeedableRng as _;
 
 use super::*;
 use crate::intake::visible_text::TextClass;
@@ -44,7 +44,16 @@ fn check(matcher: &Matcher, matching: &[&str], passing: &[&str]) {
 
 #[test]
 fn words_match_whole_or_in_scripts_without_spaces() {
-    let words = ["ass", "привет", "赌博", "buy now", "Straße", "café", "바보", "バカ"];
+    let words = [
+        "ass",
+        "привет",
+        "赌博",
+        "buy now",
+        "Straße",
+        "café",
+        "바보",
+        "バカ",
+    ];
     let matcher = matcher(words.map(|one| word(one, Action::Reject)).to_vec());
     let matching = [
         "ass",

@@ -44,6 +44,9 @@ const NOT_VISIBLE: &[&str] = &[
     "Tags.tags",
     "UpdateContactRequest.nickname",
     "UserSettings.time_zone",
+    // Only moderators see them.
+    "CreateReportRequest.comment",
+    "UnverifiedText.text",
     // They select something, and are not stored.
     "DeleteReactionRequest.reaction",
     "GetMediaUrlsRequest.urls",
