@@ -64,6 +64,7 @@ nav:
       - Tasks:
           - backend/webhooks.md
           - backend/moderation.md
+          - backend/filters.md
           - backend/broadcasts.md
           - backend/import-history.md
           - backend/import-export.md

@@ -11,6 +11,7 @@ mod consent;
 mod contacts;
 mod conversation;
 mod devices;
+mod filters;
 mod inbox;
 mod invitations;
 mod joining;
@@ -37,6 +38,7 @@ pub use self::conversation::{
     MessageRecord, OutboxRecord, ReaderRecord,
 };
 pub use self::devices::DeviceRecord;
+pub use self::filters::{FILTERS_SLOT, FiltersRecord};
 pub use self::inbox::{
     ALL_TIMELINE_ONLY, ConversationPreferences, ConversationRow, CursorRecord, DRAFT_BYTES_MAX,
     Draft, DraftRecord, ExpiredRecord, InboxEntry, InboxRecord, SEQ_BLOCK, SKIP_STRIDES, SeqBlock,
@@ -94,6 +96,7 @@ records! {
     DraftRecord: "draft";
     EditRecord: "edit record";
     ExpiredRecord: "inbox expiry position";
+    FiltersRecord: "filters";
     InboxEntry: "inbox entry";
     InboxRecord: "inbox entry";
     InvitationRecord: "invitation";

@@ -8,8 +8,8 @@ use crate::ids::{MessageId, Seq, Slot, TimestampMs, UserId};
 use crate::notifications::{Due, Job, Priority};
 use crate::push::TokenHash;
 use crate::records::{
-    DeadLetterRecord, ReportRecord, ReportedMessageRecord, ReporterRecord, RoleRecord, SourceShard,
-    StatementRecord, TokenOwners, WebhookRecord,
+    DeadLetterRecord, FiltersRecord, ReportRecord, ReportedMessageRecord, ReporterRecord,
+    RoleRecord, SourceShard, StatementRecord, TokenOwners, WebhookRecord,
 };
 use crate::reports::{ReportId, ReportState};
 use crate::timers::Timer;
@@ -42,6 +42,8 @@ crate::kinds! {
     REPORT_SUBJECT = 76: reports_about(fingerprint: u64) -> Table<MessageId, ()>, erase: Keep;
     /// The reports whose webhook event is unsent.
     WEBHOOK_REPORT = 77: report_webhooks() -> Table<MessageId, WebhookRecord>, erase: Keep;
+    /// The filters of the cluster, in [`FILTERS_SLOT`](crate::records::FILTERS_SLOT).
+    FILTERS = 80: filters() -> Key<FiltersRecord>, erase: Keep;
     /// The jobs for notifications, earliest first. Those of a user's notifications are erased with
     /// them.
     JOB = 55: jobs(priority: Priority) -> Table<(TimestampMs, Job), ()>, erase: Keep;

@@ -129,6 +129,7 @@ fn user_keys_keep_their_stored_bytes() {
     );
     check(&keys.settings(), 42, "al\0");
     check(&keys.budget(), 46, "al\0");
+    check(&keys.filter_report_budget(), 81, "al\0");
     check(&keys.contacted().key(&bo), 47, "al\0bo");
     check(&keys.blockers().key(&bo), 48, "al\0bo");
     check(&keys.blocked(), 49, "al\0");
@@ -164,6 +165,7 @@ fn shard_keys_keep_their_stored_bytes() {
     }
     check(&keys.role(), 60, "");
     check(&keys.source_role(), 61, "");
+    check(&keys.filters(), 80, "");
     check(&keys.source_shard(), 62, "");
     check(&keys.staged(5).key(7_u64), 63, "\0\0\0\x05#\x07");
 }

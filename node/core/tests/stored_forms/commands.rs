@@ -13,7 +13,7 @@ use carillon_core::ids::{
 use carillon_core::merge::MergeId;
 use carillon_core::offloading::MessageRangeValue;
 use carillon_core::records::{
-    BlockerRecord, ConversationKind, Draft, LastMessage, RoleEpoch, SourcePosition,
+    BlockerRecord, ConversationKind, Draft, FiltersRecord, LastMessage, RoleEpoch, SourcePosition,
 };
 use carillon_core::settings::{GroupChange, GroupSize};
 use carillon_core::support::SupportChange;
@@ -360,6 +360,21 @@ fn shard_commands() -> Vec<Command> {
                 seq: 300,
             },
             change: DeadLetterChange::Remove,
+        }),
+        Command::from(SpendFilterReportBudget {
+            spend: SpendReportBudget {
+                user: id("ann"),
+                request_id: id("r1"),
+                subject: Box::new(carillon_core::reports::ReportSubject::User(id("bob"))),
+                reports_per_day: 300,
+            },
+        }),
+        Command::from(SaveFilters {
+            replaces: 300,
+            filters: FiltersRecord {
+                version: 301,
+                list: "hi".into(),
+            },
         }),
         Command::from(Offload {
             conversation: id("team"),
