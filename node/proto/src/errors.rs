@@ -150,6 +150,9 @@ reasons! {
         RecipientBlocked = "RECIPIENT_BLOCKED": FailedPrecondition,
             Once("the caller has unblocked them"),
             "the caller has blocked the recipient";
+        SlowMode = "SLOW_MODE": FailedPrecondition, Once("`until_ms` has passed"),
+            "the caller's last message in a group with [slow mode](../chat/groups.md#slow-mode) is \
+             too recent (`until_ms`)";
         RetryTooOld = "RETRY_TOO_OLD": FailedPrecondition, No,
             "the message was first sent so long ago that the cluster may no longer recognise it \
              ([retries](../chat/sending.md)): look for it in the conversation";

@@ -49,6 +49,8 @@ pub const MEMBERS_CHANGED_MAX: usize = 500;
 pub const MUTE_SECONDS_MAX: u32 = 10 * 365 * 24 * 60 * 60;
 /// Maximum time for which a user may be banned, in seconds: ten years. A ban may also have no end.
 pub const BAN_SECONDS_MAX: u32 = MUTE_SECONDS_MAX;
+/// Maximum time between two messages of a member in slow mode, in seconds: six hours.
+pub const SLOW_MODE_SECONDS_MAX: u32 = 6 * 60 * 60;
 /// Maximum time that a `Sync` call waits, in milliseconds.
 pub const SYNC_WAIT_MS_MAX: u32 = 30_000;
 /// Maximum number of users in a presence query.
