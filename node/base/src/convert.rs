@@ -13,6 +13,7 @@ use carillon_core::records::{
 use carillon_core::reply::ConversationSummary;
 use carillon_core::settings::{GroupPermission, HistoryVisibility, JoinRule, Role};
 use carillon_core::support::SupportState;
+use carillon_core::system_message::lacks_actor;
 use carillon_core::user_settings::{NotificationLevel, NotificationSetting, UserSettings};
 use carillon_core::users::Account;
 use carillon_core::{ClientMessageId, ConversationId, ReadView, Seq, TimestampMs, UserId, read};
@@ -289,7 +290,11 @@ pub fn message(conversation: &ConversationId, seq: Seq, record: MessageRecord) -
     v1::Message {
         conversation_id: conversation.as_str().to_owned(),
         seq: seq.0,
-        sender_id: record.sender.as_str().to_owned(),
+        sender_id: if !record.countable && lacks_actor(&record.content) {
+            String::new()
+        } else {
+            record.sender.as_str().to_owned()
+        },
         client_message_id: record
             .client_message_id
             .as_ref()
@@ -446,6 +451,9 @@ pub fn conversation(summary: &ConversationSummary) -> v1::Conversation {
         .into(),
         retention_days: summary.rules.retention.days,
         retention_entries: summary.rules.retention.entries,
+        slow_mode_s: summary.rules.slow_mode_s,
+        mention_all_permission: group_permission(summary.rules.mention_all_permission).into(),
+        list_members_permission: group_permission(summary.rules.list_members_permission).into(),
         first_seq: summary.trimmed_through.next().0,
         join_requests: summary.join_requests,
         // Only the leader knows this number.

@@ -297,6 +297,10 @@ impl From<CommandError> for Failure {
                 full("attributes_bytes_max", max).with("actual", actual)
             }
             CommandError::Muted { until } => of(Reason::Muted).with("until_ms", until),
+            CommandError::SlowMode { until } => of(Reason::SlowMode).with("until_ms", until),
+            CommandError::UserRemoved { user } => {
+                of(Reason::InsufficientRole).with("user_id", user)
+            }
             CommandError::UserNotAMember => of(Reason::UserNotAMember),
             CommandError::OwnerRequired => of(Reason::OwnerRequired),
             CommandError::MessageNotFound => of(Reason::MessageNotFound),

@@ -9,6 +9,7 @@
 //! - [`error`]: errors for clients. [`limits`]: the limits of the client contract.
 //!   [`pages`]: page sizes and page tokens. [`overload`]: load shedding.
 //! - [`convert`]: core records as messages of the API. [`uploads`]: the files that a message names.
+//!   [`concealment`]: system messages for readers who may not see the members.
 //! - [`http`](crate::http): binds ports. [`listen`]: accepts connections. [`connections`]: limits
 //!   their number. `credit`: limits floods on them. [`cork`]: batches their writes.
 //! - [`security`]: certificates, tokens and API keys.
@@ -18,6 +19,7 @@
 
 pub mod cgroup;
 pub mod clock;
+pub mod concealment;
 pub mod connections;
 pub mod convert;
 pub mod cork;

@@ -25,8 +25,8 @@ pub use self::batch::{
 };
 pub use self::borrowed::{DeliverRef, SendMessageRef};
 pub use self::groups::{
-    AddMembers, ChangeGroup, ChangeSupport, CreateGroup, DeclineInvitation, JoinGroup,
-    RejectJoinRequests, RemoveMembers, SetInviteCode,
+    AddMembers, ChangeGroup, ChangeSupport, CreateGroup, DeclineInvitation, EndGrants, JoinGroup,
+    ModerateGroup, RejectJoinRequests, RemoveMembers, SetInviteCode,
 };
 pub use self::messages::{
     AnnotateMessage, ChangeMessage, EraseMessage, HideMessages, ImportMessage, SendMessage,
@@ -248,6 +248,8 @@ commands! {
         52 UpdateBlocker(user) -> ();
         53 CountInvitations(user) -> ();
         54 DeclineInvitation(conversation) -> ();
+        88 EndGrants(conversation) -> ();
+        89 ModerateGroup(conversation) -> GroupChanged;
         55 EraseConsentRecords(owner) -> ();
         56 SpendUploadBudget(user) -> ();
         57 RewindInbox(user) -> ();

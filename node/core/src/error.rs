@@ -67,6 +67,20 @@ pub enum CommandError {
         /// When the mute ends.
         until: TimestampMs,
     },
+    /// The group is in slow mode, and the caller's last message is too recent.
+    #[error("the group is in slow mode; send the message again when the pause ends")]
+    #[codec(tag = 73)]
+    SlowMode {
+        /// When the pause ends.
+        until: TimestampMs,
+    },
+    /// An ordinary member tried to add a user who was removed.
+    #[error("{user} was removed from the group; ask its owner or an admin to add them")]
+    #[codec(tag = 74)]
+    UserRemoved {
+        /// The user.
+        user: UserId,
+    },
     /// The user whom the change affects is not a member of the group.
     #[error("the user is not a member of the group; add them first")]
     #[codec(tag = 11)]

@@ -10,8 +10,16 @@ pub enum Action {
     Participate,
     /// Send a message.
     Send,
+    /// Send a message that mentions all members.
+    MentionAll,
+    /// Send messages without the pauses of slow mode.
+    SkipSlowMode,
+    /// See who the members are.
+    ListMembers,
     /// Add members.
     Add,
+    /// Add a user who was removed.
+    AddRemoved,
     /// Remove another member who has this role.
     Remove(Role),
     /// Mute or unmute a member who has this role.
@@ -35,13 +43,21 @@ pub fn allows(role: Role, action: Action, rules: GroupRules) -> bool {
     match action {
         Action::Participate => true,
         Action::Send => is_permitted(rules.send_permission),
-        Action::Add => is_permitted(rules.add_members_permission),
+        Action::MentionAll => is_permitted(rules.mention_all_permission),
+        Action::ListMembers => is_permitted(rules.list_members_permission),
+        // The reply to an addition tells who is a member already.
+        Action::Add => {
+            is_permitted(rules.add_members_permission)
+                && is_permitted(rules.list_members_permission)
+        }
         Action::Remove(of) | Action::Mute(of) | Action::DeleteMessage(of) => match of {
             Role::Member => is_admin,
             Role::Admin => role == Role::Owner,
             Role::Owner => false,
         },
-        Action::Pin | Action::ChangeSettings => is_admin,
+        Action::SkipSlowMode | Action::AddRemoved | Action::Pin | Action::ChangeSettings => {
+            is_admin
+        }
         Action::ChangeRoles | Action::DeleteGroup => role == Role::Owner,
     }
 }

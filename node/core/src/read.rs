@@ -15,6 +15,7 @@ mod dead_letters;
 mod devices;
 mod erasure;
 mod feed;
+mod group_rules;
 mod invitations;
 mod jobs;
 mod joining;
@@ -47,7 +48,8 @@ pub use self::dead_letters::dead_letters;
 pub use self::devices::devices;
 pub use self::erasure::record_owners;
 pub use self::feed::{FeedPage, FeedQuery, feed};
-pub use self::invitations::{invitations, invite_code, offer};
+pub use self::group_rules::{hides_members, hides_members_from};
+pub use self::invitations::{grantors, invitations, invite_code, offer};
 pub use self::jobs::{DueJobs, JobPlan, due_jobs, job_plan};
 pub use self::joining::join_requests;
 pub use self::large::{

@@ -33,7 +33,7 @@ pub use self::contacts::{ContactRecord, Relation, Side};
 pub use self::conversation::{
     ChangedMessage, ConversationHead, ConversationInfo, ConversationKind, DedupRecord, Deletion,
     EDITS_MAX, EditRecord, Expires, LastMessage, MemberRecord, MembershipPeriod, MessageChanges,
-    MessageRecord, OutboxRecord, ReaderRecord,
+    MessageRecord, OutboxRecord, OwnerRecord, ReaderRecord,
 };
 pub use self::devices::DeviceRecord;
 pub use self::inbox::{
@@ -41,7 +41,9 @@ pub use self::inbox::{
     Draft, DraftRecord, ExpiredRecord, InboxEntry, InboxRecord, SEQ_BLOCK, SKIP_STRIDES, SeqBlock,
     Skips,
 };
-pub use self::invitations::{DepartureRecord, InvitationRecord, Offer, RecentInviter};
+pub use self::invitations::{
+    DepartureRecord, InvitationRecord, InviteCodeRecord, Offer, RecentInviter,
+};
 pub use self::joining::JoinRecord;
 pub use self::notifications::{Attempt, MembersMarker, NotificationRecord, TargetProgress};
 pub use self::offloading::OffloadedRangeRecord;
@@ -93,6 +95,7 @@ records! {
     InboxEntry: "inbox entry";
     InboxRecord: "inbox entry";
     InvitationRecord: "invitation";
+    InviteCodeRecord: "invite code";
     JoinRecord: "join request";
     MemberRecord: "member", plain: true;
     MembersMarker: "members marker";
@@ -102,6 +105,7 @@ records! {
     OffloadedRangeRecord: "offloaded range", plain: true;
     OutboxRecord: "outbox marker", plain: true;
     OwnReactions: "own reactions";
+    OwnerRecord: "owner";
     PushDevices: "devices with push targets";
     PushTargetRecord: "push target";
     ReaderRecord: "reader", plain: true;

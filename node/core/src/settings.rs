@@ -124,6 +124,15 @@ pub struct GroupRules {
     pub join_rule: JoinRule,
     /// The retention of entries.
     pub retention: Retention,
+    /// The time that an ordinary member waits between two messages, in seconds; 0: none.
+    #[codec(default)]
+    pub slow_mode_s: u32,
+    /// The members who may mention all members.
+    #[codec(default)]
+    pub mention_all_permission: GroupPermission,
+    /// The members who may see who the members are.
+    #[codec(default)]
+    pub list_members_permission: GroupPermission,
 }
 
 impl Default for GroupRules {
@@ -135,6 +144,9 @@ impl Default for GroupRules {
             large_group_threshold: LARGE_GROUP_THRESHOLD,
             join_rule: JoinRule::default(),
             retention: Retention::default(),
+            slow_mode_s: 0,
+            mention_all_permission: GroupPermission::default(),
+            list_members_permission: GroupPermission::default(),
         }
     }
 }
@@ -175,6 +187,12 @@ pub struct SettingsChange {
     pub retention_days: Option<u32>,
     /// The maximum number of entries; 0: unlimited.
     pub retention_entries: Option<u32>,
+    /// The time that an ordinary member waits between two messages, in seconds; 0: none.
+    pub slow_mode_s: Option<u32>,
+    /// The members who may mention all members.
+    pub mention_all_permission: Option<GroupPermission>,
+    /// The members who may see who the members are.
+    pub list_members_permission: Option<GroupPermission>,
 }
 
 impl SettingsChange {
@@ -215,6 +233,13 @@ impl SettingsChange {
             retention_entries: self
                 .retention_entries
                 .filter(|new| *new != rules.retention.entries),
+            slow_mode_s: self.slow_mode_s.filter(|new| *new != rules.slow_mode_s),
+            mention_all_permission: self
+                .mention_all_permission
+                .filter(|new| *new != rules.mention_all_permission),
+            list_members_permission: self
+                .list_members_permission
+                .filter(|new| *new != rules.list_members_permission),
         }
     }
 
@@ -253,6 +278,15 @@ impl SettingsChange {
             &mut rules.retention.entries,
             self.retention_entries.as_ref(),
         );
+        set(&mut rules.slow_mode_s, self.slow_mode_s.as_ref());
+        set(
+            &mut rules.mention_all_permission,
+            self.mention_all_permission.as_ref(),
+        );
+        set(
+            &mut rules.list_members_permission,
+            self.list_members_permission.as_ref(),
+        );
     }
 }
 
@@ -279,6 +313,33 @@ pub enum GroupChange {
         /// repeating the command changes nothing.
         until: Option<TimestampMs>,
     },
+    /// Removes all members and deletes the group permanently.
+    #[codec(tag = 4)]
+    Delete,
+}
+
+/// What the application's moderators do in a group, as no user.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub enum GroupModeration {
+    /// Removes a user.
+    #[codec(tag = 1)]
+    Remove {
+        /// The user.
+        member: UserId,
+        /// As in [`crate::command::RemoveMembers`].
+        banned_until: Option<TimestampMs>,
+    },
+    /// Mutes or unmutes a user.
+    #[codec(tag = 2)]
+    Mute {
+        /// The user.
+        member: UserId,
+        /// As in [`GroupChange::Mute`].
+        until: Option<TimestampMs>,
+    },
+    /// Makes a member the owner. The former owner becomes an admin.
+    #[codec(tag = 3)]
+    NewOwner(UserId),
     /// Removes all members and deletes the group permanently.
     #[codec(tag = 4)]
     Delete,

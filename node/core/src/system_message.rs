@@ -44,6 +44,8 @@ const INVITATIONS_ENDED: u8 = 19;
 
 /// The wire type of a field that is a message.
 const LENGTH_DELIMITED: u64 = 2;
+/// The first byte of `actor_id`, which is the first field of each change that has one.
+const ACTOR: u8 = 0x0a;
 
 /// The parts of a system message that the core has written.
 struct Parts<'a> {
@@ -78,6 +80,49 @@ pub fn is_unlisted(content: &[u8], size: GroupSize) -> bool {
         ) => size == GroupSize::Large,
         _ => false,
     }
+}
+
+/// Whether the system message tells who is or wants to be a member. Those about the owner and the
+/// admins do not count.
+pub fn names_members(content: &[u8]) -> bool {
+    matches!(
+        Parts::of(content).map(|system_message| system_message.change),
+        Some(
+            CREATED
+                | MEMBERS_ADDED
+                | MEMBERS_REMOVED
+                | MUTED
+                | JOIN_REQUESTED
+                | MEMBERS_INVITED
+                | INVITATIONS_ENDED
+        )
+    )
+}
+
+/// Whether the system message is about a change of a group that no user has made.
+pub fn lacks_actor(content: &[u8]) -> bool {
+    Parts::of(content).is_some_and(|Parts { change, body, .. }| {
+        let may_lack = [
+            MEMBERS_REMOVED,
+            ROLE_CHANGED,
+            MUTED,
+            DELETED,
+            INVITATIONS_ENDED,
+        ];
+        may_lack.contains(&change) && body.first() != Some(&ACTOR)
+    })
+}
+
+/// The same system message without its `actor_id`.
+pub(crate) fn without_actor(content: &Bytes) -> Bytes {
+    let rebuilt = Parts::of(content).and_then(|Parts { change, body, size }| {
+        let mut reader = Reader::borrowed("system message", body.strip_prefix(&[ACTOR])?);
+        let length = reader.count().ok()?;
+        reader.take(length).ok()?;
+        let rest = &body[body.len() - reader.remaining()..];
+        Some(with_size(&encoded_content(change, rest), size))
+    });
+    rebuilt.unwrap_or_else(|| content.clone())
 }
 
 /// Whether the content is a system message about trimmed entries.
@@ -148,9 +193,13 @@ fn named(body: &[u8]) -> Vec<UserId> {
 
 /// `SystemMessage { <change>: <body> }`.
 fn content(change: u8, body: impl Message) -> Bytes {
+    encoded_content(change, &body.encode_to_vec())
+}
+
+fn encoded_content(change: u8, body: &[u8]) -> Bytes {
     let mut out = BytesMut::new();
     put_varint(&mut out, u64::from(change) << 3 | LENGTH_DELIMITED);
-    put_bytes(&mut out, &body.encode_to_vec());
+    put_bytes(&mut out, body);
     out.freeze()
 }
 
@@ -211,11 +260,14 @@ pub fn updated(actor: &UserId, change: &SettingsChange) -> Bytes {
         add_members_permission: change.add_members_permission.map_or(0, |new| new as u32),
         history_visibility: change.history_visibility.map_or(0, |new| new as u32),
         join_rule: change.join_rule.map_or(0, |new| new as u32),
+        mention_all_permission: change.mention_all_permission.map_or(0, |new| new as u32),
+        list_members_permission: change.list_members_permission.map_or(0, |new| new as u32),
     };
     let limits = GroupLimits {
         large_group_threshold: change.large_group_threshold.map(u64::from),
         retention_days: change.retention_days.map(u64::from),
         retention_entries: change.retention_entries.map(u64::from),
+        slow_mode_s: change.slow_mode_s.map(u64::from),
     };
     let body = Updated {
         actor_id: actor.to_string(),
@@ -392,6 +444,7 @@ mod tests {
             join_rule: Some(JoinRule::Public),
             retention_days: Some(0),
             retention_entries: Some(5),
+            ..SettingsChange::default()
         };
         let wire = with_size(&updated(&user("al"), &change), Some(GroupSize::Small));
         let expected: [&[u8]; 5] = [
@@ -466,6 +519,18 @@ mod tests {
             affected_users(b"not a system message"),
             AffectedUsers::Nobody
         );
+    }
+
+    #[test]
+    fn system_message_without_actor_keeps_its_other_fields() {
+        let (al, bo) = (user("al"), user("bo"));
+        let removed = members_removed(&al, std::slice::from_ref(&bo), None);
+        let removed = with_size(&removed, Some(GroupSize::Small));
+        let wire = without_actor(&removed);
+        assert_eq!(wire[..], *b"\x1a\x04\x12\x02bo\x60\x01");
+        assert!(lacks_actor(&wire) && !lacks_actor(&removed));
+        assert_eq!(without_actor(&deleted(&al))[..], *b"\x3a\x00");
+        assert!(!lacks_actor(&message_deleted(None, Seq(1))));
     }
 
     #[test]

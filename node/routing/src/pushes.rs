@@ -5,9 +5,9 @@
 //!
 //! - entry of inboxes: [`EntryKind`] (u8), length (u32) and encoded subject; then for each user:
 //!   id, inbox_seq (u64), unread (u32), mentions (u32)
-//! - entry of a timeline: `TIMELINE` (u8), id of the group, seq (u64), [`RemainingMembers`] (u16,
-//!   and the ids of removed users), seq of the changed message (u64, 0: none), with that the length
-//!   (u32) and encoding of the entry that carries it, encoded message
+//! - entry of a timeline: `TIMELINE` or `CONCEALED_TIMELINE` (u8), id of the group, seq (u64),
+//!   [`RemainingMembers`] (u16, and the ids of removed users), seq of the changed message (u64, 0:
+//!   none), with that the length (u32) and encoding of the entry that carries it, encoded message
 //! - revision: `REVISION` (u8), id of the conversation, revision (u64), and the bytes of the id of
 //!   the user who has reacted, if any
 //! - live message: `LIVE` (u8), id of the conversation, revision (u64), length (u32) and encoded
@@ -43,6 +43,8 @@ pub enum EntryKind {
 
 /// The first byte of a push with an entry of a timeline.
 const TIMELINE: u8 = 5;
+/// The same for an entry whose members the node must conceal.
+const CONCEALED_TIMELINE: u8 = 16;
 /// The first byte of a push about a user's presence.
 const PRESENCE: u8 = 6;
 /// The first byte of a push with a new revision.
@@ -137,6 +139,8 @@ pub struct TimelineUpdate {
     /// For an entry about an edit or a deletion: the seq of the changed message, and the entry with
     /// that message in it, for users who may see it.
     pub with_changed: Option<(Seq, Bytes)>,
+    /// The entry names members whom the group hides, so the node must conceal them.
+    pub conceals_members: bool,
 }
 
 /// A new revision of a conversation, for a node with watchers.
@@ -221,7 +225,11 @@ impl Push<'_> {
                 }
             }
             Push::Timeline(update) => {
-                buffer.put_u8(TIMELINE);
+                buffer.put_u8(if update.conceals_members {
+                    CONCEALED_TIMELINE
+                } else {
+                    TIMELINE
+                });
                 put_id(buffer, update.group.as_bytes());
                 buffer.put_u64_le(update.seq.0);
                 match &update.remaining {
@@ -311,7 +319,8 @@ impl ReceivedPush {
     /// Reads the body of a [`PUSH`]; `None` if it is malformed or of an unknown kind.
     pub fn read(mut body: Bytes) -> Option<Self> {
         Some(match body.try_get_u8().ok()? {
-            TIMELINE => ReceivedPush::Timeline(read_timeline_update(body)?),
+            TIMELINE => ReceivedPush::Timeline(read_timeline_update(body, false)?),
+            CONCEALED_TIMELINE => ReceivedPush::Timeline(read_timeline_update(body, true)?),
             REVISION => ReceivedPush::Revision(RevisionUpdate {
                 conversation: ConversationId::parse(take_id(&mut body)?).ok()?,
                 revision: Revision(body.try_get_u64_le().ok()?),
@@ -376,7 +385,7 @@ fn read_live_message(mut body: Bytes) -> Option<LiveMessage> {
     })
 }
 
-fn read_timeline_update(mut body: Bytes) -> Option<TimelineUpdate> {
+fn read_timeline_update(mut body: Bytes, conceals_members: bool) -> Option<TimelineUpdate> {
     let group = ConversationId::parse(take_id(&mut body)?).ok()?;
     let seq = Seq(body.try_get_u64_le().ok()?);
     let remaining = match body.try_get_u16_le().ok()? {
@@ -400,6 +409,7 @@ fn read_timeline_update(mut body: Bytes) -> Option<TimelineUpdate> {
         remaining,
         message: body,
         with_changed,
+        conceals_members,
     })
 }
 
@@ -469,6 +479,7 @@ mod tests {
                 seq: Seq(7),
                 with_changed: (remaining == RemainingMembers::All)
                     .then(|| (Seq(3), Bytes::from_static(b"edit"))),
+                conceals_members: remaining == RemainingMembers::Nobody,
                 remaining,
                 message: Bytes::from_static(b"message"),
             };

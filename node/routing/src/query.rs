@@ -59,6 +59,7 @@ queries! {
         3 Conversation: ConversationQuery(conversation_id) -> v1::Conversation;
         4 Receipts: ReceiptsQuery(request) -> v1::ListReceiptsResponse;
         5 Candidates: CandidatesQuery(conversation_id) -> internal::CandidatesAnswer;
+        75 Grantors: GrantorsQuery(conversation_id) -> internal::GrantorsAnswer;
         6 Rehydrate: RehydrateQuery(conversation_id) -> internal::RehydrateAnswer;
         7 Offload: OffloadQuery(conversation_id) -> internal::OffloadAnswer;
         8 Inbox: InboxQuery(user_id) -> internal::InboxAnswer;

@@ -50,8 +50,12 @@ impl Replica {
         if is_unwanted || conversation.is_broadcast() || !is_allowed {
             return Vec::new();
         }
+        // Receipts would show the members who only read.
+        let is_concealed = !is_writing && read::hides_members(reader, conversation);
+        let may_see =
+            |user: &UserId| !is_concealed || !read::hides_members_from(reader, conversation, user);
         nodes.retain_mut(|(_, users)| {
-            users.retain(|user| user != sender && is_member(user));
+            users.retain(|user| user != sender && is_member(user) && may_see(user));
             !users.is_empty()
         });
         nodes

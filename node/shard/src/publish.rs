@@ -2,10 +2,13 @@
 //! inboxes and of timelines, revisions, and changes of presence. Devices that are not reached read
 //! the entries later.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use carillon_core::annotations::Revision;
 use carillon_core::apply::{Delivery, SideEffect};
 use carillon_core::ids::{ConversationId, NodeId, Seq, UserId};
+use carillon_core::read;
 use carillon_core::records::MessageRecord;
 use carillon_core::settings::GroupSize;
 use carillon_core::system_message::{self, AffectedUsers};
@@ -16,6 +19,7 @@ use crate::Replica;
 use crate::invitees::InvitationDelivery;
 use crate::queue::Origin;
 use carillon_base::clock::now;
+use carillon_base::concealment::ConcealedEntry;
 use carillon_base::convert::{
     self, Envelope, contact, conversation_state, encode_message, hidden_message,
 };
@@ -258,6 +262,7 @@ impl Replica {
                 message: message.into(),
                 with_changed: with_changed
                     .map(|(changed, entry)| (changed.seq, entry.encode_to_vec().into())),
+                conceals_members: self.conceals_members(group, record),
             };
             for node in nodes {
                 self.push(node, Push::Timeline(&update));
@@ -285,6 +290,45 @@ impl Replica {
             None => encode_message(conversation, seq, record, &mut out),
         }
         out.into()
+    }
+
+    /// Whether the entry names members whom its group hides.
+    fn conceals_members(&self, group: &ConversationId, record: &MessageRecord) -> bool {
+        !record.countable
+            && system_message::names_members(&record.content)
+            && read::hides_members(self.reader(), group)
+    }
+
+    /// The same as [`Self::encode_delivery`] for each of the users who may not see the members whom
+    /// the entry names. Empty for most entries.
+    pub(super) fn encode_concealed<'a>(
+        &self,
+        group: &ConversationId,
+        seq: Seq,
+        record: &MessageRecord,
+        users: impl Iterator<Item = &'a UserId>,
+    ) -> BTreeMap<UserId, Bytes> {
+        if !self.conceals_members(group, record) {
+            return BTreeMap::new();
+        }
+        let encode = |message: &v1::Message| {
+            let envelope = Envelope {
+                message_id: record.message_id,
+                is_watched: false,
+            };
+            let mut out = envelope.encoded();
+            message.encode_raw(&mut out);
+            Bytes::from(out)
+        };
+        let entry = ConcealedEntry::of(convert::message(group, seq, record.clone()));
+        let anonymous = encode(entry.anonymous());
+        users
+            .filter(|user| read::hides_members_from(self.reader(), group, user))
+            .map(|user| {
+                let own = entry.own(user).map(|own| encode(&own));
+                (user.clone(), own.unwrap_or_else(|| anonymous.clone()))
+            })
+            .collect()
     }
 
     /// An entry about an edit or a deletion, with the changed message in it. `None` if the message

@@ -4,8 +4,8 @@
 //! erasure ends.
 
 use super::members::remove_request;
-use super::open_group::OpenGroup;
-use super::{Apply, ApplyContext, invitations};
+use super::open_group::{Author, OpenGroup};
+use super::{Apply, ApplyContext, grants, invitations};
 use crate::command::EraseConsentRecords;
 use crate::consent::RecordOwner;
 use crate::error::CommandError;
@@ -40,20 +40,15 @@ fn erase_in_group(
     let keys = ConversationKeys::new(group);
     let mut head = OpenGroup::find(view, group)?.head;
     let invitation = keys.invitations().get(view, outsider);
-    if let Some(mut invitation) =
-        invitation.filter(|invitation| outsider == erased || invitation.names(erased))
-    {
-        match &invitation.offer {
-            // The invitation that the user sees is another member's, so it stays.
-            Some(offer) if outsider != erased && offer.inviter != *erased => {
-                invitation.inviter = offer.inviter.clone();
-                cx.save(view, &keys.invitations().key(outsider), &invitation);
-            }
-            _ => {
-                let users = std::slice::from_ref(outsider);
-                invitations::end(view, cx, &keys, &mut head, erased, users);
-            }
-        }
+    let has_ended = invitation.is_some_and(|invitation| {
+        let former = std::slice::from_ref(erased);
+        outsider == erased
+            || (invitation.names(erased)
+                && !grants::keep_without(view, cx, &keys, (outsider, invitation), former))
+    });
+    if has_ended {
+        let users = std::slice::from_ref(outsider);
+        invitations::end(view, cx, &keys, &mut head, Author::User(erased), users);
     }
     let key = keys.departures().key(outsider);
     if outsider == erased {

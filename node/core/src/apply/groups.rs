@@ -1,20 +1,22 @@
 //! Changes of a group that do not add or remove members: profile, rules, roles, mutes and deletion.
 //!
-//! Each change appends one system message to the timeline. A change that has no effect appends
-//! none. Invariant: a group with members has exactly one owner.
+//! Each change appends one system message to the timeline, after another one if it ends invitations.
+//! A change that has no effect appends none. Invariant: a group with members has exactly one owner.
 
 use super::invitations::{self, Invitees};
 use super::members::{distinct, remove_departed, within_limit};
-use super::open_group::{OpenGroup, changed};
+use super::open_group::{Author, OpenGroup, changed};
 use super::timeline::{NewEntry, append, current_member};
-use super::{Apply, ApplyContext, MEMBERS_CHANGED_MAX, count, large, retention};
+use super::{Apply, ApplyContext, MEMBERS_CHANGED_MAX, count, grants, large, retention};
 use crate::command::{ChangeGroup, CreateGroup};
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::ConversationKeys;
-use crate::permissions::Action;
+use crate::permissions::{Action, allows};
 use crate::read::members_all;
-use crate::records::{ConversationHead, ConversationInfo, ConversationKind, MemberRecord};
+use crate::records::{
+    ConversationHead, ConversationInfo, ConversationKind, MemberRecord, OwnerRecord,
+};
 use crate::reply::{ConversationSummary, GroupChanged, GroupCreated};
 use crate::settings::{
     ATTRIBUTES_BYTES_MAX, GroupChange, Profile, Role, SettingsChange, attributes_bytes,
@@ -91,6 +93,8 @@ impl Apply for CreateGroup {
             let record = MemberRecord::joined(role, head.last_seq);
             cx.save(view, &keys.members().key(member), &record);
         }
+        let user = creator.clone();
+        cx.save(view, &keys.owner(), &OwnerRecord { user });
         info.created_at = message.at;
         cx.save(view, &keys.info(), &info);
         cx.save(view, &keys.head(), &head);
@@ -172,11 +176,16 @@ fn settings(
     if change == SettingsChange::default() {
         return Ok(group.unchanged(&conversation));
     }
+    let could_add = allows(Role::Member, Action::Add, head.rules);
     apply_settings(&change, info, head)?;
     let keys = ConversationKeys::new(&conversation);
     cx.save(view, &keys.info(), info);
     if change.retention_days.is_some() || change.retention_entries.is_some() {
         retention::changed(view, cx, &keys, head);
+    }
+    if could_add && !allows(Role::Member, Action::Add, head.rules) {
+        let ended = grants::end_without_right(view, cx, &keys, head);
+        invitations::end(view, cx, &keys, head, Author::User(&actor), &ended);
     }
     let size = group.resize();
     let entry = NewEntry::system_message(actor, |actor| {
@@ -213,8 +222,10 @@ fn change_role(
     user: UserId,
     role: Role,
 ) -> Result<GroupChanged, CommandError> {
+    // The following errors would reveal who is a member.
+    group.allows(Action::ListMembers)?;
     let keys = ConversationKeys::new(&conversation);
-    let mut member = group.member(view, &keys, &user)?;
+    let member = group.member(view, &keys, &user)?;
     if member.role == role {
         // Check this before the permissions: an owner who has already transferred the ownership may
         // retry the call.
@@ -225,14 +236,15 @@ fn change_role(
         return Err(CommandError::OwnerRequired);
     }
     if role == Role::Owner {
-        let mut before = group.member(view, &keys, &actor)?;
-        before.role = Role::Admin;
-        cx.save(view, &keys.members().key(&actor), &before);
-        // No member could unmute the owner.
-        member.muted_until = None;
+        let former = group.member(view, &keys, &actor)?;
+        save_role(view, cx, &keys, (&actor, former), Role::Admin);
     }
-    member.role = role;
-    cx.save(view, &keys.members().key(&user), &member);
+    save_role(view, cx, &keys, (&user, member), role);
+    if role == Role::Member {
+        let ended = grants::end_without_right(view, cx, &keys, &group.head);
+        let author = Author::User(&actor);
+        invitations::end(view, cx, &keys, &mut group.head, author, &ended);
+    }
     let entry = NewEntry::system_message(actor, |actor| {
         system_message::role_changed(actor, &user, role)
     });
@@ -240,7 +252,24 @@ fn change_role(
     Ok(changed(view, cx, conversation, group, vec![user], message))
 }
 
-fn mute(
+/// Gives a member a role.
+pub(super) fn save_role(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    (user, mut member): (&UserId, MemberRecord),
+    role: Role,
+) {
+    member.role = role;
+    if role == Role::Owner {
+        // No member could unmute the owner.
+        member.muted_until = None;
+        cx.save(view, &keys.owner(), &OwnerRecord { user: user.clone() });
+    }
+    cx.save(view, &keys.members().key(user), &member);
+}
+
+pub(super) fn mute(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
     conversation: ConversationId,
@@ -290,7 +319,8 @@ fn mute(
         Some(record) => cx.save(view, &key, &record),
         None => view.delete(&key),
     }
-    let entry = NewEntry::system_message(actor, |actor| system_message::muted(actor, &user, until));
+    let author = group.author(&actor);
+    let entry = author.entry(|actor| system_message::muted(actor, &user, until));
     let message = append(view, cx, &keys, &mut group.head, entry);
     Ok(changed(view, cx, conversation, group, vec![user], message))
 }
@@ -321,7 +351,7 @@ fn was_deleted_by(
     })
 }
 
-fn delete_group(
+pub(super) fn delete_group(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
     conversation: ConversationId,
@@ -338,8 +368,9 @@ fn delete_group(
     };
     remove_departed(view, &keys, group.delivered_through, &members);
     let invited = invitations::pending(view, &conversation);
-    invitations::end(view, cx, &keys, &mut group.head, &actor, &invited);
-    let entry = NewEntry::system_message(actor, system_message::deleted);
+    let author = group.author(&actor);
+    invitations::end(view, cx, &keys, &mut group.head, author, &invited);
+    let entry = author.entry(system_message::deleted);
     let message = append(view, cx, &keys, &mut group.head, entry);
     let left_seq = group.head.last_seq;
     let mut departed = Vec::new();

@@ -7,8 +7,8 @@
 //! member has an invitation or a departure record; an invitation reaches its user once, and a
 //! member invites a user who does not join at most once a week.
 
-use super::open_group::OpenGroup;
-use super::timeline::{NewEntry, append};
+use super::open_group::{Author, OpenGroup};
+use super::timeline::append;
 use super::{Apply, ApplyContext, count};
 use crate::command::{DeclineInvitation, SetInviteCode};
 use crate::consent::{
@@ -16,11 +16,13 @@ use crate::consent::{
     repeat_period_end,
 };
 use crate::error::CommandError;
-use crate::ids::{ConversationId, TimestampMs, UserId};
+use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::ConversationKeys;
 use crate::permissions::Action;
 use crate::read;
-use crate::records::{ConversationHead, DepartureRecord, InvitationRecord, Offer, RecentInviter};
+use crate::records::{
+    ConversationHead, DepartureRecord, InvitationRecord, InviteCodeRecord, Offer, RecentInviter,
+};
 use crate::reply::ConversationSummary;
 use crate::system_message;
 use crate::view::View;
@@ -39,6 +41,7 @@ struct NewInvitation {
     user: UserId,
     /// The invitation that is pending already.
     known: Option<InvitationRecord>,
+    inviter: RecentInviter,
     /// Whether the user gets the system message.
     is_offered: bool,
     /// The user's record with this inviter in it.
@@ -72,7 +75,7 @@ impl NewInvitation {
             && own.as_ref().is_none_or(|own| own.was_withheld);
         match (&known, own) {
             (None, Some(own)) => return Err(too_often(1, own.at)),
-            (Some(known), own) if !is_offered && (own.is_some() || known.inviter == *actor) => {
+            (Some(known), own) if !is_offered && (own.is_some() || known.last().user == *actor) => {
                 return Ok(None);
             }
             _ => {}
@@ -80,17 +83,40 @@ impl NewInvitation {
         if count(inviters.len()) >= RECENT_INVITERS_MAX {
             return Err(too_often(RECENT_INVITERS_MAX, inviters[0].at));
         }
-        inviters.push(RecentInviter {
+        let inviter = RecentInviter {
             user: actor.clone(),
             at: now,
             was_withheld: is_withheld,
-        });
+        };
+        inviters.push(inviter.clone());
         Ok(Some(NewInvitation {
             user: user.clone(),
             known,
+            inviter,
             is_offered,
             departure,
         }))
+    }
+
+    /// The invitation with this inviter. `seq` is the system message about it.
+    fn record(&self, seq: Seq) -> InvitationRecord {
+        let known = self.known.clone();
+        let (mut inviters, mut offer) =
+            known.map_or((Vec::new(), None), |known| (known.inviters, known.offer));
+        let actor = &self.inviter.user;
+        if self.is_offered {
+            let inviter = actor.clone();
+            offer = Some(Offer { seq, inviter });
+        }
+        inviters.retain(|inviter| inviter.user != *actor);
+        if count(inviters.len()) >= RECENT_INVITERS_MAX {
+            // The oldest inviter makes room, unless the user sees that one.
+            let oldest = &inviters[0].user;
+            let is_seen = offer.as_ref().is_some_and(|offer| offer.inviter == *oldest);
+            inviters.remove(usize::from(is_seen));
+        }
+        inviters.push(self.inviter.clone());
+        InvitationRecord { inviters, offer }
     }
 }
 
@@ -161,24 +187,11 @@ impl Invitees {
             cx,
             &keys,
             &mut head,
-            actor,
+            Author::User(actor),
             (InvitationChange::Begin, &users),
         );
         for new in self.new {
-            let is_shared = |known: &InvitationRecord| known.is_shared || known.inviter != *actor;
-            let record = InvitationRecord {
-                inviter: actor.clone(),
-                at: cx.at,
-                is_shared: new.known.as_ref().is_some_and(is_shared),
-                offer: if new.is_offered {
-                    Some(Offer {
-                        seq: head.last_seq,
-                        inviter: actor.clone(),
-                    })
-                } else {
-                    new.known.and_then(|known| known.offer)
-                },
-            };
+            let record = new.record(head.last_seq);
             cx.save(view, &keys.invitations().key(&new.user), &record);
             cx.save(view, &keys.departures().key(&new.user), &new.departure);
         }
@@ -199,7 +212,7 @@ pub(super) fn end(
     cx: &mut ApplyContext<'_>,
     keys: &ConversationKeys<'_>,
     head: &mut ConversationHead,
-    actor: &UserId,
+    author: Author<'_>,
     users: &[UserId],
 ) {
     if users.is_empty() {
@@ -208,7 +221,7 @@ pub(super) fn end(
     for user in users {
         view.delete(&keys.invitations().key(user));
     }
-    announce(view, cx, keys, head, actor, (InvitationChange::End, users));
+    announce(view, cx, keys, head, author, (InvitationChange::End, users));
 }
 
 /// Declines an invitation. Afterwards members can only invite the user, as after leaving.
@@ -230,7 +243,7 @@ pub(super) fn decline(
         cx,
         &keys,
         &mut group.head,
-        user,
+        Author::User(user),
         std::slice::from_ref(user),
     );
     Ok(group)
@@ -252,12 +265,10 @@ fn announce(
     cx: &mut ApplyContext<'_>,
     keys: &ConversationKeys<'_>,
     head: &mut ConversationHead,
-    actor: &UserId,
+    author: Author<'_>,
     (change, users): (InvitationChange, &[UserId]),
 ) {
-    let entry = NewEntry::system_message(actor.clone(), |actor| {
-        system_message::invitations_changed(actor, change, users)
-    });
+    let entry = author.entry(|actor| system_message::invitations_changed(actor, change, users));
     let message = append(view, cx, keys, head, entry);
     cx.save(view, &keys.head(), head);
     cx.report_stored(keys.conversation(), head.last_seq, message);
@@ -283,7 +294,7 @@ pub(super) fn clear(view: &mut impl View, keys: &ConversationKeys<'_>, user: &Us
 }
 
 impl Apply for SetInviteCode {
-    fn apply(self, view: &mut impl View, _: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         let group = OpenGroup::open(view, &self.conversation, &self.actor)?;
         group.allows(Action::ChangeSettings)?;
         if group.head.is_room {
@@ -291,9 +302,14 @@ impl Apply for SetInviteCode {
             return Err(CommandError::NotAGroup);
         }
         let key = ConversationKeys::new(&self.conversation).invite_code();
-        match self.invite_code.as_str() {
-            "" => view.delete(&key),
-            code => view.put(&key, code.as_bytes()),
+        if self.invite_code.is_empty() {
+            view.delete(&key);
+        } else {
+            let record = InviteCodeRecord {
+                code: self.invite_code,
+                creator: self.actor,
+            };
+            cx.save(view, &key, &record);
         }
         Ok(())
     }

@@ -46,7 +46,8 @@ impl Apply for JoinGroup {
                 Err(CommandError::NotAGroup)
             };
         }
-        let has_code = read::invite_code(view, &conversation) == Some(invite_code)
+        let has_code = read::invite_code(view, &conversation)
+            .is_some_and(|known| known.code == invite_code)
             && !invitations::departure(view, &keys, &user).was_removed;
         let join_rule = if has_code {
             JoinRule::Public

@@ -8,10 +8,11 @@
 //! `MEMBERS_MAX`, or 0 when a large group was deleted; a group with members has exactly one owner;
 //! `head.bans` is the number of records that are bans.
 
+use super::groups::save_role;
 use super::invitations::{self, Invitees};
 use super::open_group::{OpenGroup, changed};
 use super::timeline::{NewEntry, append, current_member};
-use super::{Apply, ApplyContext, BANS_MAX, EARLIER_PERIODS_MAX, MEMBERS_MAX, count};
+use super::{Apply, ApplyContext, BANS_MAX, EARLIER_PERIODS_MAX, MEMBERS_MAX, count, grants};
 use crate::command::{AddMembers, RemoveMembers};
 use crate::contacts::RequestMessage;
 use crate::error::CommandError;
@@ -85,6 +86,13 @@ impl Apply for AddMembers {
         let group = OpenGroup::open(view, &self.conversation, &self.actor)?;
         group.allows(Action::Add)?;
         let (mut members, by) = (self.members, (&self.conversation, &self.actor));
+        if group.allows(Action::AddRemoved).is_err() {
+            let keys = ConversationKeys::new(&self.conversation);
+            let mut users = members.iter();
+            if let Some(user) = users.find(|user| grants::is_removed(view, &keys, user)) {
+                return Err(CommandError::UserRemoved { user: user.clone() });
+            }
+        }
         let invitees = Invitees::take_from(&mut members, view, by, self.consent.as_ref(), cx.at)?;
         let mut reply = add_users(
             view,
@@ -113,7 +121,14 @@ pub(super) fn add_users(
     let (mut added, mut records) = (Vec::new(), Vec::new());
     for user in distinct(members) {
         let mut record = MemberRecord::joined(Role::Member, joined_seq);
-        match keys.members().get(view, &user) {
+        let before = keys.members().get(view, &user);
+        // Only a moderator ends a mute early.
+        record.muted_until = if group.head.is_room {
+            before.as_ref().and_then(|before| before.muted_until)
+        } else {
+            invitations::departure(view, &keys, &user).muted_until
+        };
+        match before {
             Some(member) if member.is_current() => continue,
             Some(before) if before.is_ban() => group.head.lift_ban(),
             Some(before) => record.earlier = undelivered_periods(&before, group.delivered_through),
@@ -161,8 +176,8 @@ impl Apply for RemoveMembers {
             conversation,
             actor,
             members,
+            banned_until,
         } = self;
-        let keys = ConversationKeys::new(&conversation);
         let members = distinct(members);
         if members == std::slice::from_ref(&actor)
             && read::offer(view, &conversation, &actor).is_some()
@@ -174,86 +189,113 @@ impl Apply for RemoveMembers {
                 summary: ConversationSummary::for_outsider(&conversation, group.info),
             });
         }
-        let mut group = OpenGroup::open(view, &conversation, &actor)?;
-        let Removal {
-            removed,
-            mut visitors,
-            mut uninvited,
-            departed,
-        } = Removal::plan(view, &keys, &group, &actor, members)?;
-        if removed.is_empty() && visitors.is_empty() {
-            keep_out(view, cx, &keys, &mut group.head, departed);
-            invitations::end(view, cx, &keys, &mut group.head, &actor, &uninvited);
-            return Ok(GroupChanged {
-                changed: uninvited,
-                ..group.unchanged(&conversation)
-            });
-        }
-        let remaining = group.head.member_count - count(removed.len());
-        let owner_leaves = removed.iter().any(|(_, member)| member.role == Role::Owner);
-        let mut new_owner = None;
-        if group.head.is_large {
-            // Finding the next owner would need a scan of all members.
-            if owner_leaves && remaining > 0 {
-                return Err(CommandError::OwnerRequired);
-            }
-        } else {
-            let members = members_all(view, &conversation);
-            remove_departed(view, &keys, group.delivered_through, &members);
-            if owner_leaves {
-                new_owner = successor(members, &removed);
-            }
-        }
-        keep_out(view, cx, &keys, &mut group.head, departed);
-        let ended = match remaining {
-            0 => invitations::pending(view, &conversation),
-            _ => uninvited.clone(),
-        };
-        invitations::end(view, cx, &keys, &mut group.head, &actor, &ended);
-        group.head.member_count = remaining;
-        let size = group.resize();
-        let users = removed.iter().map(|(user, _)| user);
-        let users = distinct(users.chain(&visitors).cloned().collect());
-        let remover = actor.clone();
-        let entry = NewEntry::system_message(actor, |actor| {
-            let owner = new_owner.as_ref().map(|(user, _)| user);
-            system_message::with_size(&system_message::members_removed(actor, &users, owner), size)
-        });
-        let message = append(view, cx, &keys, &mut group.head, entry);
-        for (user, member) in removed {
-            let rules = group.head.rules;
-            let is_removed = user != remover;
-            record_departure(view, cx, &keys, rules, (&user, &member), is_removed);
-            match member.muted_at(cx.at) {
-                // Without this record, the user would be a visitor, who may write.
-                _ if group.head.is_room && is_removed => visitors.push(user),
-                Some(until) if group.head.is_room => {
-                    let record = MemberRecord::visitor_restriction(Some(until));
-                    cx.save(view, &keys.members().key(&user), &record);
-                }
-                _ => group.remove_member(view, cx, &keys, &user, member),
-            }
-        }
-        group.head.bans += count(visitors.len());
-        for user in visitors {
-            let record = MemberRecord::visitor_restriction(None);
-            cx.save(view, &keys.members().key(&user), &record);
-        }
-        if let Some((user, mut member)) = new_owner {
-            member.role = Role::Owner;
-            member.muted_until = None;
-            cx.save(view, &keys.members().key(&user), &member);
-        }
-        uninvited.extend(users);
-        Ok(changed(
+        let group = OpenGroup::open(view, &conversation, &actor)?;
+        remove_users(
             view,
             cx,
             conversation,
             group,
-            distinct(uninvited),
-            message,
-        ))
+            &actor,
+            (members, banned_until),
+        )
     }
+}
+
+/// Removes users, who are in byte order, if the actor may remove them all.
+pub(super) fn remove_users(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    conversation: ConversationId,
+    mut group: OpenGroup,
+    actor: &UserId,
+    (users, banned_until): (Vec<UserId>, Option<TimestampMs>),
+) -> Result<GroupChanged, CommandError> {
+    let keys = ConversationKeys::new(&conversation);
+    let author = group.author(actor);
+    let acting_user = (!group.is_moderation).then_some(actor);
+    let Removal {
+        removed,
+        mut visitors,
+        mut uninvited,
+        departed,
+    } = Removal::plan(
+        view,
+        &keys,
+        &group,
+        acting_user,
+        users,
+        banned_until.is_some(),
+    )?;
+    let banned_until = banned_until.max(removed_until(group.head.rules, cx.at));
+    if removed.is_empty() && visitors.is_empty() {
+        keep_out(view, cx, &keys, &mut group.head, departed, banned_until);
+        invitations::end(view, cx, &keys, &mut group.head, author, &uninvited);
+        return Ok(GroupChanged {
+            changed: uninvited,
+            ..group.unchanged(&conversation)
+        });
+    }
+    let remaining = group.head.member_count - count(removed.len());
+    let owner_leaves = removed.iter().any(|(_, member)| member.role == Role::Owner);
+    let mut new_owner = None;
+    if group.head.is_large {
+        // Finding the next owner would need a scan of all members.
+        if owner_leaves && remaining > 0 {
+            return Err(CommandError::OwnerRequired);
+        }
+    } else {
+        let members = members_all(view, &conversation);
+        remove_departed(view, &keys, group.delivered_through, &members);
+        if owner_leaves {
+            new_owner = successor(members, &removed);
+        }
+    }
+    keep_out(view, cx, &keys, &mut group.head, departed, banned_until);
+    let users = removed.iter().map(|(user, _)| user);
+    let users = distinct(users.chain(&visitors).cloned().collect());
+    let mut ended = grants::end_of_users(view, cx, &keys, &users);
+    ended.extend(match remaining {
+        0 => invitations::pending(view, &conversation),
+        _ => uninvited.clone(),
+    });
+    invitations::end(view, cx, &keys, &mut group.head, author, &distinct(ended));
+    group.head.member_count = remaining;
+    let size = group.resize();
+    let entry = author.entry(|actor| {
+        let owner = new_owner.as_ref().map(|(user, _)| user);
+        system_message::with_size(&system_message::members_removed(actor, &users, owner), size)
+    });
+    let message = append(view, cx, &keys, &mut group.head, entry);
+    for (user, member) in removed {
+        let is_removed = acting_user != Some(&user);
+        record_departure(view, cx, &keys, (&user, &member), is_removed, banned_until);
+        match member.muted_at(cx.at) {
+            // Without this record, the user would be a visitor, who may write.
+            _ if group.head.is_room && is_removed => visitors.push(user),
+            Some(until) if group.head.is_room => {
+                let record = MemberRecord::visitor_restriction(Some(until));
+                cx.save(view, &keys.members().key(&user), &record);
+            }
+            _ => group.remove_member(view, cx, &keys, &user, member),
+        }
+    }
+    group.head.bans += count(visitors.len());
+    for user in visitors {
+        let record = MemberRecord::visitor_restriction(None);
+        cx.save(view, &keys.members().key(&user), &record);
+    }
+    if let Some((user, member)) = new_owner {
+        save_role(view, cx, &keys, (&user, member), Role::Owner);
+    }
+    uninvited.extend(users);
+    Ok(changed(
+        view,
+        cx,
+        conversation,
+        group,
+        distinct(uninvited),
+        message,
+    ))
 }
 
 /// The users whom a removal affects, each list in byte order.
@@ -264,23 +306,25 @@ struct Removal {
     visitors: Vec<UserId>,
     /// The users whose invitations are withdrawn.
     uninvited: Vec<UserId>,
-    /// The users who have left the group already.
+    /// The users who are outside the group already, and are kept out.
     departed: Vec<(UserId, DepartureRecord)>,
 }
 
 impl Removal {
-    /// Sorts the users, and checks that the actor may remove them all.
+    /// Sorts the users, and checks that the actor may remove them all. The application's moderators
+    /// are no actor. A removal that `is_ban` affects each outsider whom the group knows.
     fn plan(
         view: &impl View,
         keys: &ConversationKeys<'_>,
         group: &OpenGroup,
-        actor: &UserId,
+        actor: Option<&UserId>,
         users: Vec<UserId>,
+        is_ban: bool,
     ) -> Result<Removal, CommandError> {
         let mut removal = Removal::default();
         for user in users {
             let member = group.member(view, keys, &user);
-            if user == *actor {
+            if actor == Some(&user) {
                 removal
                     .removed
                     .extend(member.ok().map(|member| (user, member)));
@@ -292,7 +336,8 @@ impl Removal {
                 removal.uninvited.push(user.clone());
                 // A moderator also bans an invited visitor of a room, below.
                 let is_moderator = group.allows(Action::Remove(Role::Member)).is_ok();
-                if invitation.inviter == *actor && !invitation.is_shared && !is_moderator {
+                let mut inviters = invitation.inviters.iter();
+                if !is_moderator && inviters.all(|inviter| actor == Some(&inviter.user)) {
                     continue;
                 }
             }
@@ -306,8 +351,11 @@ impl Removal {
                     removal.visitors.push(user);
                 }
                 Err(_) => {
-                    let departure = invitations::departure(view, keys, &user);
-                    if departure.has_left {
+                    let stored = keys.departures().get(view, &user);
+                    let is_banned = is_ban
+                        && (stored.is_some() || keys.join_requests().get(view, &user).is_some());
+                    let departure = stored.unwrap_or_default();
+                    if departure.has_left || is_banned {
                         removal.departed.push((user, departure));
                     }
                 }
@@ -347,6 +395,7 @@ fn keep_out(
     keys: &ConversationKeys<'_>,
     head: &mut ConversationHead,
     departed: Vec<(UserId, DepartureRecord)>,
+    banned_until: Option<TimestampMs>,
 ) {
     if departed.is_empty() {
         return;
@@ -357,13 +406,7 @@ fn keep_out(
         let known = keys.join_requests().get(view, &user);
         let until = known.and_then(|known| known.rejected_until);
         remove_request(view, keys, head, &user);
-        reject_joins(
-            view,
-            cx,
-            keys,
-            &user,
-            until.max(removed_until(head.rules, cx.at)),
-        );
+        reject_joins(view, cx, keys, &user, until.max(banned_until));
     }
     cx.save(view, &keys.head(), head);
 }
@@ -393,17 +436,18 @@ fn record_departure(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
     keys: &ConversationKeys<'_>,
-    rules: GroupRules,
     (user, member): (&UserId, &MemberRecord),
     is_removed: bool,
+    banned_until: Option<TimestampMs>,
 ) {
     let departure = DepartureRecord {
         has_left: !is_removed,
         was_removed: is_removed,
+        muted_until: member.muted_until,
         inviters: Vec::new(),
     };
     cx.save(view, &keys.departures().key(user), &departure);
-    let until = removed_until(rules, cx.at).filter(|_| is_removed);
+    let until = banned_until.filter(|_| is_removed);
     let until = until.max(next_join(view, keys, (user, member), cx.at));
     reject_joins(view, cx, keys, user, until.max(member.muted_at(cx.at)));
 }

@@ -10,6 +10,7 @@
 use bytes::Bytes;
 
 use super::contacts::is_change_shadow_blocked;
+use super::group_rules::has_forbidden_mention;
 use super::revisions::{annotations_of, next_revision, revise_record};
 use super::timeline::{NewEntry, append, classify, current_member, may_write, visible_message};
 use super::{Apply, ApplyContext, annotations, jobs, large, offloading, support};
@@ -278,6 +279,12 @@ fn edit(
         return Ok(false);
     }
     may_write(&target.member, target.head.rules, cx.at)?;
+    let (role, rules) = (target.member.role, target.head.rules);
+    if has_forbidden_mention(role, rules, &content)
+        && !has_forbidden_mention(role, rules, &message.content)
+    {
+        return Err(CommandError::InsufficientRole);
+    }
     if !target.is_within_window {
         return Err(CommandError::ChangeWindowExpired);
     }

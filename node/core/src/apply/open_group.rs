@@ -1,6 +1,8 @@
 //! A group that a member wants to change.
 
-use super::timeline::{current_member, delivered_through};
+use bytes::Bytes;
+
+use super::timeline::{NewEntry, current_member, delivered_through};
 use super::{ApplyContext, large};
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, UserId};
@@ -11,13 +13,39 @@ use crate::records::{
 };
 use crate::reply::{ConversationSummary, GroupChanged};
 use crate::settings::{GroupSize, Role};
+use crate::system_message;
 use crate::view::View;
+
+/// The author of a system message about a group.
+#[derive(Clone, Copy)]
+pub(super) enum Author<'a> {
+    /// A user who made the change.
+    User(&'a UserId),
+    /// No user made the change. Each entry needs a sender, so this is a user whom it affects.
+    /// Clients do not see that sender.
+    Cluster(&'a UserId),
+}
+
+impl Author<'_> {
+    /// The system message with this content.
+    pub fn entry(self, content: impl FnOnce(&UserId) -> Bytes) -> NewEntry {
+        match self {
+            Author::User(user) => NewEntry::system_message(user.clone(), content),
+            Author::Cluster(user) => NewEntry::system_message(user.clone(), |user| {
+                system_message::without_actor(&content(user))
+            }),
+        }
+    }
+}
 
 /// A group, and the role of the member who wants to change it.
 pub(super) struct OpenGroup {
     pub info: ConversationInfo,
     pub head: ConversationHead,
     pub actor_role: Role,
+    /// The application's moderators make the change. They may do everything, and the actor is only
+    /// a user whom it affects.
+    pub is_moderation: bool,
     pub delivered_through: Seq,
 }
 
@@ -52,7 +80,17 @@ impl OpenGroup {
             info,
             head,
             actor_role: Role::Member,
+            is_moderation: false,
         })
+    }
+
+    /// The author of the system messages about the change.
+    pub fn author<'a>(&self, actor: &'a UserId) -> Author<'a> {
+        if self.is_moderation {
+            Author::Cluster(actor)
+        } else {
+            Author::User(actor)
+        }
     }
 
     /// The membership of a user whom a change affects.
@@ -101,7 +139,7 @@ impl OpenGroup {
 
     /// Returns an error unless the actor's role allows the action.
     pub fn allows(&self, action: Action) -> Result<(), CommandError> {
-        if allows(self.actor_role, action, self.head.rules) {
+        if self.is_moderation || allows(self.actor_role, action, self.head.rules) {
             Ok(())
         } else {
             Err(CommandError::InsufficientRole)

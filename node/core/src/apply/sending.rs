@@ -6,7 +6,9 @@ use std::ops::ControlFlow;
 
 use super::contacts::RecipientPolicy;
 use super::timeline::{NewEntry, append, create_direct, current_member, may_write};
-use super::{Apply, ApplyContext, DEDUP_PRUNE_ENTRIES_MAX, DEDUP_PRUNE_EVERY, contacts, support};
+use super::{
+    Apply, ApplyContext, DEDUP_PRUNE_ENTRIES_MAX, DEDUP_PRUNE_EVERY, contacts, group_rules, support,
+};
 use crate::command::SendMessage;
 use crate::consent::Who;
 use crate::error::CommandError;
@@ -59,6 +61,7 @@ impl Apply for SendMessage {
             let max = AWAITING_READERS_MAX;
             return Err(CommandError::AwaitingReadersLimit { max });
         }
+        group_rules::admit_message(view, cx, &keys, &head, &sender, &content)?;
         support::remove_departed_agent(view, cx, &conversation, &mut head);
         let entry = NewEntry {
             sender,

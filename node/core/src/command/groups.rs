@@ -4,9 +4,9 @@ use carillon_codec::{Decode, Encode};
 
 use crate::consent::{Consent, InviteCode};
 use crate::contacts::RequestMessage;
-use crate::ids::{ConversationId, ConversationName, RequestId, UserId};
+use crate::ids::{ConversationId, ConversationName, RequestId, TimestampMs, UserId};
 use crate::records::ConversationKind;
-use crate::settings::{GroupChange, SettingsChange};
+use crate::settings::{GroupChange, GroupModeration, SettingsChange};
 use crate::support::SupportChange;
 
 /// Creates a group. Its first entry is the system message about it.
@@ -52,6 +52,8 @@ pub struct RemoveMembers {
     pub actor: UserId,
     /// The users to remove.
     pub members: Vec<UserId>,
+    /// The removed users cannot join on their own before this time. It only lengthens the usual ban.
+    pub banned_until: Option<TimestampMs>,
 }
 
 /// Declines a user's invitation if it is from this inviter. Unlike [`RemoveMembers`], it never
@@ -75,6 +77,25 @@ pub struct ChangeGroup {
     pub actor: UserId,
     /// The change.
     pub change: GroupChange,
+}
+
+/// Changes a group for the application's moderators, who need no membership.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct ModerateGroup {
+    /// The group.
+    pub conversation: ConversationId,
+    /// The change.
+    pub action: GroupModeration,
+}
+
+/// Ends the invitations and the invite code of a user who is banned or deleted. Only the user's own
+/// shard knows that.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct EndGrants {
+    /// The group.
+    pub conversation: ConversationId,
+    /// The user.
+    pub grantor: UserId,
 }
 
 /// Joins a group that is public, has invited the user or has this invite code, or requests to join

@@ -4,13 +4,12 @@ use bytes::Bytes;
 
 use super::{Key, KeyRange, Keys, Part, RawKey, SharedErasure, Table};
 use crate::annotations::{Reaction, Revision};
-use crate::consent::InviteCode;
 use crate::ids::{ClientMessageId, ConversationId, Seq, TimestampMs, UserId};
 use crate::records::{
     AnnotationRecord, ConversationHead, ConversationInfo, DedupRecord, DepartureRecord, EditRecord,
-    InvitationRecord, JoinRecord, MemberRecord, MembersMarker, MessageAnnotations, MessageRecord,
-    OffloadedRangeRecord, OutboxRecord, OwnReactions, ReaderRecord, Relation, RevisionRecord,
-    SeqBlock, SupportRecord, WebhookRecord,
+    InvitationRecord, InviteCodeRecord, JoinRecord, MemberRecord, MembersMarker,
+    MessageAnnotations, MessageRecord, OffloadedRangeRecord, OutboxRecord, OwnReactions,
+    OwnerRecord, ReaderRecord, Relation, RevisionRecord, SeqBlock, SupportRecord, WebhookRecord,
 };
 use crate::support::SupportState;
 use crate::timers::Timer;
@@ -75,8 +74,10 @@ crate::kinds! {
     INVITATION = 43: invitations() -> Table<UserId, InvitationRecord>, erase: WithConsent;
     /// The group's history with users who are no members.
     DEPARTURE = 44: departures() -> Table<UserId, DepartureRecord>, erase: WithConsent;
-    /// The invite code of the group, as plain text.
-    INVITE_CODE = 45: invite_code() -> Key<InviteCode>, erase: Keep;
+    /// The invite code of the group.
+    INVITE_CODE = 45: invite_code() -> Key<InviteCodeRecord>, erase: Keep;
+    /// The owner of the group.
+    OWNER = 82: owner() -> Key<OwnerRecord>, erase: Keep;
     /// The marker that exists while members must be told of news that reach no inbox.
     MEMBERS_MARKER = 54: members_marker() -> Key<MembersMarker>, erase: Keep;
 }

@@ -92,6 +92,7 @@ fn conversation_keys_keep_their_stored_bytes() {
     check(&keys.invitations().key(&al), 43, "team\0al");
     check(&keys.departures().key(&al), 44, "team\0al");
     check(&keys.invite_code(), 45, "team\0");
+    check(&keys.owner(), 82, "team\0");
     check(&keys.members_marker(), 54, "team\0");
 }
 

@@ -1,9 +1,8 @@
 //! Queries on invitations and invite codes.
 
-use crate::consent::InviteCode;
 use crate::ids::{ConversationId, UserId};
 use crate::keys::ConversationKeys;
-use crate::records::{InvitationRecord, Offer};
+use crate::records::{InvitationRecord, InviteCodeRecord, Offer};
 use crate::view::ReadView;
 
 /// The invitation to a group that a user can accept.
@@ -25,6 +24,24 @@ pub fn invitations(
 }
 
 /// The invite code of a group, if it has one.
-pub fn invite_code(view: &impl ReadView, group: &ConversationId) -> Option<InviteCode> {
-    InviteCode::parse(view.get(&ConversationKeys::new(group).invite_code())?).ok()
+pub fn invite_code(view: &impl ReadView, group: &ConversationId) -> Option<InviteCodeRecord> {
+    ConversationKeys::new(group).invite_code().get(view)
+}
+
+/// The members on whose right a user with this code would join a group, in byte order: the user's
+/// inviters, and the creator of the code.
+pub fn grantors(
+    view: &impl ReadView,
+    group: &ConversationId,
+    user: &UserId,
+    code: &str,
+) -> Vec<UserId> {
+    let invitation = ConversationKeys::new(group).invitations().get(view, user);
+    let inviters = invitation.into_iter().flat_map(|known| known.inviters);
+    let mut grantors: Vec<UserId> = inviters.map(|inviter| inviter.user).collect();
+    let known = invite_code(view, group).filter(|known| known.code.as_str() == code);
+    grantors.extend(known.map(|known| known.creator));
+    grantors.sort_unstable();
+    grantors.dedup();
+    grantors
 }

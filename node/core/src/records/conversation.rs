@@ -349,6 +349,13 @@ impl MemberRecord {
     }
 }
 
+/// The owner of a group, so that finding them needs no scan of all members.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct OwnerRecord {
+    /// The owner; in a group without members, the last one.
+    pub user: UserId,
+}
+
 /// One entry of a conversation's timeline.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct MessageRecord {
@@ -477,6 +484,8 @@ pub struct ReaderRecord {
     /// The reader has read through this entry without a receipt. Stored only to start expiries.
     #[codec(default)]
     pub private_read_seq: Seq,
+    /// When the user last sent a message that slow mode counted.
+    pub last_sent_at: Option<TimestampMs>,
 }
 
 /// The reply to a send, stored to answer retries.

@@ -1,31 +1,48 @@
-//! The records of invitations and departures.
+//! The records of invitations, invite codes and departures.
 
 use carillon_codec::{Decode, Encode};
 
+use crate::consent::InviteCode;
 use crate::ids::{Seq, TimestampMs, UserId};
 
 /// A pending invitation to a group.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+#[codec(check = InvitationRecord::check)]
 pub struct InvitationRecord {
-    /// The member who invited the user last, as the members see it.
-    pub inviter: UserId,
-    /// When that was.
-    pub at: TimestampMs,
+    /// The members who have invited the user and still may, oldest first. There is at least one,
+    /// and at most [`crate::consent::RECENT_INVITERS_MAX`].
+    pub inviters: Vec<RecentInviter>,
     /// The invitation that the user gets and can accept; none if the user blocks all inviters.
     pub offer: Option<Offer>,
-    /// Several members have invited the user, so no inviter can withdraw the invitation alone.
-    pub is_shared: bool,
 }
 
 impl InvitationRecord {
-    /// Whether the members or the invited user see `user` as the inviter.
-    pub(crate) fn names(&self, user: &UserId) -> bool {
-        self.inviter == *user
-            || self
-                .offer
-                .as_ref()
-                .is_some_and(|offer| offer.inviter == *user)
+    /// The member who invited the user last. The members see only this one.
+    pub fn last(&self) -> &RecentInviter {
+        self.inviters.last().expect("an invitation has an inviter")
     }
+
+    /// Whether `user` is one of the inviters.
+    pub(crate) fn names(&self, user: &UserId) -> bool {
+        self.inviters.iter().any(|inviter| inviter.user == *user)
+    }
+
+    fn check(&self) -> Result<(), &'static str> {
+        if self.inviters.is_empty() {
+            Err("the invitation has no inviter")
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// The invite code of a group.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct InviteCodeRecord {
+    /// The code, which is not empty.
+    pub code: InviteCode,
+    /// The owner or admin who created it.
+    pub creator: UserId,
 }
 
 /// An invitation as the invited user sees it.
@@ -42,8 +59,10 @@ pub struct Offer {
 pub struct DepartureRecord {
     /// The user left or declined an invitation, so members can only invite them.
     pub has_left: bool,
-    /// A moderator removed the user, so the invite code does not let them in.
+    /// A moderator removed the user, so neither the invite code nor an ordinary member lets them in.
     pub was_removed: bool,
+    /// The user's mute, which continues when they return. Rooms keep it in the member's record.
+    pub muted_until: Option<TimestampMs>,
     /// The members who have invited the user recently, oldest first.
     pub inviters: Vec<RecentInviter>,
 }

@@ -118,6 +118,10 @@ pub struct GroupSettings {
     pub history_visibility: u32,
     #[prost(uint32, tag = 9)]
     pub join_rule: u32,
+    #[prost(uint32, tag = 13)]
+    pub mention_all_permission: u32,
+    #[prost(uint32)]
+    pub list_members_permission: u32,
 }
 
 #[derive(Message)]
@@ -128,6 +132,8 @@ pub struct GroupLimits {
     pub retention_days: Option<u64>,
     #[prost(uint64, optional)]
     pub retention_entries: Option<u64>,
+    #[prost(uint64, optional)]
+    pub slow_mode_s: Option<u64>,
 }
 
 #[derive(Message)]

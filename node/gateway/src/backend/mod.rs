@@ -5,6 +5,7 @@
 //! such as bans, are logged under the target `audit`.
 
 mod dead_letters;
+mod groups;
 mod import;
 mod moderation;
 mod push;

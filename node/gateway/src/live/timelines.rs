@@ -19,9 +19,12 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use carillon_base::concealment::ConcealedEntry;
 use carillon_core::{ConversationId, Seq, Slot, UserId};
 use carillon_proto::internal::TopicState;
+use carillon_proto::v1;
 use parking_lot::Mutex;
+use prost::Message as _;
 
 use crate::live::push_rounds::PushRounds;
 use crate::live::registry::Registry;
@@ -274,12 +277,24 @@ impl Timelines {
 
     /// Passes the next entry of a group to the streams of its subscribers.
     pub fn on_update(&self, update: &TimelineUpdate) -> StaleSubscriptions {
+        // This node does not know the roles, so admins get the concealed entry, too.
+        let concealed = update.conceals_members.then(|| {
+            ConcealedEntry::of(v1::Message::decode(update.message.clone()).unwrap_or_default())
+        });
+        let common_frame = || match &concealed {
+            Some(entry) => frame_of(&entry.anonymous().encode_to_vec().into()),
+            None => frame_of(&update.message),
+        };
+        let own_frame = |user: &UserId| {
+            let own = concealed.as_ref()?.own(user)?;
+            Some(frame_of(&own.encode_to_vec().into()))
+        };
         let mut state = self.state.lock();
         if let RemainingMembers::AllBut(removed) = &update.remaining {
             // Removed users must enter again if they return. Visitors get the entry in no inbox.
-            let (mut frame, mut wakers) = (BytesMut::new(), Vec::new());
-            put_timeline_message(&mut frame, &update.message);
+            let (common, mut wakers) = (common_frame(), Vec::new());
             for user in removed {
+                let frame = own_frame(user).unwrap_or_else(|| common.clone());
                 self.registry
                     .leave_room(user, &update.group, &frame, &mut wakers);
             }
@@ -306,16 +321,11 @@ impl Timelines {
         let receivers = accepted.unwrap_or_default();
         let mut wakers = Vec::with_capacity(receivers.len());
         if !receivers.is_empty() {
-            let encode = |message: &Bytes| {
-                let mut frame = BytesMut::new();
-                put_timeline_message(&mut frame, message);
-                frame.freeze()
-            };
-            let plain = encode(&update.message);
+            let plain = common_frame();
             let with_changed = update
                 .with_changed
                 .as_ref()
-                .map(|(seq, entry)| (*seq, encode(entry)));
+                .map(|(seq, entry)| (*seq, frame_of(entry)));
             let subscribers = state.groups.get(&update.group).map(|group| &group.users);
             for (user, is_member) in receivers {
                 let may_see = |seq: Seq| {
@@ -323,9 +333,10 @@ impl Timelines {
                         .and_then(|all| all.get(&user))
                         .is_some_and(|member| member.visible_from <= seq)
                 };
+                let own = own_frame(&user);
                 let frame = match &with_changed {
                     Some((seq, frame)) if may_see(*seq) => frame,
-                    _ => &plain,
+                    _ => own.as_ref().unwrap_or(&plain),
                 };
                 let (registry, group) = (&self.registry, &update.group);
                 if !registry.post(&user, group, update.seq, frame, is_member, &mut wakers) {
@@ -438,6 +449,13 @@ impl Timelines {
             || !group.unknown.is_empty()
             || (group.participant_count != request.participant_count && !id.is_broadcast())
     }
+}
+
+/// The frame `timeline_message` with an encoded message.
+fn frame_of(message: &Bytes) -> Bytes {
+    let mut frame = BytesMut::new();
+    put_timeline_message(&mut frame, message);
+    frame.freeze()
 }
 
 #[cfg(test)]

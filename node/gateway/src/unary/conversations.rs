@@ -133,9 +133,15 @@ fn first_settings(
     Ok(match kind {
         ConversationKind::Direct
         | ConversationKind::Group
-        | ConversationKind::SupportTeam
         | ConversationKind::Support
         | ConversationKind::Broadcast => given,
+        // Each member reads the conversations of all customers.
+        ConversationKind::SupportTeam => SettingsChange {
+            add_members_permission: given
+                .add_members_permission
+                .or(Some(GroupPermission::Admins)),
+            ..given
+        },
         ConversationKind::Channel => SettingsChange {
             send_permission: given.send_permission.or(Some(GroupPermission::Admins)),
             history_visibility: given

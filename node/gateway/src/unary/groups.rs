@@ -15,7 +15,7 @@ use crate::now_ms;
 use crate::unary::Call;
 use carillon_base::convert::conversation;
 use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::{MUTE_SECONDS_MAX, text};
+use carillon_base::limits::{BAN_SECONDS_MAX, MUTE_SECONDS_MAX, SLOW_MODE_SECONDS_MAX, text};
 
 const MS_PER_SECOND: i64 = 1_000;
 
@@ -98,10 +98,18 @@ fn parse_role(role: i32) -> Result<Role, Failure> {
 }
 
 /// When a mute of this duration ends; `None` for 0, which unmutes.
-fn mute_end(seconds: u32) -> Result<Option<TimestampMs>, Failure> {
-    if seconds > MUTE_SECONDS_MAX {
-        let (max, actual) = (u64::from(MUTE_SECONDS_MAX), u64::from(seconds));
-        return Err(Failure::argument_limit("mute_seconds_max", max, actual));
+pub(crate) fn mute_end(seconds: u32) -> Result<Option<TimestampMs>, Failure> {
+    end_after(seconds, "mute_seconds_max", MUTE_SECONDS_MAX)
+}
+
+/// When a ban from a group of this duration ends; `None` for 0, which means the usual one.
+pub(crate) fn ban_end(seconds: u32) -> Result<Option<TimestampMs>, Failure> {
+    end_after(seconds, "ban_seconds_max", BAN_SECONDS_MAX)
+}
+
+fn end_after(seconds: u32, limit: &'static str, max: u32) -> Result<Option<TimestampMs>, Failure> {
+    if seconds > max {
+        return Err(Failure::argument_limit(limit, max.into(), seconds.into()));
     }
     let until_ms = now_ms() + i64::from(seconds) * MS_PER_SECOND;
     Ok((seconds > 0).then_some(TimestampMs(until_ms)))
@@ -137,6 +145,16 @@ pub(super) fn settings(update: v1::ConversationUpdate) -> Result<SettingsChange,
             actual,
         ));
     }
+    if let Some(seconds) = update.slow_mode_s
+        && seconds > SLOW_MODE_SECONDS_MAX
+    {
+        let (max, actual) = (u64::from(SLOW_MODE_SECONDS_MAX), u64::from(seconds));
+        return Err(Failure::argument_limit(
+            "slow_mode_seconds_max",
+            max,
+            actual,
+        ));
+    }
     Ok(SettingsChange {
         name: update.name.map(ConversationName::parse).transpose()?,
         avatar_url: update
@@ -155,6 +173,9 @@ pub(super) fn settings(update: v1::ConversationUpdate) -> Result<SettingsChange,
         join_rule,
         retention_days: update.retention_days,
         retention_entries: update.retention_entries,
+        slow_mode_s: update.slow_mode_s,
+        mention_all_permission: group_permission(update.mention_all_permission)?,
+        list_members_permission: group_permission(update.list_members_permission)?,
     })
 }
 
@@ -214,6 +235,13 @@ mod tests {
                     ..Default::default()
                 },
                 "announcement_bytes_max",
+            ),
+            (
+                v1::ConversationUpdate {
+                    slow_mode_s: Some(21_601),
+                    ..Default::default()
+                },
+                "slow_mode_seconds_max",
             ),
             (attribute(long(65), long(1)), "attribute_name_bytes_max"),
             (attribute(long(1), long(16_385)), "attributes_bytes_max"),

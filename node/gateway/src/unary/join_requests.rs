@@ -1,8 +1,8 @@
 //! `JoinConversation` and `RejectJoinRequests`: users who join a group or ask to join it.
 
-use carillon_core::ConversationId;
-use carillon_core::command::{JoinGroup, RejectJoinRequests};
-use carillon_proto::v1;
+use carillon_core::command::{EndGrants, JoinGroup, RejectJoinRequests};
+use carillon_core::{ConversationId, UserId};
+use carillon_proto::{internal, v1};
 
 use crate::unary::Call;
 use crate::unary::members::{admit_members, named_users};
@@ -21,10 +21,43 @@ impl Call {
             message: text("request_message_bytes_max", request.message)?,
             invite_code: text("invite_code_bytes_max", request.invite_code)?,
         };
+        self.end_grants_of_banned_users(&command).await?;
         let joined = self.execute(&command).await?;
         Ok(v1::JoinConversationResponse {
             conversation: joined.map(|joined| conversation(&joined.summary)),
         })
+    }
+
+    /// Ends the invitation and the code with which the caller would join, if they come from users who
+    /// are banned or deleted. The group's shard does not know that. The call fails if their shards do
+    /// not answer.
+    async fn end_grants_of_banned_users(&self, join: &JoinGroup) -> Result<(), Failure> {
+        let query = internal::GrantorsQuery {
+            user_id: self.user_id(),
+            conversation_id: join.conversation.as_str().to_owned(),
+            invite_code: join.invite_code.as_str().to_owned(),
+        };
+        let answer = self.query(join.conversation.slot(), query).await?;
+        let grantors = answer.user_ids.into_iter().map(UserId::parse);
+        let grantors: Vec<UserId> = grantors.collect::<Result<_, _>>()?;
+        if grantors.is_empty() {
+            return Ok(());
+        }
+        let accounts = self
+            .gateway
+            .accounts
+            .users(&grantors, self.deadline)
+            .await?;
+        for (grantor, account) in grantors.into_iter().zip(accounts) {
+            if account.restriction.is_some() {
+                let command = EndGrants {
+                    conversation: join.conversation.clone(),
+                    grantor,
+                };
+                self.execute(&command).await?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) async fn reject_join_requests(

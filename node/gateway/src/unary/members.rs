@@ -8,6 +8,7 @@ use carillon_proto::v1;
 use crate::admission::work::{self, MEMBER_PRICE};
 use crate::intake::consent::user_ids;
 use crate::unary::Call;
+use crate::unary::groups::ban_end;
 use carillon_base::convert::conversation;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::MEMBERS_CHANGED_MAX;
@@ -56,6 +57,7 @@ impl Call {
             conversation,
             actor: self.user.clone(),
             members,
+            banned_until: ban_end(request.ban_seconds)?,
         };
         let (removed_ids, conversation) = changed(&self.execute(&command).await?);
         Ok(v1::RemoveMembersResponse {

@@ -11,7 +11,7 @@ mod conversation_list;
 mod conversations;
 mod devices;
 mod feed;
-mod groups;
+pub(crate) mod groups;
 mod invitations;
 mod join_requests;
 mod large;

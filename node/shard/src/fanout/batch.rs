@@ -11,8 +11,12 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 /// Size of a batch in bytes from which no further item is added.
 pub const BATCH_BYTES_TARGET: usize = 512 << 10;
 
-/// Maximum number of items in a batch.
+/// Number of items in a batch from which no further entry is added.
 pub const BATCH_ITEMS_MAX: u32 = 8_192;
+
+/// Maximum number of items in a received batch. Its last entry may have many: one for each part of
+/// the recipients, and for each user who gets their own form of a concealed entry.
+const RECEIVED_ITEMS_MAX: u32 = 2 * BATCH_ITEMS_MAX;
 
 /// Builds one batch after the other.
 #[derive(Default)]
@@ -83,7 +87,7 @@ pub fn read_batch(mut bytes: Bytes) -> Option<Vec<BatchItem>> {
         return None;
     }
     let count = bytes.get_u32_le();
-    if count > BATCH_ITEMS_MAX {
+    if count > RECEIVED_ITEMS_MAX {
         return None;
     }
     let mut items = Vec::with_capacity(count as usize);

@@ -8,6 +8,7 @@
 pub mod batch;
 pub mod state;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -331,6 +332,18 @@ impl Source for Fanout {
                 .get(shard)?
                 .encode_delivery(conversation, seq, record),
         )
+    }
+
+    fn encode_concealed(
+        &self,
+        shard: ShardId,
+        conversation: &ConversationId,
+        (seq, record): (Seq, &MessageRecord),
+        recipients: &Recipients,
+    ) -> Option<BTreeMap<UserId, Bytes>> {
+        let users = recipients.shards.iter().flat_map(|(_, users, _)| users);
+        let replica = self.replicas.get(shard)?;
+        Some(replica.encode_concealed(conversation, seq, record, users))
     }
 }
 

@@ -55,6 +55,14 @@ pub trait Source {
         seq: Seq,
         record: &MessageRecord,
     ) -> Option<Bytes>;
+    /// The same for each recipient of a system message who may not see the members whom it names.
+    fn encode_concealed(
+        &self,
+        shard: ShardId,
+        conversation: &ConversationId,
+        entry: (Seq, &MessageRecord),
+        recipients: &Recipients,
+    ) -> Option<BTreeMap<UserId, Bytes>>;
 }
 
 struct Conversation {
@@ -326,31 +334,58 @@ impl FanoutState {
         let Some(message) = source.encode(conversation.shard, id, seq, record) else {
             return false;
         };
+        let concealed = if record.countable {
+            Some(BTreeMap::new())
+        } else {
+            source.encode_concealed(conversation.shard, id, (seq, record), &recipients)
+        };
+        let Some(concealed) = concealed else {
+            return false;
+        };
         let traits = DeliveryInfo::of(record);
+        let (generation, mut items) = (conversation.generation, 0);
         for (shard, users, leaving) in &recipients.shards {
             let destination = self.destinations.entry(*shard).or_default();
-            let here = traits.among(users);
-            let entry = DeliverRef {
-                conversation: id,
-                seq,
-                at: record.at,
-                sender: &record.sender,
-                countable: record.countable,
-                delivery_info: here.as_ref().unwrap_or(&traits),
-                users,
-                leaving,
+            let mut add = |message: &[u8], users: &[UserId], leaving: &[UserId]| {
+                let here = traits.among(users);
+                let entry = DeliverRef {
+                    conversation: id,
+                    seq,
+                    at: record.at,
+                    sender: &record.sender,
+                    countable: record.countable,
+                    delivery_info: here.as_ref().unwrap_or(&traits),
+                    users,
+                    leaving,
+                };
+                destination
+                    .writer
+                    .add(message, |buffer| entry.encode(buffer));
+                destination.refs.push(ItemRef {
+                    conversation: id.clone(),
+                    generation,
+                    seq,
+                });
+                items += 1;
             };
-            destination
-                .writer
-                .add(&message, |buffer| entry.encode(buffer));
-            destination.refs.push(ItemRef {
-                conversation: id.clone(),
-                generation: conversation.generation,
-                seq,
-            });
+            if concealed.is_empty() {
+                add(&message[..], &users[..], &leaving[..]);
+                continue;
+            }
+            // The users' shard pushes one form of the entry for each delivery.
+            let mut forms: BTreeMap<&Bytes, Vec<UserId>> = BTreeMap::new();
+            for user in users {
+                let form = concealed.get(user).unwrap_or(&message);
+                forms.entry(form).or_default().push(user.clone());
+            }
+            for (form, users) in forms {
+                let mut leaving_here = users.clone();
+                leaving_here.retain(|user| leaving.contains(user));
+                add(&form[..], &users[..], &leaving_here[..]);
+            }
         }
         conversation.dispatched = seq;
-        conversation.outstanding.push_back(recipients.shards.len());
+        conversation.outstanding.push_back(items);
         // A system message may change the members for later entries.
         conversation.recipients = is_for_all.then_some(recipients);
         self.advance(id);

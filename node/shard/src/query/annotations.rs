@@ -10,7 +10,7 @@ use carillon_routing::query::ClientRead;
 use prost::Message as _;
 
 use crate::query::viewer::Viewer;
-use crate::query::{Answerable, QueryError, member, visible_message};
+use crate::query::{Answerable, QueryError, check_may_list_members, member, visible_message};
 use carillon_base::limits::PAGE_BYTES_MAX;
 use carillon_base::pages::{Page, RECEIPTS};
 
@@ -22,6 +22,7 @@ impl Answerable for ClientRead<v1::ListReactionsRequest> {
         let conversation = ConversationId::copied(&self.request.conversation_id)?;
         let seq = Seq(self.request.seq);
         visible_message(reader, &conversation, &self.user_id, seq)?;
+        check_may_list_members(reader, &conversation, &self.user_id)?;
         let reaction =
             Reaction::parse(self.request.reaction.clone()).map_err(|_| QueryError::Malformed)?;
         let annotations = read::annotations(reader, &conversation, seq).unwrap_or_default();
@@ -88,7 +89,7 @@ impl Answerable for internal::ReceiptsQuery {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let request = self.request.as_ref().ok_or(QueryError::Malformed)?;
         let conversation = ConversationId::copied(&request.conversation_id)?;
-        member(reader, &conversation, &self.user_id)?;
+        check_may_list_members(reader, &conversation, &self.user_id)?;
         let seq = match request.seq {
             0 => {
                 let summary = read::conversation(reader, &conversation);

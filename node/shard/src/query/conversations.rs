@@ -1,6 +1,7 @@
 //! One conversation, as a member or an invited user sees it.
 
 use carillon_base::convert::{conversation, support};
+use carillon_core::records::ConversationKind;
 use carillon_core::view::ReadView;
 use carillon_core::{CommandError, ConversationId, UserId, read};
 use carillon_proto::{internal, v1};
@@ -30,10 +31,15 @@ impl Answerable for internal::ConversationQuery {
             }
         }
         let summary = read::conversation(reader, &id).ok_or(CommandError::ConversationNotFound)?;
+        // A code opens all customers' conversations of a team, and ends only with its creator's right.
+        let invite_code = invite_code.filter(|known| {
+            summary.kind != ConversationKind::SupportTeam || known.creator.as_str() == self.user_id
+        });
         Ok(v1::Conversation {
             support: read::support(reader, &id).map(|record| Box::new(support(&record))),
             inviter_id,
-            invite_code: invite_code.unwrap_or_default().as_str().to_owned(),
+            invite_code: invite_code
+                .map_or_else(String::new, |known| known.code.as_str().to_owned()),
             ..conversation(&summary)
         })
     }

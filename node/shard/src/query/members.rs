@@ -7,12 +7,12 @@ use carillon_core::{ConversationId, read};
 use carillon_proto::v1;
 use carillon_routing::query::ClientRead;
 
-use crate::query::{Answerable, QueryError, member};
+use crate::query::{Answerable, QueryError, check_may_list_members};
 
 impl Answerable for ClientRead<v1::ListMembersRequest> {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let conversation = ConversationId::copied(&self.request.conversation_id)?;
-        member(reader, &conversation, &self.user_id)?;
+        check_may_list_members(reader, &conversation, &self.user_id)?;
         let Page { after, limit } = self.page()?;
         let page = read::members_page(reader, &conversation, after.as_ref(), limit);
         Ok(v1::ListMembersResponse {

@@ -98,6 +98,19 @@ fn member(
     }
 }
 
+/// Rejects a user who may not see who the members of the conversation are.
+fn check_may_list_members(
+    reader: &impl ReadView,
+    conversation: &ConversationId,
+    user: &str,
+) -> Result<(), QueryError> {
+    member(reader, conversation, user)?;
+    if read::hides_members_from(reader, conversation, &UserId::copied(user)?) {
+        return Err(CommandError::InsufficientRole.into());
+    }
+    Ok(())
+}
+
 /// Returns a message if the user is a member who may see it. System messages are not found.
 fn visible_message(
     reader: &impl ReadView,

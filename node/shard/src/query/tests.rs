@@ -445,6 +445,7 @@ fn former_member_does_not_see_later_edits() {
             conversation: conversation_id("g1"),
             actor: user("alice"),
             members: vec![user("bob")],
+            banned_until: None,
         }
         .into(),
     );

@@ -1,13 +1,15 @@
 //! Messages as one reader sees them: without the content of messages that the reader has hidden,
-//! and with the reader's own reactions marked.
+//! without members whom the reader may not see, and with the reader's own reactions marked.
 
 use carillon_core::read::{self, HiddenMessages};
 use carillon_core::records::MessageRecord;
+use carillon_core::system_message::names_members;
 use carillon_core::view::ReadView;
 use carillon_core::{ConversationId, Seq, UserId};
 use carillon_proto::v1;
 
 use crate::invitees;
+use carillon_base::concealment::ConcealedEntry;
 use carillon_base::convert;
 
 /// A reader of one conversation.
@@ -42,7 +44,13 @@ impl<'a, R: ReadView> Viewer<'a, R> {
                 ..hidden
             };
         }
+        let is_concealed = !record.countable
+            && names_members(&record.content)
+            && read::hides_members_from(self.reader, &self.conversation, &self.user);
         let mut message = convert::annotated_message(self.reader, &self.conversation, seq, record);
+        if is_concealed {
+            return ConcealedEntry::of(message).for_reader(&self.user);
+        }
         let own = own_reactions(self.reader, &self.conversation, &self.user, &message);
         let reactions = message
             .annotations

@@ -192,6 +192,7 @@ fn user_who_joins_again_during_query_is_in_next_request() {
         remaining: RemainingMembers::AllBut(vec![al.clone()]),
         message: Bytes::new(),
         with_changed: None,
+        conceals_members: false,
     });
     timelines.set_large_groups(&al, vec![team()]);
     assert!(timelines.apply_answer(&team(), &request, &answer(4, &[0])));

@@ -15,6 +15,15 @@ impl Source for FixedRecipients {
     fn encode(&self, _: ShardId, _: &ConversationId, _: Seq, _: &MessageRecord) -> Option<Bytes> {
         Some(Bytes::from_static(b"m"))
     }
+    fn encode_concealed(
+        &self,
+        _: ShardId,
+        _: &ConversationId,
+        _: (Seq, &MessageRecord),
+        _: &Recipients,
+    ) -> Option<BTreeMap<UserId, Bytes>> {
+        Some(BTreeMap::new())
+    }
 }
 
 fn record(countable: bool) -> MessageRecord {
@@ -306,6 +315,15 @@ fn unknown_recipients_are_read_again() {
             _: &MessageRecord,
         ) -> Option<Bytes> {
             Some(Bytes::new())
+        }
+        fn encode_concealed(
+            &self,
+            _: ShardId,
+            _: &ConversationId,
+            _: (Seq, &MessageRecord),
+            _: &Recipients,
+        ) -> Option<BTreeMap<UserId, Bytes>> {
+            Some(BTreeMap::new())
         }
     }
     let mut state = FanoutState::default();

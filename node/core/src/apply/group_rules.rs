@@ -1,0 +1,56 @@
+//! The rules of a group for its members' messages: slow mode, and mentions of all members.
+//!
+//! Slow mode keeps its time in the reader's record, which stays when a member leaves and returns.
+
+use super::ApplyContext;
+use super::timeline::current_member;
+use crate::delivery::Mentions;
+use crate::error::CommandError;
+use crate::ids::{TimestampMs, UserId};
+use crate::keys::ConversationKeys;
+use crate::permissions::{Action, allows};
+use crate::records::ConversationHead;
+use crate::settings::{GroupPermission, GroupRules, Role};
+use crate::view::View;
+
+const MS_PER_SECOND: i64 = 1_000;
+
+/// Whether the content mentions all members, although the role does not allow that.
+pub(super) fn has_forbidden_mention(role: Role, rules: GroupRules, content: &[u8]) -> bool {
+    !allows(role, Action::MentionAll, rules) && Mentions::of(content) == Mentions::Everyone
+}
+
+/// Checks a new message against the rules, and begins its sender's pause. The caller must store the
+/// message then. Reads nothing in a conversation without such rules.
+#[inline]
+pub(super) fn admit_message(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    head: &ConversationHead,
+    sender: &UserId,
+    content: &[u8],
+) -> Result<(), CommandError> {
+    let rules = head.rules;
+    if rules.slow_mode_s == 0 && rules.mention_all_permission == GroupPermission::Everyone {
+        return Ok(());
+    }
+    let role = current_member(view, keys, head, sender)?.role;
+    if has_forbidden_mention(role, rules, content) {
+        return Err(CommandError::InsufficientRole);
+    }
+    if rules.slow_mode_s == 0 || allows(role, Action::SkipSlowMode, rules) {
+        return Ok(());
+    }
+    let key = keys.readers().key(sender);
+    let mut reader = key.get(view).unwrap_or_default();
+    let pause_ms = i64::from(rules.slow_mode_s) * MS_PER_SECOND;
+    let pause_end = |sent_at: TimestampMs| TimestampMs(sent_at.0.saturating_add(pause_ms));
+    let until = reader.last_sent_at.map(pause_end);
+    if let Some(until) = until.filter(|until| cx.at < *until) {
+        return Err(CommandError::SlowMode { until });
+    }
+    reader.last_sent_at = Some(cx.at);
+    cx.save(view, &key, &reader);
+    Ok(())
+}
