@@ -131,6 +131,7 @@ impl Api {
         let request = v1::RemoveMembersRequest {
             conversation_id: conversation.into().into(),
             member_ids: owned(members),
+            ban_seconds: 0,
         };
         self.call(request).await
     }

@@ -32,7 +32,7 @@ pub enum GroupCommand {
     ///
     /// The owner may remove everyone, an admin members, and a member only themselves.
     /// This also declines and withdraws invitations.
-    Remove(ChangeArguments),
+    Remove(RemoveArguments),
     /// Join a group, or request to join it
     ///
     /// This also accepts an invitation.
@@ -105,6 +105,15 @@ pub struct ChangeArguments {
     /// User IDs
     #[arg(required = true)]
     members: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct RemoveArguments {
+    #[command(flatten)]
+    change: ChangeArguments,
+    /// Keep the users from joining for longer than a day
+    #[arg(long, value_name = "SECONDS")]
+    ban_seconds: Option<u32>,
 }
 
 #[derive(Debug, Args)]
@@ -255,7 +264,7 @@ async fn add_many(
 }
 
 async fn remove(
-    arguments: ChangeArguments,
+    arguments: RemoveArguments,
     cluster: &Cluster,
     output: Output,
 ) -> anyhow::Result<()> {
@@ -263,10 +272,14 @@ async fn remove(
         actor,
         group: GroupId { group, .. },
         members,
-    } = arguments;
-    let members: Vec<&str> = members.iter().map(String::as_str).collect();
+    } = arguments.change;
+    let request = v1::RemoveMembersRequest {
+        conversation_id: group.clone(),
+        member_ids: members,
+        ban_seconds: arguments.ban_seconds.unwrap_or_default(),
+    };
     let answer = api(cluster, &actor.user)?
-        .remove_members(&group, &members)
+        .call(request)
         .await
         .with_context(|| format!("cannot remove members from {group}"))?;
     let text = changed("removed", &answer.removed_ids, answer.conversation.as_ref());

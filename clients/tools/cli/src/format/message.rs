@@ -267,6 +267,21 @@ fn updated(update: &v1::ConversationUpdate) -> String {
         v1::GroupPermission::Everyone => parts.push("allowed everyone to add members".to_owned()),
         v1::GroupPermission::Admins => parts.push("allowed only admins to add members".to_owned()),
     }
+    for (permission, action) in [
+        (update.mention_all_permission(), "mention all members"),
+        (update.list_members_permission(), "see the members"),
+    ] {
+        match permission {
+            v1::GroupPermission::Unspecified => {}
+            v1::GroupPermission::Everyone => parts.push(format!("allowed everyone to {action}")),
+            v1::GroupPermission::Admins => parts.push(format!("allowed only admins to {action}")),
+        }
+    }
+    match update.slow_mode_s {
+        None => {}
+        Some(0) => parts.push("ended slow mode".to_owned()),
+        Some(seconds) => parts.push(format!("set slow mode to {seconds} s")),
+    }
     match update.history_visibility() {
         v1::HistoryVisibility::Unspecified => {}
         v1::HistoryVisibility::FromJoin => {

@@ -378,6 +378,9 @@ fn described(conversation: v1::Conversation, mut members: Vec<v1::Member>) -> Co
         join_rule: conversation.join_rule,
         retention_days: Some(conversation.retention_days),
         retention_entries: Some(conversation.retention_entries),
+        slow_mode_s: Some(conversation.slow_mode_s).filter(|seconds| *seconds > 0),
+        mention_all_permission: conversation.mention_all_permission,
+        list_members_permission: conversation.list_members_permission,
     };
     members.sort_by_key(|member| member.role() != v1::MemberRole::Owner);
     let admins = members.iter();

@@ -35,6 +35,15 @@ pub struct SetArguments {
     /// Who may add members
     #[arg(long, value_name = "PERMISSION")]
     add_members_permission: Option<GroupPermission>,
+    /// Who may mention all members
+    #[arg(long, value_name = "PERMISSION")]
+    mention_all_permission: Option<GroupPermission>,
+    /// Who may see the members
+    #[arg(long, value_name = "PERMISSION")]
+    list_members_permission: Option<GroupPermission>,
+    /// Pause between two messages of a member; 0 ends slow mode
+    #[arg(long, value_name = "SECONDS")]
+    slow_mode_seconds: Option<u32>,
     /// Which messages new members see
     #[arg(long, value_name = "RULE")]
     history_visibility: Option<HistoryVisibility>,
@@ -143,6 +152,13 @@ pub async fn set(arguments: SetArguments, cluster: &Cluster, output: Output) -> 
         }),
         retention_days: arguments.retention_days,
         retention_entries: arguments.retention_entries,
+        slow_mode_s: arguments.slow_mode_seconds,
+        mention_all_permission: arguments
+            .mention_all_permission
+            .map_or(0, |group_permission| group_permission.wire().into()),
+        list_members_permission: arguments
+            .list_members_permission
+            .map_or(0, |group_permission| group_permission.wire().into()),
     };
     if update == v1::ConversationUpdate::default() {
         bail!("no setting is given; see carillon group set --help");
@@ -183,6 +199,14 @@ fn shown(output: Output, group: &v1::Conversation) -> anyhow::Result<()> {
         format::group_permission(group.add_members_permission()),
     );
     row(
+        "mention-all permission",
+        format::group_permission(group.mention_all_permission()),
+    );
+    row(
+        "list-members permission",
+        format::group_permission(group.list_members_permission()),
+    );
+    row(
         "history visibility",
         format::history_visibility(group.history_visibility()),
     );
@@ -192,6 +216,7 @@ fn shown(output: Output, group: &v1::Conversation) -> anyhow::Result<()> {
         number => number.to_string(),
     };
     row("join requests", &number(group.join_requests));
+    row("slow mode, seconds", &number(group.slow_mode_s));
     row("retention, days", &number(group.retention_days));
     row("retention, messages", &number(group.retention_entries));
     let messages_are = if group.large {
