@@ -249,6 +249,7 @@ impl Cast {
         let request = v1::RemoveMembersRequest {
             conversation_id: group.to_owned(),
             member_ids: vec![user.to_owned()],
+            ban_seconds: 0,
         };
         self.client(3)
             .remove_members(rpc::as_user(actor, request))

@@ -42,6 +42,7 @@ async fn remove(
     let request = v1::RemoveMembersRequest {
         conversation_id: group.to_owned(),
         member_ids: members.iter().map(|member| (*member).to_owned()).collect(),
+        ban_seconds: 0,
     };
     let outcome = cast
         .chat(2)?

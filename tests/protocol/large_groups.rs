@@ -147,6 +147,7 @@ async fn large_group_removal_and_join_take_effect_at_once() -> Result<()> {
     let request = v1::RemoveMembersRequest {
         conversation_id: group.clone(),
         member_ids: vec![alice.clone()],
+        ban_seconds: 0,
     };
     let mut chat = cast.chat(1)?;
     let outcome = chat.remove_members(rpc::as_user(&alice, request)).await;

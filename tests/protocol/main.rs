@@ -13,6 +13,7 @@ mod conversation_list;
 mod devices;
 mod fixtures;
 mod frames;
+mod group_rules;
 mod groups;
 mod ids;
 mod inbox;

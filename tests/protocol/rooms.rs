@@ -119,6 +119,7 @@ async fn removed_visitor_cannot_return_and_deleted_room_ends_for_all() -> Result
     let request = v1::RemoveMembersRequest {
         conversation_id: room.clone(),
         member_ids: vec![bob.clone()],
+        ban_seconds: 0,
     };
     let mut chat = cast.chat(2)?;
     chat.remove_members(rpc::as_user(&alice, request)).await?;

@@ -151,6 +151,7 @@ async fn removed_agent_gets_no_more_customer_messages() -> Result<()> {
     let request = v1::RemoveMembersRequest {
         conversation_id: team.clone(),
         member_ids: vec![agent.clone()],
+        ban_seconds: 0,
     };
     let mut chat = cast.chat(1)?;
     chat.remove_members(rpc::as_user(&lead, request)).await?;

@@ -373,6 +373,7 @@ async fn bans_of_many_users_use_up_work() -> Result<()> {
         let request = v1::RemoveMembersRequest {
             conversation_id: "room".to_owned(),
             member_ids: (0..500).map(|user| format!("u{call}x{user}")).collect(),
+            ban_seconds: 0,
         };
         rejection = eve.remove_members(request).await.err().or(rejection);
     }

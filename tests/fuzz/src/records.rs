@@ -35,6 +35,7 @@ const VALUES: &[(&str, Parser)] = round_trips! {
     ConversationInfo ConversationRow CursorRecord DeadLetterRecord DedupRecord DepartureRecord
     DeviceRecord DraftRecord EditRecord ExpiredRecord InboxEntry InboxRecord InvitationRecord
     JoinRecord MemberRecord MessageAnnotations MessageRecord OffloadedRangeRecord OutboxRecord
+    InviteCodeRecord OwnerRecord
     OwnReactions ReaderRecord Relation RevisionRecord ScheduledRecord SeqBlock ShardClock
     SupportRecord UserRecord UserSettings WebhookRecord ContactedRecord UploadBudgetRecord
     RoleRecord SourceShard PushDevices PushTargetRecord TokenOwners NotificationRecord

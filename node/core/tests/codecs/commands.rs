@@ -45,10 +45,20 @@ fn any_settings() -> impl Strategy<Value = SettingsChange> {
         prop::option::of(any_history()),
         prop::option::of(any_joining()),
     );
-    (words, rules, any::<[Option<u32>; 3]>()).prop_map(|(words, rules, numbers)| {
+    let later = (
+        prop::option::of(any_group_permission()),
+        prop::option::of(any_group_permission()),
+    );
+    (words, rules, later, any::<[Option<u32>; 4]>()).prop_map(|(words, rules, later, numbers)| {
         let (name, avatar_url, announcement, attributes) = words;
         let (send_permission, add_members_permission, history_visibility, join_rule) = rules;
-        let [large_group_threshold, retention_days, retention_entries] = numbers;
+        let [
+            large_group_threshold,
+            retention_days,
+            retention_entries,
+            slow_mode_s,
+        ] = numbers;
+        let (mention_all_permission, list_members_permission) = later;
         SettingsChange {
             name,
             avatar_url,
@@ -61,6 +71,9 @@ fn any_settings() -> impl Strategy<Value = SettingsChange> {
             join_rule,
             retention_days,
             retention_entries,
+            slow_mode_s,
+            mention_all_permission,
+            list_members_permission,
         }
     })
 }
@@ -550,6 +563,7 @@ pub fn any_command() -> impl Strategy<Value = Command> {
                         conversation,
                         actor,
                         members,
+                        banned_until: Some(TimestampMs(400)),
                     })
                 }
             }

@@ -322,6 +322,7 @@ proptest! {
             hidden_through: Seq(numbers[1]),
             hides,
             private_read_seq: Seq(numbers[0] % 3),
+            last_sent_at: hides.then_some(TimestampMs(at)),
         })?;
     }
 

@@ -116,17 +116,24 @@ pub fn any_role() -> impl Strategy<Value = Role> {
 }
 
 pub fn any_rules() -> impl Strategy<Value = GroupRules> {
-    let numbers = (0..=LARGE_GROUP_THRESHOLD, any::<u32>(), any::<u32>());
+    let numbers = (
+        0..=LARGE_GROUP_THRESHOLD,
+        any::<u32>(),
+        any::<u32>(),
+        any::<u32>(),
+    );
     let may = (
         any_group_permission(),
         any_group_permission(),
         any_joining(),
+        any_group_permission(),
+        any_group_permission(),
     );
     (may, any_history(), numbers).prop_map(
         |(
-            (send_permission, add_members_permission, join_rule),
+            (send_permission, add_members_permission, join_rule, mention_all, list_members),
             history_visibility,
-            (large_group_threshold, days, entries),
+            (large_group_threshold, days, entries, slow_mode_s),
         )| GroupRules {
             send_permission,
             add_members_permission,
@@ -134,6 +141,9 @@ pub fn any_rules() -> impl Strategy<Value = GroupRules> {
             large_group_threshold,
             join_rule,
             retention: Retention { days, entries },
+            slow_mode_s,
+            mention_all_permission: mention_all,
+            list_members_permission: list_members,
         },
     )
 }

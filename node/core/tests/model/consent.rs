@@ -94,11 +94,27 @@ struct User {
 }
 
 struct Invitation {
-    /// The inviter whom the members see.
-    last: usize,
+    /// The inviters, each with whether the user blocked them. The members see the last one.
+    inviters: Vec<(usize, bool)>,
     /// The inviter whom the user sees; none if the user cannot accept.
     offered_by: Option<usize>,
-    is_shared: bool,
+}
+
+impl Invitation {
+    fn last(&self) -> usize {
+        self.inviters.last().expect("an inviter").0
+    }
+
+    /// Takes inviters out. Returns whether the invitation stays.
+    fn keep_without(&mut self, former: &BTreeSet<usize>) -> bool {
+        self.inviters.retain(|(user, _)| !former.contains(user));
+        if self.offered_by.is_some_and(|user| former.contains(&user)) {
+            let next = self.inviters.iter().find(|(_, is_blocked)| !is_blocked);
+            self.offered_by = next.map(|(user, _)| *user);
+            return self.offered_by.is_some();
+        }
+        !self.inviters.is_empty()
+    }
 }
 
 #[derive(Default)]
@@ -110,7 +126,7 @@ struct Model {
     users: [User; USERS],
     members: BTreeSet<usize>,
     invitations: BTreeMap<usize, Invitation>,
-    has_code: bool,
+    code_creator: Option<usize>,
 }
 
 impl Model {
@@ -181,13 +197,15 @@ impl Model {
         let recent = self.recent_invitation(actor, user);
         let reaches = !is_blocked && !self.can_accept(user) && recent != Some(false);
         let known = self.invitations.get(&user);
-        if !reaches && known.is_some_and(|known| recent.is_some() || known.last == actor) {
+        if !reaches && known.is_some_and(|known| recent.is_some() || known.last() == actor) {
             return;
         }
+        let mut inviters = known.map_or(Vec::new(), |known| known.inviters.clone());
+        inviters.retain(|(other, _)| *other != actor);
+        inviters.push((actor, is_blocked));
         let invitation = Invitation {
-            last: actor,
+            inviters,
             offered_by: self.offered_by(user).or(reaches.then_some(actor)),
-            is_shared: known.is_some_and(|known| known.is_shared || known.last != actor),
         };
         self.invitations.insert(user, invitation);
         let user = &mut self.users[user];
@@ -266,8 +284,12 @@ impl Model {
         let is_repeated = invited.iter().any(|user| {
             !self.invitations.contains_key(user) && self.recent_invitation(actor, *user).is_some()
         });
+        let undoes_removal =
+            self.owner() != Some(actor) && users.iter().any(|user| self.users[*user].was_removed);
         let reply = match reply {
             Reply::Rejected(CommandError::NotAMember) if !self.members.contains(&actor) => return,
+            Reply::Rejected(CommandError::UserRemoved { .. }) if undoes_removal => return,
+            other if undoes_removal => panic!("a member has added a removed user: {other:?}"),
             Reply::Rejected(CommandError::InvitedTooOften { .. }) if is_repeated => return,
             Reply::Rejected(CommandError::NotDeliveredYet) => return,
             Reply::GroupChanged(reply) if self.members.contains(&actor) && !is_repeated => reply,
@@ -287,6 +309,7 @@ impl Model {
             conversation: group(),
             actor: id(actor),
             members: ids(users),
+            banned_until: None,
         });
         if self.can_accept(actor) && users.iter().eq([&actor]) {
             assert!(
@@ -300,7 +323,7 @@ impl Model {
         let has_invited = |user| {
             self.invitations
                 .get(user)
-                .is_some_and(|known| known.last == actor && !known.is_shared)
+                .is_some_and(|known| known.last() == actor && known.inviters.len() == 1)
         };
         if !is_owner && !users.iter().all(|user| *user == actor || has_invited(user)) {
             return assert_eq!(reply, Reply::Rejected(CommandError::InsufficientRole));
@@ -308,6 +331,11 @@ impl Model {
         if is_owner && reply == Reply::Rejected(CommandError::OwnerRequired) {
             return;
         }
+        let former = users & &self.members;
+        self.invitations
+            .retain(|_, known| known.keep_without(&former));
+        self.code_creator
+            .take_if(|creator| former.contains(&*creator));
         for user in users {
             self.invitations.remove(user);
             if self.members.remove(user) {
@@ -326,7 +354,7 @@ impl Model {
             message: Default::default(),
             invite_code: code(has_code),
         });
-        let by_code = has_code && self.has_code && !self.users[user].was_removed;
+        let by_code = has_code && self.code_creator.is_some() && !self.users[user].was_removed;
         let may_join = self.members.contains(&user)
             || self.can_accept(user)
             || (by_code && !self.members.is_empty());
@@ -441,7 +469,7 @@ impl Model {
                     actor: id(owner),
                     invite_code: code(is_set),
                 });
-                self.has_code = is_set;
+                self.code_creator = is_set.then_some(owner);
             }
             (Op::Delete, Some(owner)) => {
                 self.apply(ChangeGroup {
@@ -468,14 +496,14 @@ impl Model {
         let stored = stored.into_iter().map(|(user, record)| {
             (
                 user,
-                record.inviter,
+                record.last().user.clone(),
                 record.offer.map(|offer| offer.inviter),
             )
         });
         let expected = self
             .invitations
             .iter()
-            .map(|(user, known)| (id(*user), id(known.last), known.offered_by.map(id)));
+            .map(|(user, known)| (id(*user), id(known.last()), known.offered_by.map(id)));
         assert_eq!(stored.collect::<Vec<_>>(), expected.collect::<Vec<_>>());
     }
 }

@@ -116,8 +116,10 @@ pub struct Conversation {
     pub periods: BTreeMap<UserId, Vec<(Seq, Option<Seq>)>>,
     pub owner: Option<UserId>,
     pub admins: BTreeSet<UserId>,
-    /// The end of each member's mute.
+    /// The end of each user's mute, which outlasts the membership.
     pub muted: BTreeMap<UserId, TimestampMs>,
+    /// The users whom only the owner and admins may add.
+    pub removed: BTreeSet<UserId>,
     pub send_permission: GroupPermission,
     pub add_members_permission: GroupPermission,
     pub large_group_threshold: u32,
@@ -187,7 +189,6 @@ impl Conversation {
             let periods = self.periods.get_mut(user).expect("a member has a period");
             periods.last_mut().expect("a member has a period").1 = Some(seq);
             self.admins.remove(user);
-            self.muted.remove(user);
         }
         let owner = self.owner.as_ref();
         if owner.is_some_and(|owner| members.contains(owner)) {

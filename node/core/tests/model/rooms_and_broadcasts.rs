@@ -259,7 +259,6 @@ impl PublicDriver {
         self.change_members(command, is_new);
         if is_new {
             self.removed.remove(&who);
-            self.muted.remove(&who);
             self.known.insert(who);
         }
     }
@@ -276,6 +275,7 @@ impl PublicDriver {
             conversation: place(0),
             actor: user(OWNER),
             members: vec![who],
+            banned_until: None,
         };
         self.change_members(command, is_new);
     }
@@ -290,6 +290,7 @@ impl PublicDriver {
             conversation: place(0),
             actor: who.clone(),
             members: vec![who],
+            banned_until: None,
         };
         self.change_members(command, is_changed);
     }

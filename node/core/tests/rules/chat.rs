@@ -133,6 +133,7 @@ impl Chat {
             conversation: conversation(to),
             actor: user(actor),
             members: users(members),
+            banned_until: None,
         };
         self.apply(command).reply
     }

@@ -421,7 +421,7 @@ fn erased_user_leaves_consent_records_of_others() {
         let (page, _) = read::invitations(&chat.view, &conversation(group), None, 9);
         let pairs = page
             .into_iter()
-            .map(|(user, record)| (user, record.inviter));
+            .map(|(user, record)| (user, record.last().user.clone()));
         pairs.collect::<Vec<_>>()
     };
     assert_eq!(invited("team"), [(user("bo"), user("al"))]);

@@ -210,6 +210,7 @@ fn every_command(group: &str, member: &str) -> Vec<Command> {
             conversation: conversation.clone(),
             actor: actor.clone(),
             members: users(&[member]),
+            banned_until: None,
         }
         .into(),
         AdvanceOutbox {

@@ -5,39 +5,50 @@ use carillon_core::settings::{GroupPermission, GroupRules, Role};
 
 const PAGE: &str = include_str!("../../../../docs/chat/groups.md");
 
-/// Returns the text of a table cell: always, never, or the rule that decides.
-fn cell(role: Role, actions: &[Action]) -> &'static str {
-    let rules = |send_permission, add_members_permission| GroupRules {
-        send_permission,
-        add_members_permission,
-        ..GroupRules::default()
-    };
-    let (everyone, admins) = (GroupPermission::Everyone, GroupPermission::Admins);
+/// Returns the text of a table cell: always, never, or the rules that decide.
+fn cell(role: Role, actions: &[Action]) -> String {
     let says = |rules| {
         let mut all = actions.iter().map(|action| allows(role, *action, rules));
         let first = all.next().expect("a row has at least one action");
         assert!(all.all(|other| other == first), "{role:?}, {actions:?}");
         first
     };
-    match (
-        says(rules(everyone, everyone)),
-        says(rules(admins, everyone)),
-        says(rules(everyone, admins)),
-    ) {
-        (true, true, true) => "yes",
-        (false, false, false) => "–",
-        (true, false, true) => "if `send_permission` allows",
-        (true, true, false) => "if `add_members_permission` allows",
-        other => panic!("{role:?}, {actions:?}: {other:?}"),
+    let mut strict = [GroupRules::default(); 4];
+    strict[0].send_permission = GroupPermission::Admins;
+    strict[1].mention_all_permission = GroupPermission::Admins;
+    strict[2].add_members_permission = GroupPermission::Admins;
+    strict[3].list_members_permission = GroupPermission::Admins;
+    let names = ["send", "mention_all", "add_members", "list_members"];
+    let deciding: Vec<String> = names
+        .into_iter()
+        .zip(strict)
+        .filter(|(_, rules)| !says(*rules))
+        .map(|(name, _)| format!("`{name}_permission`"))
+        .collect();
+    match (says(GroupRules::default()), deciding.len()) {
+        (true, 0) => "yes".to_owned(),
+        (true, 1) => format!("if {} allows", deciding[0]),
+        (true, _) => format!("if {} allow", deciding.join(" and ")),
+        (false, count) => {
+            assert_eq!(count, names.len(), "{role:?}, {actions:?}");
+            "–".to_owned()
+        }
     }
 }
 
 #[test]
 fn permissions_match_the_protocol_table() {
-    let rows: [(&str, &[Action]); 9] = [
+    let rows: [(&str, &[Action]); 13] = [
         ("read, leave", &[Action::Participate]),
         ("write", &[Action::Send]),
+        ("mention all members", &[Action::MentionAll]),
+        (
+            "write without the pauses of slow mode",
+            &[Action::SkipSlowMode],
+        ),
+        ("see the members", &[Action::ListMembers]),
         ("add members", &[Action::Add]),
+        ("add users who were removed", &[Action::AddRemoved]),
         (
             "remove and mute members, delete their messages",
             &[

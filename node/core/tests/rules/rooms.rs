@@ -300,3 +300,41 @@ fn room_bans_a_limited_number_of_visitors() {
     assert_eq!(chat.remove(ROOM, "al", &["ed"]), full);
     assert_eq!(changed(&chat.remove(ROOM, "al", &["bo"])), 1, "a member");
 }
+
+#[test]
+fn visitor_lifts_neither_ban_nor_mute_by_adding_the_user() {
+    let mut chat = room(SettingsChange::default());
+    let change = SettingsChange {
+        add_members_permission: Some(GroupPermission::Everyone),
+        ..SettingsChange::default()
+    };
+    chat.change_settings(ROOM, change);
+    chat.remove(ROOM, "al", &["cy"]);
+    assert_eq!(
+        chat.add(ROOM, "ed", users(&["cy"])),
+        rejected(CommandError::UserRemoved { user: user("cy") })
+    );
+    chat.mute_in_room("di", 60);
+    assert_eq!(changed(&chat.add(ROOM, "ed", users(&["di"]))), 1);
+    let until = TimestampMs(chat.now.0 + 60_000);
+    assert_eq!(
+        chat.send(ROOM, "di", "1"),
+        rejected(CommandError::Muted { until })
+    );
+}
+
+#[test]
+fn slow_mode_covers_visitors() {
+    let mut chat = room(SettingsChange {
+        slow_mode_s: Some(5),
+        ..SettingsChange::default()
+    });
+    chat.sent(ROOM, "cy", "1");
+    let until = TimestampMs(chat.now.0 + 5_000);
+    assert_eq!(
+        chat.send(ROOM, "cy", "2"),
+        rejected(CommandError::SlowMode { until })
+    );
+    chat.now = until;
+    chat.sent(ROOM, "cy", "2");
+}

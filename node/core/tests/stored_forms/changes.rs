@@ -10,8 +10,8 @@ use carillon_core::error::CommandError;
 use carillon_core::ids::{InboxSeq, MessageId, NodeId, Seq, TimestampMs};
 use carillon_core::records::{ConversationKind, Expires};
 use carillon_core::settings::{
-    GroupChange, GroupPermission, GroupRules, GroupSize, HistoryVisibility, JoinRule, Retention,
-    Role, SettingsChange,
+    GroupChange, GroupModeration, GroupPermission, GroupRules, GroupSize, HistoryVisibility,
+    JoinRule, Retention, Role, SettingsChange,
 };
 use carillon_core::support::{Rating, SupportChange, SupportState};
 use carillon_core::timers::{Expiry, ScheduleChange, ScheduledMessage, Timer};
@@ -33,6 +33,9 @@ pub const RULES: GroupRules = GroupRules {
         days: 0,
         entries: 0,
     },
+    slow_mode_s: 0,
+    mention_all_permission: GroupPermission::Everyone,
+    list_members_permission: GroupPermission::Everyone,
 };
 
 pub const NOTIFICATIONS: NotificationSetting = NotificationSetting {
@@ -78,6 +81,9 @@ fn add_group_settings(forms: &mut Forms) {
             days: 30,
             entries: 1_000,
         },
+        slow_mode_s: 60,
+        mention_all_permission: GroupPermission::Admins,
+        list_members_permission: GroupPermission::Everyone,
     };
     forms.add(&rules);
     forms.add(&GroupRules {
@@ -97,6 +103,9 @@ fn add_group_settings(forms: &mut Forms) {
         join_rule: Some(JoinRule::Public),
         retention_days: Some(30),
         retention_entries: Some(1_000),
+        slow_mode_s: Some(60),
+        mention_all_permission: Some(GroupPermission::Admins),
+        list_members_permission: Some(GroupPermission::Everyone),
     };
     forms.add_variants(&[
         GroupChange::Settings(settings.clone()),
@@ -114,6 +123,18 @@ fn add_group_settings(forms: &mut Forms) {
             until: Some(TimestampMs(400)),
         },
         GroupChange::Delete,
+    ]);
+    forms.add_variants(&[
+        GroupModeration::Remove {
+            member: id("bob"),
+            banned_until: Some(TimestampMs(400)),
+        },
+        GroupModeration::Mute {
+            member: id("bob"),
+            until: Some(TimestampMs(400)),
+        },
+        GroupModeration::NewOwner(id("bob")),
+        GroupModeration::Delete,
     ]);
 }
 

@@ -15,7 +15,7 @@ use carillon_core::offloading::MessageRangeValue;
 use carillon_core::records::{
     BlockerRecord, ConversationKind, Draft, LastMessage, RoleEpoch, SourcePosition,
 };
-use carillon_core::settings::{GroupChange, GroupSize};
+use carillon_core::settings::{GroupChange, GroupModeration, GroupSize};
 use carillon_core::support::SupportChange;
 use carillon_core::timers::{Expiry, ScheduleChange, Timer};
 use carillon_core::user_settings::{QuietHours, UserSettingsChange};
@@ -143,11 +143,20 @@ fn group_commands() -> Vec<Command> {
             conversation: id("team"),
             actor: id("ann"),
             members: vec![id("bob")],
+            banned_until: Some(TimestampMs(400)),
         }),
         Command::from(ChangeGroup {
             conversation: id("team"),
             actor: id("ann"),
             change: GroupChange::Delete,
+        }),
+        Command::from(ModerateGroup {
+            conversation: id("team"),
+            action: GroupModeration::Delete,
+        }),
+        Command::from(EndGrants {
+            conversation: id("team"),
+            grantor: id("ann"),
         }),
         Command::from(JoinGroup {
             conversation: id("team"),

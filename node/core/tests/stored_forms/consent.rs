@@ -4,28 +4,37 @@ use carillon_core::consent::{InvitationChange, RecordOwner, Who};
 use carillon_core::ids::{Seq, TimestampMs};
 use carillon_core::records::{
     BlockedUsers, BudgetRecord, ContactedRecord, ConversationRow, DepartureRecord,
-    InvitationRecord, Offer, RecentGroup, RecentInviter, UploadBudgetRecord,
+    InvitationRecord, InviteCodeRecord, Offer, OwnerRecord, RecentGroup, RecentInviter,
+    UploadBudgetRecord,
 };
 use carillon_core::user_settings::UserSettings;
 
 use crate::fixture::Forms;
-use crate::id;
+use crate::{id, text};
 
 pub fn add(forms: &mut Forms) {
     forms.add_variants(&[Who::Everyone, Who::Contacts, Who::Nobody]);
     forms.add_variants(&[InvitationChange::Begin, InvitationChange::End]);
     forms.add(&InvitationRecord {
-        inviter: id("ann"),
-        at: TimestampMs(400),
+        inviters: vec![RecentInviter {
+            user: id("ann"),
+            at: TimestampMs(400),
+            was_withheld: false,
+        }],
         offer: Some(Offer {
             seq: Seq(300),
             inviter: id("bob"),
         }),
-        is_shared: false,
     });
+    forms.add(&InviteCodeRecord {
+        code: text("code"),
+        creator: id("ann"),
+    });
+    forms.add(&OwnerRecord { user: id("ann") });
     forms.add(&DepartureRecord {
         has_left: true,
         was_removed: false,
+        muted_until: Some(TimestampMs(401)),
         inviters: vec![RecentInviter {
             user: id("ann"),
             at: TimestampMs(400),

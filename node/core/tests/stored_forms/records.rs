@@ -156,6 +156,7 @@ fn add_conversation_records(forms: &mut Forms) {
         hidden_through: Seq(299),
         hides: true,
         private_read_seq: Seq(301),
+        last_sent_at: Some(TimestampMs(400)),
     });
     forms.add(&OutboxRecord {
         delivered_through: Seq(300),

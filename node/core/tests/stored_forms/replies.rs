@@ -128,6 +128,8 @@ fn errors() -> Vec<CommandError> {
         CommandError::NotDeliveredYet,
         CommandError::AttributesLimit { max, actual },
         CommandError::Muted { until },
+        CommandError::SlowMode { until },
+        CommandError::UserRemoved { user: id("bob") },
         CommandError::UserNotAMember,
         CommandError::OwnerRequired,
         CommandError::MessageNotFound,

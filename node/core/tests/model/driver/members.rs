@@ -115,6 +115,12 @@ impl Driver {
             );
             return;
         }
+        let removed = members.iter().find(|user| timeline.removed.contains(*user));
+        if let Some(user) = removed.filter(|_| !timeline.is_admin(&actor)) {
+            let error = CommandError::UserRemoved { user: user.clone() };
+            assert_eq!(effects.reply, Reply::Rejected(error));
+            return;
+        }
         let mut added = members;
         added.retain(|user| !timeline.is_member(user));
         if effects.reply == Reply::Rejected(CommandError::NotDeliveredYet) {
@@ -135,6 +141,7 @@ impl Driver {
             for user in &added {
                 let periods = timeline.periods.entry(user.clone()).or_default();
                 periods.push((seq, None));
+                timeline.removed.remove(user);
             }
             self.set_affected_members(&to, &added);
             let timeline = self.chat.conversation_mut(&to);
@@ -149,6 +156,7 @@ impl Driver {
             conversation: to.clone(),
             actor: actor.clone(),
             members: members.clone(),
+            banned_until: None,
         });
         let mut error = self.expected_change_error(&actor, &to);
         if error.is_none() {
@@ -163,7 +171,7 @@ impl Driver {
                 error = Some(CommandError::InsufficientRole);
             }
         }
-        let mut removed = members;
+        let mut removed = members.clone();
         if error.is_none() {
             let timeline = &self.chat.conversations[&to];
             removed.retain(|user| timeline.is_member(user));
@@ -176,6 +184,12 @@ impl Driver {
         if let Some(error) = error {
             assert_eq!(effects.reply, Reply::Rejected(error));
             return;
+        }
+        let timeline = self.chat.conversation_mut(&to);
+        for user in members {
+            if user != actor && timeline.periods.contains_key(&user) {
+                timeline.removed.insert(user);
+            }
         }
         let Some(seq) = self.members_changed(&to, &effects, &removed) else {
             return;

@@ -54,6 +54,7 @@ fn each_end_of_a_membership_clears_the_notification_and_the_badge() {
             conversation: id("team"),
             actor: id(actor),
             members: vec![id("bo")],
+            banned_until: None,
         })
     };
     for is_large in [false, true] {
