@@ -10,6 +10,7 @@
 //!   [`pages`]: page sizes and page tokens. [`overload`]: load shedding.
 //! - [`convert`]: core records as messages of the API. [`uploads`]: the files that a message names.
 //!   [`reports`]: reports as messages of the API.
+//!   [`concealment`]: system messages for readers who may not see the members.
 //! - [`http`](crate::http): binds ports. [`listen`]: accepts connections. [`connections`]: limits
 //!   their number. `credit`: limits floods on them. [`cork`]: batches their writes.
 //! - [`security`]: certificates, tokens and API keys.
@@ -19,6 +20,7 @@
 
 pub mod cgroup;
 pub mod clock;
+pub mod concealment;
 pub mod connections;
 pub mod convert;
 pub mod cork;

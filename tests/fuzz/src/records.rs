@@ -36,6 +36,7 @@ const VALUES: &[(&str, Parser)] = round_trips! {
     DeviceRecord DraftRecord EditRecord ExpiredRecord InboxEntry InboxRecord InvitationRecord
     FiltersRecord
     JoinRecord MemberRecord MessageAnnotations MessageRecord OffloadedRangeRecord OutboxRecord
+    InviteCodeRecord OwnerRecord
     OwnReactions ReaderRecord Relation RevisionRecord ScheduledRecord SeqBlock ShardClock
     SupportRecord UserRecord UserSettings WebhookRecord ContactedRecord UploadBudgetRecord
     ReportRecord ReportedMessageRecord ReporterRecord StatementRecord ReportBudgetRecord

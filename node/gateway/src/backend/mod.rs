@@ -6,6 +6,7 @@
 
 mod dead_letters;
 mod filters;
+mod groups;
 mod import;
 mod messages;
 mod moderation;
