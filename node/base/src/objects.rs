@@ -1,12 +1,13 @@
 //! Opens object stores by URL: buckets of S3, Google and Azure, and directories in development
 //! mode.
 //!
-//! Credentials, region, endpoint and private CAs come from environment variables and files
+//! Credentials, region, endpoint, encryption and CAs come from environment variables and files
 //! (`settings`). A variable with the prefix of a purpose applies only to the store of that purpose.
 //! An open store follows changes of the files ([`Reloading`]). [`check_stores`] tries the stores of
 //! a configuration.
 
 mod check;
+mod encryption;
 mod reloading;
 mod settings;
 
@@ -22,6 +23,7 @@ use object_store::signer::Url;
 use object_store::{ObjectStore, ObjectStoreScheme, RetryConfig};
 
 pub use crate::objects::check::check_stores;
+pub use crate::objects::encryption::encryption_headers;
 pub use crate::objects::reloading::Reloading;
 use crate::objects::settings::{Settings, Sources};
 use carillon_config::address;
@@ -105,6 +107,7 @@ fn bucket(
 }
 
 fn s3(url: &str, settings: &Settings, retry: RetryConfig) -> anyhow::Result<AmazonS3> {
+    encryption::headers(settings)?;
     let builder = AmazonS3Builder::new().with_client_options(settings.client()?);
     // The builder would also take unrelated variables, such as `TOKEN` or `REGION`.
     let builder = settings.apply("AWS_", builder, AmazonS3Builder::with_config);

@@ -12,6 +12,10 @@ use object_store::{Certificate, ClientOptions};
 pub(super) const CREDENTIALS_DIR: &str = "CREDENTIALS_DIR";
 /// After the prefix of a purpose: the variable for a PEM file with private CAs.
 pub(super) const CA_FILE: &str = "CA_FILE";
+/// The variable with the kind of encryption.
+pub(super) const ENCRYPTION: &str = "AWS_SERVER_SIDE_ENCRYPTION";
+/// The variable with the id of a KMS key.
+pub(super) const KMS_KEY_ID: &str = "AWS_SSE_KMS_KEY_ID";
 /// The file with private CAs in a credentials directory.
 const CA_NAME: &str = "ca.crt";
 /// Other files in a credentials directory are ignored: a Secret may serve other programs, too.
@@ -64,7 +68,17 @@ impl Settings {
         builder
     }
 
+    /// The value of a variable.
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        let last = self.variables.iter().rfind(|variable| variable.0 == name);
+        last.map(|(_, value)| value.as_str())
+    }
+
     fn add_variables(&mut self, variables: Variables) {
+        // A KMS key belongs to the kind of encryption that it came with.
+        if variables.iter().any(|(name, _)| name == ENCRYPTION) {
+            self.variables.retain(|(name, _)| name != KMS_KEY_ID);
+        }
         // A session token is valid only with the key that it came with.
         if variables.iter().any(|(name, _)| name == KEY_ID) {
             self.variables.retain(|(name, _)| name != SESSION_TOKEN);
