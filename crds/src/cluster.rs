@@ -4,6 +4,7 @@
 pub mod backups;
 pub mod change;
 pub mod cold;
+pub mod encryption;
 pub mod media;
 pub mod placement;
 pub mod pod_template;
@@ -21,6 +22,7 @@ pub use change::{
     UpdateStrategy,
 };
 pub use cold::ColdTier;
+pub use encryption::{Encryption, EncryptionMode};
 pub use media::Media;
 pub use placement::{Placement, PlacementRule, Rebalancing, RemainingWork, Splitting};
 pub use pod_template::PodTemplate;

@@ -136,6 +136,20 @@ async fn erase_user_deletes_all_messages() -> Result<()> {
     let picture = attaching(text(""), Kind::Image(Box::new(image)), "");
     al.send("direct:al,bo", picture).await?;
     bo.send("direct:al,bo", text("nice")).await?;
+    // Al forwards a file of Bo, deletes a message with an own file, and never sends another.
+    let of_bo = bo.upload("bo.png", "image/png", size, PICTURE).await?.url;
+    bo.send("direct:bo,bo", super::media::picture(&of_bo, 0))
+        .await?;
+    al.send("direct:al,al", super::media::picture(&of_bo, 0))
+        .await?;
+    let regretted = al.upload("no.png", "image/png", size, PICTURE).await?.url;
+    let sent = al.send("direct:al,al", super::media::picture(&regretted, 0));
+    let request = v1::DeleteMessageRequest {
+        conversation_id: "direct:al,al".to_owned(),
+        seq: sent.await?.seq,
+    };
+    al.call(request).await?;
+    al.upload("unsent.png", "image/png", size, PICTURE).await?;
     let named = v1::ProfileUpdate {
         name: Some("Al".to_owned()),
         ..Default::default()
@@ -147,9 +161,9 @@ async fn erase_user_deletes_all_messages() -> Result<()> {
 
     let first = admin(&cluster)?;
     let found = erase(&first, "al", true).await?;
-    // Every other message of the group, and the picture.
-    let theirs = MESSAGES / 2 + 1;
-    ensure!((found.messages, found.files) == (theirs, 1), "{found:?}");
+    // Every other message of the group, the picture, and the forwarded one.
+    let theirs = MESSAGES / 2 + 2;
+    ensure!((found.messages, found.files) == (theirs, 3), "{found:?}");
     ensure!(
         said(&cluster, "bo", "direct:al,bo").await? == [("al".into(), true), ("bo".into(), true)]
     );
@@ -183,6 +197,10 @@ async fn erase_user_deletes_all_messages() -> Result<()> {
         bo.download(&url).await.is_err(),
         "the picture is still there"
     );
+    ensure!(bo.download(&of_bo).await.is_ok(), "the file of Bo is gone");
+    let mut objects = files_in(&media.path().join("kept"))?;
+    objects.extend(files_in(&media.path().join("new"))?);
+    ensure!(objects.len() == 1, "only Bo's file may stay: {objects:?}");
     let profiles = bo.get_profiles(&["al"]).await?;
     ensure!(
         profiles.iter().all(|profile| profile.name.is_empty()),

@@ -5,6 +5,7 @@
 set -euo pipefail
 
 GRPCURL_VERSION=1.9.3
+MINIO_VERSION=2025.01.20.14.49.07
 # The oldest Go that can build grpcurl is 1.$GO_MINOR_MIN.
 GO_MINOR_MIN=21
 
@@ -64,11 +65,14 @@ flock 9
 make_stubs
 "$root/scripts/build/conda-install.sh" "$cache/bin" grpcurl=$GRPCURL_VERSION grpcurl ||
     GO=$(find_go) "$root/scripts/build/go-install.sh" github.com/fullstorydev/grpcurl/cmd/grpcurl v$GRPCURL_VERSION
+"$root/scripts/build/conda-install.sh" "$cache/bin" minio-server=$MINIO_VERSION minio ||
+    echo "MinIO is not installed: test_minio.py is skipped unless it is on PATH" >&2
 push_tools=$("$here/push-tools.sh" "$venv")
 flock --unlock 9
 exec 9>&-
 
 export CARILLON_GRPCURL=$cache/bin/grpcurl CARILLON_PROXIES=$cache/proxies CARILLON_PUSH_TOOLS=$push_tools
+export CARILLON_MINIO=$cache/bin/minio
 export PYTHONPATH=$stubs:$push_tools PYTHONDONTWRITEBYTECODE=1
 cd "$here"
 exec "$venv/bin/python" -m pytest "$@"

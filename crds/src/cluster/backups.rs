@@ -5,6 +5,7 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::encryption::Encryption;
 use super::schema::{DURATION_PATTERN, STORE_PATTERN};
 use super::security::{SecretKey, SecretRef};
 use crate::duration::{Duration, cel_at_least};
@@ -30,6 +31,10 @@ pub struct Backups {
     /// Private CAs of the store, in PEM. The nodes also trust the public ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca: Option<SecretKey>,
+    /// Server-side encryption of backups and the log archive in s3:// stores. If unset: that of
+    /// spec.cold.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<Encryption>,
     /// Continuous archive of the Raft logs, for point-in-time recovery. If unset, you can only
     /// restore the backups that you create.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -3,6 +3,7 @@
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
+use super::encryption::Encryption;
 use super::schema::DURATION_PATTERN;
 use super::security::{SecretKey, SecretRef};
 use crate::duration::{Duration, cel_at_least};
@@ -24,6 +25,9 @@ pub(super) const COLD_CHANGE_RULE: &str = concat!(
 /// a member uses the store (status.coldStore), you can neither change nor remove it: it has the only
 /// copy of these messages. A change restarts the nodes one by one.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[x_kube(
+    validation = Rule::new("!has(self.encryption) || self.store.startsWith('s3://')").message("spec.cold.encryption requires an s3:// store; set the key of other stores on their bucket")
+)]
 #[serde(rename_all = "camelCase")]
 pub struct ColdTier {
     /// Bucket and prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.
@@ -49,6 +53,9 @@ pub struct ColdTier {
     /// Private CAs of the store, in PEM. The nodes also trust the public ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca: Option<SecretKey>,
+    /// Server-side encryption of the segments. Only for s3:// stores.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<Encryption>,
     /// Age at which messages are offloaded. At least 24h, and at least config.clients.inbox_ttl
     /// (default 720h).
     #[serde(default = "offload_after_default")]

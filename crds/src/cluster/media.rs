@@ -3,6 +3,7 @@
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
+use super::encryption::Encryption;
 use super::schema::DURATION_PATTERN;
 use super::security::{SecretKey, SecretRef};
 use crate::duration::{Duration, cel_at_least, cel_at_most, cel_seconds};
@@ -41,6 +42,10 @@ pub struct Media {
     /// Private CAs of the store, in PEM. The nodes also trust the public ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca: Option<SecretKey>,
+    /// Server-side encryption of the files. Browsers then send its headers, which the CORS rule of
+    /// the bucket must allow.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<Encryption>,
     /// Maximum size of a file, up to 5Gi.
     #[serde(default = "max_upload_size_default")]
     #[schemars(regex(pattern = SIZE_PATTERN), length(max = 24))]
@@ -72,6 +77,10 @@ pub struct Media {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = DURATION_PATTERN), length(max = 24))]
     pub retention: Option<Duration>,
+    /// In a restored cluster: also delete the files that were uploaded to its source. Set it only
+    /// if the source no longer uses this bucket and prefix.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delete_restored_files: Option<bool>,
 }
 
 fn max_upload_size_default() -> String {

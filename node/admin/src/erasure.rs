@@ -1,4 +1,4 @@
-//! Erases a user: their messages and files, profile, settings and scheduled messages, and the
+//! Erases a user: their messages, uploads, profile, settings and scheduled messages, and the
 //! consent records that name them.
 //!
 //! There is no index of messages by sender, so each pass scans all messages of the cluster. Passes
@@ -6,21 +6,19 @@
 //! compact the segments of the cold tier that still contain the user's messages, so that later
 //! backups do not have them. Has no state: a repeated call continues with what is left.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::PAGE_ENTRIES_MAX;
-use carillon_base::uploads::{MediaId, uploads};
 use carillon_core::command::{EraseConsentRecords, EraseMessage};
 use carillon_core::consent::RecordOwner;
+use carillon_core::files::MediaId;
 use carillon_core::{ConversationId, Seq, Slot, SlotRange, UserId};
 use carillon_gateway::{ACCOUNT_CACHE_TTL, Gateway};
 use carillon_proto::admin::{EraseUserRequest, EraseUserResponse};
-use carillon_proto::internal::{self, MessageRef, MessagesBySenderQuery, RewriteSegmentsQuery};
-use carillon_proto::v1::ListScheduledMessagesRequest;
-use carillon_routing::query::ClientRead;
+use carillon_proto::internal::{
+    self, MessageRef, MessagesBySenderQuery, RewriteSegmentsQuery, UploadsAnswer, UploadsQuery,
+};
 use carillon_routing::router::Router;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::mpsc;
@@ -58,7 +56,6 @@ struct Erasure {
 struct SlotResult {
     entries: u64,
     messages: u64,
-    files: u64,
     ranges_lost: u64,
 }
 
@@ -96,7 +93,8 @@ impl Erasure {
         let mut all = EraseUserResponse::default();
         let mut quiet_from = Instant::now();
         if !self.is_dry {
-            all.files = self.erase_profile().await?;
+            let (accounts, deadline) = (self.gateway.accounts(), Instant::now() + PAGE_LIMIT);
+            accounts.erase_account(&self.user, deadline).await?;
             // Until this time a node that was unreachable may still accept the user's messages.
             quiet_from = Instant::now() + ACCOUNT_CACHE_TTL;
         }
@@ -118,14 +116,19 @@ impl Erasure {
                 all.slots += 1;
                 all.entries += result.entries;
                 all.messages += result.messages;
-                all.files += result.files;
                 all.ranges_lost += result.ranges_lost;
                 // If the client is slow, drop this progress report.
                 let _ = answers.try_send(Ok(all));
             }
             if self.is_dry || (is_quiet && all.messages == before) {
-                if !self.is_dry {
+                if self.is_dry {
+                    let shards = self.uploads().await?;
+                    all.files = shards.iter().map(|shard| shard.count).sum();
+                } else {
+                    // A failure of one store must not keep the user's data in the other.
+                    let deleted = self.delete_uploads(&mut all, answers).await;
                     self.rewrite_segments(&mut all, answers).await?;
+                    deleted?;
                 }
                 all.done = true;
                 let (user, messages, files) = (&self.user, all.messages, all.files);
@@ -173,41 +176,41 @@ impl Erasure {
         }
     }
 
-    /// Erases the user's data outside of conversations. Deletes files first, because they cannot be
-    /// found afterwards.
-    async fn erase_profile(&self) -> Result<u64, Failure> {
-        let (gateway, user) = (&self.gateway, &self.user);
+    /// Some files of the user from each shard; in a dry run, their number.
+    async fn uploads(&self) -> Result<Vec<UploadsAnswer>, Failure> {
         let deadline = Instant::now() + PAGE_LIMIT;
-        let known = gateway
-            .accounts()
-            .users(std::slice::from_ref(user), deadline)
-            .await?;
-        let profiles = known.into_iter().filter_map(|user| user.profile);
-        let pictures = profiles.filter_map(|profile| MediaId::parse(&profile.avatar_url));
-        let mut named: BTreeSet<MediaId> = pictures.collect();
-        let mut after = String::new();
-        loop {
-            let query = ClientRead {
-                user_id: user.as_str().to_owned(),
-                request: ListScheduledMessagesRequest {
-                    page_size: PAGE_ENTRIES_MAX,
-                    page_token: after,
-                },
+        let ask = |slots: SlotRange| {
+            let query = UploadsQuery {
+                first_slot: slots.first.0.into(),
+                last_slot: slots.last.0.into(),
+                user_id: self.user.as_str().to_owned(),
+                is_count: self.is_dry,
             };
-            let page = gateway.query(user.slot(), query, deadline).await?;
-            let contents = page
-                .messages
-                .iter()
-                .filter_map(|message| message.content.as_ref());
-            named.extend(contents.flat_map(uploads));
-            after = page.next_page_token;
-            if after.is_empty() {
-                break;
+            self.gateway.query(slots.first, query, deadline)
+        };
+        self.router.ask_all(deadline, ask).await
+    }
+
+    /// Deletes all files that the user has uploaded, until the shards list none. They list a file
+    /// until its object is gone.
+    async fn delete_uploads(
+        &self,
+        all: &mut EraseUserResponse,
+        answers: &mpsc::Sender<Result<EraseUserResponse, Status>>,
+    ) -> Result<(), Failure> {
+        loop {
+            let mut files = Vec::new();
+            for shard in self.uploads().await? {
+                files.extend(shard.urls.iter().filter_map(|url| MediaId::parse(url)));
             }
+            if files.is_empty() {
+                return Ok(());
+            }
+            self.gateway.files().delete(&files).await?.ensure_done()?;
+            all.files += files.len() as u64;
+            // If the client is slow, drop this progress report.
+            let _ = answers.try_send(Ok(*all));
         }
-        let files = gateway.intake().delete_uploads(&named).await?;
-        gateway.accounts().erase_account(user, deadline).await?;
-        Ok(files)
     }
 
     /// Erases the user's messages in all conversations of a slot, and the slot's consent records.
@@ -225,13 +228,6 @@ impl Erasure {
             result.entries += page.entries;
             result.ranges_lost += page.ranges_lost;
             result.messages += page.messages.len() as u64;
-            let named = page.uploads.iter().filter_map(|url| MediaId::parse(url));
-            let named: BTreeSet<MediaId> = named.collect();
-            result.files += if self.is_dry {
-                named.len() as u64
-            } else {
-                gateway.intake().delete_uploads(&named).await?
-            };
             if !self.is_dry {
                 let messages = page.messages.into_iter().chain(page.reacted);
                 let erased = stream::iter(messages.map(|message| self.message(message, deadline)));

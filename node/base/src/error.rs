@@ -347,6 +347,7 @@ impl From<CommandError> for Failure {
                 .with("limit", "upload_bytes_per_day")
                 .with("max", max)
                 .with("until_ms", until),
+            CommandError::FileNotFound { file } => of(Reason::MediaNotFound).with("url", file),
             CommandError::InvitedTooOften { user, max, until } => full("invitations_per_week", max)
                 .with("user_id", user)
                 .with("until_ms", until),

@@ -8,7 +8,7 @@
 //!   [`grid`]: timers for periodic work.
 //! - [`error`]: errors for clients. [`limits`]: the limits of the client contract.
 //!   [`pages`]: page sizes and page tokens. [`overload`]: load shedding.
-//! - [`convert`]: core records as messages of the API. [`uploads`]: the files that a message names.
+//! - [`convert`]: core records as messages of the API.
 //! - [`http`](crate::http): binds ports. [`listen`]: accepts connections. [`connections`]: limits
 //!   their number. `credit`: limits floods on them. [`cork`]: batches their writes.
 //! - [`security`]: certificates, tokens and API keys.
@@ -42,6 +42,5 @@ mod shareable;
 pub mod stderr;
 pub mod time_zones;
 pub mod trace;
-pub mod uploads;
 
 pub use carillon_raft::grid;

@@ -46,6 +46,10 @@ pub struct MediaConfig {
     /// Default: no limit.
     #[serde(default, with = "humantime_serde::option")]
     pub retention: Option<Duration>,
+    /// In a restored cluster: also delete the files that were uploaded to its source. Set it only
+    /// if the source no longer uses this store. Default: false.
+    #[serde(default)]
+    pub delete_restored_files: bool,
 }
 
 /// What a user may upload in a day.

@@ -17,6 +17,8 @@ mod deliveries;
 mod devices;
 mod erasure;
 mod expiry;
+mod file_uses;
+mod files;
 mod groups;
 mod importing;
 mod inbox;

@@ -9,6 +9,7 @@
 
 mod batch;
 mod borrowed;
+mod files;
 mod groups;
 mod messages;
 mod push;
@@ -24,6 +25,7 @@ pub use self::batch::{
     offloaded, push_command, pushed_bytes,
 };
 pub use self::borrowed::{DeliverRef, SendMessageRef};
+pub use self::files::ChangeFile;
 pub use self::groups::{
     AddMembers, ChangeGroup, ChangeSupport, CreateGroup, DeclineInvitation, JoinGroup,
     RejectJoinRequests, RemoveMembers, SetInviteCode,
@@ -250,6 +252,7 @@ commands! {
         54 DeclineInvitation(conversation) -> ();
         55 EraseConsentRecords(owner) -> ();
         56 SpendUploadBudget(user) -> ();
+        70 ChangeFile(file) -> ();
         57 RewindInbox(user) -> ();
         60 RunRoleStep() -> RoleProgress, ALLOWED_WHILE_READ_ONLY;
         61 SetPushTarget(user) -> PushTargetSet;

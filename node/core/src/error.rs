@@ -3,6 +3,7 @@
 use carillon_codec::{Decode, Encode};
 use thiserror::Error;
 
+use crate::files::MediaId;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::offloading::SegmentId;
 use crate::users::{Account, BanReason};
@@ -266,6 +267,13 @@ pub enum CommandError {
         max: u64,
         /// When the budget is whole again.
         until: TimestampMs,
+    },
+    /// The file was never created, or is deleted.
+    #[error("{file} does not exist, or was deleted; upload the file again")]
+    #[codec(tag = 63)]
+    FileNotFound {
+        /// The file.
+        file: MediaId,
     },
     /// The room would have too many bans.
     #[error("the room would have more than {max} banned users; lift some bans, or mute the user")]

@@ -8,6 +8,7 @@
 //! [`ConversationKeys`], [`UserKeys`] or [`SlotKeys`].
 
 mod conversations;
+mod files;
 mod parts;
 mod raw;
 mod slots;
@@ -106,6 +107,8 @@ pub enum SharedErasure {
     WithConsent,
     /// The deletion of the user's push targets leaves jobs that remove the user from them.
     WithPushTargets,
+    /// The deletion of the user's files, messages and profile removes the user from them.
+    WithFiles,
 }
 
 /// Whether each kind is cached, by its number. Does not compile if two kinds have the same number.

@@ -33,6 +33,7 @@
 //! - [`settings`]: a group's profile and rules, and changes to them.
 //! - [`joining`]: limits of join requests.
 //! - [`support`]: support conversations between customers and a team.
+//! - [`files`]: uploaded files, and what keeps them.
 //! - [`offloading`]: messages in the cold tier.
 //! - [`timers`]: expiry, retention and scheduled messages.
 //! - [`permissions`]: what each role may do in a group.
@@ -61,6 +62,7 @@ pub mod decision;
 pub mod delivery;
 pub mod devices;
 pub mod error;
+pub mod files;
 pub mod ids;
 pub mod joining;
 pub mod keys;

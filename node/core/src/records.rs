@@ -11,6 +11,7 @@ mod consent;
 mod contacts;
 mod conversation;
 mod devices;
+mod files;
 mod inbox;
 mod invitations;
 mod joining;
@@ -36,6 +37,7 @@ pub use self::conversation::{
     MessageRecord, OutboxRecord, ReaderRecord,
 };
 pub use self::devices::DeviceRecord;
+pub use self::files::{FileRecord, FileState, ReferenceRecord};
 pub use self::inbox::{
     ALL_TIMELINE_ONLY, ConversationPreferences, ConversationRow, CursorRecord, DRAFT_BYTES_MAX,
     Draft, DraftRecord, ExpiredRecord, InboxEntry, InboxRecord, SEQ_BLOCK, SKIP_STRIDES, SeqBlock,
@@ -90,6 +92,7 @@ records! {
     DraftRecord: "draft";
     EditRecord: "edit record";
     ExpiredRecord: "inbox expiry position";
+    FileRecord: "file";
     InboxEntry: "inbox entry";
     InboxRecord: "inbox entry";
     InvitationRecord: "invitation";
@@ -105,6 +108,7 @@ records! {
     PushDevices: "devices with push targets";
     PushTargetRecord: "push target";
     ReaderRecord: "reader", plain: true;
+    ReferenceRecord: "file reference", plain: true;
     Relation: "relation", plain: true;
     RevisionRecord: "revision";
     RoleRecord: "shard role", plain: true;

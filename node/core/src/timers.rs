@@ -9,6 +9,7 @@ use bytes::Bytes;
 use carillon_codec::{Decode, Encode};
 
 use crate::error::CommandError;
+use crate::files::FileTimer;
 use crate::ids::{ClientMessageId, ConversationId, InboxSeq, Seq, Slot, TimestampMs, UserId};
 
 /// The maximum lifetime of an expiring message, in seconds: one year.
@@ -55,6 +56,9 @@ pub enum Timer {
     /// Deletes the reaction records of a deleted or trimmed message.
     #[codec(tag = Timer::PURGE_REACTIONS)]
     PurgeReactions(ConversationId, Seq),
+    /// Takes a step in the life of an uploaded file.
+    #[codec(tag = Timer::FILE)]
+    File(FileTimer),
 }
 
 impl Timer {
@@ -63,14 +67,16 @@ impl Timer {
     pub(crate) const SEND: u8 = 3;
     pub(crate) const EXPIRE_INBOX: u8 = 4;
     pub(crate) const PURGE_REACTIONS: u8 = 5;
+    pub(crate) const FILE: u8 = 64;
 
-    /// The slot of the timer's conversation or user.
+    /// The slot of the timer's conversation, user or file.
     pub fn slot(&self) -> Slot {
         match self {
             Timer::Expire(conversation, _)
             | Timer::Trim(conversation)
             | Timer::PurgeReactions(conversation, _) => conversation.slot(),
             Timer::Send(user, _) | Timer::ExpireInbox(user, _) => user.slot(),
+            Timer::File(timer) => timer.slot(),
         }
     }
 }

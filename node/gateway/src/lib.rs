@@ -61,7 +61,7 @@ use carillon_routing::cluster::Cluster;
 use carillon_routing::query::TypedQuery;
 use carillon_routing::router::Router;
 use carillon_routing::sessions::Sessions;
-use carillon_services::media::Media;
+use carillon_services::media::{Files, Media};
 use carillon_webhooks::review::Review;
 use carillon_webhooks::transient::TransientEvents;
 use tokio::sync::{Semaphore, watch};
@@ -117,6 +117,8 @@ pub struct GatewayOptions {
     pub transient_events: Option<TransientEvents>,
     /// The files that messages name, if `[media]` is configured.
     pub media: Option<Arc<Media>>,
+    /// The records of these files.
+    pub files: Arc<Files>,
     /// The providers of notifications, if `[push]` is configured.
     pub providers: Option<Arc<Providers>>,
     /// Decides which streams go to other nodes.
@@ -186,6 +188,7 @@ impl Gateway {
             review,
             transient_events,
             media,
+            files,
             scheduler,
             providers,
         } = options;
@@ -200,6 +203,7 @@ impl Gateway {
             shards: shards.clone(),
             webhook: review,
             media,
+            files,
             has_search: features.is_configured("search"),
         });
         let sessions = Arc::new(SessionTable::new(
@@ -341,9 +345,9 @@ impl Gateway {
         self.admission.clone()
     }
 
-    /// The intake of content, with the files that it has stored.
-    pub fn intake(&self) -> &Intake {
-        &self.intake
+    /// The records of uploaded files.
+    pub fn files(&self) -> &Files {
+        &self.intake.files
     }
 
     /// The sessions of this node.

@@ -70,6 +70,7 @@ queries! {
         14 Delivered: DeliveredQuery(user_id) -> internal::DeliveredAnswer;
         15 Blockers: BlockersQuery(user_id) -> internal::BlockersAnswer;
         16 MessagesBySender: MessagesBySenderQuery(slot) -> internal::MessagesBySenderAnswer;
+        64 FileUse: FileUseQuery(slot) -> internal::FileUseAnswer;
         17 SearchNames: SearchNamesQuery(slot) -> internal::SearchNamesAnswer;
         18 ReadCheck: ReadCheckQuery(conversation_id) -> internal::ReadCheckAnswer;
         19 PushTargets: PushTargetsQuery(user_id) -> internal::PushTargetsAnswer;
@@ -86,6 +87,8 @@ queries! {
         // The shard's leader checks the slots of an application backend's search.
         57 Search: SearchQuery(conversation_ids) -> internal::SearchAnswer;
         58 DeadLetters: DeadLettersQuery(first_slot, last_slot) -> internal::DeadLettersAnswer;
+        63 Files: FilesQuery(urls) -> internal::FilesAnswer;
+        65 Uploads: UploadsQuery(first_slot, last_slot) -> internal::UploadsAnswer;
         59 ColdTier: ColdTierQuery(first_slot, last_slot) -> internal::ColdTierAnswer;
         60 RewriteSegments: RewriteSegmentsQuery(first_slot, last_slot)
             -> internal::RewriteSegmentsAnswer;
@@ -273,7 +276,7 @@ trait Subject {
     fn is_within(&self, slots: SlotRange) -> bool;
 }
 
-/// The id of a user or a conversation.
+/// The id of a user or a conversation, or the address of a file.
 impl Subject for String {
     fn is_within(&self, slots: SlotRange) -> bool {
         slots.contains(Slot::of(self.as_bytes()))

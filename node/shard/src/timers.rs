@@ -1,5 +1,5 @@
 //! Runs due timers of the shards led by this node: expires messages, applies the retention of
-//! conversations and inboxes, and sends scheduled messages.
+//! conversations and inboxes, sends scheduled messages, and starts the timers of uploaded files.
 //!
 //! The timers in a shard's state are the truth (`carillon_core::timers`). This worker sleeps until
 //! the next timer is due. When a shard applies an earlier timer, it wakes the worker. A node with a
@@ -12,13 +12,15 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use carillon_base::grid;
-use carillon_core::command::{ChangeSchedule, RoutedCommand, RunTimer, SendMessageRef};
+use carillon_core::command::{ChangeFile, ChangeSchedule, RoutedCommand, RunTimer, SendMessageRef};
 use carillon_core::consent::Who;
+use carillon_core::files::{FileChange, Holder, named_files};
 use carillon_core::records::ScheduledRecord;
 use carillon_core::timers::{ScheduleChange, Timer};
 use carillon_core::users::Account;
 use carillon_core::{ClientMessageId, TimestampMs, UserId, read};
 use carillon_routing::first_message::FirstMessageRules;
+use carillon_services::media::Files;
 use carillon_store::ShardReader;
 use futures_util::StreamExt as _;
 use tokio::sync::Notify;
@@ -117,15 +119,17 @@ fn timer_time() -> Option<TimestampMs> {
 #[derive(Clone)]
 pub struct Timers {
     router: Arc<Router>,
+    files: Arc<Files>,
     /// The `can_message` of users who have not chosen one.
     default_can_message: Who,
 }
 
 impl Timers {
     /// Creates the worker of a node.
-    pub fn new(router: Arc<Router>, default_can_message: Who) -> Self {
+    pub fn new(router: Arc<Router>, files: Arc<Files>, default_can_message: Who) -> Self {
         Self {
             router,
+            files,
             default_can_message,
         }
     }
@@ -198,6 +202,10 @@ impl Timers {
     ) -> Result<(), OperationError> {
         let message = match &timer {
             Timer::Send(user, id) => Some((user.clone(), id.clone())),
+            Timer::File(timer) => {
+                self.files.start_timer(at, timer.clone());
+                return Ok(());
+            }
             Timer::Expire(..)
             | Timer::Trim(_)
             | Timer::ExpireInbox(..)
@@ -232,6 +240,15 @@ impl Timers {
         let sent = match account.check(now()) {
             Err(error) => Err(error),
             Ok(()) => {
+                for (file, named) in named_files(&scheduled.content) {
+                    let change = FileChange::Refer {
+                        holder: Holder::Conversation(conversation.clone()),
+                        by: user.clone(),
+                        name: named.name,
+                    };
+                    // A deleted file does not stop the message, just as it removes no sent one.
+                    let _ = self.command(&ChangeFile { file, change }).await?;
+                }
                 let message = SendMessageRef {
                     conversation,
                     sender: user,

@@ -258,6 +258,9 @@ fn media(media: &Media) -> Value {
     if let Some(retention) = media.retention {
         table["retention"] = json!(retention.to_string());
     }
+    if let Some(deletes) = media.delete_restored_files {
+        table["delete_restored_files"] = json!(deletes);
+    }
     table
 }
 

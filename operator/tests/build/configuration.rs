@@ -92,6 +92,29 @@ fn nodes_get_media_store_settings() {
 }
 
 #[test]
+fn nodes_get_the_encryption_of_each_bucket() {
+    let cluster = cluster(|object| {
+        let spec = &mut object["spec"];
+        spec["media"]["encryption"] = json!({"mode": "S3"});
+        spec["cold"]["encryption"] = json!({"mode": "KMS", "kmsKeyId": "old"});
+        spec["backups"]["encryption"] = json!({"mode": "KMS"});
+    });
+    let objects = crate::example::all(&cluster);
+    let pod = objects.iter().find(|object| object.kind.kind == "Pod");
+    let env = &pod.expect("a Pod").body["spec"]["containers"][0]["env"];
+    let env = env.as_array().expect("a list");
+    for (name, value) in [
+        ("CARILLON_MEDIA_AWS_SERVER_SIDE_ENCRYPTION", "AES256"),
+        ("CARILLON_COLD_AWS_SERVER_SIDE_ENCRYPTION", "aws:kms"),
+        ("CARILLON_COLD_AWS_SSE_KMS_KEY_ID", "old"),
+        ("CARILLON_BACKUP_AWS_SERVER_SIDE_ENCRYPTION", "aws:kms"),
+    ] {
+        let wanted = json!({"name": name, "value": value});
+        assert!(env.contains(&wanted), "{wanted} is not in {env:?}");
+    }
+}
+
+#[test]
 fn nodes_get_cold_tier_and_backup_settings() {
     let cluster = cluster(|_| ());
     let context = context(&cluster);

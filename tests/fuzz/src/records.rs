@@ -37,6 +37,7 @@ const VALUES: &[(&str, Parser)] = round_trips! {
     JoinRecord MemberRecord MessageAnnotations MessageRecord OffloadedRangeRecord OutboxRecord
     OwnReactions ReaderRecord Relation RevisionRecord ScheduledRecord SeqBlock ShardClock
     SupportRecord UserRecord UserSettings WebhookRecord ContactedRecord UploadBudgetRecord
+    FileRecord ReferenceRecord
     RoleRecord SourceShard PushDevices PushTargetRecord TokenOwners NotificationRecord
     MembersMarker SourceQuery SummaryQuery LargeGroupSummary
 };

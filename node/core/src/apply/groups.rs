@@ -7,9 +7,10 @@ use super::invitations::{self, Invitees};
 use super::members::{distinct, remove_departed, within_limit};
 use super::open_group::{OpenGroup, changed};
 use super::timeline::{NewEntry, append, current_member};
-use super::{Apply, ApplyContext, MEMBERS_CHANGED_MAX, count, large, retention};
+use super::{Apply, ApplyContext, MEMBERS_CHANGED_MAX, count, file_uses, large, retention};
 use crate::command::{ChangeGroup, CreateGroup};
 use crate::error::CommandError;
+use crate::files::Holder;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::ConversationKeys;
 use crate::permissions::Action;
@@ -17,7 +18,7 @@ use crate::read::members_all;
 use crate::records::{ConversationHead, ConversationInfo, ConversationKind, MemberRecord};
 use crate::reply::{ConversationSummary, GroupChanged, GroupCreated};
 use crate::settings::{
-    ATTRIBUTES_BYTES_MAX, GroupChange, Profile, Role, SettingsChange, attributes_bytes,
+    ATTRIBUTES_BYTES_MAX, AvatarUrl, GroupChange, Profile, Role, SettingsChange, attributes_bytes,
 };
 use crate::view::View;
 use crate::{read, system_message};
@@ -91,6 +92,11 @@ impl Apply for CreateGroup {
             let record = MemberRecord::joined(role, head.last_seq);
             cx.save(view, &keys.members().key(member), &record);
         }
+        let (holder, none) = (
+            Holder::Conversation(conversation.clone()),
+            AvatarUrl::default(),
+        );
+        file_uses::replace_avatar(view, cx, &holder, &none, &info.profile.avatar_url);
         info.created_at = message.at;
         cx.save(view, &keys.info(), &info);
         cx.save(view, &keys.head(), &head);
@@ -172,7 +178,10 @@ fn settings(
     if change == SettingsChange::default() {
         return Ok(group.unchanged(&conversation));
     }
+    let old_avatar = info.profile.avatar_url.clone();
     apply_settings(&change, info, head)?;
+    let holder = Holder::Conversation(conversation.clone());
+    file_uses::replace_avatar(view, cx, &holder, &old_avatar, &info.profile.avatar_url);
     let keys = ConversationKeys::new(&conversation);
     cx.save(view, &keys.info(), info);
     if change.retention_days.is_some() || change.retention_entries.is_some() {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use super::contacts::is_change_shadow_blocked;
 use super::revisions::{annotations_of, next_revision, revise_record};
 use super::timeline::{NewEntry, append, classify, current_member, may_write, visible_message};
-use super::{Apply, ApplyContext, annotations, jobs, large, offloading, support};
+use super::{Apply, ApplyContext, annotations, file_uses, jobs, large, offloading, support};
 use crate::command::{ChangeMessage, EraseMessage};
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
@@ -204,6 +204,7 @@ fn clear_content(
         head.awaiting_readers -= 1;
         message.expires = None;
     }
+    file_uses::release_message(view, cx, keys, seq, message);
     for edit in 0..message.changes().edits {
         view.delete(&keys.edit_records().key((seq, edit)));
     }
@@ -285,6 +286,7 @@ fn edit(
     if edits >= EDITS_MAX {
         return Err(CommandError::EditsLimit { max: EDITS_MAX });
     }
+    file_uses::set_content(view, cx, &keys, (change.seq, &content[..]), true);
     let former = EditRecord {
         until: cx.at,
         content: std::mem::replace(&mut message.content, content),

@@ -120,6 +120,9 @@ pub(super) fn changed(
 ) -> GroupChanged {
     let keys = ConversationKeys::new(&conversation);
     cx.save(view, &keys.head(), &group.head);
+    if group.head.member_count == 0 {
+        super::file_uses::release_all(view, cx, &conversation);
+    }
     let summary = ConversationSummary::new(&conversation, group.info, &group.head);
     cx.report_stored(conversation, group.head.last_seq, message);
     GroupChanged {

@@ -6,7 +6,7 @@
 //!
 //! Invariant: a scheduled message has exactly one timer, at its time, unless it was rejected.
 
-use super::{Apply, ApplyContext};
+use super::{Apply, ApplyContext, file_uses};
 use crate::command::ChangeSchedule;
 use crate::error::CommandError;
 use crate::ids::{ClientMessageId, TimestampMs, UserId};
@@ -37,6 +37,7 @@ impl Apply for ChangeSchedule {
         if let Some(known) = known.as_ref().filter(|_| !is_of_user && !is_being_sent) {
             return Ok(Some(Box::new(known.clone())));
         }
+        let old_content = known.as_ref().map(|known| known.scheduled.content.clone());
         let now = match (change, known) {
             (ScheduleChange::Set(_), None)
                 if keys.scheduled().all().count(view) >= SCHEDULED_MAX =>
@@ -64,10 +65,14 @@ impl Apply for ChangeSchedule {
         if let Some(timer) = old_timer {
             view.delete(&timer);
         }
+        if let Some(content) = old_content {
+            file_uses::set_scheduled(view, cx, (&user, &id), &content, false);
+        }
         match &now {
             None => view.delete(&key),
             Some(record) => {
                 cx.save(view, &key, record);
+                file_uses::set_scheduled(view, cx, (&user, &id), &record.scheduled.content, true);
                 if record.rejected.is_none() {
                     let at = record.scheduled.at;
                     cx.set_timer(view, at, &keys.sending(at, &id));

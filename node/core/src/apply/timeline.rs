@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use super::{Apply, ApplyContext, large, offloading, retention, webhooks};
+use super::{Apply, ApplyContext, file_uses, large, offloading, retention, webhooks};
 use crate::command::AdvanceOutbox;
 use crate::error::CommandError;
 use crate::ids::{ClientMessageId, ConversationId, Seq, TimestampMs, UserId};
@@ -107,6 +107,9 @@ pub(super) fn append(
         (true, _) => head.last_message = LastMessage { seq, at },
         (false, true) => classify(view, cx, keys, EntryClass::Unlisted, seq),
         (false, false) => classify(view, cx, keys, EntryClass::System, seq),
+    }
+    if countable {
+        file_uses::set_content(view, cx, keys, (seq, &message.content[..]), true);
     }
     if message.is_withheld {
         head.has_withheld = true;

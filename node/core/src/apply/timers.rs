@@ -1,6 +1,6 @@
 //! Due timers.
 
-use super::{Apply, ApplyContext, annotations, expiry, messages, schedule, trimming};
+use super::{Apply, ApplyContext, annotations, expiry, files, messages, schedule, trimming};
 use crate::command::RunTimer;
 use crate::error::CommandError;
 use crate::records::ScheduledRecord;
@@ -24,6 +24,7 @@ impl Apply for RunTimer {
             Timer::PurgeReactions(conversation, seq) => {
                 annotations::continue_purge(view, cx, &conversation, seq, at)
             }
+            Timer::File(timer) => files::run_timer(view, cx, at, timer),
             Timer::Send(user, id) => return Ok(schedule::begin(view, cx, &user, &id, at)),
             Timer::ExpireInbox(user, before) => expiry::expire(view, cx, &user, at, before),
         }

@@ -10,7 +10,9 @@ use std::ops::ControlFlow;
 
 use super::retention::TRIM_EVERY_MS;
 use super::timeline::{NewEntry, append};
-use super::{ApplyContext, DEDUP_WINDOW_MIN_MS, annotations, jobs, large, offloading, retention};
+use super::{
+    ApplyContext, DEDUP_WINDOW_MIN_MS, annotations, file_uses, jobs, large, offloading, retention,
+};
 use crate::annotations::Revision;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs};
@@ -130,6 +132,9 @@ fn delete(
     let has_dedup = seq > head.dedup_pruned_seq.max(head.imported_through);
     if let Some(id) = message.client_message_id.as_ref().filter(|_| has_dedup) {
         view.delete(&keys.dedups(&message.sender).key(id));
+    }
+    if message.countable {
+        file_uses::release_message(view, cx, keys, seq, message);
     }
     for edit in 0..message.changes().edits {
         view.delete(&keys.edit_records().key((seq, edit)));

@@ -1,8 +1,9 @@
 //! Changes of profiles, settings and accounts.
 
-use super::{Apply, ApplyContext, devices, notifications, push_deletion};
+use super::{Apply, ApplyContext, devices, file_uses, notifications, push_deletion};
 use crate::command::{ChangeAccount, ChangeProfile, ChangeUserSettings};
 use crate::error::CommandError;
+use crate::files::Holder;
 use crate::ids::{TimestampMs, UserId};
 use crate::keys::{UserErasure, UserKeys};
 use crate::read;
@@ -108,7 +109,7 @@ fn erase(view: &mut impl View, cx: &mut ApplyContext<'_>, user: UserId) -> UserR
                 }
             }
             UserErasure::DeleteDrafts => delete_drafts(view, cx, &keys),
-            UserErasure::DeleteScheduled => delete_scheduled(view, &keys),
+            UserErasure::DeleteScheduled => delete_scheduled(view, cx, &user),
             UserErasure::DeletePushTargets => push_deletion::delete_targets(view, cx, &user),
             UserErasure::DeleteNotifications => notifications::delete_all(view, cx, &user),
             UserErasure::ClearProfile => clear_profile(view, cx, &user),
@@ -130,8 +131,10 @@ fn delete_drafts(view: &mut impl View, cx: &mut ApplyContext<'_>, keys: &UserKey
     }
 }
 
-fn delete_scheduled(view: &mut impl View, keys: &UserKeys<'_>) {
+fn delete_scheduled(view: &mut impl View, cx: &mut ApplyContext<'_>, user: &UserId) {
+    let keys = UserKeys::new(user);
     for (id, record) in keys.scheduled().all().records(view, usize::MAX) {
+        file_uses::set_scheduled(view, cx, (user, &id), &record.scheduled.content, false);
         view.delete(&keys.sending(record.scheduled.at, &id));
         view.delete(&keys.scheduled().key(id));
     }
@@ -165,6 +168,8 @@ fn save(
             record.changed_without_status_at = record.changed_at;
         }
         cx.save(view, &UserKeys::new(user).user(), &record);
+        let holder = Holder::User(user.clone());
+        file_uses::replace_avatar(view, cx, &holder, &before.avatar_url, &record.avatar_url);
     }
     record
 }

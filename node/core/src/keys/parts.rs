@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::RawKey;
 use crate::annotations::{Reaction, Revision};
+use crate::files::MediaId;
 use crate::ids::{
     ClientMessageId, ConversationId, DeviceId, InboxSeq, MessageId, NotificationId, Seq,
     TimestampMs, UserId,
@@ -82,6 +83,7 @@ numbers! {
     Revision: u64, |revision| revision.0, Revision;
     MessageId: u64, MessageId::get, MessageId;
     TokenHash: u128, |hash| hash.0, TokenHash;
+    MediaId: u128, |file| file.0, MediaId;
     // A negative time would sort last.
     TimestampMs: i64, |at| at.0.max(0), TimestampMs;
 }

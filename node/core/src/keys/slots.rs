@@ -4,10 +4,13 @@
 use bytes::Bytes;
 
 use super::{Key, KeyRange, ParsePart, Part, RawKey, SharedErasure, Table};
-use crate::ids::{Slot, TimestampMs};
+use crate::files::{FileUse, Holder, MediaId};
+use crate::ids::{Slot, TimestampMs, UserId};
 use crate::notifications::{Due, Job, Priority};
 use crate::push::TokenHash;
-use crate::records::{DeadLetterRecord, RoleRecord, SourceShard, TokenOwners};
+use crate::records::{
+    DeadLetterRecord, FileRecord, ReferenceRecord, RoleRecord, SourceShard, TokenOwners,
+};
 use crate::timers::Timer;
 use crate::webhooks::{EventId, OF_CONVERSATION, OF_INBOX, TimelineId};
 
@@ -27,6 +30,15 @@ crate::kinds! {
     JOB = 55: jobs(priority: Priority) -> Table<(TimestampMs, Job), ()>, erase: Keep;
     /// The claims of push tokens.
     TOKEN_OWNERS = 56: token_owners() -> Table<TokenHash, TokenOwners>, erase: WithPushTargets;
+    /// The uploaded files.
+    FILE = 64: files() -> Table<MediaId, FileRecord>, erase: WithFiles;
+    /// The references to a file.
+    FILE_REFERENCE = 65: file_references(file: MediaId) -> Table<Holder, ReferenceRecord>,
+        erase: WithFiles;
+    /// The files in this slot that a user has uploaded, and whose objects may exist.
+    UPLOAD = 66: uploads(uploader: &UserId) -> Table<MediaId, ()>, erase: WithFiles;
+    /// The records of a holder in this slot that refer to files.
+    FILE_USE = 67: file_uses(holder: &Holder) -> Table<(MediaId, FileUse), ()>, erase: WithFiles;
     /// The role of the shard.
     ROLE = 60: role() -> Key<RoleRecord>, cached: true, erase: Keep;
     /// On a standby: the role that the shard of the source has there.
@@ -71,6 +83,7 @@ impl Part for Timer {
             Timer::Send(user, id) => (Timer::SEND, (user, id)).write(key),
             Timer::ExpireInbox(user, before) => (Timer::EXPIRE_INBOX, (user, before)).write(key),
             Timer::PurgeReactions(of, seq) => (Timer::PURGE_REACTIONS, (of, seq)).write(key),
+            Timer::File(timer) => (Timer::FILE, timer).write(key),
         }
     }
 }
@@ -88,6 +101,7 @@ impl ParsePart for Timer {
             Timer::PURGE_REACTIONS => {
                 ParsePart::parse(rest).map(|(of, seq)| Timer::PurgeReactions(of, seq))
             }
+            Timer::FILE => ParsePart::parse(rest).map(Timer::File),
             _ => None,
         }
     }

@@ -168,6 +168,24 @@ fn shard_keys_keep_their_stored_bytes() {
 }
 
 #[test]
+fn file_keys_keep_their_stored_bytes() {
+    use crate::files::{FileUse, Holder, MediaId};
+
+    let (keys, file) = (SlotKeys(Slot(300)), MediaId(7));
+    let check = |key: &[u8], kind, rest| assert_layout(key, Slot(300), kind, rest);
+    let team = Holder::Conversation(group("team"));
+    check(&keys.files().key(file), 64, "#\0#\x07");
+    check(
+        &keys.file_references(file).key(&team),
+        65,
+        "#\0#\x07\x01team",
+    );
+    check(&keys.uploads(&user("al")).key(file), 66, "al\0#\0#\x07");
+    let used = keys.file_uses(&team).key((file, FileUse::Message(Seq(9))));
+    check(&used, 67, "\x01team\0#\0#\x07\x02#\x09");
+}
+
+#[test]
 fn longest_keys_fit() {
     let (a, b) = (user(&"a".repeat(128)), user(&"b".repeat(128)));
     let direct = ConversationId::direct(&a, &b);

@@ -371,6 +371,8 @@ proptest! {
             let _ = PushDevices::decode(&versioned);
             let _ = PushTargetRecord::decode(&versioned);
             let _ = TokenOwners::decode(&versioned);
+            let _ = carillon_core::records::FileRecord::decode(&versioned);
+            let _ = carillon_core::records::ReferenceRecord::decode(&versioned);
             let _ = NotificationRecord::decode(&versioned);
             let _ = MembersMarker::decode(&versioned);
         }

@@ -26,7 +26,10 @@ impl Driver {
                 match timer {
                     Timer::Expire(of, seq) => self.expire(command, of, *seq, *at),
                     Timer::Trim(of) => self.trim(command, of),
-                    Timer::Send(..) | Timer::ExpireInbox(..) | Timer::PurgeReactions(..) => {
+                    Timer::Send(..)
+                    | Timer::ExpireInbox(..)
+                    | Timer::PurgeReactions(..)
+                    | Timer::File(_) => {
                         panic!("no operation sets this timer: {command:?}")
                     }
                 }

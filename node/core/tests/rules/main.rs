@@ -9,6 +9,7 @@ mod counting;
 mod dead_letters;
 mod devices;
 mod expiry;
+mod files;
 mod groups;
 mod joining;
 mod large_groups;

@@ -7,6 +7,7 @@ use carillon_core::contacts::{
 use carillon_core::delivery::Mentions;
 use carillon_core::devices::{ConcurrentDevices, DeviceEvent};
 use carillon_core::error::CommandError;
+use carillon_core::files::{FileTimer, MediaId};
 use carillon_core::ids::{InboxSeq, MessageId, NodeId, Seq, TimestampMs};
 use carillon_core::records::{ConversationKind, Expires};
 use carillon_core::settings::{
@@ -198,6 +199,7 @@ fn add_states(forms: &mut Forms) {
     forms.add_variants(&[
         Timer::Expire(id("team"), Seq(300)),
         Timer::Trim(id("team")),
+        Timer::File(FileTimer::Delete(MediaId(300))),
         Timer::Send(id("ann"), id("m-1")),
         Timer::ExpireInbox(id("ann"), InboxSeq(300)),
         Timer::PurgeReactions(id("team"), Seq(300)),

@@ -32,6 +32,7 @@ pub fn add(forms: &mut Forms) {
         message_commands(),
         group_commands(),
         user_commands(),
+        crate::files::commands(),
         shard_commands(),
         crate::push::commands(),
     ];

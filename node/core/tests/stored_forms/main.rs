@@ -6,6 +6,7 @@
 mod changes;
 mod commands;
 mod consent;
+mod files;
 mod fixture;
 mod push;
 mod records;
@@ -40,6 +41,7 @@ fn binary_forms_are_unchanged() {
     changes::add(&mut forms);
     replies::add(&mut forms);
     records::add(&mut forms);
+    files::add(&mut forms);
     consent::add(&mut forms);
     push::add(&mut forms);
     forms.compare();

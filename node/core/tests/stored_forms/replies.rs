@@ -4,6 +4,7 @@ use carillon_core::annotations::Revision;
 use carillon_core::contacts::{BlockMode, ContactState, ContactStatus};
 use carillon_core::conversation_state::ConversationState;
 use carillon_core::error::CommandError;
+use carillon_core::files::MediaId;
 use carillon_core::ids::{MessageId, Seq, TimestampMs};
 use carillon_core::offloading::SegmentId;
 use carillon_core::records::{ConversationKind, ConversationRow};
@@ -169,6 +170,7 @@ fn errors() -> Vec<CommandError> {
             max,
             until: TimestampMs(400),
         },
+        CommandError::FileNotFound { file: MediaId(300) },
         CommandError::UploadsLimit {
             max: 300,
             until: TimestampMs(400),

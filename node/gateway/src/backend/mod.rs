@@ -6,6 +6,7 @@
 
 mod dead_letters;
 mod import;
+mod media;
 mod moderation;
 mod push;
 mod search_names;
@@ -19,6 +20,7 @@ use std::task::{Context, Poll};
 
 use carillon_auth::caller::{AuthorizationError, Caller};
 use carillon_core::command::{ChangeAccount, ChangeProfile, RoutedCommand};
+use carillon_core::files::Holder;
 use carillon_core::records::UserRecord;
 use carillon_core::users::{AccountChange, ProfileChange};
 use carillon_core::{TimestampMs, UserId, UserTag};
@@ -194,7 +196,8 @@ impl Call {
         }
         let changes = changes.into_iter().map(|(id, change)| async move {
             let picture = change.avatar_url.as_ref();
-            self.gateway.intake.store_picture(picture).await?;
+            let (intake, holder) = (&self.gateway.intake, Holder::User(id.clone()));
+            intake.store_picture(holder, &id, picture).await?;
             let user = id.clone();
             self.execute(&id, &ChangeProfile { user, change }).await
         });

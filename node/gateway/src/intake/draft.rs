@@ -8,6 +8,7 @@ use carillon_base::limits;
 use carillon_config::consent::ConsentRules;
 use carillon_core::command::{ChangeMessage, ChangeSchedule, ImportMessage, SendMessageRef};
 use carillon_core::consent::Who;
+use carillon_core::files::Holder;
 use carillon_core::timers::{Expiry, SCHEDULE_AHEAD_MS_MAX, ScheduleChange, ScheduledMessage};
 use carillon_core::{ClientMessageId, ConversationId, Seq, TimestampMs};
 use carillon_proto::v1;
@@ -33,9 +34,22 @@ pub(crate) trait Purpose {
     /// Whether another system has accepted the content already. Then it has no price, and the
     /// webhook does not see it.
     const IS_HISTORY: bool = false;
+    /// Whether the content is stored with its sender instead of its conversation.
+    const IS_STORED_WITH_USER: bool = false;
 
     /// Names the message in the request to the webhook.
     fn identify(&self, request: &mut v1::ReviewRequest);
+}
+
+impl<P: Purpose> Draft<'_, P> {
+    /// The holder of the content's files.
+    pub(super) fn holder(&self) -> Holder {
+        if P::IS_STORED_WITH_USER {
+            Holder::User(self.actor.user.clone())
+        } else {
+            Holder::Conversation(self.conversation.clone())
+        }
+    }
 }
 
 /// A message to send now, from a stream or from `SendMessage`.
@@ -110,6 +124,7 @@ pub(crate) struct Schedule {
 
 impl Purpose for Schedule {
     const HAS_CONVERSATION_LIMIT: bool = true;
+    const IS_STORED_WITH_USER: bool = true;
 
     fn identify(&self, request: &mut v1::ReviewRequest) {
         request.client_message_id = self.id.to_string();

@@ -3,18 +3,33 @@
 //!
 //! Only messages that may name uploads are decoded; this check costs almost nothing.
 
-use std::collections::BTreeSet;
-
-use bytes::Bytes;
-use carillon_core::text::Text;
-use carillon_proto::v1;
-use prost::Message as _;
+use carillon_core::UserId;
+use carillon_core::files::{
+    CONTENT_FILES_MAX, FileName, Holder, MediaId, may_name_files, named_files,
+};
+use carillon_core::settings::AvatarUrl;
 
 use crate::intake::{Intake, content};
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::MEDIA_MAX;
-use carillon_base::uploads::{MediaId, SCHEME, sizes};
 use carillon_services::media::{Media, ReferencedFile};
+
+const _: () = assert!(
+    MEDIA_MAX <= CONTENT_FILES_MAX,
+    "a message must hold all its files"
+);
+
+/// Parses the addresses of files in a request.
+pub(crate) fn parse_urls(urls: &[String]) -> Result<Vec<MediaId>, Failure> {
+    Failure::check_list("urls", urls.len(), "media_max", MEDIA_MAX)?;
+    let parse = |url: &String| {
+        MediaId::parse(url).ok_or_else(|| {
+            let message = format!("{url:?} is not a media url; use one that CreateUpload returned");
+            Failure::new(Reason::InvalidId, message).with("field", "media url")
+        })
+    };
+    urls.iter().map(parse).collect()
+}
 
 impl Intake {
     /// The store of uploaded files.
@@ -28,51 +43,141 @@ impl Intake {
     /// Whether a checked content may name uploads that must be stored.
     pub(super) fn names_media(&self, encoded: &[u8]) -> bool {
         // Nearly all messages contain only a text.
-        self.media.is_some()
-            && !content::is_plain(encoded)
-            && encoded
-                .windows(SCHEME.len())
-                .any(|part| part == SCHEME.as_bytes())
+        self.media.is_some() && !content::is_plain(encoded) && may_name_files(encoded)
     }
 
-    /// Stores the files that a checked content names.
-    pub(super) async fn store_media(&self, encoded: &Bytes) -> Result<(), Failure> {
+    /// Adds the holder's references to the files that a checked content names, and stores them.
+    pub(super) async fn store_media(
+        &self,
+        holder: &Holder,
+        by: &UserId,
+        encoded: &[u8],
+    ) -> Result<(), Failure> {
         let Some(media) = self.media.as_ref().filter(|_| self.names_media(encoded)) else {
             return Ok(());
         };
-        let content = v1::Content::decode(encoded.clone());
-        let content = content.map_err(|error| Failure::internal(error.to_string()))?;
-        let named = sizes(&content);
+        let named = named_files(encoded);
         if named.len() > MEDIA_MAX {
             let (max, actual) = (MEDIA_MAX as u64, named.len() as u64);
             return Err(Failure::argument_limit("media_max", max, actual));
         }
-        let named = named
-            .into_iter()
-            .map(|(id, size_bytes)| ReferencedFile { id, size_bytes });
-        Ok(media.retain(named.collect()).await?)
-    }
-
-    /// Deletes files, even if messages still name them. Returns the number of deleted files.
-    pub async fn delete_uploads(&self, uploads: &BTreeSet<MediaId>) -> Result<u64, Failure> {
-        match &self.media {
-            Some(media) => Ok(media.delete(uploads).await?),
-            None => Ok(0),
+        let (mut names, mut sizes) = (Vec::new(), Vec::new());
+        for (id, file) in named {
+            let size_bytes = file.size_bytes;
+            sizes.push(ReferencedFile { id, size_bytes });
+            names.push((id, file.name));
         }
+        // In this order, no object is kept without a reference that ends its life.
+        self.files.refer(holder, by, names).await?;
+        Ok(media.retain(sizes).await?)
     }
 
-    /// Stores the new avatar of a user or a group, if it is an upload.
-    pub(crate) async fn store_picture<const BYTES_MAX: usize>(
+    /// The same for the new avatar of a user or a group, if it is an upload.
+    pub(crate) async fn store_picture(
         &self,
-        url: Option<&Text<BYTES_MAX>>,
+        holder: Holder,
+        by: &UserId,
+        url: Option<&AvatarUrl>,
     ) -> Result<(), Failure> {
         let id = url.and_then(|url| MediaId::parse(url.as_str()));
         if let (Some(media), Some(id)) = (&self.media, id) {
-            let size_bytes = 0;
-            media
-                .retain(vec![ReferencedFile { id, size_bytes }])
-                .await?;
+            let (names, size_bytes) = (vec![(id, FileName::default())], 0);
+            self.files.refer(&holder, by, names).await?;
+            let sizes = vec![ReferencedFile { id, size_bytes }];
+            media.retain(sizes).await?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use carillon_proto::v1;
+    use carillon_proto::v1::attachment::Kind;
+    use prost::Message as _;
+
+    use super::*;
+
+    const URL: &str = "media:000102030405060708090a0b0c0d0e0f";
+
+    /// The address, the name and the size of each file.
+    fn found(content: &v1::Content) -> Vec<String> {
+        let named = named_files(&content.encode_to_vec()).into_iter();
+        named
+            .map(|(id, file)| format!("{id} {} {}", file.name.as_str(), file.size_bytes))
+            .collect()
+    }
+
+    fn with(kind: Kind) -> v1::Content {
+        let attachment = v1::Attachment {
+            kind: Some(kind),
+            ..Default::default()
+        };
+        v1::Content {
+            attachments: vec![attachment],
+            ..Default::default()
+        }
+    }
+
+    /// The core has its own description of these messages.
+    #[test]
+    fn core_finds_files_in_all_parts_of_the_contract() {
+        let media = || {
+            Some(v1::Media {
+                url: URL.to_owned(),
+                name: "a.png".to_owned(),
+                size_bytes: 7,
+                ..Default::default()
+            })
+        };
+        let image = v1::Image {
+            media: media(),
+            ..Default::default()
+        };
+        let file = with(Kind::File(Box::new(v1::File { media: media() })));
+        let message = v1::ForwardedMessage {
+            content: Some(file.clone()),
+            ..Default::default()
+        };
+        let audio = v1::Audio {
+            media: media(),
+            ..Default::default()
+        };
+        let video = v1::Video {
+            media: media(),
+            ..Default::default()
+        };
+        let link = v1::LinkPreview {
+            image: Some(image.clone()),
+            ..Default::default()
+        };
+        let forwarded = v1::Forwarded {
+            title: String::new(),
+            messages: vec![message],
+        };
+        for content in [
+            file,
+            with(Kind::Image(Box::new(image))),
+            with(Kind::Audio(Box::new(audio))),
+            with(Kind::Video(Box::new(video))),
+            with(Kind::Link(Box::new(link))),
+            with(Kind::Forwarded(forwarded)),
+        ] {
+            assert_eq!(found(&content), [format!("{URL} a.png 7")], "{content:?}");
+        }
+        let mut secret = with(Kind::Encrypted(v1::Encrypted::default()));
+        secret.attributes.insert("file".to_owned(), URL.to_owned());
+        let sticker = v1::Sticker {
+            url: URL.to_owned(),
+            ..Default::default()
+        };
+        for content in [secret, with(Kind::Sticker(sticker))] {
+            assert_eq!(found(&content), [format!("{URL}  0")], "{content:?}");
+        }
+        let mention = v1::Content {
+            text: URL.to_owned(),
+            ..Default::default()
+        };
+        assert!(found(&mention).is_empty());
     }
 }

@@ -35,7 +35,7 @@ pub(crate) mod direct;
 pub(crate) mod direct_sends;
 mod draft;
 pub(crate) mod emoji;
-mod media;
+pub(crate) mod media;
 pub(crate) mod request_size;
 pub(crate) mod retry_order;
 mod reviews;
@@ -45,7 +45,7 @@ use std::sync::Arc;
 use carillon_auth::caller::Caller;
 use carillon_base::error::Failure;
 use carillon_core::{CommandError, UserId};
-use carillon_services::media::Media;
+use carillon_services::media::{Files, Media};
 use carillon_webhooks::review::Review;
 
 use crate::admission::Admission;
@@ -80,6 +80,7 @@ pub struct Intake {
     pub(crate) shards: Shards,
     pub(crate) webhook: Option<Review>,
     pub(crate) media: Option<Arc<Media>>,
+    pub(crate) files: Arc<Files>,
     /// Whether texts are indexed for the search.
     pub(crate) has_search: bool,
 }
@@ -130,12 +131,13 @@ impl Intake {
             let Actor { caller, user } = draft.actor;
             self.admission.pay_indexing(caller, user, &draft.content)?;
         }
-        self.store_media(&draft.content).await?;
+        let (holder, user) = (draft.holder(), draft.actor.user);
+        self.store_media(&holder, user, &draft.content).await?;
         if let Some(webhook) = self.webhook_for(&draft)
             && let Some(replacement) = reviews::ask(webhook, &draft).await?
         {
             content::check(&replacement)?;
-            self.store_media(&replacement).await?;
+            self.store_media(&holder, user, &replacement).await?;
             draft.content = replacement;
         }
         Ok(Accepted(draft))

@@ -2,6 +2,7 @@
 
 use carillon_config::consent::ConsentRules;
 use carillon_core::command::CreateGroup;
+use carillon_core::files::Holder;
 use carillon_core::records::ConversationKind;
 use carillon_core::settings::{GroupPermission, HistoryVisibility, JoinRule, SettingsChange};
 use carillon_core::{ConversationId, ConversationName, RequestId, UserId};
@@ -56,7 +57,8 @@ impl Call {
         let settings = Box::new(first_settings(kind, request.update.unwrap_or_default())?);
         let members = members::first_members(&self.user, request.member_ids)?;
         let picture = settings.avatar_url.as_ref();
-        self.gateway.intake.store_picture(picture).await?;
+        let (intake, holder) = (&self.gateway.intake, Holder::Conversation(id.clone()));
+        intake.store_picture(holder, &self.user, picture).await?;
         let consent = self
             .gateway
             .intake

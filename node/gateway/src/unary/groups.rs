@@ -2,6 +2,7 @@
 //! adding and removing members.
 
 use carillon_core::command::ChangeGroup;
+use carillon_core::files::Holder;
 use carillon_core::settings::{
     GroupChange, GroupPermission, HistoryVisibility, JoinRule, LARGE_GROUP_THRESHOLD, Role,
     SettingsChange,
@@ -27,7 +28,8 @@ impl Call {
         let id = ConversationId::parse(request.conversation_id)?;
         let change = settings(request.update.unwrap_or_default())?;
         let picture = change.avatar_url.as_ref();
-        self.gateway.intake.store_picture(picture).await?;
+        let (intake, holder) = (&self.gateway.intake, Holder::Conversation(id.clone()));
+        intake.store_picture(holder, &self.user, picture).await?;
         let conversation = self.change_group(id, GroupChange::Settings(change)).await?;
         Ok(v1::UpdateConversationResponse {
             conversation: Some(conversation),

@@ -1,12 +1,12 @@
 //! `CreateUpload` and `GetMediaUrls`. Clients transfer the files directly to and from the store.
 
 use carillon_core::command::SpendUploadBudget;
+use carillon_core::records::FileRecord;
 use carillon_proto::v1;
 
+use crate::intake::media::parse_urls;
 use crate::unary::Call;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::MEDIA_MAX;
-use carillon_base::uploads::MediaId;
+use carillon_base::error::Failure;
 
 impl Call {
     pub(super) async fn create_upload(
@@ -24,14 +24,15 @@ impl Call {
             };
             self.gateway.execute(&spend, self.deadline).await?;
         }
-        // The URL is also signed for `content-length`. HTTP clients set it themselves, and browsers
-        // do not let a page set it.
-        let headers = [("content-type".to_owned(), request.mime_type)];
+        let files = self.gateway.files();
+        files
+            .create(media, &upload, &self.user, self.deadline)
+            .await?;
         Ok(v1::CreateUploadResponse {
             url: upload.id.to_string(),
             upload_url: upload.url.into(),
             method: "PUT".to_owned(),
-            headers: headers.into(),
+            headers: upload.headers.into_iter().collect(),
             expires_at_ms: upload.expires_at_ms,
         })
     }
@@ -40,20 +41,16 @@ impl Call {
         self,
         request: v1::GetMediaUrlsRequest,
     ) -> Result<v1::GetMediaUrlsResponse, Failure> {
-        let count = request.urls.len();
-        Failure::check_list("urls", count, "media_max", MEDIA_MAX)?;
-        let parse = |url: &String| {
-            MediaId::parse(url).ok_or_else(|| {
-                let message =
-                    format!("{url:?} is not a media url; use one that CreateUpload returned");
-                Failure::new(Reason::InvalidId, message).with("field", "media url")
-            })
-        };
-        let ids = request.urls.iter().map(parse);
-        let ids = ids.collect::<Result<Vec<_>, _>>()?;
-        let (urls, expires_at_ms) = self.gateway.intake.media()?.urls(&ids).await?;
+        let ids = parse_urls(&request.urls)?;
+        let media = self.gateway.intake.media()?;
+        let records = self.gateway.files().records(&ids, self.deadline).await?;
+        let (mut urls, expires_at_ms) = (Vec::new(), media.expires_at_ms());
+        for (id, record) in ids.into_iter().zip(records) {
+            let info = record.as_ref().and_then(FileRecord::readable);
+            urls.push(String::from(media.download_url(id, info).await?));
+        }
         Ok(v1::GetMediaUrlsResponse {
-            urls: urls.into_iter().map(String::from).collect(),
+            urls,
             expires_at_ms,
         })
     }

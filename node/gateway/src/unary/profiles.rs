@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use carillon_core::command::ChangeProfile;
+use carillon_core::files::Holder;
 use carillon_core::ids::Slot;
 use carillon_proto::internal;
 use carillon_proto::v1::{self, user::Restriction};
@@ -79,7 +80,8 @@ impl Call {
     ) -> Result<v1::UpdateProfileResponse, Failure> {
         let change = profile_change(request.update.unwrap_or_default())?;
         let picture = change.avatar_url.as_ref();
-        self.gateway.intake.store_picture(picture).await?;
+        let (intake, holder) = (&self.gateway.intake, Holder::User(self.user.clone()));
+        intake.store_picture(holder, &self.user, picture).await?;
         let command = ChangeProfile {
             user: self.user.clone(),
             change: Box::new(change),

@@ -22,9 +22,8 @@ impl Node {
         let mut ticks = interval_at(Instant::now() + FIRST_DELAY, COLLECT_INTERVAL);
         loop {
             ticks.tick().await;
-            // The primary cluster may use the same files.
             let is_leader = self.meta_group_if_leader().await.is_some();
-            if is_leader && !self.cluster().meta().is_read_only() {
+            if is_leader && self.gateway.files().owns_store() {
                 media.collect().await;
             }
         }

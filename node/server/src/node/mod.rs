@@ -72,7 +72,7 @@ use carillon_routing::identity::Identity;
 use carillon_routing::router::Router;
 use carillon_routing::watermarks::Watermarks;
 use carillon_services::cold::ColdTier;
-use carillon_services::media::Media;
+use carillon_services::media::{Files, Media};
 use carillon_services::search::Search;
 use carillon_shard::Services;
 use carillon_shard::conversation_list_cache::ConversationListCache;
@@ -415,6 +415,13 @@ impl Node {
         let media = config.media.as_ref();
         let media = media.map(|media| Media::open(media, config.listen.http, &mut metrics));
         let media = media.transpose().context("configuration section [media]")?;
+        let archive_retention = config.log_archive.as_ref().map(|archive| archive.retention);
+        let files = Files::new(
+            media.clone(),
+            router.clone(),
+            cluster.clone(),
+            archive_retention,
+        );
         let push = config.push.as_ref();
         let providers = push.map(|push| Providers::load(push, config.webhooks.as_ref()));
         let providers = providers
@@ -434,6 +441,7 @@ impl Node {
             review,
             transient_events,
             media: media.clone(),
+            files: files.clone(),
             scheduler: scheduler(&config),
             providers: providers.clone(),
         });
@@ -493,7 +501,8 @@ impl Node {
             replicas.clone(),
             observers.clone(),
         );
-        let timers = Timers::new(router.clone(), config.clients.consent_rules()?.can_message);
+        let can_message = config.clients.consent_rules()?.can_message;
+        let timers = Timers::new(router.clone(), files, can_message);
         let batcher = ProposalBatcher::new(&config.raft);
         Ok(Arc::new(Self {
             flusher: Flusher::new(store.clone()),

@@ -12,7 +12,7 @@ use object_store::path::Path;
 use object_store::{Error, ObjectStoreExt as _, PutMode};
 
 use super::{FileState, Media, MediaError};
-use carillon_base::uploads::MediaId;
+use carillon_core::files::MediaId;
 
 /// The number of a copy of an upload: 64 random bits, as the content of a claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 //! with URLs that they sign as S3 does.
 //!
 //! All nodes of a cluster share the directory, which also contains the signing key. The signature
-//! covers the method, the path, the expiry time, and the content's type and length, so a URL gives
-//! access to one file only.
+//! covers the method, the path, the query, the expiry time, and the content's type and length, so a
+//! URL gives access to one file only.
 
 use std::fmt::Display;
 use std::fs;
@@ -24,12 +24,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures_util::StreamExt as _;
 use http::header::{self, CONTENT_LENGTH, CONTENT_TYPE};
-use http::{HeaderMap, HeaderName, Method, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::signer::{SignedUrlOptions, Signer, Url};
 use object_store::{Error, ObjectStore, ObjectStoreExt as _, WriteMultipart};
 
+use crate::media::headers::OVERRIDE_PREFIX;
+use crate::media::s3::escaped;
 use carillon_base::{clock, objects};
 
 const KEY_FILE: &str = "key";
@@ -70,9 +72,11 @@ impl LocalFiles {
         &self,
         method: &Method,
         (expires_at_ms, signature, path): (i64, String, String),
+        query: &[(String, String)],
         headers: &HeaderMap,
     ) -> Result<Path, Rejection> {
-        let text = signed_text(method, &path, expires_at_ms, headers);
+        let target = with_query(&path, query);
+        let text = signed_text(method, &target, expires_at_ms, headers);
         let signature = URL_SAFE_NO_PAD.decode(signature).unwrap_or_default();
         let why = if hmac::verify(&self.key, text.as_bytes(), &signature).is_err() {
             "the URL is not signed for this request; a file must have the type and the size of its CreateUpload"
@@ -106,20 +110,26 @@ impl Signer for LocalFiles {
         options: &SignedUrlOptions,
     ) -> object_store::Result<Url> {
         let expires_at_ms = clock::after(expires_in).0;
-        let text = signed_text(
-            &method,
-            path.as_ref(),
-            expires_at_ms,
-            &options.signed_headers,
-        );
+        let target = with_query(path.as_ref(), &options.extra_query);
+        let text = signed_text(&method, &target, expires_at_ms, &options.signed_headers);
         let signature = URL_SAFE_NO_PAD.encode(hmac::sign(&self.key, text.as_bytes()));
         let http = self.http;
-        let url = format!("http://{http}/media/{expires_at_ms}/{signature}/{path}");
+        let url = format!("http://{http}/media/{expires_at_ms}/{signature}/{target}");
         Url::parse(&url).map_err(|error| Error::Generic {
             store: "local",
             source: error.into(),
         })
     }
+}
+
+/// A path with its encoded query, if it has one.
+fn with_query(path: &str, query: &[(String, String)]) -> String {
+    let mut target = path.to_owned();
+    for (index, (name, value)) in query.iter().enumerate() {
+        target.push(if index == 0 { '?' } else { '&' });
+        target.push_str(&[escaped(name), escaped(value)].join("="));
+    }
+    target
 }
 
 fn signed_text(method: &Method, path: &str, expires_at_ms: i64, headers: &HeaderMap) -> String {
@@ -177,13 +187,23 @@ async fn allow_pages(response: Response) -> Response {
 async fn read(
     State(local): State<Arc<LocalFiles>>,
     Parts(signed): Parts<(i64, String, String)>,
+    uri: Uri,
 ) -> Result<Response, Rejection> {
-    let path = local.check(&Method::GET, signed, &HeaderMap::new())?;
+    let url = Url::parse(&format!("http://node/?{}", uri.query().unwrap_or_default()));
+    let url = url.map_err(|error| (StatusCode::BAD_REQUEST, to_text(error)))?;
+    let query: Vec<(String, String)> = url.query_pairs().into_owned().collect();
+    let path = local.check(&Method::GET, signed, &query, &HeaderMap::new())?;
     let file = local.files.get(&path).await.map_err(failed)?;
-    let headers = [
-        (CONTENT_TYPE, "application/octet-stream".to_owned()),
-        (CONTENT_LENGTH, file.meta.size.to_string()),
-    ];
+    let mut headers = HeaderMap::new();
+    headers.insert(CONTENT_LENGTH, file.meta.size.into());
+    let no_sniffing = HeaderValue::from_static("nosniff");
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, no_sniffing);
+    for (name, value) in &query {
+        let name = name.strip_prefix(OVERRIDE_PREFIX).unwrap_or_default();
+        if let (Ok(name), Ok(value)) = (name.parse::<HeaderName>(), value.parse::<HeaderValue>()) {
+            headers.insert(name, value);
+        }
+    }
     Ok((headers, Body::from_stream(file.into_stream())).into_response())
 }
 
@@ -195,7 +215,7 @@ async fn write(
     headers: HeaderMap,
     body: Body,
 ) -> Result<(), Rejection> {
-    let path = local.check(&Method::PUT, signed, &headers)?;
+    let path = local.check(&Method::PUT, signed, &[], &headers)?;
     let signed_bytes: u64 = header_text(&headers, CONTENT_LENGTH).parse().unwrap_or(0);
     let mut file = WriteMultipart::new(local.files.put_multipart(&path).await.map_err(failed)?);
     let mut pieces = body.into_data_stream();

@@ -1,19 +1,20 @@
 //! Files that clients upload and messages refer to. They are stored in S3 or, for development, in a
 //! directory that the nodes serve themselves ([`local`]).
 //!
-//! Owner of no state; Raft has none either. The path of a file is its state. A client uploads to
-//! `new/ID`, with a URL that a node signs. Before the first message that refers to the file is
-//! accepted, the node moves the file to `kept/ID`, where clients cannot change it ([`claim`]).
-//! Files that stay in `new/` for too long are deleted ([`collector`]). Every client that knows an
-//! id, 128 random bits, may read the file.
+//! [`Media`] has the objects, and [`Files`] the records that say how long they stay. A client
+//! uploads to `new/ID`, with a URL that a node signs. Before the first message that refers to the
+//! file is accepted, the node moves the file to `kept/ID`, where clients cannot change it
+//! ([`claim`]). Files that stay in `new/` for too long are deleted ([`collector`]). Every client
+//! that knows an id, 128 random bits, may read the file while something refers to it.
 
 mod claim;
 mod collector;
 mod failure;
+mod files;
+mod headers;
 mod local;
 mod s3;
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use std::time::Duration;
 use axum::Router;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
-use http::{HeaderValue, Method};
+use http::{HeaderMap, HeaderValue, Method};
 use object_store::path::Path;
 use object_store::signer::{SignedUrlOptions, Signer, Url};
 use object_store::{ObjectStore, ObjectStoreExt as _};
@@ -30,14 +31,16 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 use tokio::time::timeout;
 
+pub use crate::media::files::{Files, Purge};
+use crate::media::headers::FileType;
 use crate::media::local::LocalFiles;
 use crate::media::s3::S3Signer;
-use carillon_base::uploads::MediaId;
 use carillon_base::{clock, objects};
 use carillon_config::MediaConfig;
+use carillon_core::files::{FileInfo, MediaId};
 
-/// Maximum size of a MIME type, in bytes, as in messages.
-const MIME_TYPE_BYTES_MAX: usize = 256;
+/// Time limit for deleting the objects of one file.
+const DELETE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time limit for moving the files of one message. Moves that have started continue, so the client
 /// can send the message again.
 const RETAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -53,6 +56,8 @@ enum FileState {
     Claimed,
     /// A message refers to the file, or did.
     Referenced,
+    /// No object has this state. URLs of files that clients may not read lead here.
+    Missing,
 }
 
 /// A file to which a message refers.
@@ -70,6 +75,11 @@ pub struct Upload {
     pub id: MediaId,
     /// The signed URL for the upload.
     pub url: Url,
+    /// The headers that the request must have, except `content-length`. HTTP clients set that
+    /// themselves, and browsers do not let a page set it.
+    pub headers: Vec<(String, String)>,
+    /// The MIME type with which the file will be served.
+    pub mime_type: String,
     /// When the URL expires, in milliseconds since the Unix epoch.
     pub expires_at_ms: i64,
 }
@@ -101,7 +111,7 @@ pub enum MediaError {
         says: u64,
     },
     /// The configuration does not allow this type.
-    #[error("files of type {0:?} are not allowed")]
+    #[error("{0:?} is not one valid MIME type, or files of this type are not allowed")]
     Type(String),
     /// The store failed, or did not answer in time.
     #[error("the media store is unavailable; try again later")]
@@ -121,6 +131,8 @@ pub struct Media {
     signer: Arc<dyn Signer>,
     /// The prefix of all paths in the store.
     prefix: Path,
+    /// The headers with which uploads ask for server-side encryption.
+    encryption: HeaderMap,
     /// The directory that the nodes serve, if there is one.
     local: Option<Arc<LocalFiles>>,
     metrics: Metrics,
@@ -141,7 +153,7 @@ impl Media {
         let metrics = Metrics::default();
         registry.register(
             "media_files_deleted",
-            "Uploaded files deleted because no message refers to them or their retention ended",
+            "Uploaded files deleted from the store",
             metrics.deleted.clone(),
         );
         registry.register(
@@ -155,6 +167,7 @@ impl Media {
                 files: local.files(),
                 signer: local.clone(),
                 prefix: Path::ROOT,
+                encryption: HeaderMap::new(),
                 local: Some(local),
                 config,
                 metrics,
@@ -166,6 +179,7 @@ impl Media {
             files: s3.clone(),
             signer: Arc::new(S3Signer(s3)),
             prefix,
+            encryption: objects::encryption_headers(&[objects::MEDIA_VARIABLES])?,
             local: None,
             config,
             metrics,
@@ -186,13 +200,19 @@ impl Media {
     /// `mime_type` as its content type, and `size_bytes` as its content length.
     pub async fn create(&self, mime_type: &str, size_bytes: u64) -> Result<Upload, MediaError> {
         self.check_size(size_bytes)?;
-        let header = HeaderValue::from_str(mime_type).ok();
-        let header = header.filter(|_| self.accepts(mime_type));
-        let header = header.ok_or_else(|| MediaError::Type(mime_type.to_owned()))?;
+        let not_allowed = || MediaError::Type(mime_type.to_owned());
+        let parsed = FileType::parse(mime_type).filter(|kind| kind.is_among(&self.config.types));
+        let parsed = parsed.ok_or_else(not_allowed)?;
+        let header = HeaderValue::from_str(mime_type).map_err(|_| not_allowed())?;
         let id = MediaId(rand::random());
-        let options = SignedUrlOptions::default()
-            .with_signed_header(CONTENT_TYPE, header)
-            .with_signed_header(CONTENT_LENGTH, size_bytes.into());
+        let mut options = SignedUrlOptions::default().with_signed_header(CONTENT_TYPE, header);
+        options.signed_headers.extend(self.encryption.clone());
+        let mut headers = Vec::new();
+        for (name, value) in &options.signed_headers {
+            let value = String::from_utf8_lossy(value.as_bytes());
+            headers.push((name.to_string(), value.into_owned()));
+        }
+        let options = options.with_signed_header(CONTENT_LENGTH, size_bytes.into());
         let (path, ttl) = (self.path(FileState::New, id), self.config.url_ttl);
         let expires_at_ms = self.expires_at_ms();
         let url = self
@@ -201,22 +221,29 @@ impl Media {
         Ok(Upload {
             id,
             url: url.await.map_err(|error| self.failed(&error))?,
+            headers,
+            mime_type: parsed.served(),
             expires_at_ms,
         })
     }
 
-    /// Signs URLs for reading files. Returns them with their expiry time.
-    pub async fn urls(&self, ids: &[MediaId]) -> Result<(Vec<Url>, i64), MediaError> {
-        let paths: Vec<Path> = ids
-            .iter()
-            .map(|id| self.path(FileState::Referenced, *id))
-            .collect();
-        let expires_at_ms = self.expires_at_ms();
-        let urls = self
+    /// Signs a URL for reading a file. It fixes the type and the name of the response, whatever the
+    /// object says. Without `info` the URL returns 404.
+    pub async fn download_url(
+        &self,
+        id: MediaId,
+        info: Option<&FileInfo>,
+    ) -> Result<Url, MediaError> {
+        let (state, query) = match info {
+            Some(info) => (FileState::Referenced, headers::overrides(info)),
+            None => (FileState::Missing, Vec::new()),
+        };
+        let options = SignedUrlOptions::default().with_query(query);
+        let (path, ttl) = (self.path(state, id), self.config.url_ttl);
+        let url = self
             .signer
-            .signed_urls(Method::GET, &paths, self.config.url_ttl);
-        let urls = urls.await.map_err(|error| self.failed(&error))?;
-        Ok((urls, expires_at_ms))
+            .signed_url_opts(Method::GET, &path, ttl, &options);
+        url.await.map_err(|error| self.failed(&error))
     }
 
     /// Moves all files of a message out of `new/`.
@@ -232,29 +259,20 @@ impl Media {
         }
     }
 
-    /// Deletes files. Returns the number of files that existed.
-    ///
-    /// # Errors
-    /// If the store does not answer. Some files may have been deleted by then.
-    pub async fn delete(&self, ids: &BTreeSet<MediaId>) -> Result<u64, MediaError> {
-        let deleted: Vec<_> = ids.iter().map(|id| self.delete_one(*id)).collect();
-        let deleted = stream::iter(deleted).buffer_unordered(RETAIN_CONCURRENT_MAX);
-        let deleted: Vec<bool> = deleted.try_collect().await?;
-        Ok(deleted.into_iter().map(u64::from).sum())
-    }
-
-    /// Deletes a file. Returns whether it existed.
-    async fn delete_one(&self, id: MediaId) -> Result<bool, MediaError> {
-        if self.size(FileState::Referenced, id).await?.is_none() {
-            return Ok(false);
-        }
-        match self
-            .files
-            .delete(&self.path(FileState::Referenced, id))
-            .await
-        {
-            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(true),
-            Err(error) => Err(self.failed(&error)),
+    /// Deletes the objects of a file, sent or not.
+    async fn delete(&self, id: MediaId) -> Result<(), MediaError> {
+        let deleted = async {
+            for state in [FileState::New, FileState::Referenced] {
+                if self.size(state, id).await?.is_some() {
+                    self.found(self.files.delete(&self.path(state, id)).await)?;
+                    self.metrics.deleted.inc();
+                }
+            }
+            Ok::<(), MediaError>(())
+        };
+        match timeout(DELETE_TIMEOUT, deleted).await {
+            Ok(deleted) => deleted,
+            Err(_) => Err(self.failed(&format_args!("no answer within {DELETE_TIMEOUT:?}"))),
         }
     }
 
@@ -306,26 +324,13 @@ impl Media {
         }
     }
 
-    /// Whether the configuration allows this type.
-    fn accepts(&self, mime_type: &str) -> bool {
-        let essence = mime_type.split(';').next().unwrap_or_default().trim();
-        let Some((kind, _)) = essence.split_once('/') else {
-            return false;
-        };
-        let fits = |pattern: &String| match pattern.strip_suffix("/*") {
-            Some(all_of) => all_of.eq_ignore_ascii_case(kind),
-            None => pattern.eq_ignore_ascii_case(essence),
-        };
-        let types = &self.config.types;
-        mime_type.len() <= MIME_TYPE_BYTES_MAX && (types.is_empty() || types.iter().any(fits))
-    }
-
     /// The folder of all files with this state.
     fn folder(&self, state: FileState) -> Path {
         self.prefix.clone().join(match state {
             FileState::New => "new",
             FileState::Claimed => "claims",
             FileState::Referenced => "kept",
+            FileState::Missing => "missing",
         })
     }
 
@@ -334,7 +339,7 @@ impl Media {
     }
 
     /// The expiry time of a URL that is signed now.
-    fn expires_at_ms(&self) -> i64 {
+    pub fn expires_at_ms(&self) -> i64 {
         clock::after(self.config.url_ttl).0
     }
 

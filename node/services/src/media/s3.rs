@@ -16,7 +16,7 @@ use object_store::signer::{SignedUrlOptions, Signer, Url};
 
 use carillon_base::objects::Reloading;
 
-/// Signs URLs of a bucket, with any headers.
+/// Signs URLs of a bucket, with any headers and query parameters.
 #[derive(Debug)]
 pub(super) struct S3Signer(pub Arc<Reloading<AmazonS3>>);
 
@@ -39,7 +39,8 @@ impl Signer for S3Signer {
         options: &SignedUrlOptions,
     ) -> object_store::Result<Url> {
         let s3 = self.0.current();
-        let url = s3.signed_url(method.clone(), path, expires_in).await?;
+        let mut url = s3.signed_url(method.clone(), path, expires_in).await?;
+        url.query_pairs_mut().extend_pairs(&options.extra_query);
         let credential = s3.credentials().get_credential().await?;
         sign_again(url, &method, &options.signed_headers, &credential).ok_or_else(|| {
             object_store::Error::Generic {
@@ -100,7 +101,7 @@ fn sign_again(
 }
 
 /// Percent-encodes all but the unreserved characters of RFC 3986.
-fn escaped(text: &str) -> String {
+pub(super) fn escaped(text: &str) -> String {
     let escape = |byte: u8| {
         if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
             char::from(byte).to_string()

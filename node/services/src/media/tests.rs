@@ -39,8 +39,8 @@ impl Store {
     }
 
     async fn read(&self, id: MediaId) -> (StatusCode, String) {
-        let (urls, _) = self.media.urls(&[id]).await.expect("signed");
-        self.ask("GET", urls[0].path(), "").await
+        self.ask("GET", &download_target(&self.media, id).await, "")
+            .await
     }
 
     async fn ask(&self, method: &str, path: &str, data: &str) -> (StatusCode, String) {
@@ -74,6 +74,17 @@ impl Store {
         let aged = file.expect("the file exists").set_modified(then);
         aged.expect("the time can be set");
     }
+}
+
+/// The path and the query of a download.
+async fn download_target(media: &Media, id: MediaId) -> String {
+    let info = FileInfo {
+        uploader: "ann".parse().expect("an id"),
+        name: carillon_core::files::FileName::cut("a b.txt"),
+        mime_type: "text/plain".to_owned(),
+    };
+    let url = media.download_url(id, Some(&info)).await.expect("signed");
+    format!("{}?{}", url.path(), url.query().expect("a query"))
 }
 
 fn open(directory: &TempDir, more: &str) -> Arc<Media> {
@@ -130,8 +141,7 @@ async fn deleted_file_cannot_be_replaced() {
     let upload = upload.expect("an upload URL");
     store.ask("PUT", upload.url.path(), "hello").await;
     store.retain(upload.id, 5).await.expect("kept");
-    let deleted = store.media.delete(&[upload.id].into()).await;
-    assert_eq!(deleted.expect("deleted"), 1);
+    store.media.delete(upload.id).await.expect("deleted");
     store.ask("PUT", upload.url.path(), "other").await;
     let again = store.retain(upload.id, 5).await;
     assert!(matches!(again, Err(MediaError::NotFound(_))));
@@ -173,12 +183,12 @@ async fn signed_url_allows_one_request_until_it_expires() {
     let store = Store::new("");
     let id = store.upload("hello").await;
     store.retain(id, 0).await.expect("kept");
-    let (urls, _) = store.media.urls(&[id]).await.expect("signed");
-    let path = urls[0].path();
+    let path = download_target(&store.media, id).await;
     let other = store.upload("other").await;
     let digits = |id: MediaId| format!("{:032x}", id.0);
     for (method, path) in [
-        ("PUT", path.to_owned()),
+        ("PUT", path.clone()),
+        ("GET", path.replace("plain", "html")),
         ("GET", path.replace(&digits(id), &digits(other))),
         ("GET", path.replace(&format!("kept/{}", digits(id)), "key")),
         ("GET", path.replace("/kept/", "/kept/../kept/")),
@@ -189,8 +199,8 @@ async fn signed_url_allows_one_request_until_it_expires() {
     }
     // Another node of the cluster uses the same key.
     let neighbour = open(&store.directory, "");
-    let (urls, _) = neighbour.urls(&[id]).await.expect("signed");
-    assert_eq!(store.ask("GET", urls[0].path(), "").await.1, "hello");
+    let target = download_target(&neighbour, id).await;
+    assert_eq!(store.ask("GET", &target, "").await.1, "hello");
     let file = store.media.path(FileState::Referenced, id);
     let signer = &store.media.signer;
     let expired = signer.signed_url(Method::GET, &file, Duration::ZERO).await;
@@ -209,6 +219,8 @@ async fn rejects_uploads_of_wrong_size_or_type() {
         ("Image/PNG", 1, true),
         ("text/plain; charset=utf-8", 1, true),
         ("text/html", 1, false),
+        ("image/png;,text/html", 1, false),
+        ("image/svg+xml", 1, false),
         ("image", 1, false),
         ("", 1, false),
         ("image/\n", 1, false),
@@ -285,6 +297,7 @@ async fn s3_upload_url_signs_the_type_and_the_length() {
         files: s3.clone(),
         signer: Arc::new(S3Signer(s3)),
         prefix: Path::from("media"),
+        encryption: HeaderMap::new(),
         local: None,
         metrics: Metrics::default(),
     };

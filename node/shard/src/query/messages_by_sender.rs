@@ -1,17 +1,12 @@
 //! The query for all messages of a user.
 
-use std::collections::BTreeSet;
-
-use bytes::Bytes;
 use carillon_core::consent::RecordOwner;
 use carillon_core::read;
 use carillon_core::view::ReadView;
 use carillon_core::{ConversationId, Seq, UserId};
-use carillon_proto::{internal, v1};
-use prost::Message as _;
+use carillon_proto::internal;
 
 use crate::query::{Answerable, QueryError};
-use carillon_base::uploads::uploads;
 use carillon_routing::query::slot;
 
 /// Maximum number of owners of consent records in an answer.
@@ -26,22 +21,6 @@ impl Answerable for internal::MessagesBySenderQuery {
             id => Some((ConversationId::copied(id)?, Seq(self.from_seq))),
         };
         let page = read::messages_by_sender(reader, slot, &sender, from.as_ref());
-        let mut named = BTreeSet::new();
-        let mut collect_uploads = |content: Bytes| {
-            // A content that cannot be decoded names no files that a client could find.
-            if let Ok(content) = v1::Content::decode(content) {
-                named.extend(uploads(&content));
-            }
-        };
-        for (conversation, seq, message) in &page.messages {
-            collect_uploads(message.content.clone());
-            if message.changes().edits > 0 {
-                let former = read::edit_records(reader, conversation, *seq);
-                former
-                    .into_iter()
-                    .for_each(|former| collect_uploads(former.content));
-            }
-        }
         let owners = match page.next {
             Some(_) => Vec::new(),
             None => read::record_owners(reader, slot, &sender, RECORD_OWNERS_MAX),
@@ -58,7 +37,6 @@ impl Answerable for internal::MessagesBySenderQuery {
                     seq: seq.0,
                 })
                 .collect(),
-            uploads: named.iter().map(ToString::to_string).collect(),
             reacted: page
                 .reacted
                 .iter()

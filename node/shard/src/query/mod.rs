@@ -16,6 +16,7 @@ mod counting;
 mod dead_letters;
 mod devices;
 mod feed;
+mod files;
 mod invitations;
 mod join_requests;
 mod large;

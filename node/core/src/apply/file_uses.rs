@@ -1,0 +1,120 @@
+//! The uses of files, in the slots of their holders: see [`crate::files`].
+//!
+//! Invariant: the command that stores or deletes a record with a file also does so with its use.
+//! Uses stay in the state when their messages are offloaded.
+
+use super::ApplyContext;
+use crate::files::{CONTENT_FILES_MAX, FileTimer, FileUse, Holder, MediaId, named_files};
+use crate::ids::{ClientMessageId, ConversationId, Seq, UserId};
+use crate::keys::{ConversationKeys, SlotKeys};
+use crate::read::uses_file;
+use crate::records::MessageRecord;
+use crate::settings::AvatarUrl;
+use crate::view::View;
+
+/// The maximum number of uses of a deleted group that one command removes.
+const RELEASED_MAX: usize = 256;
+
+/// Stores or removes a use. Reports to the file if it is the holder's first or last.
+pub(super) fn set(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    holder: &Holder,
+    (file, record): (MediaId, FileUse),
+    is_used: bool,
+) {
+    let was_used = uses_file(view, holder, file);
+    let uses = SlotKeys(holder.slot()).file_uses(holder);
+    let key = uses.key((file, record));
+    if is_used {
+        view.put(&key, b"");
+    } else {
+        view.delete(&key);
+    }
+    if uses_file(view, holder, file) != was_used {
+        let (timer, at) = (
+            FileTimer::ReportUse(cx.version(), file, holder.clone()),
+            cx.at,
+        );
+        cx.set_timer(view, at, &timer.key(at));
+    }
+}
+
+/// The files that a content holds.
+fn files_of(content: &[u8]) -> impl Iterator<Item = MediaId> + use<> {
+    named_files(content).into_keys().take(CONTENT_FILES_MAX)
+}
+
+/// Stores or removes the uses of one content of a message.
+#[inline]
+pub(super) fn set_content(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    (seq, content): (Seq, &[u8]),
+    is_used: bool,
+) {
+    for file in files_of(content) {
+        let holder = Holder::Conversation(keys.conversation());
+        set(view, cx, &holder, (file, FileUse::Message(seq)), is_used);
+    }
+}
+
+/// Removes the uses of a message. Call it while its former contents exist.
+pub(super) fn release_message(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    seq: Seq,
+    message: &MessageRecord,
+) {
+    set_content(view, cx, keys, (seq, &message.content[..]), false);
+    for edit in 0..message.changes().edits {
+        if let Some(former) = keys.edit_records().get(view, (seq, edit)) {
+            set_content(view, cx, keys, (seq, &former.content[..]), false);
+        }
+    }
+}
+
+/// Stores or removes the uses of a scheduled message.
+pub(super) fn set_scheduled(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    (user, id): (&UserId, &ClientMessageId),
+    content: &[u8],
+    is_used: bool,
+) {
+    for file in files_of(content) {
+        let (holder, record) = (Holder::User(user.clone()), FileUse::Scheduled(id.clone()));
+        set(view, cx, &holder, (file, record), is_used);
+    }
+}
+
+/// Moves the use of an avatar from the old file to the new one.
+pub(super) fn replace_avatar(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    holder: &Holder,
+    old: &AvatarUrl,
+    new: &AvatarUrl,
+) {
+    for (url, is_used) in [(old, false), (new, true)] {
+        if let Some(file) = MediaId::parse(url.as_str()).filter(|_| old != new) {
+            set(view, cx, holder, (file, FileUse::Avatar), is_used);
+        }
+    }
+}
+
+/// Removes the uses of a group without members. A timer continues if there are many.
+pub(super) fn release_all(view: &mut impl View, cx: &mut ApplyContext<'_>, group: &ConversationId) {
+    let holder = Holder::Conversation(group.clone());
+    let uses = SlotKeys(holder.slot()).file_uses(&holder);
+    let uses = uses.all().ids(view, RELEASED_MAX);
+    if uses.len() == RELEASED_MAX {
+        let at = cx.at;
+        cx.set_timer(view, at, &FileTimer::ReleaseAll(group.clone()).key(at));
+    }
+    for file_use in uses {
+        set(view, cx, &holder, file_use, false);
+    }
+}

@@ -1,0 +1,64 @@
+//! The records of an uploaded file.
+
+use carillon_codec::{Decode, Encode};
+
+use crate::files::{FileInfo, ReferenceCheck};
+use crate::ids::{TimestampMs, UserId};
+
+/// An uploaded file: see [`crate::files`].
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct FileRecord {
+    /// The cluster to which it was uploaded. A restored cluster also has files of its source.
+    pub cluster_id: String,
+    /// Whether it exists.
+    pub state: FileState,
+    /// The time of its timer; none while it is stored and has references.
+    pub delete_at: Option<TimestampMs>,
+    /// The number of its references.
+    pub references: u64,
+    /// The number of these that are released.
+    pub released: u64,
+    /// Some holder has reported a use.
+    pub was_used: bool,
+}
+
+/// Whether a file exists. The states follow each other in this order.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub enum FileState {
+    /// It may be uploaded, and referred to.
+    #[codec(tag = 1)]
+    Stored(Box<FileInfo>),
+    /// It is deleted, but its object may still exist. The erasure of this uploader still finds it.
+    #[codec(tag = 2)]
+    Deleted(UserId),
+    /// Its object was deleted.
+    #[codec(tag = 3)]
+    Purged,
+}
+
+impl FileRecord {
+    /// The description, if clients may read the file.
+    pub fn readable(&self) -> Option<&FileInfo> {
+        match &self.state {
+            FileState::Stored(info) if self.references > self.released => Some(info.as_ref()),
+            _ => None,
+        }
+    }
+
+    /// False once the file is deleted.
+    pub fn is_stored(&self) -> bool {
+        matches!(self.state, FileState::Stored(_))
+    }
+}
+
+/// The reference of a holder to a file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
+pub struct ReferenceRecord {
+    /// The last check has found no use.
+    pub is_released: bool,
+    /// If it is released: the end of the delay, before which it is not removed.
+    #[codec(default)]
+    pub removable_at: TimestampMs,
+    /// The next check; none if the last one has found a use.
+    pub check: Option<ReferenceCheck>,
+}

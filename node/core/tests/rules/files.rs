@@ -1,0 +1,349 @@
+//! The life of uploaded files.
+
+use bytes::Bytes;
+use carillon_core::command::{
+    ChangeAccount, ChangeFile, ChangeGroup, ChangeMessage, ChangeProfile, ChangeSchedule, RunTimer,
+    SendMessage,
+};
+use carillon_core::files::{
+    FIRST_CHECK_MS, FileChange, FileInfo, FileName, FileTimer, Holder, MediaId, SECOND_PURGE_MS,
+};
+use carillon_core::keys::{FILE, FILE_USE, kind_of};
+use carillon_core::records::FileState;
+use carillon_core::settings::{AvatarUrl, GroupChange, SettingsChange};
+use carillon_core::timers::{Expiry, ScheduleChange, ScheduledMessage, Timer};
+use carillon_core::users::{AccountChange, ProfileChange};
+use carillon_core::*;
+
+use crate::chat::{Chat, conversation, hello, rejected, user};
+
+const PHOTO: MediaId = MediaId(1);
+const DIRECT: &str = "direct:al,bo";
+const NOTES: &str = "direct:bo,bo";
+const DELAY_MS: u64 = 600_000;
+const DAY_MS: u64 = 86_400_000;
+
+/// An encoded content with the address of a file as the value of an attribute.
+fn content(file: MediaId) -> Bytes {
+    let attribute: &[u8] = b"\x3a\x28\x12\x26";
+    [attribute, file.to_string().as_bytes()].concat().into()
+}
+
+fn in_conversation(id: &str) -> Holder {
+    Holder::Conversation(conversation(id))
+}
+
+/// A chat in which `al` has uploaded [`PHOTO`].
+fn uploaded() -> Chat {
+    let mut chat = Chat::new();
+    chat.upload_file(PHOTO);
+    chat
+}
+
+impl Chat {
+    fn change_file(&mut self, file: MediaId, change: FileChange) -> Reply {
+        self.apply(ChangeFile { file, change }).reply
+    }
+
+    fn upload_file(&mut self, file: MediaId) {
+        let info = FileInfo {
+            uploader: user("al"),
+            name: FileName::default(),
+            mime_type: "image/png".to_owned(),
+        };
+        let change = FileChange::Create {
+            info: Box::new(info),
+            cluster_id: "c1".to_owned(),
+            unused_ms: DELAY_MS,
+        };
+        assert_eq!(self.change_file(file, change), Reply::Done);
+    }
+
+    /// Adds a reference, and proposes the user's id as the name.
+    fn refer_to_file(&mut self, file: MediaId, holder: Holder, by: &str) -> Reply {
+        let (by, name) = (user(by), FileName::cut(by));
+        self.change_file(file, FileChange::Refer { holder, by, name })
+    }
+
+    fn store_file_message(&mut self, file: MediaId, to: &str, sender: &str, id: &str) -> Seq {
+        let command = SendMessage {
+            content: content(file),
+            ..hello(to, sender, id)
+        };
+        match self.apply(command).reply {
+            Reply::Sent(sent) => sent.seq,
+            other => panic!("the message was not sent: {other:?}"),
+        }
+    }
+
+    /// Sends a file as a gateway does.
+    fn send_file(&mut self, file: MediaId, to: &str, sender: &str, id: &str) -> Seq {
+        let referred = self.refer_to_file(file, in_conversation(to), sender);
+        assert_eq!(referred, Reply::Done);
+        self.store_file_message(file, to, sender, id)
+    }
+
+    fn set_file_message(&mut self, of: &str, actor: &str, seq: Seq, content: Option<Bytes>) {
+        let command = ChangeMessage {
+            conversation: conversation(of),
+            actor: user(actor),
+            seq,
+            content,
+            window_ms: u64::MAX,
+        };
+        let reply = self.apply(command).reply;
+        assert!(matches!(reply, Reply::MessageChanged(_)), "{reply:?}");
+    }
+
+    /// The commands with which a leader would end the due timers, from the present state.
+    fn file_steps(&self) -> Vec<Command> {
+        let due = read::due_timers(&self.view, SlotRange::ALL, self.now, None, 10_000);
+        let mut steps: Vec<Command> = Vec::new();
+        for (at, timer) in due.timers {
+            let step = match timer.clone() {
+                Timer::File(FileTimer::ReportUse(_, file, holder)) => {
+                    Some((file, FileChange::Recheck(holder)))
+                }
+                Timer::File(FileTimer::CheckReference(check, file, holder)) => {
+                    let change = FileChange::Checked {
+                        is_used: read::uses_file(&self.view, &holder, file),
+                        holder,
+                        check,
+                        delay_ms: DELAY_MS,
+                    };
+                    Some((file, change))
+                }
+                Timer::File(FileTimer::Delete(file)) => {
+                    match read::file(&self.view, file).expect("a record").state {
+                        FileState::Stored(_) => None,
+                        FileState::Deleted(_) => Some((file, FileChange::Purged)),
+                        FileState::Purged => Some((file, FileChange::Remove)),
+                    }
+                }
+                _ => None,
+            };
+            steps.extend(step.map(|(file, change)| Command::from(ChangeFile { file, change })));
+            steps.push(RunTimer { at, timer }.into());
+        }
+        steps
+    }
+
+    /// Lets time pass, and runs timers until none is due.
+    fn settle_files(&mut self, after_ms: u64) {
+        self.now = TimestampMs(self.now.0 + after_ms as i64);
+        for _ in 0..20 {
+            for step in self.file_steps() {
+                self.apply(step);
+            }
+        }
+        assert!(self.file_steps().is_empty(), "{:?}", self.file_steps());
+    }
+
+    fn file_is_readable(&self, file: MediaId) -> bool {
+        read::file(&self.view, file).is_some_and(|record| record.readable().is_some())
+    }
+
+    /// Checks that the file cannot be read, and that it leaves no key after the delays.
+    #[track_caller]
+    fn assert_file_goes(&mut self, file: MediaId) {
+        self.settle_files(0);
+        assert!(!self.file_is_readable(file), "it can still be read");
+        self.settle_files(DELAY_MS);
+        self.settle_files(SECOND_PURGE_MS);
+        let keys = self.view.iter().map(|(key, _)| key);
+        let is_about_files = |kind| (FILE..=FILE_USE).contains(&kind);
+        let left = keys.filter(|key| kind_of(key).is_some_and(is_about_files));
+        assert_eq!(left.count(), 0, "keys about files are left");
+    }
+
+    #[track_caller]
+    fn assert_file_stays(&mut self, file: MediaId) {
+        for after_ms in [0, FIRST_CHECK_MS, DELAY_MS, DELAY_MS] {
+            self.settle_files(after_ms);
+            assert!(self.file_is_readable(file), "lost after {after_ms} ms");
+        }
+    }
+}
+
+#[test]
+fn file_stays_until_its_last_message_is_deleted() {
+    let mut chat = uploaded();
+    let first = chat.send_file(PHOTO, DIRECT, "al", "m1");
+    let second = chat.send_file(PHOTO, DIRECT, "bo", "m2");
+    let forwarded = chat.send_file(PHOTO, NOTES, "bo", "m3");
+    let record = read::file(&chat.view, PHOTO).expect("a record");
+    assert_eq!(record.readable().expect("readable").name.as_str(), "al");
+    for (of, sender, seq) in [(NOTES, "bo", forwarded), (DIRECT, "al", first)] {
+        chat.set_file_message(of, sender, seq, None);
+        chat.assert_file_stays(PHOTO);
+    }
+    // The history of edits still has the file.
+    chat.set_file_message(DIRECT, "bo", second, Some(Bytes::from_static(b"text")));
+    chat.assert_file_stays(PHOTO);
+    chat.set_file_message(DIRECT, "bo", second, None);
+    chat.assert_file_goes(PHOTO);
+}
+
+#[test]
+fn file_of_expired_message_goes_and_only_its_uploader_can_send_it_again() {
+    let mut chat = uploaded();
+    chat.refer_to_file(PHOTO, in_conversation(DIRECT), "al");
+    chat.apply(SendMessage {
+        content: content(PHOTO),
+        expiry: Some(Expiry {
+            after_s: 1,
+            starts_on_read: false,
+        }),
+        ..hello(DIRECT, "al", "m1")
+    });
+    chat.settle_files(1_000);
+    assert!(!chat.file_is_readable(PHOTO));
+    let forwarded = chat.refer_to_file(PHOTO, in_conversation(NOTES), "bo");
+    assert_eq!(
+        forwarded,
+        rejected(CommandError::FileNotFound { file: PHOTO })
+    );
+    let again = chat.send_file(PHOTO, DIRECT, "al", "m2");
+    chat.assert_file_stays(PHOTO);
+    chat.set_file_message(DIRECT, "al", again, None);
+    chat.assert_file_goes(PHOTO);
+}
+
+#[test]
+fn unsent_file_and_file_of_rejected_message_go() {
+    uploaded().assert_file_goes(PHOTO);
+    let mut chat = uploaded();
+    chat.refer_to_file(PHOTO, in_conversation(DIRECT), "al");
+    assert!(chat.file_is_readable(PHOTO), "the review must read it");
+    chat.settle_files(FIRST_CHECK_MS);
+    chat.assert_file_goes(PHOTO);
+}
+
+#[test]
+fn send_that_races_with_the_last_check_keeps_the_file_or_is_rejected() {
+    for is_send_first in [true, false] {
+        let mut chat = uploaded();
+        let seq = chat.send_file(PHOTO, DIRECT, "al", "m1");
+        chat.set_file_message(DIRECT, "al", seq, None);
+        chat.settle_files(0);
+        chat.now = TimestampMs(chat.now.0 + DELAY_MS as i64);
+        let answers = chat.file_steps();
+        assert!(!answers.is_empty());
+        if is_send_first {
+            chat.send_file(PHOTO, DIRECT, "al", "m2");
+        }
+        for answer in answers {
+            chat.apply(answer);
+        }
+        if is_send_first {
+            chat.assert_file_stays(PHOTO);
+        } else {
+            let late = chat.refer_to_file(PHOTO, in_conversation(DIRECT), "al");
+            assert_eq!(late, rejected(CommandError::FileNotFound { file: PHOTO }));
+        }
+    }
+}
+
+#[test]
+fn message_that_is_stored_after_the_release_of_its_reference_keeps_the_file() {
+    let mut chat = uploaded();
+    let seq = chat.send_file(PHOTO, DIRECT, "al", "m1");
+    chat.refer_to_file(PHOTO, in_conversation(DIRECT), "bo");
+    chat.set_file_message(DIRECT, "al", seq, None);
+    chat.settle_files(0);
+    // A repeated report does not shorten the delay.
+    chat.change_file(PHOTO, FileChange::Recheck(in_conversation(DIRECT)));
+    chat.settle_files(DELAY_MS - 1);
+    chat.store_file_message(PHOTO, DIRECT, "bo", "m2");
+    chat.assert_file_stays(PHOTO);
+}
+
+#[test]
+fn deleted_group_releases_all_its_files() {
+    let mut chat = uploaded();
+    chat.create("team", "al", &["bo"]);
+    chat.refer_to_file(PHOTO, in_conversation("team"), "al");
+    let avatar = SettingsChange {
+        avatar_url: Some(AvatarUrl::cut(&PHOTO.to_string())),
+        ..SettingsChange::default()
+    };
+    chat.change_settings("team", avatar);
+    chat.assert_file_stays(PHOTO);
+    // More than one command releases.
+    for number in 0..300 {
+        chat.store_file_message(PHOTO, "team", "al", &format!("m{number}"));
+    }
+    chat.apply(ChangeGroup {
+        conversation: conversation("team"),
+        actor: user("al"),
+        change: GroupChange::Delete,
+    });
+    chat.assert_file_goes(PHOTO);
+}
+
+#[test]
+fn retention_releases_files() {
+    let mut chat = uploaded();
+    chat.create("team", "al", &["bo"]);
+    let retention = SettingsChange {
+        retention_days: Some(1),
+        ..SettingsChange::default()
+    };
+    chat.change_settings("team", retention);
+    chat.send_file(PHOTO, "team", "al", "m1");
+    chat.deliver_all("team");
+    chat.assert_file_stays(PHOTO);
+    chat.settle_files(2 * DAY_MS);
+    chat.assert_file_goes(PHOTO);
+}
+
+#[test]
+fn erasure_releases_the_avatar_and_scheduled_messages() {
+    let (mut chat, later) = (uploaded(), MediaId(2));
+    chat.upload_file(later);
+    for file in [PHOTO, later] {
+        chat.refer_to_file(file, Holder::User(user("bo")), "bo");
+    }
+    let change = ProfileChange {
+        avatar_url: Some(AvatarUrl::cut(&PHOTO.to_string())),
+        ..ProfileChange::default()
+    };
+    chat.apply(ChangeProfile {
+        user: user("bo"),
+        change: Box::new(change),
+    });
+    let scheduled = ScheduledMessage {
+        conversation: conversation(DIRECT),
+        at: TimestampMs(chat.now.0 + DAY_MS as i64),
+        content: content(later),
+        expiry: None,
+        needs_consent: false,
+    };
+    chat.apply(ChangeSchedule {
+        user: user("bo"),
+        id: ClientMessageId::copied("m1").expect("a valid id"),
+        change: ScheduleChange::Set(Box::new(scheduled)),
+    });
+    chat.assert_file_stays(PHOTO);
+    chat.assert_file_stays(later);
+    chat.apply(ChangeAccount {
+        user: user("bo"),
+        change: AccountChange::Erase,
+    });
+    chat.assert_file_goes(later);
+}
+
+#[test]
+fn file_is_among_the_uploads_of_its_uploader_until_its_object_is_gone() {
+    let mut chat = uploaded();
+    chat.send_file(PHOTO, NOTES, "bo", "m1");
+    let of = |chat: &Chat, id: &str| read::uploads(&chat.view, SlotRange::ALL, &user(id), 10);
+    assert!(of(&chat, "bo").is_empty(), "a forward is no upload");
+    chat.change_file(PHOTO, FileChange::Delete);
+    assert!(!chat.file_is_readable(PHOTO));
+    assert_eq!(of(&chat, "al"), [PHOTO]);
+    chat.settle_files(0);
+    assert!(of(&chat, "al").is_empty());
+    let again = chat.refer_to_file(PHOTO, in_conversation(DIRECT), "al");
+    assert_eq!(again, rejected(CommandError::FileNotFound { file: PHOTO }));
+}

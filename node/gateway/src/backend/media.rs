@@ -1,0 +1,26 @@
+//! `Moderation.DeleteMedia`.
+
+use carillon_proto::v1;
+
+use crate::backend::Call;
+use crate::intake::media::parse_urls;
+use carillon_base::error::Failure;
+
+impl Call {
+    pub(super) async fn delete_media(
+        &self,
+        request: v1::DeleteMediaRequest,
+    ) -> Result<v1::DeleteMediaResponse, Failure> {
+        let mut ids = parse_urls(&request.urls)?;
+        self.gateway.intake.media()?;
+        ids.sort_unstable();
+        ids.dedup();
+        let files = self.gateway.files();
+        let before = files.records(&ids, self.deadline).await?;
+        files.delete(&ids).await?.ensure_done()?;
+        let existed = before.iter().flatten().filter(|file| file.is_stored());
+        Ok(v1::DeleteMediaResponse {
+            deleted_count: existed.count() as u32,
+        })
+    }
+}
