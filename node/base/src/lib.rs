@@ -8,7 +8,7 @@
 //!   [`grid`]: timers for periodic work.
 //! - [`error`]: errors for clients. [`limits`]: the limits of the client contract.
 //!   [`pages`]: page sizes and page tokens. [`overload`]: load shedding.
-//! - [`convert`]: core records as messages of the API. [`uploads`]: the files that a message names.
+//! - [`convert`]: core records as messages of the API.
 //!   [`reports`]: reports as messages of the API.
 //!   [`concealment`]: system messages for readers who may not see the members.
 //! - [`http`](crate::http): binds ports. [`listen`]: accepts connections. [`connections`]: limits
@@ -46,6 +46,5 @@ mod shareable;
 pub mod stderr;
 pub mod time_zones;
 pub mod trace;
-pub mod uploads;
 
 pub use carillon_raft::grid;

@@ -21,6 +21,8 @@ mod filters;
 mod grants;
 mod group_moderation;
 mod group_rules;
+mod file_uses;
+mod files;
 mod groups;
 mod importing;
 mod inbox;

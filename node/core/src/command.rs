@@ -9,6 +9,7 @@
 
 mod batch;
 mod borrowed;
+mod files;
 mod filters;
 mod groups;
 mod messages;
@@ -26,6 +27,7 @@ pub use self::batch::{
     offloaded, push_command, pushed_bytes,
 };
 pub use self::borrowed::{DeliverRef, SendMessageRef};
+pub use self::files::ChangeFile;
 pub use self::filters::{SaveFilters, SpendFilterReportBudget};
 pub use self::groups::{
     AddMembers, ChangeGroup, ChangeSupport, CreateGroup, DeclineInvitation, EndGrants, JoinGroup,
@@ -261,6 +263,7 @@ commands! {
         89 ModerateGroup(conversation) -> GroupChanged;
         55 EraseConsentRecords(owner) -> ();
         56 SpendUploadBudget(user) -> ();
+        70 ChangeFile(file) -> ();
         57 RewindInbox(user) -> ();
         78 SpendReportBudget(user) -> ();
         79 CreateReport(subject) -> ();

@@ -34,6 +34,7 @@
 //! - [`joining`]: limits of join requests.
 //! - [`support`]: support conversations between customers and a team.
 //! - [`reports`]: what users report to moderators.
+//! - [`files`]: uploaded files, and what keeps them.
 //! - [`offloading`]: messages in the cold tier.
 //! - [`timers`]: expiry, retention and scheduled messages.
 //! - [`permissions`]: what each role may do in a group.
@@ -62,6 +63,7 @@ pub mod decision;
 pub mod delivery;
 pub mod devices;
 pub mod error;
+pub mod files;
 pub mod ids;
 pub mod joining;
 pub mod keys;

@@ -11,6 +11,7 @@ mod consent;
 mod contacts;
 mod conversation;
 mod devices;
+mod files;
 mod filters;
 mod inbox;
 mod invitations;
@@ -38,6 +39,7 @@ pub use self::conversation::{
     MessageRecord, OutboxRecord, OwnerRecord, ReaderRecord,
 };
 pub use self::devices::DeviceRecord;
+pub use self::files::{FileRecord, FileState, ReferenceRecord};
 pub use self::filters::{FILTERS_SLOT, FiltersRecord};
 pub use self::inbox::{
     ALL_TIMELINE_ONLY, ConversationPreferences, ConversationRow, CursorRecord, DRAFT_BYTES_MAX,
@@ -98,6 +100,7 @@ records! {
     DraftRecord: "draft";
     EditRecord: "edit record";
     ExpiredRecord: "inbox expiry position";
+    FileRecord: "file";
     FiltersRecord: "filters";
     InboxEntry: "inbox entry";
     InboxRecord: "inbox entry";
@@ -116,6 +119,7 @@ records! {
     PushDevices: "devices with push targets";
     PushTargetRecord: "push target";
     ReaderRecord: "reader", plain: true;
+    ReferenceRecord: "file reference", plain: true;
     Relation: "relation", plain: true;
     ReportBudgetRecord: "budget of reports";
     ReportRecord: "report";

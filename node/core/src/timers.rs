@@ -9,6 +9,7 @@ use bytes::Bytes;
 use carillon_codec::{Decode, Encode};
 
 use crate::error::CommandError;
+use crate::files::FileTimer;
 use crate::ids::{ClientMessageId, ConversationId, InboxSeq, Seq, Slot, TimestampMs, UserId};
 use crate::reports::ReportId;
 
@@ -59,6 +60,9 @@ pub enum Timer {
     /// Deletes the reaction records of a deleted or trimmed message.
     #[codec(tag = Timer::PURGE_REACTIONS)]
     PurgeReactions(ConversationId, Seq),
+    /// Takes a step in the life of an uploaded file.
+    #[codec(tag = Timer::FILE)]
+    File(FileTimer),
 }
 
 impl Timer {
@@ -68,8 +72,9 @@ impl Timer {
     pub(crate) const SEND: u8 = 3;
     pub(crate) const EXPIRE_INBOX: u8 = 4;
     pub(crate) const PURGE_REACTIONS: u8 = 5;
+    pub(crate) const FILE: u8 = 64;
 
-    /// The slot of the timer's conversation, user or report.
+    /// The slot of the timer's conversation, user, file or report.
     pub fn slot(&self) -> Slot {
         match self {
             Timer::Expire(conversation, _)
@@ -77,6 +82,7 @@ impl Timer {
             | Timer::PurgeReactions(conversation, _) => conversation.slot(),
             Timer::DeleteReport(report) => report.slot,
             Timer::Send(user, _) | Timer::ExpireInbox(user, _) => user.slot(),
+            Timer::File(timer) => timer.slot(),
         }
     }
 }

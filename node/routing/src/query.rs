@@ -79,6 +79,7 @@ queries! {
         70 SentSince: SentSinceQuery(conversation_id) -> internal::SentSinceAnswer;
         71 ConversationsWithRow: ConversationsWithRowQuery(user_id)
             -> internal::SenderConversationsAnswer;
+        64 FileUse: FileUseQuery(slot) -> internal::FileUseAnswer;
         17 SearchNames: SearchNamesQuery(slot) -> internal::SearchNamesAnswer;
         18 ReadCheck: ReadCheckQuery(conversation_id) -> internal::ReadCheckAnswer;
         19 PushTargets: PushTargetsQuery(user_id) -> internal::PushTargetsAnswer;
@@ -98,6 +99,8 @@ queries! {
         72 ReportIds: ReportIdsQuery(first_slot, last_slot) -> internal::ReportIdsAnswer;
         110 ConversationsWithoutRow: ConversationsWithoutRowQuery(first_slot, last_slot)
             -> internal::SenderConversationsAnswer;
+        63 Files: FilesQuery(urls) -> internal::FilesAnswer;
+        65 Uploads: UploadsQuery(first_slot, last_slot) -> internal::UploadsAnswer;
         59 ColdTier: ColdTierQuery(first_slot, last_slot) -> internal::ColdTierAnswer;
         60 RewriteSegments: RewriteSegmentsQuery(first_slot, last_slot)
             -> internal::RewriteSegmentsAnswer;
@@ -285,7 +288,7 @@ trait Subject {
     fn is_within(&self, slots: SlotRange) -> bool;
 }
 
-/// The id of a user or a conversation.
+/// The id of a user or a conversation, or the address of a file.
 impl Subject for String {
     fn is_within(&self, slots: SlotRange) -> bool {
         slots.contains(Slot::of(self.as_bytes()))

@@ -40,6 +40,7 @@ const VALUES: &[(&str, Parser)] = round_trips! {
     OwnReactions ReaderRecord Relation RevisionRecord ScheduledRecord SeqBlock ShardClock
     SupportRecord UserRecord UserSettings WebhookRecord ContactedRecord UploadBudgetRecord
     ReportRecord ReportedMessageRecord ReporterRecord StatementRecord ReportBudgetRecord
+    FileRecord ReferenceRecord
     RoleRecord SourceShard PushDevices PushTargetRecord TokenOwners NotificationRecord
     MembersMarker SourceQuery SummaryQuery LargeGroupSummary
 };

@@ -29,7 +29,7 @@ impl Driver {
                     Timer::DeleteReport(_)
                     | Timer::Send(..)
                     | Timer::ExpireInbox(..)
-                    | Timer::PurgeReactions(..) => {
+                    | Timer::PurgeReactions(..) | Timer::File(_) => {
                         panic!("no operation sets this timer: {command:?}")
                     }
                 }

@@ -33,6 +33,7 @@ pub fn add(forms: &mut Forms) {
         group_commands(),
         user_commands(),
         crate::reports::commands(),
+        crate::files::commands(),
         shard_commands(),
         crate::push::commands(),
     ];

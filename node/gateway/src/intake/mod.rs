@@ -40,7 +40,7 @@ mod draft;
 pub(crate) mod emoji;
 pub(crate) mod filter_reports;
 pub(crate) mod filters;
-mod media;
+pub(crate) mod media;
 pub(crate) mod request_size;
 pub(crate) mod retry_order;
 mod reviews;
@@ -53,7 +53,7 @@ use carillon_auth::caller::Caller;
 use carillon_base::error::Failure;
 use carillon_config::ReviewKind;
 use carillon_core::{CommandError, UserId};
-use carillon_services::media::Media;
+use carillon_services::media::{Files, Media};
 use carillon_webhooks::review::Review;
 
 use crate::admission::Admission;
@@ -92,6 +92,7 @@ pub struct Intake {
     pub(crate) reports: FilterReports,
     pub(crate) webhook: Option<Review>,
     pub(crate) media: Option<Arc<Media>>,
+    pub(crate) files: Arc<Files>,
     /// Whether texts are indexed for the search.
     pub(crate) has_search: bool,
 }
@@ -144,12 +145,13 @@ impl Intake {
             self.admission.pay_indexing(caller, user, &draft.content)?;
         }
         self.filter_draft(&mut draft).await?;
-        self.store_media(&draft.content).await?;
+        let (holder, user) = (draft.holder(), draft.actor.user);
+        self.store_media(&holder, user, &draft.content).await?;
         if let Some(webhook) = self.webhook_for(&draft)
             && let Some(replacement) = reviews::ask(webhook, &draft).await?
         {
             content::check(&replacement)?;
-            self.store_media(&replacement).await?;
+            self.store_media(&holder, user, &replacement).await?;
             draft.content = replacement;
         }
         Ok(Accepted(draft))
