@@ -8,7 +8,9 @@
 //! * [`methods`]: the methods and their properties.
 //! * [`requests`]: what the requests of clients have in common.
 //! * [`errors`]: the reasons of errors.
+//! * [`audit`]: the reason that a caller gives for a call.
 
+pub mod audit;
 pub mod codec;
 pub mod errors;
 pub mod json;
@@ -56,5 +58,5 @@ pub const USER_METADATA_KEY: &str = "carillon-user";
 /// with another one rejects the call.
 pub const HISTORY_GENERATION_METADATA_KEY: &str = "carillon-history-generation";
 
-/// The metadata key with the name of the actor of an admin call. It is used only for records.
+/// The metadata key with the name of the person who makes a call. It is used only for records.
 pub const ACTOR_METADATA_KEY: &str = "carillon-actor";

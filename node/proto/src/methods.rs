@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     /// Methods whose names sound like reads, but that viewers may not call.
-    const FOR_ADMINS: [&str; 2] = ["GetJoinToken", "ListBackups"];
+    const FOR_ADMINS: [&str; 3] = ["GetJoinToken", "ListAuditRecords", "ListBackups"];
 
     #[test]
     fn methods_that_only_read_are_marked() {
