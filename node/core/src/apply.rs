@@ -9,6 +9,7 @@
 
 mod annotations;
 mod attempts;
+mod audit;
 mod budget;
 mod contacts;
 mod conversation_state;

@@ -7,6 +7,7 @@
 //! tag, and the old one stays readable. The table says from which cluster version on a command may
 //! be written.
 
+mod audit;
 mod batch;
 mod borrowed;
 mod groups;
@@ -19,6 +20,7 @@ mod users;
 use bytes::{Bytes, BytesMut};
 use carillon_codec::{Decode, DecodeError, Encode, Reader};
 
+pub use self::audit::StoreAuditRecord;
 pub use self::batch::{
     BATCH_HEADER_BYTES_MAX, BatchReader, encode_batch, encode_batch_header, is_exclusive_batch,
     offloaded, push_command, pushed_bytes,
@@ -226,6 +228,7 @@ commands! {
         20 AdvanceOutbox() -> (), IS_DEFERRABLE;
         21 AdvanceWebhooks() -> ();
         22 ChangeDeadLetter(event) -> ();
+        96 StoreAuditRecord(record) -> ();
         23 Offload(conversation) -> ();
         24 Rehydrate(conversation) -> ();
         25 Deliver() -> ();

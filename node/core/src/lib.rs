@@ -24,6 +24,7 @@
 //! - [`user_settings`]: privacy, notifications and quiet hours.
 //! - [`batch_context`]: settings of the leader that apply to a whole batch.
 //! - [`webhooks`]: webhook events, webhook positions and dead letters.
+//! - [`audit`]: the calls that the audit log records, and their targets.
 //! - [`push`]: push targets, and the claims of their tokens.
 //! - [`notifications`]: pending notifications, and the steps that send them.
 //! - [`decision`]: what each push target gets for a pending notification.
@@ -52,6 +53,7 @@
 
 pub mod annotations;
 pub mod apply;
+pub mod audit;
 pub mod batch_context;
 pub mod command;
 pub mod consent;

@@ -8,6 +8,7 @@
 //! All functions panic when a record of the state does not decode, like `apply`.
 
 mod annotations;
+mod audit;
 mod consent;
 mod contacts;
 mod conversation_rows;
@@ -37,6 +38,7 @@ mod webhooks;
 use std::ops::ControlFlow;
 
 pub use self::annotations::{annotations, own_reactions, pins, reactions_page};
+pub use self::audit::{AUDIT_SCANNED_MAX, AuditPage, AuditQuery, audit_records};
 pub use self::consent::{admission, blockers, needs_consent};
 pub use self::contacts::{ContactFilter, contact, contacts_page, relation};
 pub use self::conversation_rows::{

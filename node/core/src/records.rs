@@ -6,6 +6,7 @@
 //! read all records.
 
 mod annotations;
+mod audit;
 mod budget;
 mod consent;
 mod contacts;
@@ -27,6 +28,7 @@ pub use carillon_codec::Record;
 use carillon_codec::{Decode, Encode};
 
 pub use self::annotations::{AnnotationRecord, MessageAnnotations, OwnReactions, RevisionRecord};
+pub use self::audit::AuditRecord;
 pub use self::budget::{BudgetRecord, ContactedRecord, RecentGroup, UploadBudgetRecord};
 pub use self::consent::{BlockedUsers, BlockerRecord};
 pub use self::contacts::{ContactRecord, Relation, Side};
@@ -74,6 +76,7 @@ macro_rules! records {
 
 records! {
     AnnotationRecord: "annotation";
+    AuditRecord: "audit record";
     BlockedUsers: "blocked users";
     BlockerRecord: "blocker", plain: true;
     BudgetRecord: "budget of new contacts", plain: true;

@@ -8,6 +8,7 @@
 use bytes::Bytes;
 use carillon_codec::{Decode, Encode};
 
+use crate::audit::AuditId;
 use crate::error::CommandError;
 use crate::ids::{ClientMessageId, ConversationId, InboxSeq, Seq, Slot, TimestampMs, UserId};
 
@@ -46,6 +47,9 @@ pub enum Timer {
     /// Trims a conversation to its retention.
     #[codec(tag = Timer::TRIM)]
     Trim(ConversationId),
+    /// Deletes a record of the audit log.
+    #[codec(tag = Timer::EXPIRE_AUDIT_RECORD)]
+    ExpireAuditRecord(Slot, AuditId),
     /// Sends a user's scheduled message.
     #[codec(tag = Timer::SEND)]
     Send(UserId, ClientMessageId),
@@ -60,6 +64,7 @@ pub enum Timer {
 impl Timer {
     pub(crate) const EXPIRE: u8 = 1;
     pub(crate) const TRIM: u8 = 2;
+    pub(crate) const EXPIRE_AUDIT_RECORD: u8 = 16;
     pub(crate) const SEND: u8 = 3;
     pub(crate) const EXPIRE_INBOX: u8 = 4;
     pub(crate) const PURGE_REACTIONS: u8 = 5;
@@ -67,6 +72,7 @@ impl Timer {
     /// The slot of the timer's conversation or user.
     pub fn slot(&self) -> Slot {
         match self {
+            Timer::ExpireAuditRecord(slot, _) => *slot,
             Timer::Expire(conversation, _)
             | Timer::Trim(conversation)
             | Timer::PurgeReactions(conversation, _) => conversation.slot(),

@@ -86,6 +86,7 @@ queries! {
         // The shard's leader checks the slots of an application backend's search.
         57 Search: SearchQuery(conversation_ids) -> internal::SearchAnswer;
         58 DeadLetters: DeadLettersQuery(first_slot, last_slot) -> internal::DeadLettersAnswer;
+        80 AuditRecords: AuditRecordsQuery(first_slot, last_slot) -> internal::AuditRecordsAnswer;
         59 ColdTier: ColdTierQuery(first_slot, last_slot) -> internal::ColdTierAnswer;
         60 RewriteSegments: RewriteSegmentsQuery(first_slot, last_slot)
             -> internal::RewriteSegmentsAnswer;

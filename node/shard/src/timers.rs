@@ -199,6 +199,7 @@ impl Timers {
         let message = match &timer {
             Timer::Send(user, id) => Some((user.clone(), id.clone())),
             Timer::Expire(..)
+            | Timer::ExpireAuditRecord(..)
             | Timer::Trim(_)
             | Timer::ExpireInbox(..)
             | Timer::PurgeReactions(..) => None,

@@ -30,7 +30,7 @@ macro_rules! round_trips {
 }
 
 const VALUES: &[(&str, Parser)] = round_trips! {
-    Command Reply MetaCommand MetaReply MetaState ShardMap NodeReport
+    Command Reply MetaCommand MetaReply MetaState ShardMap NodeReport AuditRecord
     AnnotationRecord BlockedUsers BlockerRecord BudgetRecord ContactRecord ConversationHead
     ConversationInfo ConversationRow CursorRecord DeadLetterRecord DedupRecord DepartureRecord
     DeviceRecord DraftRecord EditRecord ExpiredRecord InboxEntry InboxRecord InvitationRecord
@@ -78,6 +78,7 @@ fn batch(bytes: &Bytes) -> bool {
 fn key(key: &Bytes) -> bool {
     let slot = keys::slot_of(key).unwrap_or(Slot(0));
     let accepted = [
+        SlotKeys(slot).audit_records().parse(key).is_ok(),
         SlotKeys(slot).dead_letters().parse(key).is_ok(),
         SlotKeys(slot).timers().parse(key).is_ok(),
         SlotKeys(slot).jobs(Priority::Direct).parse(key).is_ok(),

@@ -1,6 +1,6 @@
 //! Due timers.
 
-use super::{Apply, ApplyContext, annotations, expiry, messages, schedule, trimming};
+use super::{Apply, ApplyContext, annotations, audit, expiry, messages, schedule, trimming};
 use crate::command::RunTimer;
 use crate::error::CommandError;
 use crate::records::ScheduledRecord;
@@ -19,6 +19,7 @@ impl Apply for RunTimer {
             return Ok(None);
         }
         match timer {
+            Timer::ExpireAuditRecord(slot, id) => audit::expire(view, slot, id, at),
             Timer::Expire(conversation, seq) => messages::expire(view, cx, conversation, seq, at),
             Timer::Trim(conversation) => trimming::trim(view, cx, conversation, at)?,
             Timer::PurgeReactions(conversation, seq) => {

@@ -4,10 +4,11 @@
 use bytes::Bytes;
 
 use super::{Key, KeyRange, ParsePart, Part, RawKey, SharedErasure, Table};
-use crate::ids::{Slot, TimestampMs};
+use crate::audit::AuditId;
+use crate::ids::{SLOTS, Slot, TimestampMs};
 use crate::notifications::{Due, Job, Priority};
 use crate::push::TokenHash;
-use crate::records::{DeadLetterRecord, RoleRecord, SourceShard, TokenOwners};
+use crate::records::{AuditRecord, DeadLetterRecord, RoleRecord, SourceShard, TokenOwners};
 use crate::timers::Timer;
 use crate::webhooks::{EventId, OF_CONVERSATION, OF_INBOX, TimelineId};
 
@@ -22,6 +23,9 @@ crate::kinds! {
     /// The dead letters, in the order of their rejection.
     DEAD_LETTER = 37: dead_letters() -> Table<(TimestampMs, EventId), DeadLetterRecord>,
         erase: Keep;
+    /// The audit log, oldest first. It has no content, and must still show who has read or erased
+    /// the data of an erased user.
+    AUDIT = 90: audit_records() -> Table<AuditId, AuditRecord>, erase: Keep;
     /// The jobs for notifications, earliest first. Those of a user's notifications are erased with
     /// them.
     JOB = 55: jobs(priority: Priority) -> Table<(TimestampMs, Job), ()>, erase: Keep;
@@ -68,6 +72,9 @@ impl Part for Timer {
         match self {
             Timer::Expire(of, seq) => (Timer::EXPIRE, (of, seq)).write(key),
             Timer::Trim(of) => (Timer::TRIM, (of, ())).write(key),
+            Timer::ExpireAuditRecord(slot, id) => {
+                (Timer::EXPIRE_AUDIT_RECORD, (u32::from(slot.0), id)).write(key)
+            }
             Timer::Send(user, id) => (Timer::SEND, (user, id)).write(key),
             Timer::ExpireInbox(user, before) => (Timer::EXPIRE_INBOX, (user, before)).write(key),
             Timer::PurgeReactions(of, seq) => (Timer::PURGE_REACTIONS, (of, seq)).write(key),
@@ -81,6 +88,11 @@ impl ParsePart for Timer {
         match *tag {
             Timer::EXPIRE => ParsePart::parse(rest).map(|(of, seq)| Timer::Expire(of, seq)),
             Timer::TRIM => ParsePart::parse(rest).map(|(of, ())| Timer::Trim(of)),
+            Timer::EXPIRE_AUDIT_RECORD => {
+                let (slot, id) = <(u32, AuditId)>::parse(rest)?;
+                let slot = u16::try_from(slot).ok().filter(|slot| *slot < SLOTS)?;
+                Some(Timer::ExpireAuditRecord(Slot(slot), id))
+            }
             Timer::SEND => ParsePart::parse(rest).map(|(user, id)| Timer::Send(user, id)),
             Timer::EXPIRE_INBOX => {
                 ParsePart::parse(rest).map(|(user, before)| Timer::ExpireInbox(user, before))

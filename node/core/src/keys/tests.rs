@@ -161,6 +161,11 @@ fn shard_keys_keep_their_stored_bytes() {
         check(&key, 55, rest);
         assert_eq!(keys.jobs(priority).parse(&key), Ok((at, job)));
     }
+    check(&keys.audit_records().key((at, 7_u64)), 90, "#\x09#\x07");
+    let timer = Timer::ExpireAuditRecord(Slot(5), (TimestampMs(8), 7));
+    let key = keys.timers().key((at, timer.clone()));
+    check(&key, 32, "#\x09\x10\0\0\0\x05#\x08#\x07");
+    assert_eq!(keys.timers().parse(&key), Ok((at, timer)));
     check(&keys.role(), 60, "");
     check(&keys.source_role(), 61, "");
     check(&keys.source_shard(), 62, "");

@@ -26,6 +26,7 @@ impl Driver {
                 match timer {
                     Timer::Expire(of, seq) => self.expire(command, of, *seq, *at),
                     Timer::Trim(of) => self.trim(command, of),
+                    Timer::ExpireAuditRecord(..) => panic!("the model has no audit log"),
                     Timer::Send(..) | Timer::ExpireInbox(..) | Timer::PurgeReactions(..) => {
                         panic!("no operation sets this timer: {command:?}")
                     }

@@ -1,6 +1,7 @@
 //! Tests of single commands and queries, one file for each feature.
 
 mod annotations;
+mod audit;
 mod broadcasts;
 mod chat;
 mod consent;

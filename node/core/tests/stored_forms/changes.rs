@@ -198,6 +198,7 @@ fn add_states(forms: &mut Forms) {
     forms.add_variants(&[
         Timer::Expire(id("team"), Seq(300)),
         Timer::Trim(id("team")),
+        crate::audit::timer(),
         Timer::Send(id("ann"), id("m-1")),
         Timer::ExpireInbox(id("ann"), InboxSeq(300)),
         Timer::PurgeReactions(id("team"), Seq(300)),

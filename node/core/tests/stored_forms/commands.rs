@@ -33,6 +33,7 @@ pub fn add(forms: &mut Forms) {
         group_commands(),
         user_commands(),
         shard_commands(),
+        crate::audit::commands(),
         crate::push::commands(),
     ];
     forms.add_variants(&commands.concat());

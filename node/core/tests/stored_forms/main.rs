@@ -3,6 +3,7 @@
 //! The values contain literal numbers, because a changed constant may change a form, too. Within a
 //! value, no two fields have the same bytes, so that another order of the fields is noticed.
 
+mod audit;
 mod changes;
 mod commands;
 mod consent;
@@ -40,6 +41,7 @@ fn binary_forms_are_unchanged() {
     changes::add(&mut forms);
     replies::add(&mut forms);
     records::add(&mut forms);
+    audit::add(&mut forms);
     consent::add(&mut forms);
     push::add(&mut forms);
     forms.compare();

@@ -6,6 +6,7 @@
 //! A feature's file has the same name as in the gateway.
 
 mod annotations;
+mod audit;
 mod changes;
 mod cold;
 mod consent;

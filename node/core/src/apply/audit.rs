@@ -1,0 +1,45 @@
+//! Stores and expires the records of the audit log.
+//!
+//! Invariants: each record has one timer, and only that timer deletes it; the version of a record
+//! never falls.
+
+use super::{Apply, ApplyContext};
+use crate::audit::AuditId;
+use crate::command::StoreAuditRecord;
+use crate::error::CommandError;
+use crate::ids::{Slot, TimestampMs};
+use crate::keys::{Key, SlotKeys};
+use crate::timers::Timer;
+use crate::view::View;
+
+impl Apply for StoreAuditRecord {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let slot = self.record.slot();
+        let key = SlotKeys(slot).audit_records().key(self.id);
+        match key.get(view) {
+            // A command that has timed out may arrive after a later one.
+            Some(stored) if stored.version() >= self.record.version() => return Ok(()),
+            Some(_) => {}
+            None => {
+                let at = cx.at.later(i64::from(self.retention_s) * 1_000);
+                cx.set_timer(view, at, &timer(slot, self.id, at));
+            }
+        }
+        cx.save(view, &key, &*self.record);
+        Ok(())
+    }
+}
+
+/// Deletes a record, if its timer has the time `at`.
+pub(super) fn expire(view: &mut impl View, slot: Slot, id: AuditId, at: TimestampMs) {
+    let timer = timer(slot, id, at);
+    if view.get(&timer).is_some() {
+        view.delete(&timer);
+        view.delete(&SlotKeys(slot).audit_records().key(id));
+    }
+}
+
+fn timer(slot: Slot, id: AuditId, at: TimestampMs) -> Key<()> {
+    let timer = Timer::ExpireAuditRecord(slot, id);
+    SlotKeys(slot).timers().key((at, timer))
+}
