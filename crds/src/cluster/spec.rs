@@ -330,6 +330,10 @@ pub struct NodeConfig {
     #[serde(default, skip_serializing_if = "Section::is_empty")]
     #[schemars(schema_with = "section")]
     pub cold: Section,
+    /// Section [audit]: the audit log, for example retention: 90d.
+    #[serde(default, skip_serializing_if = "Section::is_empty")]
+    #[schemars(schema_with = "section")]
+    pub audit: Section,
     /// Section [logging]: log output.
     #[serde(default, skip_serializing_if = "Section::is_empty")]
     #[schemars(schema_with = "section")]

@@ -1,5 +1,4 @@
-//! The actor of an admin call, for the event log and the audit log. It has no influence on access
-//! control.
+//! The actor of an admin call, for the event log. It has no influence on access control.
 
 use carillon_auth::caller::Caller;
 use carillon_base::error::Failure;

@@ -130,7 +130,7 @@ impl Erasure {
                 all.done = true;
                 let (user, messages, files) = (&self.user, all.messages, all.files);
                 if !self.is_dry {
-                    tracing::info!(target: "audit", %user, messages, files, "user erased");
+                    tracing::info!(%user, messages, files, "user erased");
                 }
                 return Ok(all);
             }

@@ -4,6 +4,7 @@
 //! node's program serves both. Has no state, except that it runs one benchmark at a time.
 
 mod actor;
+mod audit;
 mod backups;
 mod benchmark;
 mod canary;
@@ -65,7 +66,7 @@ use carillon_proto::admin::{
 };
 use carillon_proto::admin::{
     CancelDemotionRequest, CancelDemotionResponse, CancelPromotionRequest, CancelPromotionResponse,
-    DemoteRequest, DemoteResponse,
+    DemoteRequest, DemoteResponse, ListAuditRecordsRequest, ListAuditRecordsResponse,
 };
 use carillon_proto::internal::{FlushRequest, RestartRequest, StatusResponse};
 use carillon_routing::calls::{CallError, Client};
@@ -275,6 +276,14 @@ impl Admin for AdminService {
         _: Request<ListEventsRequest>,
     ) -> Result<Response<ListEventsResponse>, Status> {
         Ok(Response::new(self.events().await))
+    }
+
+    async fn list_audit_records(
+        &self,
+        request: Request<ListAuditRecordsRequest>,
+    ) -> Result<Response<ListAuditRecordsResponse>, Status> {
+        let page = self.audit_records(request.into_inner()).await?;
+        Ok(Response::new(page))
     }
 
     async fn checksum_shard(

@@ -358,6 +358,7 @@ impl Config {
             return invalid("log", error.to_string());
         }
         self.clock.validate()?;
+        self.audit.validate()?;
         self.validate_tracing()?;
         self.validate_public_addresses()?;
         self.validate_webhooks()?;

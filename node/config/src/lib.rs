@@ -18,6 +18,7 @@
 //! Invariant: [`Config::load`] returns only valid configurations.
 
 pub mod address;
+mod audit;
 mod checks;
 mod clock;
 mod cold;
@@ -49,6 +50,7 @@ use carillon_log::failpoint;
 use serde::Deserialize;
 use tracing_subscriber::filter::{Directive, EnvFilter, ParseError};
 
+pub use crate::audit::AuditConfig;
 pub use crate::clock::ClockConfig;
 pub use crate::cold::{ColdConfig, OffloadAfter};
 pub use crate::limits::LimitConfig;
@@ -149,6 +151,9 @@ pub struct Config {
     /// Access for browsers at `listen.web`.
     #[serde(default)]
     pub web: WebConfig,
+    /// The audit log.
+    #[serde(default)]
+    pub audit: AuditConfig,
     /// Structured logs on standard error.
     #[serde(default)]
     pub logging: Logging,

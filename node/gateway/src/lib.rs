@@ -17,6 +17,7 @@
 //! - [`session`]: the state and the wire format of a stream, and the table of all streams.
 //! - [`shards`]: sends commands and queries.
 //! - [`admission`]: the guard in front of all services, and the limits of each caller.
+//! - [`audit`]: the audit log.
 //! - [`features`]: what this cluster announces to clients. [`history`]: tells them that history was
 //!   rewound. [`metrics`].
 //!
@@ -29,6 +30,7 @@
 
 mod accounts;
 mod admission;
+mod audit;
 mod backend;
 mod connect;
 mod features;
@@ -51,6 +53,7 @@ use carillon_base::error::{Failure, Reason};
 use carillon_base::overload::OverloadMonitor;
 use carillon_base::security::Security;
 use carillon_base::trace::Tracer;
+use carillon_config::AuditConfig;
 use carillon_control::streams::Scheduler;
 use carillon_core::command::RoutedCommand;
 use carillon_core::{NodeId, Slot};
@@ -70,6 +73,7 @@ use tokio::time::Instant;
 pub use crate::accounts::{ACCOUNT_CACHE_TTL, Accounts};
 use crate::admission::limits::Limits;
 pub use crate::admission::{Admission, guard, limits};
+pub use crate::audit::Audit;
 pub use crate::backend::{BackendService, ModerationService};
 use crate::connect::Streams;
 use crate::connect::cursors::Cursors;
@@ -79,9 +83,7 @@ use crate::live::Live;
 pub use crate::metrics::GatewayMetrics;
 use crate::read_marks::ReadMarks;
 use crate::redirects::Redirects;
-pub use crate::service::{
-    AuthenticatedService, ChatService, ErrorDetailsService, code, unknown_call,
-};
+pub use crate::service::{AuthenticatedService, ChatService, ErrorDetailsService, unknown_call};
 pub use crate::session::SessionTable;
 use crate::shards::Shards;
 
@@ -95,6 +97,8 @@ pub struct GatewayOptions {
     pub node_id: NodeId,
     /// Limits of client requests.
     pub limits: Limits,
+    /// The settings of the audit log.
+    pub audit: AuditConfig,
     /// The configured features.
     pub features: Features,
     /// Sends commands and queries to the shards.
@@ -175,6 +179,7 @@ impl Gateway {
         let GatewayOptions {
             node_id,
             limits,
+            audit,
             features,
             router,
             cluster,
@@ -194,7 +199,14 @@ impl Gateway {
         let shards = Shards {
             router: router.clone(),
         };
-        let admission = Arc::new(Admission::new(limits.clone(), security));
+        let audit = Audit::new(
+            audit,
+            limits.op_timeout,
+            router.clone(),
+            cluster.clone(),
+            metrics.clone(),
+        );
+        let admission = Arc::new(Admission::new(limits.clone(), security, audit));
         let intake = Arc::new(Intake {
             admission: admission.clone(),
             shards: shards.clone(),
@@ -339,6 +351,11 @@ impl Gateway {
     /// The limits of callers, for the [`guard`] of a port.
     pub fn admission(&self) -> Arc<Admission> {
         self.admission.clone()
+    }
+
+    /// The audit log.
+    pub fn audit(&self) -> &Arc<Audit> {
+        &self.admission.audit
     }
 
     /// The intake of content, with the files that it has stored.

@@ -42,6 +42,8 @@ pub struct GatewayMetrics {
     /// Room messages that newer ones replaced in a stream's queue.
     pub(super) skipped: Counter,
     pub(super) bytes_out: Counter,
+    pub(super) audit_records: Counter,
+    pub(super) audit_records_unstored: Counter,
     /// The outcomes of sends. They are looked up once, because they are counted for each message.
     sends_stored: Counter,
     sends_duplicate: Counter,
@@ -142,6 +144,8 @@ impl Default for GatewayMetrics {
             live_messages: Counter::default(),
             skipped: Counter::default(),
             bytes_out: Counter::default(),
+            audit_records: Counter::default(),
+            audit_records_unstored: Counter::default(),
             sends_stored: with_outcome("stored"),
             sends_duplicate: with_outcome("duplicate"),
             sends_rejected: with_outcome("rejected"),
@@ -233,6 +237,16 @@ impl GatewayMetrics {
             "Data written to streams, in bytes",
             Unit::Bytes,
             self.bytes_out.clone(),
+        );
+        registry.register(
+            "audit_records",
+            "Audit records that this node has begun",
+            self.audit_records.clone(),
+        );
+        registry.register(
+            "audit_records_unstored",
+            "Audit records that this node has logged, but could not store",
+            self.audit_records_unstored.clone(),
         );
         registry.register(
             "server_errors",

@@ -1,6 +1,8 @@
 //! The tower service of `carillon.v1.Chat`: the gateway's own stream handler serves `Connect`, the
 //! generated server all other calls.
 
+mod audit;
+
 use std::convert::Infallible;
 use std::future::{Future, ready};
 use std::pin::Pin;
@@ -235,6 +237,10 @@ impl Service<Request<Body>> for ChatService {
         let (caller, meter) = match admitted {
             Ok(admitted) => admitted,
             Err(failure) => {
+                if let Some(caller) = request.extensions().get::<Caller>() {
+                    let audit = self.gateway.audit();
+                    audit.record_denial(caller, &request, &failure);
+                }
                 let status = failure.into_status();
                 if let Some(method) = method.filter(|_| !is_connect(method)) {
                     let error = error::stream_error(&status);
@@ -253,14 +259,16 @@ impl Service<Request<Body>> for ChatService {
         let metrics = self.gateway.metrics.clone();
         let timeout = timeout(request.headers());
         let server = self.unary.clone();
-        Box::pin(counted(
-            metrics,
-            (Some(method.name()), timeout),
-            async move {
-                let response = run_unary(server, method, meter, request).await;
-                Ok(response.unwrap_or_else(Status::into_http))
-            },
-        ))
+        let name = Some(method.name());
+        let call = move |request: Request<Body>| async move {
+            let response = run_unary(server, method, meter, request).await;
+            Ok::<Response<Body>, Infallible>(response.unwrap_or_else(Status::into_http))
+        };
+        if matches!(caller, Caller::Backend(_)) {
+            let call = self.gateway.audit().record(request, call);
+            return Box::pin(counted(metrics, (name, timeout), call));
+        }
+        Box::pin(counted(metrics, (name, timeout), call(request)))
     }
 }
 
@@ -371,7 +379,7 @@ pub fn unknown_call() -> Response<Body> {
 }
 
 /// The status code of a response that has only headers; OK if it has a body.
-pub fn code(response: &Response<Body>) -> Code {
+fn code(response: &Response<Body>) -> Code {
     let status = response.headers().get(Status::GRPC_STATUS);
     status.map_or(Code::Ok, |status| Code::from_bytes(status.as_bytes()))
 }

@@ -318,6 +318,7 @@ fn sections(config: &NodeConfig) -> Map<String, Value> {
         ("store", &config.store),
         ("clients", &config.clients),
         ("disk", &config.disk),
+        ("audit", &config.audit),
         ("logging", &logging),
         ("tracing", &config.tracing),
     ];

@@ -204,6 +204,14 @@ fn new_settings_name_their_release() {
 }
 
 #[test]
+fn audit_retention_reaches_the_nodes() {
+    let cluster = cluster(|object| object["spec"]["config"]["audit"] = json!({"retention": "90d"}));
+    let files = files(&context(&cluster));
+    let join: toml::Table = files.join.parse().expect("valid TOML");
+    assert_eq!(join["audit"]["retention"].as_str(), Some("90d"));
+}
+
+#[test]
 fn null_setting_is_omitted() {
     let cluster = cluster(|object| {
         object["spec"]["config"]["raft"] = json!({"heartbeat_interval": null});

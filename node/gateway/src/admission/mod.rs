@@ -6,7 +6,7 @@
 //! - [`work`] and [`pacer`]: limit the processor time of a user's calls and streams.
 //! - [`limits`]: the values that an operator may change.
 //!
-//! Owner of the state: [`Admission`]. This module uses no other one of the gateway.
+//! Owner of the state: [`Admission`]. Of the gateway, this module uses only the audit log.
 
 pub(crate) mod budget;
 pub mod guard;
@@ -27,6 +27,7 @@ use crate::admission::budget::Budgets;
 use crate::admission::limits::Limits;
 use crate::admission::rate_limiter::RateLimiter;
 use crate::admission::work::Turns;
+use crate::audit::Audit;
 
 /// Interval at which the credentials of streams and waiting calls are checked again.
 pub(crate) const CREDENTIALS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -35,17 +36,19 @@ pub(crate) const CREDENTIALS_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 pub struct Admission {
     pub(crate) limits: Arc<Limits>,
     pub(crate) security: Arc<Security>,
+    pub(crate) audit: Arc<Audit>,
     pub(crate) rate_limiter: Arc<RateLimiter>,
     pub(crate) budgets: Arc<Budgets>,
     turns: Turns,
 }
 
 impl Admission {
-    pub(crate) fn new(limits: Arc<Limits>, security: Arc<Security>) -> Self {
+    pub(crate) fn new(limits: Arc<Limits>, security: Arc<Security>, audit: Audit) -> Self {
         Self {
             rate_limiter: Arc::new(RateLimiter::new(limits.rate_limits.clone())),
             budgets: Budgets::new(&limits),
             turns: Turns::default(),
+            audit: Arc::new(audit),
             limits,
             security,
         }

@@ -1,8 +1,8 @@
 //! `carillon.v1.Backend`: the application backend's API for users, search, import, dead letters and
 //! notifications.
 //!
-//! Owner of no state. Callers are authorized before the generated server runs. Account changes,
-//! such as bans, are logged under the target `audit`.
+//! Owner of no state. Callers are authorized, and their calls recorded in the audit log, before the
+//! generated server runs.
 
 mod dead_letters;
 mod import;
@@ -74,7 +74,11 @@ fn admit(
     may: fn(&Caller) -> Result<(), AuthorizationError>,
 ) -> Result<(), Failure> {
     let caller = crate::admission::guard::caller(&gateway.admission.security, request)?;
-    may(&caller).map_err(|why| denied(&why))?;
+    if let Err(why) = may(&caller) {
+        let failure = denied(&why);
+        gateway.audit().record_denial(&caller, &*request, &failure);
+        return Err(failure);
+    }
     request.extensions_mut().insert(caller);
     let method = Method::at(request.uri().path());
     gateway.check_standby(method)?;
@@ -101,11 +105,9 @@ impl Service<Request<Body>> for BackendService {
         let method = Method::at(request.uri().path()).map(Method::name);
         let metrics = self.gateway.metrics.clone();
         let timeout = timeout(request.headers());
-        Box::pin(counted(
-            metrics,
-            (method, timeout),
-            self.inner.call(request),
-        ))
+        let (audit, mut inner) = (self.gateway.audit(), self.inner.clone());
+        let call = audit.record(request, move |request| inner.call(request));
+        Box::pin(counted(metrics, (method, timeout), call))
     }
 }
 
@@ -156,21 +158,11 @@ impl Call {
     }
 
     async fn change(&self, user: UserId, change: AccountChange) -> Result<v1::User, Failure> {
-        let what = match &change {
-            AccountChange::Reactivate => "reactivated",
-            AccountChange::Ban { .. } => "banned",
-            AccountChange::Delete => "deleted",
-            AccountChange::SignOut => "signed out",
-            AccountChange::Erase => "erased",
-        };
         let command = ChangeAccount {
             user: user.clone(),
             change,
         };
         let changed = self.execute(&user, &command).await;
-        let failure = changed.as_ref().err().map(|failure| failure.reason.name());
-        let by = self.by.name().unwrap_or("anyone");
-        tracing::info!(target: "audit", actor = by, %user, change = what, error = failure, "user account change");
         // After an error the account may be changed nevertheless.
         self.gateway.accounts.cache.invalidate(&user);
         let account = changed?;

@@ -62,11 +62,9 @@ impl Service<Request<Body>> for ModerationService {
         let method = Method::at(request.uri().path()).map(Method::name);
         let metrics = self.gateway.metrics.clone();
         let timeout = timeout(request.headers());
-        Box::pin(counted(
-            metrics,
-            (method, timeout),
-            self.inner.call(request),
-        ))
+        let (audit, mut inner) = (self.gateway.audit(), self.inner.clone());
+        let call = audit.record(request, move |request| inner.call(request));
+        Box::pin(counted(metrics, (method, timeout), call))
     }
 }
 

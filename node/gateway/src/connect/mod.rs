@@ -3,6 +3,7 @@
 //! Owner of the state: the [`Reader`], which is the stream's only task. The state that other tasks
 //! use is in the [`Session`].
 
+mod audit;
 pub(crate) mod cursors;
 mod device;
 mod disconnect;
@@ -32,6 +33,7 @@ use crate::admission::budget::{Class, Holder};
 use crate::admission::guard::Admitted;
 use crate::admission::limits::Limits;
 use crate::admission::rate_limiter::Bucket;
+use crate::audit::{OK, Origin};
 use crate::connect::cursors::Cursors;
 use crate::connect::device::DiscardReplies;
 use crate::connect::identity::Identity;
@@ -104,6 +106,7 @@ pub(super) fn connect(
         return response;
     }
     let frames = FrameDecoder::new(body, streams.admission.pacer(&caller));
+    let origin = Origin::of(Some(&caller), &parts.headers, &parts.extensions);
     let (number, session) = match streams.sessions.open_session(caller) {
         Ok(opened) => opened,
         Err(failure) => return failure.into_status().into_http(),
@@ -119,6 +122,7 @@ pub(super) fn connect(
         session: session.clone(),
         number,
         frames,
+        origin: Some(Box::new(origin)),
         timer: Box::pin(tokio::time::sleep_until(now + streams.limits.hello_timeout)),
         heard_at: now,
         ephemeral_events: Bucket::full(EPHEMERAL_EVENT_RATE, now),
@@ -153,6 +157,8 @@ struct Reader {
     session: Arc<Session>,
     number: u64,
     frames: FrameDecoder,
+    /// For the audit log, until the stream is welcomed.
+    origin: Option<Box<Origin>>,
     /// The hello timeout; later the next check for an idle stream. It is moved when it fires, not
     /// with every frame. The checks are on the timer grid, so that idle streams share wake-ups.
     timer: Pin<Box<Sleep>>,
@@ -310,7 +316,18 @@ impl Reader {
     /// Checks the hello. Without a token, only the hello tells for which user the stream counts.
     fn identify(&self, hello: Hello) -> Result<Identity, Failure> {
         let generation = self.streams.history_generation();
-        let identity = Identity::check(hello, self.session.caller(), generation)?;
+        let user = hello.user_id.clone();
+        let identity = Identity::check(hello, self.session.caller(), generation);
+        let identity = identity.inspect_err(|failure| {
+            let (caller, origin) = (self.session.caller(), self.origin.as_deref());
+            audit::record_denial(
+                &self.streams.admission.audit,
+                caller,
+                origin,
+                &user,
+                failure,
+            );
+        })?;
         self.streams.redirects.admit(&identity.scheduled_client())?;
         if !matches!(self.session.caller(), Caller::User(_)) {
             let user = Holder::User(identity.user.as_bytes().into());
@@ -327,11 +344,12 @@ impl Reader {
     /// Subscribes to the inbox and answers the hello. Returns false when the stream has ended.
     async fn welcome(&mut self, identity: &Identity) -> bool {
         let deadline = Instant::now() + self.streams.limits.op_timeout;
+        let origin = self.origin.take().unwrap_or_default();
         let prepared = {
             let session = self.session.clone();
             // Both branches are cancel-safe: dropping them loses no data.
             tokio::select! {
-                prepared = prepare(&self.streams, session.caller(), identity, deadline) => prepared,
+                prepared = prepare_recorded(&self.streams, session.caller(), &origin, identity, deadline) => prepared,
                 () = session.ending() => return false,
             }
         };
@@ -508,6 +526,24 @@ impl Reader {
         let check_at = grid::round_up(self.idle_deadline());
         self.timer.as_mut().reset(check_at);
     }
+}
+
+/// Does [`prepare`]. A stream with an API key gets its audit record first.
+async fn prepare_recorded(
+    streams: &Streams,
+    caller: &Caller,
+    origin: &Origin,
+    identity: &Identity,
+    deadline: Instant,
+) -> Result<(u64, u64), Failure> {
+    let (log, user) = (&streams.admission.audit, &identity.user);
+    let recorded = audit::begin(log, caller, origin, user, deadline).await?;
+    let prepared = prepare(streams, caller, identity, deadline).await;
+    if let Some(mut recorded) = recorded {
+        let failure = prepared.as_ref().err();
+        recorded.end(failure.map_or(OK, |failure| failure.reason.name()));
+    }
+    prepared
 }
 
 /// Subscribes to the inbox. Returns the cursor to use and the inbox's end.

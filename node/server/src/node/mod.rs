@@ -423,6 +423,7 @@ impl Node {
         let gateway = Gateway::new(GatewayOptions {
             node_id: config.node(),
             limits: limits(&config)?,
+            audit: config.audit.clone(),
             features: Features::configured(&config),
             router: router.clone(),
             cluster: cluster.clone(),
@@ -589,6 +590,7 @@ impl Node {
         tokio::spawn(self.services.fanout.clone().run());
         tokio::spawn(self.gateway.clone().run());
         tokio::spawn(self.gateway.clone().disconnect_revoked());
+        tokio::spawn(self.gateway.audit().clone().run());
         tokio::spawn(self.gateway.overload().clone().run());
         tokio::spawn(self.disk_monitor.clone().run());
         tokio::spawn(data::exit_when_deleted(self.config.data_dir.clone()));

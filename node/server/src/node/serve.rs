@@ -226,7 +226,8 @@ impl Node {
 fn admin(node: &Arc<Node>, transport: AdminTransport) -> GuardedAdmin {
     let admin = AdminServer::new(node.admin_service());
     let admin = ErrorDetailsService(admin.max_decoding_message_size(REQUEST_BYTES_MAX));
-    GuardedAdmin::new(admin, node.security.clone(), transport)
+    let audit = node.gateway.audit().clone();
+    GuardedAdmin::new(admin, node.security.clone(), audit, transport)
 }
 
 /// The gRPC server for clients and operators.

@@ -42,7 +42,8 @@ impl Node {
             .gateway
             .sessions()
             .drain(RECONNECT_SPREAD, self.config.shutdown_timeout / 2);
-        tokio::join!(self.transfer_all_leaders(), drained);
+        let audit = self.gateway.audit();
+        tokio::join!(self.transfer_all_leaders(), drained, audit.flush());
         let outstanding = async {
             while self.services.router.outstanding() > 0 {
                 tokio::time::sleep(Duration::from_millis(10)).await;

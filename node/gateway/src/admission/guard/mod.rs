@@ -136,6 +136,9 @@ fn admit(
     let begin = |client: Client<'_>| info.map(|info| info.connection().begin_call(client));
     let needs_caller = !is_health && port != PortKind::Probes;
     let mut caller = needs_caller.then(|| admission.security.caller(request.headers(), info));
+    if let Some(Err(failure)) = &caller {
+        admission.audit.record_unauthenticated(&*request, failure);
+    }
     let budgets = &admission.budgets;
     let permit = match &caller {
         None | Some(Err(_)) => budgets.admit_anonymous(begin(Client::Anonymous), is_health)?,

@@ -1,0 +1,253 @@
+//! Finds what a request is about, by the names of its fields. So a new method needs no code here.
+//!
+//! Invariant: of the texts in requests of `carillon.v1`, only ids and the `reason` are recorded.
+
+use std::fmt::Write as _;
+
+use carillon_core::audit::{AUDIT_TEXT_BYTES_MAX, AuditTarget};
+use carillon_core::{ConversationId, NodeId, ShardId, UserId};
+use carillon_proto::methods::Method;
+use prost_reflect::{DynamicMessage, FieldDescriptor, Value};
+
+use crate::audit::classes::{is_change, service};
+
+/// Maximum number of targets that a call names. The lists of users in requests are not longer.
+const TARGETS_MAX: usize = 100;
+/// The fields that differ between calls that do the same.
+const IGNORED: [&str; 5] = [
+    "first_seq",
+    "notification_id",
+    "page_size",
+    "page_token",
+    "request_id",
+];
+
+/// What a request is about.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Subject {
+    /// Without duplicates; empty if the request names none.
+    pub targets: Vec<AuditTarget>,
+    /// The ids, numbers and options of a change.
+    pub arguments: String,
+    /// The request's field `reason`.
+    pub reason: String,
+}
+
+impl Subject {
+    /// The subject of an encoded request of `Backend`, `Moderation` or `Admin`.
+    pub fn of(method: &Method, encoded: &[u8]) -> Self {
+        let mut subject = Self::default();
+        // The service rejects a request that does not decode.
+        if let Ok(request) = DynamicMessage::decode(method.descriptor().input(), encoded) {
+            subject.add_message(&request, service(method) == "Admin");
+        }
+        if !is_change(method) {
+            // A reader that moves through a list must not get a record for each page.
+            subject.arguments.clear();
+        }
+        subject
+    }
+
+    /// The subject of a call or a stream that acts as a user.
+    pub fn as_user(user: UserId) -> Self {
+        Self {
+            targets: vec![AuditTarget::User(user)],
+            ..Self::default()
+        }
+    }
+
+    /// The same for a read, which also names its conversation. A change needs no such record: the
+    /// conversation shows it.
+    pub fn read_as(user: UserId, method: &Method, encoded: &[u8]) -> Self {
+        let request = DynamicMessage::decode(method.descriptor().input(), encoded).ok();
+        let conversation = request.and_then(|request| {
+            let id = request.get_field_by_name("conversation_id")?;
+            let id = id.as_str()?;
+            match id.strip_prefix('@') {
+                Some(other) => Some(ConversationId::direct(&user, &UserId::copied(other).ok()?)),
+                None => ConversationId::copied(id).ok(),
+            }
+        });
+        let mut subject = Self::as_user(user.clone());
+        if let Some(conversation) = conversation {
+            subject.add_target(Some(AuditTarget::Conversation(conversation)));
+            subject.arguments = format!("user_id={user}");
+        }
+        subject
+    }
+
+    fn add_message(&mut self, message: &DynamicMessage, is_admin: bool) {
+        for (field, value) in message.fields() {
+            match value {
+                _ if IGNORED.contains(&field.name()) => {}
+                Value::List(items) => {
+                    for item in items {
+                        self.add_value(&field, item, is_admin);
+                    }
+                }
+                value => self.add_value(&field, value, is_admin),
+            }
+        }
+    }
+
+    fn add_value(&mut self, field: &FieldDescriptor, value: &Value, is_admin: bool) {
+        let name = field.name();
+        match (name, value) {
+            ("user_id" | "user_ids" | "sender_id" | "member_id", Value::String(id)) => {
+                self.add_target(id.parse().ok().map(AuditTarget::User));
+            }
+            ("conversation_id", Value::String(id)) => {
+                self.add_target(id.parse().ok().map(AuditTarget::Conversation));
+            }
+            ("node_id", Value::U64(id)) => self.add_target(Some(AuditTarget::Node(NodeId(*id)))),
+            ("shard_id", Value::U32(id)) => self.add_target(Some(AuditTarget::Shard(ShardId(*id)))),
+            ("target", Value::String(target)) => self.add_target(AuditTarget::parse(target)),
+            ("reason", Value::String(reason)) => self.reason.clone_from(reason),
+            // The updates of `UpdateUsers`. They share no arguments.
+            ("users", Value::Message(update)) => {
+                let id = update.get_field_by_name("user_id");
+                let user = id.and_then(|id| UserId::copied(id.as_str()?).ok());
+                self.add_target(user.map(AuditTarget::User));
+            }
+            // For example imported messages.
+            (_, Value::Message(_)) if field.is_list() && !is_admin => {}
+            (_, Value::Message(inner)) => {
+                self.add_argument(format_args!("{name}:"));
+                self.add_message(inner, is_admin);
+            }
+            // An invalid URL of an object store may have credentials.
+            ("store", Value::String(url)) if url.contains(['@', '?']) => {}
+            (_, Value::String(text)) if is_admin || is_id(name) => {
+                self.add_argument(format_args!("{name}={text}"));
+            }
+            (_, Value::EnumNumber(number)) => {
+                let kind = field.kind();
+                if let Some(known) = kind.as_enum().and_then(|all| all.get_value(*number)) {
+                    self.add_argument(format_args!("{name}={}", known.name()));
+                }
+            }
+            (_, Value::Bool(value)) => self.add_argument(format_args!("{name}={value}")),
+            (_, Value::I32(value)) => self.add_argument(format_args!("{name}={value}")),
+            (_, Value::I64(value)) => self.add_argument(format_args!("{name}={value}")),
+            (_, Value::U32(value)) => self.add_argument(format_args!("{name}={value}")),
+            (_, Value::U64(value)) => self.add_argument(format_args!("{name}={value}")),
+            _ => {}
+        }
+    }
+
+    /// Adds a target, unless its id is invalid. The service rejects such a request.
+    fn add_target(&mut self, target: Option<AuditTarget>) {
+        let is_full = self.targets.len() >= TARGETS_MAX;
+        let target = target.map(|target| if is_full { AuditTarget::Many } else { target });
+        if let Some(target) = target.filter(|target| !self.targets.contains(target)) {
+            self.targets.push(target);
+        }
+    }
+
+    fn add_argument(&mut self, argument: std::fmt::Arguments<'_>) {
+        if self.arguments.len() < AUDIT_TEXT_BYTES_MAX {
+            let separator = if self.arguments.is_empty() { "" } else { " " };
+            // Writing to a string cannot fail.
+            let _ = write!(self.arguments, "{separator}{argument}");
+        }
+    }
+}
+
+/// Whether a text field names something, and so has no content.
+fn is_id(field: &str) -> bool {
+    matches!(field.rsplit('_').next(), Some("id" | "ids" | "moderator"))
+}
+
+#[cfg(test)]
+mod tests {
+    use carillon_proto::{admin, v1};
+    use prost::Message;
+
+    use super::*;
+
+    const SECRET: &str = "secret";
+
+    fn method(name: &str) -> &'static Method {
+        Method::at(&format!("/carillon.{name}")).expect("a method")
+    }
+
+    fn shown(subject: &Subject) -> String {
+        let targets: Vec<String> = subject.targets.iter().map(ToString::to_string).collect();
+        let (targets, arguments) = (targets.join(" "), &subject.arguments);
+        format!("{targets}|{arguments}|{}", subject.reason)
+    }
+
+    fn of(name: &str, request: &impl Message) -> String {
+        shown(&Subject::of(method(name), &request.encode_to_vec()))
+    }
+
+    #[test]
+    fn change_has_its_targets_options_and_reason() {
+        let ban = v1::BanUserRequest {
+            user_id: "eve".into(),
+            seconds: 60,
+            reason: "spam".into(),
+        };
+        assert_eq!(of("v1.Backend/BanUser", &ban), "user/eve|seconds=60|spam");
+        let lost = admin::SetNodeStateRequest {
+            node_id: 3,
+            state: admin::NodeState::Lost.into(),
+            force: true,
+        };
+        assert_eq!(
+            of("admin.v1.Admin/SetNodeState", &lost),
+            "node/3|state=NODE_STATE_LOST force=true|"
+        );
+    }
+
+    #[test]
+    fn subject_has_no_content_and_no_search_words() {
+        let search = v1::SearchRequest {
+            query: SECRET.into(),
+            conversation_id: "team".into(),
+            ..Default::default()
+        };
+        let subject = of("v1.Backend/SearchMessages", &search);
+        assert_eq!(subject, "conversation/team||");
+        let import = v1::ImportMessagesRequest {
+            conversation_id: "team".into(),
+            first_seq: 501,
+            messages: vec![v1::ImportedMessage {
+                sender_id: "al".into(),
+                client_message_id: SECRET.into(),
+                ..Default::default()
+            }],
+        };
+        let subject = of("v1.Backend/ImportMessages", &import);
+        assert_eq!(subject, "conversation/team||");
+        let notification = v1::SendNotificationRequest {
+            user_ids: ["al", "bo", "al", "no id"].map(str::to_owned).into(),
+            notification_id: SECRET.into(),
+            title: SECRET.into(),
+            text: SECRET.into(),
+            data: SECRET.into(),
+        };
+        let subject = of("v1.Backend/SendNotification", &notification);
+        assert_eq!(subject, "user/al user/bo||");
+    }
+
+    #[test]
+    fn read_as_a_user_names_the_user_and_the_conversation() {
+        let request = v1::GetConversationRequest {
+            conversation_id: "@al".into(),
+        };
+        let user = UserId::copied("bo").expect("an id");
+        let method = method("v1.Chat/GetConversation");
+        let subject = Subject::read_as(user, method, &request.encode_to_vec());
+        let expected = "user/bo conversation/direct:al,bo|user_id=bo|";
+        assert_eq!(shown(&subject), expected);
+    }
+
+    #[test]
+    fn number_of_targets_is_limited() {
+        let user_ids = (0..1_000).map(|number| format!("u{number}")).collect();
+        let request = v1::GetUsersRequest { user_ids }.encode_to_vec();
+        let targets = Subject::of(method("v1.Backend/GetUsers"), &request).targets;
+        assert_eq!(targets[TARGETS_MAX..], [AuditTarget::Many]);
+    }
+}

@@ -1,0 +1,44 @@
+//! The audit records of streams. A stream gets its record with its hello; its frames get none.
+
+use carillon_auth::caller::Caller;
+use carillon_base::error::{Failure, Reason};
+use carillon_core::UserId;
+use carillon_proto::methods::Method;
+use tokio::time::Instant;
+
+use crate::audit::{Audit, Origin, RecordedCall, Subject};
+
+fn method() -> &'static Method {
+    Method::at("/carillon.v1.Chat/Connect").expect("a method of the contract")
+}
+
+/// Records a stream in which an API key acts as a user. `None` for other callers.
+pub(super) async fn begin(
+    audit: &Audit,
+    caller: &Caller,
+    origin: &Origin,
+    user: &UserId,
+    deadline: Instant,
+) -> Result<Option<RecordedCall>, Failure> {
+    if !matches!(caller, Caller::Backend(_)) {
+        return Ok(None);
+    }
+    // The id of the hello is a slice of the receive buffer, which a record must not hold.
+    let subject = Subject::as_user(UserId::copied(user.as_str())?);
+    let begun = audit.begin(caller, origin, method(), subject, deadline);
+    begun.await.map(Some)
+}
+
+/// Records a rejected hello, if its caller may not act as its user.
+pub(super) fn record_denial(
+    audit: &Audit,
+    caller: &Caller,
+    origin: Option<&Origin>,
+    user: &[u8],
+    failure: &Failure,
+) {
+    if let Some(origin) = origin.filter(|_| failure.reason == Reason::NotAllowed) {
+        let user = UserId::parse(user.to_vec()).ok();
+        audit.deny(caller, origin, method(), user, failure);
+    }
+}
