@@ -30,6 +30,8 @@ const STORE_EXTRA: Duration = Duration::from_secs(60);
 const DELETE_EXTRA: Duration = Duration::from_secs(600);
 /// Additional time for a dry run, which asks all nodes and calls the placement solver.
 const PLAN_EXTRA: Duration = Duration::from_secs(30);
+/// Additional time for a page of the audit log, which asks all shards.
+const AUDIT_EXTRA: Duration = Duration::from_secs(10);
 /// Additional time to flush or to recover a shard.
 const FLUSH_EXTRA: Duration = Duration::from_secs(60);
 
@@ -419,6 +421,15 @@ impl AdminClient {
     ) -> Result<admin::DeleteBackupsResponse, ClientError> {
         let caller = self.caller.with_extra_time(DELETE_EXTRA);
         stubs::admin::delete_backups(&caller, request).await
+    }
+
+    /// Returns a page of the audit log, newest record first.
+    pub async fn list_audit_records(
+        &self,
+        request: admin::ListAuditRecordsRequest,
+    ) -> Result<admin::ListAuditRecordsResponse, ClientError> {
+        let caller = self.caller.with_extra_time(AUDIT_EXTRA);
+        stubs::admin::list_audit_records(&caller, request).await
     }
 
     /// Returns the cluster's events, oldest first.

@@ -243,6 +243,9 @@ impl Caller {
                 .metadata_mut()
                 .insert("authorization", authorization);
         }
+        self.endpoints
+            .credentials()
+            .add_reason(request.metadata_mut());
         request.set_timeout(time);
         Ok(request)
     }

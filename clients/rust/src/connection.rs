@@ -107,6 +107,7 @@ pub(crate) async fn open(
             .metadata_mut()
             .insert("authorization", authorization);
     }
+    endpoints.credentials().add_reason(request.metadata_mut());
     let opening = async {
         let mut inbound = chat.connect(request).await?.into_inner();
         let first = loop {

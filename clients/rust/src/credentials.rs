@@ -5,10 +5,14 @@
 use std::fmt;
 use std::sync::Arc;
 
-use tonic::metadata::{Ascii, MetadataValue};
+use carillon_proto::audit::{REASON_METADATA_KEY, encode_reason};
+use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 
 use crate::error::ClientError;
+
+/// Maximum length of a reason that the cluster records, in bytes.
+const REASON_BYTES_MAX: usize = 512;
 
 type TokenSource = Arc<dyn Fn() -> String + Send + Sync>;
 
@@ -20,6 +24,7 @@ pub struct Credentials {
     /// The client's certificate and key in PEM.
     own: Option<(String, String)>,
     token: Option<TokenSource>,
+    reason: Option<MetadataValue<Ascii>>,
 }
 
 #[derive(Clone, Default)]
@@ -80,6 +85,23 @@ impl Credentials {
     pub fn token_from(mut self, source: impl Fn() -> String + Send + Sync + 'static) -> Self {
         self.token = Some(Arc::new(source));
         self
+    }
+
+    /// Says why the calls are made. The cluster's audit log records the first 512 bytes, unless the
+    /// caller has a user's token.
+    #[must_use]
+    pub fn reason(mut self, reason: &str) -> Self {
+        let reason = &reason[..reason.floor_char_boundary(REASON_BYTES_MAX)];
+        let value = MetadataValue::<Ascii>::try_from(encode_reason(reason)).ok();
+        self.reason = value.filter(|value| !value.is_empty());
+        self
+    }
+
+    /// Adds the reason to the metadata of a call or a stream, if there is one.
+    pub(crate) fn add_reason(&self, metadata: &mut MetadataMap) {
+        if let Some(reason) = &self.reason {
+            metadata.insert(REASON_METADATA_KEY, reason.clone());
+        }
     }
 
     /// Returns the TLS configuration, or `None` for unencrypted connections.

@@ -55,7 +55,7 @@ impl AdminConnection {
         let forward = Forward::open(connection, name, ADMIN_PORT, 0).await?;
         Ok(Self {
             seen,
-            cluster: Cluster::found(forward.endpoint(), credentials),
+            cluster: Cluster::found(forward.endpoint(), given.with_reason(credentials)),
             forward,
             name: name.to_owned(),
         })

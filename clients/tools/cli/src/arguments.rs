@@ -96,6 +96,14 @@ pub struct Cluster {
         env = "CARILLON_TOKEN_FILE"
     )]
     pub token_file: Option<PathBuf>,
+    /// Reason to record in the audit log
+    #[arg(
+        long,
+        global = true,
+        help_heading = "Global options",
+        value_name = "TEXT"
+    )]
+    pub reason: Option<String>,
     /// Credentials that a command has determined. They replace those of the options.
     #[arg(skip)]
     found: Option<Credentials>,
@@ -113,6 +121,7 @@ impl Cluster {
             certificate: None,
             key: None,
             token_file: None,
+            reason: None,
             found: Some(credentials),
         }
     }
@@ -184,7 +193,12 @@ impl Cluster {
             credentials =
                 credentials.token_from(move || std::fs::read_to_string(&path).unwrap_or_default());
         }
-        Ok(credentials)
+        Ok(self.with_reason(credentials))
+    }
+
+    /// Adds `--reason` to credentials.
+    pub fn with_reason(&self, credentials: Credentials) -> Credentials {
+        credentials.reason(self.reason.as_deref().unwrap_or_default())
     }
 }
 

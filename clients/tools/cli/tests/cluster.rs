@@ -295,9 +295,11 @@ fn commands_work(place: &Place) {
     placement_changes_are_planned_and_checked(place);
     removed_node_cannot_return(place);
     banned_user_sees_the_reason(place);
+    audit_log_has_the_reason(place);
     for table in [
         &["admin", "nodes"][..],
         &["admin", "events"],
+        &["admin", "audit"],
         &["admin", "moves"],
         &["admin", "rules"],
         &["admin", "settings"],
@@ -312,6 +314,14 @@ fn commands_work(place: &Place) {
         let output = place.carillon(table).output().expect("it runs");
         assert!(output.status.success() && !output.stdout.is_empty());
     }
+}
+
+fn audit_log_has_the_reason(place: &Place) {
+    place.ask(&["user", "show", "zoe", "--reason", "ticket 42"]);
+    let audit = place.ask(&["admin", "audit", "--target", "user/zoe", "--by", "anyone"]);
+    let mut records = audit["records"].as_array().expect("an array").iter();
+    let read = records.find(|record| record["method"] == "Backend.GetUsers");
+    assert_eq!(read.expect("a record")["reason"], "ticket 42", "{audit:#}");
 }
 
 fn bench_gets_each_message_on_each_transport(place: &Place) {

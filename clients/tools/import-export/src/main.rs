@@ -13,7 +13,13 @@ use crate::commands::import::{ImportArguments, import};
 
 fn main() -> ExitCode {
     let arguments = Arguments::<Command>::parse();
-    let (cluster, output) = (arguments.cluster, arguments.output);
+    let (mut cluster, output) = (arguments.cluster, arguments.output);
+    // Otherwise the audit log could not tell an export from other reads.
+    let reason = match arguments.command {
+        Command::Import(_) => "carillon import",
+        Command::Export(_) => "carillon export",
+    };
+    cluster.reason.get_or_insert_with(|| reason.to_owned());
     program::run(output, async move {
         match arguments.command {
             Command::Import(arguments) => import(arguments, &cluster, output).await?,

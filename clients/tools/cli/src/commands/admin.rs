@@ -1,6 +1,7 @@
 //! `carillon admin`: monitors and changes a cluster.
 
 mod actor;
+mod audit;
 mod backup;
 mod canary;
 mod check;
@@ -63,7 +64,7 @@ impl AdminArguments {
 pub struct AdminActor {
     /// Name recorded with changes (default: USER@HOST)
     ///
-    /// `carillon admin events` shows it. It gives no permission.
+    /// `carillon admin events` and `carillon admin audit` show it. It gives no permission.
     #[arg(long, value_name = "NAME", global = true)]
     actor: Option<String>,
 }
@@ -130,6 +131,10 @@ pub enum AdminCommand {
     Moves,
     /// List cluster events
     Events,
+    /// List who has changed or read what
+    ///
+    /// The newest records of the audit log come first. Equal calls share a record.
+    Audit(audit::AuditArguments),
     /// Restart all nodes one by one
     RollingRestart(rolling_restart::RollingRestartArguments),
     /// Promote a standby cluster
@@ -270,6 +275,7 @@ pub async fn run(
         AdminCommand::Canary(arguments) => canary::run(&admin, arguments, output).await?,
         AdminCommand::Moves => membership::moves(&admin, output).await?,
         AdminCommand::Events => membership::events(&admin, output).await?,
+        AdminCommand::Audit(arguments) => audit::run(&admin, arguments, output).await?,
         AdminCommand::RollingRestart(arguments) => {
             rolling_restart::run(&admin, &arguments, output).await?;
         }

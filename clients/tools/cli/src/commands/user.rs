@@ -111,7 +111,7 @@ pub struct BanArguments {
     /// Duration, such as 7d (default: until reactivated)
     #[arg(long = "for", value_name = "TIME", value_parser = length)]
     duration: Option<Duration>,
-    /// Reason, which the user sees
+    /// Reason, which the user sees and the audit log records
     #[arg(long, default_value = "", hide_default_value = true)]
     reason: String,
 }

@@ -1,0 +1,147 @@
+//! `carillon admin audit`: lists the records of the audit log.
+
+use anyhow::Context as _;
+use carillon_client::{AdminClient, admin_proto as proto};
+use carillon_proto::json::to_value;
+use clap::Args;
+
+use crate::arguments::{Output, length};
+use crate::format::{format_time, now_ms, printable};
+use crate::output;
+
+#[derive(Debug, Args)]
+pub struct AuditArguments {
+    /// Only this target, such as user/ann or conversation/team
+    ///
+    /// The other targets are `node/ID`, `shard/ID`, `cluster` and `many`.
+    #[arg(long, value_name = "TARGET")]
+    target: Option<String>,
+    /// Only calls of this API key, certificate or person
+    #[arg(long, value_name = "NAME")]
+    by: Option<String>,
+    /// Only calls since this time: 7d, or 2027-01-31T08:00:00Z
+    #[arg(long, value_name = "TIME", value_parser = time_ms)]
+    since: Option<i64>,
+    /// Only calls before this time
+    #[arg(long, value_name = "TIME", value_parser = time_ms)]
+    until: Option<i64>,
+    /// Maximum number of records
+    #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
+    limit: u32,
+}
+
+/// Parses a point in time, or the duration since then. Returns milliseconds since 1970.
+fn time_ms(typed: &str) -> Result<i64, String> {
+    if let Ok(time) = typed.parse::<jiff::Timestamp>() {
+        return Ok(time.as_millisecond());
+    }
+    let ago = length(typed).map_err(|_| {
+        format!("{typed:?} is not a time; use a form like 7d or 2027-01-31T08:00:00Z")
+    })?;
+    Ok(now_ms().saturating_sub(i64::try_from(ago.as_millis()).unwrap_or(i64::MAX)))
+}
+
+pub async fn run(
+    admin: &AdminClient,
+    arguments: AuditArguments,
+    output: Output,
+) -> anyhow::Result<()> {
+    let mut request = proto::ListAuditRecordsRequest {
+        target: arguments.target.unwrap_or_default(),
+        actor: arguments.by.unwrap_or_default(),
+        since_ms: arguments.since.unwrap_or(0),
+        until_ms: arguments.until.unwrap_or(0),
+        page_size: arguments.limit,
+        page_token: String::new(),
+    };
+    let mut all = proto::ListAuditRecordsResponse::default();
+    loop {
+        let page = admin.list_audit_records(request.clone()).await;
+        let page = page.context("cannot list the audit records")?;
+        request.page_size = request.page_size.saturating_sub(page.records.len() as u32);
+        request.page_token.clone_from(&page.next_page_token);
+        all.records.extend(page.records);
+        all.next_page_token = page.next_page_token;
+        if all.next_page_token.is_empty() || request.page_size == 0 {
+            break;
+        }
+    }
+    if output == Output::Json {
+        return Ok(output::json(&to_value(&all))?);
+    }
+    let columns = [
+        "time", "actor", "method", "target", "reason", "address", "result",
+    ];
+    let mut table = output::table(&columns);
+    for record in &all.records {
+        table.add_row(row(record).map(|cell| printable(&cell)));
+    }
+    output::show(&table)?;
+    if !all.next_page_token.is_empty() {
+        output::note("older records may match; raise --limit, or use --until")?;
+    }
+    Ok(())
+}
+
+fn row(record: &proto::AuditRecord) -> [String; 7] {
+    let (first, last) = (record.first_at_ms, record.last_at_ms);
+    let (first, last) = (format_time(first), format_time(last));
+    let time = if first == last {
+        first
+    } else {
+        format!("{first} to {last}")
+    };
+    let actor = match record.on_behalf_of.as_str() {
+        "" => record.actor.clone(),
+        person => format!("{} for {person}", record.actor),
+    };
+    let method = format!("{} {}", record.method, record.arguments);
+    [
+        time,
+        actor,
+        method.trim_end().to_owned(),
+        record.target.clone(),
+        record.reason.clone(),
+        record.address.clone(),
+        results(record),
+    ]
+}
+
+/// The results of a record's calls, such as `OK (12), unknown`.
+fn results(record: &proto::AuditRecord) -> String {
+    let ended: u64 = record.results.iter().map(|result| result.calls).sum();
+    let known = record.results.iter();
+    let known = known.map(|result| (result.result.as_str(), result.calls));
+    let all = known.chain([("unknown", record.calls.saturating_sub(ended))]);
+    let all = all.filter_map(|(result, calls)| match calls {
+        0 => None,
+        1 => Some(result.to_owned()),
+        calls => Some(format!("{result} ({calls})")),
+    });
+    all.collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn calls_without_a_result_are_unknown() {
+        let record = proto::AuditRecord {
+            calls: 13,
+            results: vec![proto::AuditResult {
+                result: "OK".to_owned(),
+                calls: 12,
+            }],
+            ..Default::default()
+        };
+        assert_eq!(results(&record), "OK (12), unknown");
+    }
+
+    #[test]
+    fn time_is_a_date_or_a_duration() {
+        assert_eq!(time_ms("1970-01-01T00:00:01Z"), Ok(1_000));
+        assert!(time_ms("1h").is_ok_and(|at_ms| at_ms <= now_ms() - 3_600_000));
+        assert!(time_ms("yesterday").is_err());
+    }
+}
