@@ -86,6 +86,7 @@ nav:
           - operate/security/README.md
           - operate/security/certificates.md
           - operate/security/access.md
+          - operate/security/audit.md
           - operate/security/strangers.md
           - operate/security/hostile-clients.md
           - operate/security/wrong-clock.md
