@@ -89,6 +89,7 @@ nav:
           - operate/security/certificates.md
           - operate/security/access.md
           - operate/security/encryption.md
+          - operate/security/audit.md
           - operate/security/strangers.md
           - operate/security/hostile-clients.md
           - operate/security/wrong-clock.md

@@ -7,6 +7,7 @@
 //! tag, and the old one stays readable. The table says from which cluster version on a command may
 //! be written.
 
+mod audit;
 mod batch;
 mod borrowed;
 mod files;
@@ -22,6 +23,7 @@ mod users;
 use bytes::{Bytes, BytesMut};
 use carillon_codec::{Decode, DecodeError, Encode, Reader};
 
+pub use self::audit::StoreAuditRecord;
 pub use self::batch::{
     BATCH_HEADER_BYTES_MAX, BatchReader, encode_batch, encode_batch_header, is_exclusive_batch,
     offloaded, push_command, pushed_bytes,
@@ -237,6 +239,7 @@ commands! {
         22 ChangeDeadLetter(event) -> ();
         86 SaveFilters(filters) -> ItemsAccepted;
         87 SpendFilterReportBudget(spend) -> ();
+        96 StoreAuditRecord(record) -> ();
         23 Offload(conversation) -> ();
         24 Rehydrate(conversation) -> ();
         25 Deliver() -> ();

@@ -8,6 +8,7 @@
 use bytes::Bytes;
 use carillon_codec::{Decode, Encode};
 
+use crate::audit::AuditId;
 use crate::error::CommandError;
 use crate::files::FileTimer;
 use crate::ids::{ClientMessageId, ConversationId, InboxSeq, Seq, Slot, TimestampMs, UserId};
@@ -51,6 +52,9 @@ pub enum Timer {
     /// Deletes a resolved report.
     #[codec(tag = Timer::DELETE_REPORT)]
     DeleteReport(ReportId),
+    /// Deletes a record of the audit log.
+    #[codec(tag = Timer::EXPIRE_AUDIT_RECORD)]
+    ExpireAuditRecord(Slot, AuditId),
     /// Sends a user's scheduled message.
     #[codec(tag = Timer::SEND)]
     Send(UserId, ClientMessageId),
@@ -69,6 +73,7 @@ impl Timer {
     pub(crate) const EXPIRE: u8 = 1;
     pub(crate) const TRIM: u8 = 2;
     pub(crate) const DELETE_REPORT: u8 = 12;
+    pub(crate) const EXPIRE_AUDIT_RECORD: u8 = 16;
     pub(crate) const SEND: u8 = 3;
     pub(crate) const EXPIRE_INBOX: u8 = 4;
     pub(crate) const PURGE_REACTIONS: u8 = 5;
@@ -77,6 +82,7 @@ impl Timer {
     /// The slot of the timer's conversation, user, file or report.
     pub fn slot(&self) -> Slot {
         match self {
+            Timer::ExpireAuditRecord(slot, _) => *slot,
             Timer::Expire(conversation, _)
             | Timer::Trim(conversation)
             | Timer::PurgeReactions(conversation, _) => conversation.slot(),

@@ -101,6 +101,7 @@ queries! {
             -> internal::SenderConversationsAnswer;
         63 Files: FilesQuery(urls) -> internal::FilesAnswer;
         65 Uploads: UploadsQuery(first_slot, last_slot) -> internal::UploadsAnswer;
+        80 AuditRecords: AuditRecordsQuery(first_slot, last_slot) -> internal::AuditRecordsAnswer;
         59 ColdTier: ColdTierQuery(first_slot, last_slot) -> internal::ColdTierAnswer;
         60 RewriteSegments: RewriteSegmentsQuery(first_slot, last_slot)
             -> internal::RewriteSegmentsAnswer;

@@ -207,6 +207,7 @@ impl Timers {
                 return Ok(());
             }
             Timer::Expire(..)
+            | Timer::ExpireAuditRecord(..)
             | Timer::Trim(_)
             | Timer::DeleteReport(_)
             | Timer::ExpireInbox(..)

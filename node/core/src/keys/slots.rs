@@ -4,12 +4,13 @@
 use bytes::Bytes;
 
 use super::{Key, KeyRange, ParsePart, Part, RawKey, SharedErasure, Table};
+use crate::audit::AuditId;
 use crate::files::{FileUse, Holder, MediaId};
-use crate::ids::{MessageId, Seq, Slot, TimestampMs, UserId};
+use crate::ids::{MessageId, SLOTS, Seq, Slot, TimestampMs, UserId};
 use crate::notifications::{Due, Job, Priority};
 use crate::push::TokenHash;
 use crate::records::{
-    DeadLetterRecord, FileRecord, FiltersRecord, ReferenceRecord, ReportRecord, ReportedMessageRecord, ReporterRecord,
+    AuditRecord, DeadLetterRecord, FileRecord, FiltersRecord, ReferenceRecord, ReportRecord, ReportedMessageRecord, ReporterRecord,
     RoleRecord, SourceShard, StatementRecord, TokenOwners, WebhookRecord,
 };
 use crate::reports::{ReportId, ReportState};
@@ -45,6 +46,9 @@ crate::kinds! {
     WEBHOOK_REPORT = 77: report_webhooks() -> Table<MessageId, WebhookRecord>, erase: Keep;
     /// The filters of the cluster, in [`FILTERS_SLOT`](crate::records::FILTERS_SLOT).
     FILTERS = 80: filters() -> Key<FiltersRecord>, erase: Keep;
+    /// The audit log, oldest first. It has no content, and must still show who has read or erased
+    /// the data of an erased user.
+    AUDIT = 90: audit_records() -> Table<AuditId, AuditRecord>, erase: Keep;
     /// The jobs for notifications, earliest first. Those of a user's notifications are erased with
     /// them.
     JOB = 55: jobs(priority: Priority) -> Table<(TimestampMs, Job), ()>, erase: Keep;
@@ -101,6 +105,9 @@ impl Part for Timer {
             Timer::Expire(of, seq) => (Timer::EXPIRE, (of, seq)).write(key),
             Timer::Trim(of) => (Timer::TRIM, (of, ())).write(key),
             Timer::DeleteReport(report) => (Timer::DELETE_REPORT, report).write(key),
+            Timer::ExpireAuditRecord(slot, id) => {
+                (Timer::EXPIRE_AUDIT_RECORD, (u32::from(slot.0), id)).write(key)
+            }
             Timer::Send(user, id) => (Timer::SEND, (user, id)).write(key),
             Timer::ExpireInbox(user, before) => (Timer::EXPIRE_INBOX, (user, before)).write(key),
             Timer::PurgeReactions(of, seq) => (Timer::PURGE_REACTIONS, (of, seq)).write(key),
@@ -116,6 +123,11 @@ impl ParsePart for Timer {
             Timer::EXPIRE => ParsePart::parse(rest).map(|(of, seq)| Timer::Expire(of, seq)),
             Timer::TRIM => ParsePart::parse(rest).map(|(of, ())| Timer::Trim(of)),
             Timer::DELETE_REPORT => ParsePart::parse(rest).map(Timer::DeleteReport),
+            Timer::EXPIRE_AUDIT_RECORD => {
+                let (slot, id) = <(u32, AuditId)>::parse(rest)?;
+                let slot = u16::try_from(slot).ok().filter(|slot| *slot < SLOTS)?;
+                Some(Timer::ExpireAuditRecord(Slot(slot), id))
+            }
             Timer::SEND => ParsePart::parse(rest).map(|(user, id)| Timer::Send(user, id)),
             Timer::EXPIRE_INBOX => {
                 ParsePart::parse(rest).map(|(user, before)| Timer::ExpireInbox(user, before))

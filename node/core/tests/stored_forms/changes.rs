@@ -223,6 +223,7 @@ fn add_states(forms: &mut Forms) {
         Timer::Trim(id("team")),
         Timer::DeleteReport(crate::reports::REPORT),
         Timer::File(FileTimer::Delete(MediaId(300))),
+        crate::audit::timer(),
         Timer::Send(id("ann"), id("m-1")),
         Timer::ExpireInbox(id("ann"), InboxSeq(300)),
         Timer::PurgeReactions(id("team"), Seq(300)),

@@ -35,6 +35,7 @@ pub fn add(forms: &mut Forms) {
         crate::reports::commands(),
         crate::files::commands(),
         shard_commands(),
+        crate::audit::commands(),
         crate::push::commands(),
     ];
     forms.add_variants(&commands.concat());
