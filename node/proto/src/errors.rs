@@ -226,6 +226,9 @@ reasons! {
              Sends, read positions and open streams continue";
         NoLeader = "NO_LEADER": Unavailable, After(1_000),
             "the shard has no leader that responds; this call had no effect (`shard`)";
+        TokenKeyPending = "TOKEN_KEY_PENDING": Unavailable, After(1_000),
+            "the token's key may be new, and the node has not fetched it from the \
+             [identity provider](../backend/identity-providers.md) yet";
         ReviewUnavailable = "REVIEW_UNAVAILABLE": Unavailable, After(1_000),
             "the application backend did not respond to the review of the message";
         MediaUnavailable = "MEDIA_UNAVAILABLE": Unavailable, After(1_000),
