@@ -13,6 +13,7 @@ mod damage;
 mod disk_full;
 mod erasure;
 mod faults;
+mod issuers;
 mod large_groups;
 mod media;
 mod merges;

@@ -9,8 +9,9 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 
 use crate::identity::{Identity, Role};
+use crate::issuers::{Issuer, IssuerSettings, Issuers, KeyFileError};
 use crate::keys::{ApiKey, ApiKeys, ApiKeysError, SECRET_PREFIX, Scope};
-use crate::tokens::{Token, TokenError, TokenKeys, TokenKeysError, TokenRules};
+use crate::tokens::{Token, TokenError, TokenRules};
 
 /// An authenticated caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,7 +44,7 @@ pub enum AuthenticationError {
     #[error("this cluster does not know the API key")]
     Secret,
     /// This cluster has no keys to verify tokens.
-    #[error("this cluster accepts no tokens: auth.jwks is not configured")]
+    #[error("this cluster accepts no tokens: it has neither auth.jwks nor auth.issuers")]
     NoTokens,
     /// The token is invalid.
     #[error(transparent)]
@@ -214,13 +215,8 @@ pub enum CredentialsError {
         source: std::io::Error,
     },
     /// The keys that verify tokens cannot be used.
-    #[error("cannot use {path} (auth.jwks): {source}")]
-    TokenKeys {
-        /// The file.
-        path: PathBuf,
-        /// The reason.
-        source: TokenKeysError,
-    },
+    #[error(transparent)]
+    TokenKeys(#[from] KeyFileError),
     /// The API keys cannot be used.
     #[error("cannot use {path} (auth.api_keys): {source}")]
     ApiKeys {
@@ -240,8 +236,7 @@ struct LoadedFile<T> {
 /// The credentials of callers, loaded from files.
 pub struct Credentials {
     files: CredentialFiles,
-    rules: TokenRules,
-    tokens: ArcSwap<LoadedFile<TokenKeys>>,
+    issuers: Issuers,
     servers: ArcSwap<LoadedFile<ApiKeys>>,
 }
 
@@ -252,11 +247,27 @@ impl Credentials {
     /// [`CredentialsError`].
     pub fn load(files: CredentialFiles, rules: TokenRules) -> Result<Self, CredentialsError> {
         Ok(Self {
-            tokens: ArcSwap::from_pointee(tokens(&files)?),
+            issuers: Issuers::load(files.jwks.clone(), rules)?,
             servers: ArcSwap::from_pointee(servers(&files)?),
             files,
-            rules,
         })
+    }
+
+    /// Also accepts the tokens of these issuers, and loads their files.
+    ///
+    /// # Errors
+    /// [`CredentialsError`].
+    pub fn with_issuers(mut self, all: Vec<IssuerSettings>) -> Result<Self, CredentialsError> {
+        for settings in all {
+            self.issuers.add(settings)?;
+        }
+        Ok(self)
+    }
+
+    /// The issuers whose tokens are accepted.
+    #[must_use]
+    pub fn issuers(&self) -> &[Arc<Issuer>] {
+        self.issuers.all()
     }
 
     /// Reads the files again, and returns whether their content has changed. If one file is
@@ -265,7 +276,7 @@ impl Credentials {
     /// # Errors
     /// [`CredentialsError`]. The previous content of the invalid file stays valid.
     pub fn reload(&self) -> Result<bool, CredentialsError> {
-        let tokens = update(&self.tokens, tokens(&self.files));
+        let tokens = self.issuers.reload();
         let servers = update(&self.servers, servers(&self.files));
         Ok(tokens? | servers?)
     }
@@ -297,12 +308,10 @@ impl Credentials {
                 found.ok_or(AuthenticationError::Secret)?.clone(),
             ));
         }
-        let tokens = self.tokens.load();
-        let keys = tokens
-            .content
-            .as_ref()
-            .ok_or(AuthenticationError::NoTokens)?;
-        Ok(Caller::User(keys.check(credential, &self.rules, now_s)?))
+        if self.issuers().is_empty() {
+            return Err(AuthenticationError::NoTokens);
+        }
+        Ok(Caller::User(self.issuers.check(credential, now_s)?))
     }
 
     /// Checks whether the credential of an authenticated caller is still valid.
@@ -312,11 +321,9 @@ impl Credentials {
     pub fn revalidate(&self, caller: &Caller, now_s: u64) -> Result<(), AuthenticationError> {
         match caller {
             Caller::User(token) if token.expires_at_s <= now_s => Err(TokenError::Expired.into()),
-            Caller::User(token) => match &self.tokens.load().content {
-                Some(keys) if keys.has(&token.key) => Ok(()),
-                Some(_) => Err(TokenError::UnknownKey.into()),
-                None => Err(AuthenticationError::NoTokens),
-            },
+            Caller::User(_) if self.issuers().is_empty() => Err(AuthenticationError::NoTokens),
+            Caller::User(token) if self.issuers.has_key_of(token) => Ok(()),
+            Caller::User(_) => Err(TokenError::UnknownKey.into()),
             Caller::Backend(key) => {
                 let servers = self.servers.load();
                 let known = servers.content.as_ref().is_some_and(|keys| keys.has(key));
@@ -342,21 +349,6 @@ fn update<T>(
         file.store(Arc::new(read));
     }
     Ok(changed)
-}
-
-fn tokens(files: &CredentialFiles) -> Result<LoadedFile<TokenKeys>, CredentialsError> {
-    let bytes = read(files.jwks.as_deref())?;
-    let content = match &files.jwks {
-        None => None,
-        Some(path) => {
-            let keys = TokenKeys::parse(&bytes);
-            Some(keys.map_err(|source| CredentialsError::TokenKeys {
-                path: path.clone(),
-                source,
-            })?)
-        }
-    };
-    Ok(LoadedFile { content, bytes })
 }
 
 fn servers(files: &CredentialFiles) -> Result<LoadedFile<ApiKeys>, CredentialsError> {

@@ -3,15 +3,17 @@
 //! * [`identity`]: the owner of a certificate.
 //! * [`tls`]: connections from nodes, operators and clients, and the certificate files.
 //! * [`tokens`]: signed tokens that authenticate users.
+//! * [`issuers`]: the signers of these tokens, and their current keys.
 //! * [`keys`]: API keys of application backends.
 //! * [`caller`]: authenticated callers and their permissions.
 //!
-//! The only state is the content of the files. The owner of a [`tls::Tls`] or a
-//! [`caller::Credentials`] reloads them periodically. This crate never logs a secret, and no error
-//! text contains one.
+//! The only state is the content of the files, and the keys of identity providers. The owner of a
+//! [`tls::Tls`] or a [`caller::Credentials`] reloads and fetches them periodically. This crate never
+//! logs a secret, and no error text contains one.
 
 pub mod caller;
 pub mod identity;
+pub mod issuers;
 pub mod keys;
 pub mod tls;
 pub mod tokens;

@@ -1,28 +1,37 @@
 //! Signed tokens (JSON Web Tokens, RFC 7519) that authenticate users.
 //!
-//! The application backend signs the tokens. The cluster only has the keys that verify them, a JSON
-//! Web Key Set (RFC 7517). Invariants: the key determines the algorithm, never the token, so no
-//! public key is ever used as a secret. Tokens without an expiry time are rejected.
+//! The application backend or an identity provider signs the tokens. The cluster only has the keys
+//! that verify them, a JSON Web Key Set (RFC 7517). Invariants: the key determines the allowed
+//! algorithms, never the token, so no public key is ever used as a secret. Tokens without an expiry
+//! time are rejected.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use jsonwebtoken::jwk::{
-    AlgorithmParameters, EllipticCurve, Jwk, JwkSet, KeyAlgorithm, PublicKeyUse,
-};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk};
 use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header};
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Maximum number of keys in one set.
+/// Maximum number of keys in one set. Further keys are skipped.
 pub const TOKEN_KEYS_MAX: usize = 64;
 /// Maximum size of a token, in bytes.
 pub const TOKEN_BYTES_MAX: usize = 8 << 10;
-/// Minimum length of a secret key, in bytes: RFC 7518, section 3.2.
-const SECRET_BYTES_MIN: usize = 32;
+/// The algorithms for secret keys, and their minimum lengths in bytes: RFC 7518, section 3.2.
+const SECRET_BYTES_MIN: [(Algorithm, usize); 3] = [
+    (Algorithm::HS256, 32),
+    (Algorithm::HS384, 48),
+    (Algorithm::HS512, 64),
+];
 /// Minimum length of an RSA modulus, in bytes: RFC 7518, section 3.3.
 const RSA_BYTES_MIN: usize = 256;
+/// Maximum length of an RSA modulus that the library verifies, in bytes.
+const RSA_BYTES_MAX: usize = 1_024;
+/// Maximum number of characters of a `kid` in a message.
+const SHOWN_ID_CHARS_MAX: usize = 64;
 
 /// The digest of a key's whole content. Different keys with the same id have different thumbprints.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -52,8 +61,8 @@ pub struct TokenRules {
     pub user_claim: String,
     /// The required `iss`.
     pub issuer: Option<String>,
-    /// A value that `aud` must contain.
-    pub audience: Option<String>,
+    /// `aud` must contain one of these values. Empty: any.
+    pub audiences: Vec<String>,
     /// Maximum difference between the clocks of the signer and this node.
     pub clock_skew: Duration,
 }
@@ -63,38 +72,27 @@ impl Default for TokenRules {
         Self {
             user_claim: USER_CLAIM.to_owned(),
             issuer: None,
-            audience: None,
+            audiences: Vec::new(),
             clock_skew: Duration::ZERO,
         }
     }
 }
 
-/// Why a key set cannot be used.
+/// Who can read a key set.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Visibility {
+    /// Only the nodes, so it may have secret keys.
+    Private,
+    /// Anyone who knows its URL.
+    Public,
+}
+
+/// The text is not a JSON Web Key Set. The parser's message could repeat a secret.
 #[derive(Debug, thiserror::Error)]
-pub enum TokenKeysError {
-    /// The file is not a JSON Web Key Set. The parser's message could repeat a secret.
-    #[error(
-        "not a JSON Web Key Set (RFC 7517), {{\"keys\": [...]}}: see line {line}, column {column}"
-    )]
-    Unreadable {
-        /// The line of the first mistake, counted from 1.
-        line: usize,
-        /// Its column.
-        column: usize,
-    },
-    /// A key in the set cannot be used.
-    #[error("key {index} ({id}): {problem}")]
-    Key {
-        /// The position of the key, counted from 0.
-        index: usize,
-        /// The key's `kid`.
-        id: String,
-        /// What is wrong with the key.
-        problem: String,
-    },
-    /// The set has no keys, or too many.
-    #[error("the key set has {0} keys, but must have 1 to {TOKEN_KEYS_MAX}")]
-    Count(usize),
+#[error("not a JSON Web Key Set (RFC 7517), {{\"keys\": [...]}}: see line {line}, column {column}")]
+pub struct TokenKeysError {
+    line: usize,
+    column: usize,
 }
 
 /// Why a token is rejected. Any caller can see these texts, so they reveal nothing about the
@@ -102,11 +100,14 @@ pub enum TokenKeysError {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     /// The token cannot be parsed.
-    #[error("the token is not a signed JSON Web Token")]
+    #[error("the token is not a JSON Web Token that is signed with a supported algorithm")]
     Unreadable,
     /// No key matches the token's key id.
     #[error("the token is signed with a key that this cluster does not have")]
     UnknownKey,
+    /// No key matches, but the issuer may have added one since its keys were fetched.
+    #[error("this node has not fetched the token's key from its issuer yet; try again")]
+    KeyPending,
     /// The signature or the algorithm does not match the key.
     #[error("the token's signature does not match its key")]
     BadSignature,
@@ -119,9 +120,12 @@ pub enum TokenError {
     /// The issuer or the audience of the token does not match.
     #[error("the token has the wrong issuer or audience")]
     NotForUs,
+    /// The user's id begins with the prefix of another issuer.
+    #[error("the token's user id belongs to another issuer")]
+    ForeignUser,
     /// The claim with the user's id is missing, or `exp` is.
     #[error(
-        "the token lacks exp or the user's id: the claim sub, or the one that auth.user_claim names"
+        "the token lacks exp or the user's id: the claim sub, or the one that user_claim names"
     )]
     Incomplete,
 }
@@ -141,15 +145,23 @@ pub struct Token {
 }
 
 struct Key {
-    algorithm: Algorithm,
+    id: Option<String>,
+    algorithms: Vec<Algorithm>,
     decoding: DecodingKey,
     thumbprint: KeyThumbprint,
 }
 
-/// The keys with which a cluster verifies tokens.
+/// The keys with which a cluster verifies the tokens of one issuer.
+#[derive(Default)]
 pub struct TokenKeys {
     keys: Vec<Key>,
-    by_id: HashMap<String, usize>,
+    skipped: Vec<String>,
+}
+
+/// A key set whose keys are not parsed yet, so that one key cannot spoil the others.
+#[derive(Deserialize)]
+struct KeySet {
+    keys: Vec<Value>,
 }
 
 /// A time in a JSON Web Token: seconds since 1970, possibly with a fraction.
@@ -179,48 +191,78 @@ impl Claims {
 }
 
 impl TokenKeys {
-    /// Parses a JSON Web Key Set.
+    /// Parses a JSON Web Key Set, and skips its unusable keys. A set without usable keys rejects
+    /// all tokens.
     ///
     /// # Errors
-    /// [`TokenKeysError`]. A single invalid key makes the whole set unusable. Otherwise its tokens
-    /// would be rejected for no visible reason.
-    pub fn parse(text: &[u8]) -> Result<Self, TokenKeysError> {
-        let mut set: JwkSet = serde_json::from_slice(text).map_err(|error| {
-            let (line, column) = (error.line(), error.column());
-            TokenKeysError::Unreadable { line, column }
+    /// [`TokenKeysError`].
+    pub fn parse(text: &[u8], visibility: Visibility) -> Result<Self, TokenKeysError> {
+        let set: KeySet = serde_json::from_slice(text).map_err(|error| TokenKeysError {
+            line: error.line(),
+            column: error.column(),
         })?;
-        // Ignores encryption keys, which the key sets of identity providers may contain.
-        let for_signatures =
-            |jwk: &Jwk| jwk.common.public_key_use != Some(PublicKeyUse::Encryption);
-        set.keys.retain(for_signatures);
-        if set.keys.is_empty() || set.keys.len() > TOKEN_KEYS_MAX {
-            return Err(TokenKeysError::Count(set.keys.len()));
-        }
-        let mut found = Self {
-            keys: Vec::new(),
-            by_id: HashMap::new(),
-        };
+        let mut found = Self::default();
         for (index, jwk) in set.keys.iter().enumerate() {
-            let id = jwk.common.key_id.clone();
-            let rejected = |problem: String| TokenKeysError::Key {
-                index,
-                id: id.clone().unwrap_or_else(|| "without kid".to_owned()),
-                problem,
-            };
-            if id.is_none() && set.keys.len() > 1 {
-                return Err(rejected(
-                    "each key needs a kid if there are several keys".to_owned(),
-                ));
+            if is_for_encryption(jwk) {
+                continue;
             }
-            let key = Key::read(jwk).map_err(rejected)?;
-            if let Some(id) = &id
-                && found.by_id.insert(id.clone(), index).is_some()
-            {
-                return Err(rejected("another key has the same kid".to_owned()));
+            if let Err(problem) = Key::read(jwk, visibility).and_then(|key| found.add(key)) {
+                let id = jwk["kid"].as_str().unwrap_or_default();
+                let id: String = id.chars().take(SHOWN_ID_CHARS_MAX).collect();
+                let problem = format!("key {index} (kid {id:?}): {problem}");
+                found.skipped.push(problem);
             }
-            found.keys.push(key);
+        }
+        if found.keys.len() > 1 {
+            for _ in found.keys.extract_if(.., |key| key.id.is_none()) {
+                let problem = "a key needs a kid, because the set has several keys";
+                found.skipped.push(problem.to_owned());
+            }
         }
         Ok(found)
+    }
+
+    fn add(&mut self, key: Key) -> Result<(), String> {
+        if self.keys.len() == TOKEN_KEYS_MAX {
+            return Err(format!("the set has more than {TOKEN_KEYS_MAX} keys"));
+        }
+        // A provider may list one key once for each of its algorithms.
+        let is_ambiguous = |other: &Key| {
+            let mut algorithms = key.algorithms.iter();
+            other.id == key.id && algorithms.any(|own| other.algorithms.contains(own))
+        };
+        if key.id.is_some() && self.keys.iter().any(is_ambiguous) {
+            return Err("another key has the same kid".to_owned());
+        }
+        self.keys.push(key);
+        Ok(())
+    }
+
+    /// The number of usable keys.
+    #[must_use]
+    pub fn usable(&self) -> usize {
+        self.keys.len()
+    }
+
+    /// The keys that cannot be used, each with its reason.
+    #[must_use]
+    pub fn skipped(&self) -> &[String] {
+        &self.skipped
+    }
+
+    /// The key that a token names. It must name one, unless the set has only one.
+    fn find(&self, id: Option<&str>, algorithm: Algorithm) -> Result<&Key, TokenError> {
+        let is_named = |key: &&Key| match id {
+            Some(_) => key.id.as_deref() == id,
+            None => self.keys.len() == 1,
+        };
+        let mut named = self.keys.iter().filter(is_named).peekable();
+        if named.peek().is_none() {
+            return Err(TokenError::UnknownKey);
+        }
+        named
+            .find(|key| key.algorithms.contains(&algorithm))
+            .ok_or(TokenError::BadSignature)
     }
 
     /// Whether the set still has this key.
@@ -243,18 +285,14 @@ impl TokenKeys {
         if header.crit.is_some() {
             return Err(TokenError::Unreadable);
         }
-        let key = match &header.kid {
-            Some(id) => self.by_id.get(id).map(|index| &self.keys[*index]),
-            None => self.keys.first().filter(|_| self.keys.len() == 1),
-        };
-        let key = key.ok_or(TokenError::UnknownKey)?;
-        let mut validation = Validation::new(key.algorithm);
+        let key = self.find(header.kid.as_deref(), header.alg)?;
+        let mut validation = Validation::new(header.alg);
         // The code below checks the times, with the caller's clock and including `iat`.
         validation.validate_exp = false;
         validation.required_spec_claims.clear();
-        validation.validate_aud = rules.audience.is_some();
-        if let Some(audience) = &rules.audience {
-            validation.set_audience(&[audience]);
+        validation.validate_aud = !rules.audiences.is_empty();
+        if validation.validate_aud {
+            validation.set_audience(&rules.audiences);
             validation.required_spec_claims.insert("aud".to_owned());
         }
         if let Some(issuer) = &rules.issuer {
@@ -300,69 +338,109 @@ impl NumericDate {
 }
 
 impl Key {
-    fn read(jwk: &Jwk) -> Result<Self, String> {
-        let (algorithm, named) = match &jwk.algorithm {
-            AlgorithmParameters::OctetKey(_) => (Algorithm::HS256, KeyAlgorithm::HS256),
-            AlgorithmParameters::RSA(_) => (Algorithm::RS256, KeyAlgorithm::RS256),
-            AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P256 => {
-                (Algorithm::ES256, KeyAlgorithm::ES256)
-            }
-            AlgorithmParameters::OctetKeyPair(key) if key.curve == EllipticCurve::Ed25519 => {
-                (Algorithm::EdDSA, KeyAlgorithm::EdDSA)
-            }
-            _ => {
-                let known = "oct (HS256), RSA (RS256), EC P-256 (ES256) and OKP Ed25519 (EdDSA)";
+    fn read(text: &Value, visibility: Visibility) -> Result<Self, String> {
+        // The parser's message could repeat a secret.
+        let jwk = Jwk::deserialize(text).map_err(|_| "it is not a JSON Web Key".to_owned())?;
+        let (decoding, mut algorithms) = key_material(&jwk, visibility)?;
+        if let Some(named) = jwk.common.key_algorithm {
+            let suitable = |algorithm: &Algorithm| algorithms.contains(algorithm);
+            let Some(algorithm) = Algorithm::try_from(named).ok().filter(suitable) else {
                 return Err(format!(
-                    "its key type is not supported; supported are {known}"
+                    "its alg is {named}, but must be one of {algorithms:?}"
                 ));
-            }
-        };
-        if let Some(wanted) = jwk.common.key_algorithm
-            && wanted != named
-        {
-            return Err(format!(
-                "its alg is {wanted}, but keys of this type must have {named}"
-            ));
+            };
+            algorithms = vec![algorithm];
         }
-        let decoding = DecodingKey::from_jwk(jwk).map_err(|error| error.to_string())?;
-        check_size(jwk)?;
-        let all = serde_json::to_vec(jwk).map_err(|error| error.to_string())?;
+        let all = serde_json::to_vec(&jwk).map_err(|error| error.to_string())?;
         Ok(Self {
-            algorithm,
+            id: jwk.common.key_id,
+            algorithms,
             decoding,
             thumbprint: KeyThumbprint::of(&all),
         })
     }
 }
 
-/// Checks that a key is long enough to be secure.
-fn check_size(jwk: &Jwk) -> Result<(), String> {
-    use base64::Engine as _;
-    use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-    let bytes = |text: &str| {
-        let decoded = URL_SAFE_NO_PAD.decode(text);
-        decoded.map_err(|_| "its value is not base64url without padding".to_owned())
-    };
-    match &jwk.algorithm {
-        AlgorithmParameters::OctetKey(key) => {
-            let length = bytes(&key.value)?.len();
-            if length < SECRET_BYTES_MIN {
-                let least = "HS256 needs at least 32 (openssl rand 32)";
-                return Err(format!("the secret has {length} bytes; {least}"));
-            }
+/// Whether a key is not meant for signatures. The key sets of identity providers have such keys.
+fn is_for_encryption(jwk: &Value) -> bool {
+    let algorithm = jwk["alg"].as_str().unwrap_or_default();
+    let signs = |operation: &Value| matches!(operation.as_str(), Some("sign" | "verify"));
+    let operations = jwk["key_ops"].as_array();
+    jwk["use"] == "enc"
+        || algorithm.starts_with("RSA")
+        || algorithm.starts_with("ECDH")
+        || operations.is_some_and(|operations| !operations.iter().any(signs))
+}
+
+/// Checks that a key is secure. Returns it with the algorithms that suit its type and its size.
+fn key_material(
+    jwk: &Jwk,
+    visibility: Visibility,
+) -> Result<(DecodingKey, Vec<Algorithm>), String> {
+    let (algorithm, coordinates, length) = match &jwk.algorithm {
+        AlgorithmParameters::OctetKey(_) if visibility == Visibility::Public => {
+            return Err("it is a secret key, so anyone who reads the URL could sign".to_owned());
         }
+        AlgorithmParameters::OctetKey(key) => return secret_key(&base64url_bytes(&key.value)?),
         AlgorithmParameters::RSA(key) => {
-            let length = bytes(&key.n)?.iter().skip_while(|byte| **byte == 0).count();
-            if length < RSA_BYTES_MIN {
-                let bits = length * 8;
-                return Err(format!(
-                    "the RSA key has {bits} bits; at least 2048 are needed"
-                ));
-            }
+            return rsa_key(&base64url_bytes(&key.n)?, &base64url_bytes(&key.e)?);
         }
-        _ => {}
+        AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P256 => {
+            (Algorithm::ES256, vec![&key.x, &key.y], 32)
+        }
+        AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P384 => {
+            (Algorithm::ES384, vec![&key.x, &key.y], 48)
+        }
+        AlgorithmParameters::OctetKeyPair(key) if key.curve == EllipticCurve::Ed25519 => {
+            (Algorithm::EdDSA, vec![&key.x], 32)
+        }
+        _ => {
+            let known = "oct, RSA, EC with P-256 or P-384, and OKP with Ed25519";
+            return Err(format!(
+                "its key type is not supported, or it lacks a field; supported are {known}"
+            ));
+        }
+    };
+    for coordinate in coordinates {
+        if base64url_bytes(coordinate)?.len() != length {
+            return Err(format!(
+                "each coordinate of its curve must have {length} bytes"
+            ));
+        }
     }
-    Ok(())
+    let decoding = DecodingKey::from_jwk(jwk).map_err(|error| error.to_string())?;
+    Ok((decoding, vec![algorithm]))
+}
+
+fn secret_key(secret: &[u8]) -> Result<(DecodingKey, Vec<Algorithm>), String> {
+    let length = secret.len();
+    let suitable = SECRET_BYTES_MIN.iter().filter(|(_, min)| length >= *min);
+    let algorithms: Vec<Algorithm> = suitable.map(|(algorithm, _)| *algorithm).collect();
+    if algorithms.is_empty() {
+        let least = "HS256 needs at least 32 (openssl rand 32)";
+        return Err(format!("the secret has {length} bytes; {least}"));
+    }
+    Ok((DecodingKey::from_secret(secret), algorithms))
+}
+
+fn rsa_key(modulus: &[u8], exponent: &[u8]) -> Result<(DecodingKey, Vec<Algorithm>), String> {
+    // Some providers write a sign byte, which the library rejects.
+    let zeros = modulus.iter().take_while(|byte| **byte == 0).count();
+    let modulus = &modulus[zeros..];
+    if !(RSA_BYTES_MIN..=RSA_BYTES_MAX).contains(&modulus.len()) {
+        let bits = modulus.len() * 8;
+        return Err(format!(
+            "the RSA key has {bits} bits, but must have 2048 to 8192"
+        ));
+    }
+    let decoding = DecodingKey::from_rsa_raw_components(modulus, exponent);
+    let algorithms = decoding.family().algorithms().to_vec();
+    Ok((decoding, algorithms))
+}
+
+fn base64url_bytes(text: &str) -> Result<Vec<u8>, String> {
+    let decoded = URL_SAFE_NO_PAD.decode(text);
+    decoded.map_err(|_| "its value is not base64url without padding".to_owned())
 }
 
 fn token_error(error: &jsonwebtoken::errors::Error) -> TokenError {

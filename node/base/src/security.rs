@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use carillon_auth::caller::{Access, AuthenticationError, AuthorizationError, Caller, Credentials};
+use carillon_auth::issuers::Issuer;
 use carillon_auth::tls::Tls;
 use carillon_auth::tokens::TokenError;
 use carillon_proto::methods::Method;
@@ -53,14 +54,17 @@ impl Security {
         let state = match &config.tls {
             Some(tls) => {
                 let auth = config.auth.clone().unwrap_or_default();
-                if auth.jwks.is_none() && auth.api_keys.is_none() {
-                    tracing::warn!("no client can authenticate: set auth.jwks or auth.api_keys");
+                if auth.jwks.is_none() && auth.issuers.is_empty() && auth.api_keys.is_none() {
+                    tracing::warn!(
+                        "no client can authenticate: set auth.jwks, auth.issuers or auth.api_keys"
+                    );
                 }
                 if auth.jwks.is_some() && auth.audience.is_none() {
                     tracing::warn!("tokens for any audience are accepted: set auth.audience");
                 }
                 let tls = Tls::with_clock(&config.cluster_name, tls.files(), clock::system_time);
-                let credentials = Credentials::load(auth.files(), auth.rules());
+                let credentials = Credentials::load(auth.files(), auth.rules())
+                    .and_then(|credentials| credentials.with_issuers(auth.issuer_settings()));
                 Some(SecurityState {
                     tls: Arc::new(tls.context("configuration section tls")?),
                     credentials: credentials.context("configuration section auth")?,
@@ -101,7 +105,7 @@ impl Security {
     /// certificate.
     ///
     /// # Errors
-    /// `UNAUTHENTICATED`.
+    /// `UNAUTHENTICATED`; `UNAVAILABLE` while the node may lack the key of a token.
     pub fn caller(
         &self,
         headers: &HeaderMap,
@@ -137,6 +141,19 @@ impl Security {
         };
         let known = state.credentials.revalidate(caller, now_s());
         known.map_err(unknown)
+    }
+
+    /// The issuers whose tokens this node accepts.
+    pub fn issuers(&self) -> &[Arc<Issuer>] {
+        match &self.state {
+            Some(state) => state.credentials.issuers(),
+            None => &[],
+        }
+    }
+
+    /// Tells the watchers that the accepted credentials have changed.
+    pub fn announce_change(&self) {
+        self.changes.send_modify(|changes| *changes += 1);
     }
 
     /// Watches a counter of changes of the accepted credentials.
@@ -190,7 +207,7 @@ impl Security {
         }
         if let Ok(true) = credentials {
             tracing::info!("reloaded token keys and API keys");
-            self.changes.send_modify(|changes| *changes += 1);
+            self.announce_change();
         }
         match (tls, credentials) {
             (Err(tls), Err(credentials)) => anyhow::bail!("{tls}; {credentials}"),
@@ -211,6 +228,7 @@ fn unknown(unknown: AuthenticationError) -> Failure {
     let reason = match unknown {
         AuthenticationError::Missing => Reason::CredentialMissing,
         AuthenticationError::Token(TokenError::Expired) => Reason::TokenExpired,
+        AuthenticationError::Token(TokenError::KeyPending) => Reason::TokenKeyPending,
         _ => Reason::CredentialInvalid,
     };
     Failure::new(reason, unknown.to_string())

@@ -360,6 +360,9 @@ impl Config {
         self.clock.validate()?;
         self.validate_tracing()?;
         self.validate_public_addresses()?;
+        if let Some(auth) = &self.auth {
+            auth.validate()?;
+        }
         self.validate_webhooks()?;
         crate::push::validate(self.push.as_ref(), self.webhooks.as_ref())?;
         self.clients.rate_limits()?;

@@ -23,6 +23,7 @@ mod clock;
 mod cold;
 pub mod consent;
 mod fit;
+mod issuers;
 mod limits;
 mod log_archive;
 mod media;
@@ -51,6 +52,7 @@ use tracing_subscriber::filter::{Directive, EnvFilter, ParseError};
 
 pub use crate::clock::ClockConfig;
 pub use crate::cold::{ColdConfig, OffloadAfter};
+pub use crate::issuers::{IssuerConfig, key_url};
 pub use crate::limits::LimitConfig;
 pub use crate::log_archive::LogArchiveConfig;
 pub use crate::media::{MediaConfig, UploadBudget};

@@ -4,9 +4,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use carillon_auth::caller::CredentialFiles;
+use carillon_auth::issuers::IssuerSettings;
 use carillon_auth::tls::{CertificateFiles, TlsFiles};
 use carillon_auth::tokens::{TokenRules, USER_CLAIM};
 use serde::Deserialize;
+
+use crate::ConfigError;
+use crate::issuers::IssuerConfig;
 
 /// The node's certificates: PEM files, which the node reloads when they change.
 #[derive(Debug, Clone, Deserialize)]
@@ -62,6 +66,9 @@ pub struct AuthConfig {
     pub issuer: Option<String>,
     /// A required `aud` of tokens. Default: any.
     pub audience: Option<String>,
+    /// Further issuers of tokens, such as identity providers. The four fields above do not apply
+    /// to them. Default: none.
+    pub issuers: Vec<IssuerConfig>,
     /// Allowed difference between the clocks of the nodes and of the server that signs tokens.
     /// Default: 30s.
     #[serde(with = "humantime_serde")]
@@ -78,6 +85,7 @@ impl Default for AuthConfig {
             user_claim: USER_CLAIM.to_owned(),
             issuer: None,
             audience: None,
+            issuers: Vec::new(),
             clock_skew: Duration::from_secs(30),
             api_keys: None,
         }
@@ -98,8 +106,32 @@ impl AuthConfig {
         TokenRules {
             user_claim: self.user_claim.clone(),
             issuer: self.issuer.clone(),
-            audience: self.audience.clone(),
+            audiences: self.audience.iter().cloned().collect(),
             clock_skew: self.clock_skew,
         }
+    }
+
+    /// The settings of `issuers`.
+    pub fn issuer_settings(&self) -> Vec<IssuerSettings> {
+        let settings = |issuer: &IssuerConfig| issuer.settings(self.clock_skew);
+        self.issuers.iter().map(settings).collect()
+    }
+
+    pub(super) fn validate(&self) -> Result<(), ConfigError> {
+        let has_own_claim = self.user_claim != USER_CLAIM && !self.issuers.is_empty();
+        for (field, is_set) in [
+            ("auth.issuer", self.issuer.is_some()),
+            ("auth.audience", self.audience.is_some()),
+            ("auth.user_claim", has_own_claim),
+        ] {
+            if is_set && self.jwks.is_none() {
+                let problem =
+                    "applies only to the keys in auth.jwks, which is not set; describe an \
+                               identity provider in [[auth.issuers]]"
+                        .to_owned();
+                return Err(ConfigError::Invalid { field, problem });
+            }
+        }
+        crate::issuers::validate(&self.issuers, self.jwks.is_some(), self.issuer.as_deref())
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use carillon_base::stderr::{self, Stderr};
 use carillon_config::{Config, ConfigError, LogFormat, Logging, Mode};
-use carillon_node::node::{DamagePolicy, ExitReason, is_new_data_dir};
+use carillon_node::node::{DamagePolicy, ExitReason, check_issuers, is_new_data_dir};
 use carillon_node::probe::ProbeKind;
 use clap::{Parser, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
@@ -93,7 +93,8 @@ fn main() -> anyhow::Result<ExitCode> {
     let existing_cluster = arguments.existing_cluster.filter(|id| !id.is_empty());
     if arguments.check || arguments.check_stores || arguments.check_restore {
         let config = Config::load(&arguments.config, mode)?;
-        carillon_base::security::Security::load(&config)?;
+        let security = carillon_base::security::Security::load(&config)?;
+        let key_problems = check_issuers(&security)?;
         // An unusable `ca_file` stops a node, so it must stop a rollout before that.
         let load = |push| carillon_push::Providers::load(push, None);
         let providers = config.push.as_ref().map(load).transpose();
@@ -117,6 +118,9 @@ fn main() -> anyhow::Result<ExitCode> {
             stderr::print(format!(
                 "warning: {problem}; notifications that need this key wait until it is usable"
             ));
+        }
+        for problem in key_problems {
+            stderr::print(format!("warning: {problem}"));
         }
         stderr::flush();
         println!("{} is valid{condition}", arguments.config.display());

@@ -17,8 +17,15 @@ use crate::socket::Socket;
 /// The permission bits of the group and of all others.
 const OTHERS: u32 = 0o077;
 /// The directories that a node creates in its data directory.
-pub(crate) const OWN_DIRECTORIES: [&str; 6] =
-    ["cold-cache", "log", "scrub", "search", "snapshots", "state"];
+pub(crate) const OWN_DIRECTORIES: [&str; 7] = [
+    "cold-cache",
+    "log",
+    "scrub",
+    "search",
+    "snapshots",
+    "state",
+    "token-keys",
+];
 /// The files that it creates there.
 const OWN_FILES: [&str; 3] = [
     carillon_base::damage::FILE_NAME,

@@ -6,7 +6,7 @@ use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use carillon_auth::keys::ApiKeys;
-use carillon_auth::tokens::{TokenKeys, TokenRules};
+use carillon_auth::tokens::{TokenKeys, TokenRules, Visibility};
 use serde_json::json;
 
 use crate::input::{named, split_at_byte, split_name};
@@ -14,8 +14,9 @@ use crate::input::{named, split_at_byte, split_name};
 const SECRET: [u8; 32] = [7; 32];
 const NOW_S: u64 = 1_000;
 
-static KEYS: LazyLock<TokenKeys> =
-    LazyLock::new(|| TokenKeys::parse(key_set().as_bytes()).expect("valid keys"));
+static KEYS: LazyLock<TokenKeys> = LazyLock::new(|| {
+    TokenKeys::parse(key_set().as_bytes(), Visibility::Private).expect("valid keys")
+});
 
 fn key_set() -> String {
     json!({"keys": [{"kty": "oct", "kid": "a", "alg": "HS256", "k": BASE64.encode(SECRET)}]})
@@ -25,7 +26,7 @@ fn key_set() -> String {
 pub fn run(input: &[u8]) -> bool {
     match split_name(input) {
         ("Token", body) => token(body),
-        ("TokenKeys", body) => TokenKeys::parse(body).is_ok(),
+        ("TokenKeys", body) => TokenKeys::parse(body, Visibility::Private).is_ok(),
         ("ApiKeys", body) => ApiKeys::parse(&String::from_utf8_lossy(body)).is_ok(),
         _ => false,
     }
@@ -36,7 +37,7 @@ pub fn run(input: &[u8]) -> bool {
 fn token(input: &[u8]) -> bool {
     let rules = TokenRules {
         issuer: Some("us".to_owned()),
-        audience: Some("chat".to_owned()),
+        audiences: vec!["chat".to_owned()],
         ..TokenRules::default()
     };
     let check = |token: &str| KEYS.check(token, &rules, NOW_S);

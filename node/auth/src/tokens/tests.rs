@@ -2,12 +2,9 @@
 
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{
-    ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _, RSA_PKCS1_SHA256,
-    RsaKeyPair,
+    self, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _, RsaEncoding, RsaKeyPair,
 };
 use aws_lc_rs::{hmac, rsa};
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::json;
 
 use super::*;
@@ -27,15 +24,15 @@ fn base64url(bytes: impl AsRef<[u8]>) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
-fn hmac_signer(secret: Vec<u8>) -> (Value, Sign) {
+fn hmac_signer(algorithm: hmac::Algorithm, secret: Vec<u8>) -> (Value, Sign) {
     let jwk = json!({"kty": "oct", "k": base64url(&secret)});
-    let key = hmac::Key::new(hmac::HMAC_SHA256, &secret);
+    let key = hmac::Key::new(algorithm, &secret);
     let sign = move |message: &[u8]| hmac::sign(&key, message).as_ref().to_vec();
     (jwk, Box::new(sign))
 }
 
-fn rsa_signer(size: rsa::KeySize) -> (Value, Sign) {
-    let key = RsaKeyPair::generate(size).expect("a key");
+fn rsa_signer(encoding: &'static dyn RsaEncoding) -> (Value, Sign) {
+    let key = RsaKeyPair::generate(rsa::KeySize::Rsa2048).expect("a key");
     let public = key.public_key();
     let n = public.modulus().big_endian_without_leading_zero().to_vec();
     let e = public.exponent().big_endian_without_leading_zero().to_vec();
@@ -43,7 +40,7 @@ fn rsa_signer(size: rsa::KeySize) -> (Value, Sign) {
     let sign = move |message: &[u8]| {
         let mut signature = vec![0; key.public_modulus_len()];
         let random = SystemRandom::new();
-        key.sign(&RSA_PKCS1_SHA256, &random, message, &mut signature)
+        key.sign(encoding, &random, message, &mut signature)
             .expect("signed");
         signature
     };
@@ -51,14 +48,26 @@ fn rsa_signer(size: rsa::KeySize) -> (Value, Sign) {
 }
 
 fn signer(alg: &'static str, kid: &str) -> Signer {
+    let secret = |length: usize| kid.bytes().cycle().take(length).collect::<Vec<u8>>();
     let (mut jwk, sign) = match alg {
-        "HS256" => hmac_signer(kid.bytes().cycle().take(32).collect()),
-        "RS256" => rsa_signer(rsa::KeySize::Rsa2048),
-        "ES256" => {
-            let key = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).expect("a key");
+        "HS256" => hmac_signer(hmac::HMAC_SHA256, secret(32)),
+        "HS384" => hmac_signer(hmac::HMAC_SHA384, secret(48)),
+        "HS512" => hmac_signer(hmac::HMAC_SHA512, secret(64)),
+        "RS256" => rsa_signer(&signature::RSA_PKCS1_SHA256),
+        "RS384" => rsa_signer(&signature::RSA_PKCS1_SHA384),
+        "RS512" => rsa_signer(&signature::RSA_PKCS1_SHA512),
+        "PS256" => rsa_signer(&signature::RSA_PSS_SHA256),
+        "PS384" => rsa_signer(&signature::RSA_PSS_SHA384),
+        "PS512" => rsa_signer(&signature::RSA_PSS_SHA512),
+        "ES256" | "ES384" => {
+            let (algorithm, curve) = match alg {
+                "ES256" => (&signature::ECDSA_P256_SHA256_FIXED_SIGNING, "P-256"),
+                _ => (&signature::ECDSA_P384_SHA384_FIXED_SIGNING, "P-384"),
+            };
+            let key = EcdsaKeyPair::generate(algorithm).expect("a key");
             let point = key.public_key().as_ref()[1..].to_vec();
-            let (x, y) = point.split_at(32);
-            let jwk = json!({"kty": "EC", "crv": "P-256", "x": base64url(x), "y": base64url(y)});
+            let (x, y) = point.split_at(point.len() / 2);
+            let jwk = json!({"kty": "EC", "crv": curve, "x": base64url(x), "y": base64url(y)});
             let sign = move |message: &[u8]| {
                 let signature = key.sign(&SystemRandom::new(), message);
                 signature.expect("signed").as_ref().to_vec()
@@ -100,7 +109,12 @@ fn unsigned(header: &Value, claims: &Value) -> String {
 
 fn keys(signers: &[&Signer]) -> TokenKeys {
     let keys: Vec<_> = signers.iter().map(|signer| signer.jwk.clone()).collect();
-    TokenKeys::parse(json!({ "keys": keys }).to_string().as_bytes()).expect("a key set")
+    parsed(&keys, Visibility::Private)
+}
+
+fn parsed(keys: &[Value], visibility: Visibility) -> TokenKeys {
+    let text = json!({ "keys": keys }).to_string();
+    TokenKeys::parse(text.as_bytes(), visibility).expect("a key set")
 }
 
 fn claims() -> Value {
@@ -120,7 +134,8 @@ fn rejected(keys: &TokenKeys, token: &str, rules: &TokenRules) -> TokenError {
 
 #[test]
 fn tokens_of_all_key_types_are_accepted() {
-    let all = ["HS256", "RS256", "ES256", "EdDSA"].map(|alg| signer(alg, alg));
+    let all = "HS256 HS384 HS512 RS256 RS384 RS512 PS256 PS384 PS512 ES256 ES384 EdDSA";
+    let all: Vec<Signer> = all.split(' ').map(|alg| signer(alg, alg)).collect();
     let keys = keys(&all.iter().collect::<Vec<_>>());
     for signer in &all {
         let token = signer.token(&signer.header(), &claims());
@@ -157,7 +172,7 @@ fn public_key_is_never_used_as_secret() {
             .expect("base64url");
         let secrets = [public, signer.jwk.to_string().into_bytes()];
         for secret in secrets {
-            let (_, sign) = hmac_signer(secret);
+            let (_, sign) = hmac_signer(hmac::HMAC_SHA256, secret);
             let header = json!({"alg": "HS256", "kid": "one"});
             let forged = Signer {
                 alg: "HS256",
@@ -300,7 +315,7 @@ fn issuer_and_audience_must_match_when_configured() {
     let keys = keys(&[&signer]);
     let strict = TokenRules {
         issuer: Some("https://login.example.org".to_owned()),
-        audience: Some("chat".to_owned()),
+        audiences: vec!["app".to_owned(), "chat".to_owned()],
         ..rules()
     };
     let check = |issuer: Value, audience: Value| {
@@ -339,46 +354,110 @@ fn token_with_unsupported_critical_header_is_rejected() {
 }
 
 #[test]
-fn invalid_key_set_is_rejected_with_reason() {
-    let with = |change: fn(&mut Value)| {
-        let mut jwk = signer("HS256", "one").jwk;
-        change(&mut jwk);
-        json!({"keys": [jwk]}).to_string()
+fn key_with_alg_allows_only_that_algorithm() {
+    let signer = signer("PS256", "one");
+    let token = signer.token(&signer.header(), &claims());
+    let with = |alg: &str| {
+        let mut jwk = signer.jwk.clone();
+        jwk["alg"] = json!(alg);
+        jwk
     };
-    let small = rsa_signer(rsa::KeySize::Rsa2048).0;
-    let short = base64url(
-        &URL_SAFE_NO_PAD
-            .decode(small["n"].as_str().expect("n"))
-            .expect("n")[..128],
-    );
-    let cases = [
-        ("{}".to_owned(), "not a JSON Web Key Set"),
-        (r#"{"keys": []}"#.to_owned(), "0 keys"),
-        (with(|jwk| jwk["k"] = json!(base64url("short"))), "5 bytes"),
-        (with(|jwk| jwk["alg"] = json!("HS512")), "its alg is HS512"),
-        (with(|jwk| jwk["use"] = json!("enc")), "0 keys"),
+    let other = parsed(&[with("RS256")], Visibility::Public);
+    assert_eq!(rejected(&other, &token, &rules()), TokenError::BadSignature);
+    let both = parsed(&[with("RS256"), with("PS256")], Visibility::Public);
+    both.check(&token, &rules(), NOW_S).expect("listed twice");
+}
+
+#[test]
+fn rsa_modulus_may_have_a_sign_byte() {
+    let mut signer = signer("RS256", "one");
+    let modulus = base64url_bytes(signer.jwk["n"].as_str().expect("n")).expect("base64url");
+    signer.jwk["n"] = json!(base64url([vec![0], modulus].concat()));
+    let token = signer.token(&signer.header(), &claims());
+    let checked = keys(&[&signer]).check(&token, &rules(), NOW_S);
+    checked.expect("the same key");
+}
+
+#[test]
+fn unusable_key_is_skipped_with_reason() {
+    let good = signer("EdDSA", "one");
+    let token = good.token(&good.header(), &claims());
+    let (short, long) = (base64url([7; 5]), base64url([7; 32]));
+    let small = base64url([7; 128]);
+    for (mut jwk, says) in [
+        (json!({"kty": "oct", "k": short}), "5 bytes"),
+        (json!({"kty": "oct", "k": "!"}), "not base64url"),
         (
-            with(|jwk| jwk["kty"] = json!("odd")),
-            "its key type is not supported",
+            json!({"kty": "oct", "k": long, "alg": "HS512"}),
+            "its alg is HS512",
         ),
         (
-            json!({"keys": [{"kty": "RSA", "n": short, "e": "AQAB"}]}).to_string(),
-            "1024 bits",
+            json!({"kty": "oct", "k": long, "alg": 7}),
+            "not a JSON Web Key",
+        ),
+        (json!({"kty": "odd"}), "type is not supported"),
+        (
+            json!({"kty": "OKP", "crv": "Ed448", "x": long}),
+            "type is not supported",
         ),
         (
-            json!({"keys": [signer("HS256", "one").jwk, signer("HS256", "one").jwk]}).to_string(),
-            "the same kid",
+            json!({"kty": "EC", "crv": "P-521", "x": long, "y": long}),
+            "type is not supported",
         ),
         (
-            json!({"keys": [signer("HS256", "one").jwk, {"kty": "oct", "k": base64url([7; 32])}]})
-                .to_string(),
-            "needs a kid",
+            json!({"kty": "EC", "crv": "P-384", "x": long, "y": long}),
+            "48 bytes",
         ),
-    ];
-    for (text, says) in cases {
-        let Err(error) = TokenKeys::parse(text.as_bytes()) else {
-            panic!("{text} is accepted");
-        };
-        assert!(error.to_string().contains(says), "{error} for {text}");
+        (json!({"kty": "RSA", "n": small, "e": "AQAB"}), "1024 bits"),
+        (json!({"kty": "oct", "k": long}), "needs a kid"),
+        (signer("EdDSA", "one").jwk, "the same kid"),
+    ] {
+        if !says.ends_with("kid") {
+            jwk["kid"] = json!("two");
+        }
+        let keys = parsed(&[good.jwk.clone(), jwk], Visibility::Private);
+        keys.check(&token, &rules(), NOW_S).expect(says);
+        let skipped = keys.skipped();
+        assert_eq!((keys.usable(), skipped.len()), (1, 1), "{says}");
+        assert!(skipped[0].contains(says), "{says}: {skipped:?}");
+    }
+}
+
+#[test]
+fn published_secret_is_skipped() {
+    let signer = signer("HS256", "one");
+    let keys = parsed(std::slice::from_ref(&signer.jwk), Visibility::Public);
+    let token = signer.token(&signer.header(), &claims());
+    assert_eq!(rejected(&keys, &token, &rules()), TokenError::UnknownKey);
+    assert_eq!(keys.skipped().len(), 1);
+}
+
+#[test]
+fn keys_beyond_the_limit_are_skipped() {
+    let key = |index: usize| signer("HS256", &index.to_string()).jwk;
+    let all: Vec<Value> = (0..=TOKEN_KEYS_MAX).map(key).collect();
+    let keys = parsed(&all, Visibility::Private);
+    assert_eq!((keys.usable(), keys.skipped().len()), (TOKEN_KEYS_MAX, 1));
+}
+
+#[test]
+fn encryption_keys_are_ignored() {
+    for (field, value) in [
+        ("use", json!("enc")),
+        ("alg", json!("RSA-OAEP")),
+        ("key_ops", json!(["encrypt"])),
+    ] {
+        let mut jwk = signer("HS256", "one").jwk;
+        jwk[field] = value;
+        let keys = parsed(&[jwk], Visibility::Private);
+        assert_eq!((keys.usable(), keys.skipped().len()), (0, 0), "{field}");
+    }
+}
+
+#[test]
+fn text_that_is_no_key_set_is_rejected() {
+    for text in ["", "{}", "<html>", r#"{"keys": 1}"#] {
+        let keys = TokenKeys::parse(text.as_bytes(), Visibility::Private);
+        assert!(keys.is_err(), "{text}");
     }
 }

@@ -4,8 +4,8 @@
 //! leaderships (`preferred_leaders`, `disk_pressure`, `partial_partitions`, `clock_skew`). Other
 //! nodes control it through `control`. While it leads the meta group it runs the controller
 //! (`controller`). It checks data in the background (`scrub`, `findings`), reports what is wrong
-//! (`problems`), and records unsafe recoveries (`rewind`). It ends with a graceful stop
-//! (`shutdown`).
+//! (`problems`), records unsafe recoveries (`rewind`), and fetches the keys of identity providers
+//! (`token_keys`). It ends with a graceful stop (`shutdown`).
 //!
 //! Owner of the state: [`Node`] has the components; each component owns its state.
 
@@ -34,6 +34,7 @@ mod serve;
 mod shutdown;
 mod split_replicas;
 mod status;
+mod token_keys;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -98,6 +99,8 @@ pub use crate::node::data::{DamagePolicy, is_new_data_dir};
 use crate::node::local::LocalReplicas;
 use crate::node::problems::ProblemState;
 use crate::node::serve::{serve_clients, serve_local, serve_operators, serve_peers};
+use crate::node::token_keys::KeyFetchers;
+pub use crate::node::token_keys::check_issuers;
 use crate::permissions;
 use crate::socket::Socket;
 
@@ -120,6 +123,7 @@ pub struct Node {
     identity: Arc<Identity>,
     watermarks: Arc<Watermarks>,
     security: Arc<Security>,
+    key_fetchers: KeyFetchers,
     local: Arc<LocalReplicas>,
     links: Arc<Links>,
     calls: Arc<PeerCalls>,
@@ -403,6 +407,7 @@ impl Node {
         gateway_metrics.register(&mut metrics);
         let tracer = Tracer::start(&config, &mut metrics)
             .context("configuration field tracing.otlp_endpoint")?;
+        let key_fetchers = KeyFetchers::open(&security, data, &mut metrics)?;
         let cluster = Cluster::new(config.node());
         let replicas = Replicas::new();
         cluster.set_local(replicas.clone());
@@ -498,6 +503,7 @@ impl Node {
         Ok(Arc::new(Self {
             flusher: Flusher::new(store.clone()),
             security,
+            key_fetchers,
             store,
             log,
             services: Services {
@@ -593,6 +599,7 @@ impl Node {
         tokio::spawn(self.disk_monitor.clone().run());
         tokio::spawn(data::exit_when_deleted(self.config.data_dir.clone()));
         tokio::spawn(self.security.clone().watch_files());
+        self.key_fetchers.spawn();
         if let Some(providers) = self.providers.clone() {
             tokio::spawn(providers.watch_files());
         }

@@ -173,6 +173,7 @@ impl Node {
         let of_node = self.node_problems().into_iter().chain(self.job_problems());
         let mut problems: Vec<Problem> = of_node.flatten().collect();
         problems.extend(self.push_problems());
+        problems.extend(self.key_fetchers.problems());
         problems
             .iter_mut()
             .for_each(|problem| problem.node_ids = vec![node]);

@@ -1,0 +1,351 @@
+//! The issuers of tokens: the application backend and identity providers, each with its keys.
+//!
+//! Owner of the state: each [`Issuer`] has its current keys. This module reads files; the node
+//! fetches the keys at URLs. Invariants: a token is verified only with the keys of the issuer that
+//! it names. A user id belongs to the issuers with the longest prefix that it has. No check waits.
+
+use std::fmt::Write as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use jsonwebtoken::dangerous::insecure_decode_claims;
+use serde::Deserialize;
+use tokio::sync::Notify;
+
+use crate::tokens::{
+    KeyThumbprint, TOKEN_BYTES_MAX, Token, TokenError, TokenKeys, TokenKeysError, TokenRules,
+    Visibility,
+};
+
+/// Minimum pause between two fetches of an issuer's keys, whatever clients send.
+pub const FETCH_INTERVAL_MIN: Duration = Duration::from_secs(5);
+/// The name of the issuer whose tokens need not name it.
+const DEFAULT_NAME: &str = "auth.jwks";
+/// Maximum number of skipped keys that a problem names.
+const SKIPPED_NAMED_MAX: usize = 4;
+
+/// Where the keys of an issuer are.
+#[derive(Debug, Clone)]
+pub enum KeySource {
+    /// In a file.
+    File(PathBuf),
+    /// At an identity provider.
+    Remote(RemoteKeys),
+}
+
+/// How a node fetches keys.
+#[derive(Debug, Clone)]
+pub struct RemoteKeys {
+    /// The URL of the key set. `None`: the issuer's discovery document names it.
+    pub jwks_url: Option<String>,
+    /// A PEM file with private CAs.
+    pub ca_file: Option<PathBuf>,
+    /// Interval between fetches that no token asks for.
+    pub refresh_interval: Duration,
+}
+
+/// An issuer as it is configured.
+#[derive(Debug, Clone)]
+pub struct IssuerSettings {
+    /// The checks for its tokens.
+    pub rules: TokenRules,
+    /// The text before the ids of its users.
+    pub user_prefix: String,
+    /// Where its keys are.
+    pub source: KeySource,
+}
+
+/// Why the file with an issuer's keys cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot use {path}, the keys of {issuer}: {problem}")]
+pub struct KeyFileError {
+    path: PathBuf,
+    issuer: String,
+    problem: String,
+}
+
+/// Why a discovery document cannot be used.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DiscoveryError {
+    /// It is not JSON, or lacks a field.
+    #[error("it is not an OpenID configuration with issuer and jwks_uri")]
+    Unreadable,
+    /// It describes another issuer, whose tokens would be rejected.
+    #[error("it names the issuer {0:?}; configure exactly the iss of the tokens")]
+    OtherIssuer(String),
+}
+
+/// The fields of an OpenID configuration: OpenID Connect Discovery 1.0, section 3.
+#[derive(Deserialize)]
+struct Discovery {
+    issuer: String,
+    jwks_uri: String,
+}
+
+/// The claims that are read before the signature is verified. They never make a token valid.
+#[derive(Default, Deserialize)]
+struct Unverified {
+    iss: Option<String>,
+    iat: Option<f64>,
+}
+
+#[derive(Default)]
+struct CurrentKeys {
+    keys: TokenKeys,
+    /// The text of the set. Empty before the first one.
+    text: Vec<u8>,
+    /// When their fetch began, in seconds since 1970. `None` for keys from a disk.
+    fetched_at_s: Option<u64>,
+}
+
+/// An issuer with its current keys.
+pub struct Issuer {
+    name: String,
+    settings: IssuerSettings,
+    current: ArcSwap<CurrentKeys>,
+    demand: Notify,
+}
+
+impl Issuer {
+    fn load(name: String, settings: IssuerSettings) -> Result<Arc<Self>, KeyFileError> {
+        let issuer = Self {
+            name,
+            settings,
+            current: ArcSwap::default(),
+            demand: Notify::new(),
+        };
+        issuer.reload()?;
+        Ok(Arc::new(issuer))
+    }
+
+    /// Its name in messages and metrics: the `iss` of its tokens, or `auth.jwks`.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// How its keys are fetched; `None` if they are in a file.
+    #[must_use]
+    pub fn remote(&self) -> Option<&RemoteKeys> {
+        match &self.settings.source {
+            KeySource::File(_) => None,
+            KeySource::Remote(remote) => Some(remote),
+        }
+    }
+
+    /// The name of the file that keeps its fetched keys. Keys from another URL get another file.
+    #[must_use]
+    pub fn cache_name(&self) -> String {
+        let url = self.remote().and_then(|remote| remote.jwks_url.as_deref());
+        let source = format!("{} {}", self.name, url.unwrap_or_default());
+        let mut name = String::new();
+        for byte in KeyThumbprint::of(source.as_bytes()).bytes() {
+            // Writing to a string cannot fail.
+            let _ = write!(name, "{byte:02x}");
+        }
+        name + ".json"
+    }
+
+    /// The URL of its discovery document.
+    #[must_use]
+    pub fn discovery_url(&self) -> String {
+        let base = self.name.trim_end_matches('/');
+        format!("{base}/.well-known/openid-configuration")
+    }
+
+    /// The URL of its keys, as its discovery document names it.
+    ///
+    /// # Errors
+    /// [`DiscoveryError`].
+    pub fn discovered_jwks_url(&self, document: &[u8]) -> Result<String, DiscoveryError> {
+        let found: Discovery =
+            serde_json::from_slice(document).map_err(|_| DiscoveryError::Unreadable)?;
+        if found.issuer != self.name {
+            return Err(DiscoveryError::OtherIssuer(found.issuer));
+        }
+        Ok(found.jwks_uri)
+    }
+
+    /// Replaces the keys, and returns whether they have changed. `fetched_at_s` is when their fetch
+    /// began, in seconds since 1970; `None` for keys from a disk.
+    ///
+    /// # Errors
+    /// [`TokenKeysError`]. The previous keys stay valid.
+    pub fn set_keys(&self, text: &[u8], fetched_at_s: Option<u64>) -> Result<bool, TokenKeysError> {
+        let visibility = match self.settings.source {
+            KeySource::File(_) => Visibility::Private,
+            KeySource::Remote(_) => Visibility::Public,
+        };
+        let before = self.current.swap(Arc::new(CurrentKeys {
+            keys: TokenKeys::parse(text, visibility)?,
+            text: text.to_vec(),
+            fetched_at_s,
+        }));
+        Ok(before.text != text)
+    }
+
+    /// The numbers of its usable keys, and of its skipped ones.
+    #[must_use]
+    pub fn key_counts(&self) -> (usize, usize) {
+        let current = self.current.load();
+        (current.keys.usable(), current.keys.skipped().len())
+    }
+
+    /// What is wrong with its key set, if it has one.
+    #[must_use]
+    pub fn key_problem(&self) -> Option<String> {
+        let (current, name) = (self.current.load(), &self.name);
+        let (usable, skipped) = (current.keys.usable(), current.keys.skipped());
+        if current.text.is_empty() || (usable > 0 && skipped.is_empty()) {
+            return None;
+        }
+        let mut problem = match usable {
+            0 => format!("{name} has no usable key, so all its tokens are rejected"),
+            _ => format!("{name} has unusable keys, whose tokens are rejected"),
+        };
+        for key in skipped.iter().take(SKIPPED_NAMED_MAX) {
+            problem.push_str("; ");
+            problem.push_str(key);
+        }
+        Some(problem)
+    }
+
+    /// Waits for a token that new keys might verify. One since the last call counts, too.
+    pub async fn wait_for_demand(&self) {
+        self.demand.notified().await;
+    }
+
+    fn reload(&self) -> Result<bool, KeyFileError> {
+        let KeySource::File(path) = &self.settings.source else {
+            return Ok(false);
+        };
+        let failed = |problem: String| KeyFileError {
+            path: path.clone(),
+            issuer: self.name.clone(),
+            problem,
+        };
+        let text = std::fs::read(path).map_err(|error| failed(error.to_string()))?;
+        let is_changed = self.set_keys(&text, None);
+        is_changed.map_err(|error| failed(error.to_string()))
+    }
+
+    fn check(&self, token: &str, claims: &Unverified, now_s: u64) -> Result<Token, TokenError> {
+        let current = self.current.load();
+        let checked = current.keys.check(token, &self.settings.rules, now_s);
+        match checked {
+            // A provider may also replace a key that has no id, or keep its id.
+            Err(error @ (TokenError::UnknownKey | TokenError::BadSignature))
+                if self.remote().is_some() =>
+            {
+                self.demand.notify_one();
+                let is_pending = self.may_be_newer(claims, current.fetched_at_s, now_s);
+                Err(match error {
+                    TokenError::UnknownKey if is_pending => TokenError::KeyPending,
+                    other => other,
+                })
+            }
+            other => other,
+        }
+    }
+
+    /// Whether a token may be newer than the keys. An issuer publishes a key before it signs with
+    /// it, so a later fetch has the key.
+    fn may_be_newer(&self, claims: &Unverified, fetched_at_s: Option<u64>, now_s: u64) -> bool {
+        let Some(fetched_at_s) = fetched_at_s else {
+            return true;
+        };
+        match claims.iat {
+            Some(issued_at_s) => {
+                issued_at_s + self.settings.rules.clock_skew.as_secs_f64() >= fetched_at_s as f64
+            }
+            None => now_s.saturating_sub(fetched_at_s) > FETCH_INTERVAL_MIN.as_secs(),
+        }
+    }
+}
+
+/// All issuers whose tokens a node accepts.
+pub(crate) struct Issuers {
+    /// The default issuer is the first.
+    all: Vec<Arc<Issuer>>,
+    /// Whether there is an issuer for tokens that name no other one.
+    has_default: bool,
+}
+
+impl Issuers {
+    /// Loads the default issuer, if it has a file.
+    pub(crate) fn load(jwks: Option<PathBuf>, rules: TokenRules) -> Result<Self, KeyFileError> {
+        let mut all = Vec::new();
+        if let Some(path) = jwks {
+            let settings = IssuerSettings {
+                rules,
+                user_prefix: String::new(),
+                source: KeySource::File(path),
+            };
+            all.push(Issuer::load(DEFAULT_NAME.to_owned(), settings)?);
+        }
+        let has_default = !all.is_empty();
+        Ok(Self { all, has_default })
+    }
+
+    pub(crate) fn add(&mut self, settings: IssuerSettings) -> Result<(), KeyFileError> {
+        let name = settings.rules.issuer.clone().unwrap_or_default();
+        self.all.push(Issuer::load(name, settings)?);
+        Ok(())
+    }
+
+    pub(crate) fn all(&self) -> &[Arc<Issuer>] {
+        &self.all
+    }
+
+    /// Reads all files again, also after an error. Returns whether one has changed.
+    pub(crate) fn reload(&self) -> Result<bool, KeyFileError> {
+        let mut result = Ok(false);
+        for issuer in &self.all {
+            let reloaded = issuer.reload();
+            result = result.and_then(|is_changed| reloaded.map(|is_new| is_changed | is_new));
+        }
+        result
+    }
+
+    /// Verifies a token at the given time, in seconds since 1970.
+    pub(crate) fn check(&self, token: &str, now_s: u64) -> Result<Token, TokenError> {
+        if token.len() > TOKEN_BYTES_MAX {
+            return Err(TokenError::Unreadable);
+        }
+        let (default, named) = self.all.split_at(usize::from(self.has_default));
+        let claims: Unverified = if named.is_empty() {
+            Unverified::default()
+        } else {
+            insecure_decode_claims(token).map_err(|_| TokenError::Unreadable)?
+        };
+        let is_named = |issuer: &&Arc<Issuer>| claims.iss.as_deref() == Some(issuer.name());
+        let issuer = named.iter().find(is_named).or(default.first());
+        let issuer = issuer.ok_or(TokenError::NotForUs)?;
+        let mut token = issuer.check(token, &claims, now_s)?;
+        if token.user_id.is_empty() {
+            return Err(TokenError::Incomplete);
+        }
+        let prefix = &issuer.settings.user_prefix;
+        token.user_id.insert_str(0, prefix);
+        let mut prefixes = named
+            .iter()
+            .map(|other| other.settings.user_prefix.as_str());
+        if prefixes.any(|other| other.len() > prefix.len() && token.user_id.starts_with(other)) {
+            return Err(TokenError::ForeignUser);
+        }
+        Ok(token)
+    }
+
+    /// Whether an issuer of the token's user still has the token's key.
+    pub(crate) fn has_key_of(&self, token: &Token) -> bool {
+        self.all.iter().any(|issuer| {
+            token.user_id.starts_with(&issuer.settings.user_prefix)
+                && issuer.current.load().keys.has(&token.key)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

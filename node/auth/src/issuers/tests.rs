@@ -1,0 +1,194 @@
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde_json::{Value, json};
+
+use super::*;
+
+const NOW_S: u64 = 2_000_000_000;
+const SKEW_S: u64 = 30;
+const STAFF: &str = "https://staff.example/";
+const PARTNER: &str = "https://partner.example";
+
+struct Signer {
+    id: &'static str,
+    key: Ed25519KeyPair,
+}
+
+impl Signer {
+    fn new(id: &'static str) -> Self {
+        let key = Ed25519KeyPair::generate().expect("a key");
+        Self { id, key }
+    }
+
+    fn key_set(&self) -> Vec<u8> {
+        let x = URL_SAFE_NO_PAD.encode(self.key.public_key());
+        let key = json!({"kty": "OKP", "crv": "Ed25519", "kid": self.id, "x": x});
+        json!({ "keys": [key] }).to_string().into_bytes()
+    }
+
+    /// Adds an expiry time and the audience to the claims, and signs them.
+    fn token(&self, mut claims: Value) -> String {
+        claims["exp"] = json!(NOW_S + 60);
+        claims["aud"] = json!("chat");
+        let parts = [json!({"alg": "EdDSA", "kid": self.id}), claims];
+        let parts = parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string()));
+        let message = parts.join(".");
+        let signature = URL_SAFE_NO_PAD.encode(self.key.sign(message.as_bytes()));
+        format!("{message}.{signature}")
+    }
+}
+
+fn provider(issuer: &str, user_prefix: &str) -> IssuerSettings {
+    IssuerSettings {
+        rules: TokenRules {
+            issuer: Some(issuer.to_owned()),
+            audiences: vec!["chat".to_owned()],
+            clock_skew: Duration::from_secs(SKEW_S),
+            ..TokenRules::default()
+        },
+        user_prefix: user_prefix.to_owned(),
+        source: KeySource::Remote(RemoteKeys {
+            jwks_url: None,
+            ca_file: None,
+            refresh_interval: Duration::from_secs(60),
+        }),
+    }
+}
+
+fn only_staff() -> Issuers {
+    let mut issuers = Issuers::load(None, TokenRules::default()).expect("no file");
+    issuers.add(provider(STAFF, "")).expect("no file");
+    issuers
+}
+
+fn user(issuers: &Issuers, signer: &Signer, claims: Value) -> Result<String, TokenError> {
+    let token = issuers.check(&signer.token(claims), NOW_S);
+    token.map(|token| token.user_id)
+}
+
+#[test]
+fn issuer_cannot_sign_for_users_of_another() {
+    let [backend, staff, partner] = ["one"; 3].map(Signer::new);
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(file.path(), backend.key_set()).expect("written");
+    let issuers = Issuers::load(Some(file.path().to_owned()), TokenRules::default());
+    let mut issuers = issuers.expect("a key set");
+    issuers.add(provider(STAFF, "staff:")).expect("no file");
+    let mut by_oid = provider(PARTNER, "partner:");
+    by_oid.rules.user_claim = "oid".to_owned();
+    issuers.add(by_oid).expect("no file");
+    for (issuer, signer) in issuers.all()[1..].iter().zip([&staff, &partner]) {
+        let set = issuer.set_keys(&signer.key_set(), Some(NOW_S));
+        set.expect("a key set");
+    }
+    for (signer, claims, expected) in [
+        (&backend, json!({"sub": "ann"}), Ok("ann")),
+        (&staff, json!({"iss": STAFF, "sub": "ann"}), Ok("staff:ann")),
+        (
+            &partner,
+            json!({"iss": PARTNER, "oid": "staff:ann"}),
+            Ok("partner:staff:ann"),
+        ),
+        (
+            &partner,
+            json!({"iss": PARTNER, "oid": ""}),
+            Err(TokenError::Incomplete),
+        ),
+        (
+            &partner,
+            json!({"iss": STAFF, "sub": "ann"}),
+            Err(TokenError::BadSignature),
+        ),
+        (
+            &partner,
+            json!({"sub": "ann"}),
+            Err(TokenError::BadSignature),
+        ),
+        (
+            &backend,
+            json!({"iss": STAFF, "sub": "ann"}),
+            Err(TokenError::BadSignature),
+        ),
+        (
+            &backend,
+            json!({"sub": "staff:ann"}),
+            Err(TokenError::ForeignUser),
+        ),
+    ] {
+        let found = user(&issuers, signer, claims.clone());
+        assert_eq!(found, expected.map(str::to_owned), "{claims}");
+    }
+}
+
+#[test]
+fn empty_set_rejects_all_tokens() {
+    let signer = Signer::new("one");
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(file.path(), signer.key_set()).expect("written");
+    let issuers = Issuers::load(Some(file.path().to_owned()), TokenRules::default());
+    let issuers = issuers.expect("a key set");
+    let token = signer.token(json!({"sub": "ann"}));
+    let accepted = issuers.check(&token, NOW_S).expect("a known key");
+    assert_eq!(issuers.all()[0].key_problem(), None);
+
+    std::fs::write(file.path(), "{").expect("written");
+    issuers.reload().expect_err("no key set");
+    assert!(issuers.has_key_of(&accepted), "the previous keys stay");
+
+    std::fs::write(file.path(), r#"{"keys": []}"#).expect("written");
+    assert!(issuers.reload().expect("a key set"));
+    assert_eq!(issuers.check(&token, NOW_S), Err(TokenError::UnknownKey));
+    assert!(!issuers.has_key_of(&accepted));
+    let problem = issuers.all()[0].key_problem().expect("a problem");
+    assert!(problem.contains("no usable key"), "{problem}");
+}
+
+#[test]
+fn unknown_key_is_pending_until_a_fetch_follows_its_token() {
+    let (issuers, old, new) = (only_staff(), Signer::new("old"), Signer::new("new"));
+    let issued_at_s = NOW_S - 100;
+    for (fetched_at_s, iat, expected) in [
+        (None, Some(issued_at_s), TokenError::KeyPending),
+        (
+            Some(issued_at_s + SKEW_S),
+            Some(issued_at_s),
+            TokenError::KeyPending,
+        ),
+        (
+            Some(issued_at_s + SKEW_S + 1),
+            Some(issued_at_s),
+            TokenError::UnknownKey,
+        ),
+        (Some(issued_at_s), None, TokenError::KeyPending),
+        (Some(NOW_S - 1), None, TokenError::UnknownKey),
+    ] {
+        let set = issuers.all()[0].set_keys(&old.key_set(), fetched_at_s);
+        set.expect("a key set");
+        let found = user(
+            &issuers,
+            &new,
+            json!({"iss": STAFF, "sub": "ann", "iat": iat}),
+        );
+        assert_eq!(found, Err(expected), "{fetched_at_s:?}, {iat:?}");
+    }
+    let foreign = user(&issuers, &new, json!({"iss": PARTNER, "sub": "ann"}));
+    assert_eq!(foreign, Err(TokenError::NotForUs));
+}
+
+#[test]
+fn discovery_document_must_name_the_issuer() {
+    let issuers = only_staff();
+    let issuer = &issuers.all()[0];
+    let url = "https://staff.example/.well-known/openid-configuration";
+    assert_eq!(issuer.discovery_url(), url);
+    let read = |document: Value| issuer.discovered_jwks_url(document.to_string().as_bytes());
+    let own = read(json!({"issuer": STAFF, "jwks_uri": "keys", "more": 1}));
+    assert_eq!(own, Ok("keys".to_owned()));
+    let other = read(json!({"issuer": PARTNER, "jwks_uri": "keys"}));
+    assert_eq!(other, Err(DiscoveryError::OtherIssuer(PARTNER.to_owned())));
+    assert_eq!(
+        read(json!({"issuer": STAFF})),
+        Err(DiscoveryError::Unreadable)
+    );
+}

@@ -1,0 +1,354 @@
+//! Fetches the keys of identity providers, and keeps them on disk for a start during an outage.
+//!
+//! Owner of the state: one task for each issuer, so that none delays another. Invariants: a task
+//! has one request in flight, and pauses for [`FETCH_INTERVAL_MIN`] between fetches. A fetch that
+//! fails changes no key. No URL comes from a token.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use axum::body::{Body, Bytes, to_bytes};
+use carillon_auth::issuers::{FETCH_INTERVAL_MIN, Issuer, RemoteKeys};
+use carillon_base::clock;
+use carillon_base::failing::FailureStreak;
+use carillon_base::security::Security;
+use carillon_config::key_url;
+use carillon_proto::admin::{Problem, ProblemKind, Severity};
+use http::{Request, StatusCode, header};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::{ClientConfig, RootCertStore};
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep, timeout};
+
+/// The directory of the fetched keys, in the data directory.
+const DIRECTORY: &str = "token-keys";
+/// Maximum duration of a request, with its connection and its body.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum size of a key set or a discovery document, in bytes.
+const DOCUMENT_BYTES_MAX: usize = 256 << 10;
+/// Maximum age of the metrics. A reload announces no change while another file is invalid.
+const EXPORT_INTERVAL_MAX: Duration = Duration::from_secs(60);
+
+type HttpClient = Client<HttpsConnector<HttpConnector>, Body>;
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct IssuerLabels {
+    issuer: String,
+}
+
+fn labels(issuer: &Issuer) -> IssuerLabels {
+    let issuer = issuer.name().to_owned();
+    IssuerLabels { issuer }
+}
+
+#[derive(Clone, Default)]
+struct Metrics {
+    usable: Family<IssuerLabels, Gauge>,
+    skipped: Family<IssuerLabels, Gauge>,
+    fetches: Family<IssuerLabels, Counter>,
+    failures: Family<IssuerLabels, Counter>,
+}
+
+impl Metrics {
+    fn register(registry: &mut Registry) -> Self {
+        let metrics = Self::default();
+        let help = "Keys that verify user tokens, by issuer";
+        registry.register("token_keys", help, metrics.usable.clone());
+        let help = "Unusable keys in the key set of an issuer";
+        registry.register("token_keys_skipped", help, metrics.skipped.clone());
+        let help = "Attempts to fetch the keys of an issuer";
+        registry.register("token_key_fetches", help, metrics.fetches.clone());
+        let help = "Attempts that could not fetch or store the keys of an issuer";
+        registry.register("token_key_fetch_failures", help, metrics.failures.clone());
+        metrics
+    }
+
+    /// Exports the numbers of keys, and logs unusable ones. Runs until the node stops.
+    async fn watch_keys(self, security: Arc<Security>) {
+        let mut changes = security.watch_changes();
+        let mut logged: Vec<Option<String>> = vec![None; security.issuers().len()];
+        loop {
+            for (issuer, logged) in security.issuers().iter().zip(&mut logged) {
+                let ((usable, skipped), labels) = (issuer.key_counts(), labels(issuer));
+                self.usable.get_or_create(&labels).set(usable as i64);
+                self.skipped.get_or_create(&labels).set(skipped as i64);
+                let found = issuer.key_problem();
+                if let Some(problem) = found.as_deref().filter(|_| found != *logged) {
+                    tracing::warn!(problem, "cannot use all token keys");
+                }
+                *logged = found;
+            }
+            let _ = timeout(EXPORT_INTERVAL_MAX, changes.changed()).await;
+        }
+    }
+}
+
+/// The fetchers of all issuers whose keys are at a URL.
+pub(super) struct KeyFetchers {
+    security: Arc<Security>,
+    all: Vec<Arc<KeyFetcher>>,
+    metrics: Metrics,
+}
+
+impl KeyFetchers {
+    /// Checks the CA files, and gives the issuers the keys from before this start.
+    pub fn open(
+        security: &Arc<Security>,
+        data_dir: &Path,
+        registry: &mut Registry,
+    ) -> anyhow::Result<Self> {
+        check_issuers(security)?;
+        let metrics = Metrics::register(registry);
+        let mut system_cas = None;
+        let mut all = Vec::new();
+        for issuer in security.issuers() {
+            let Some(remote) = issuer.remote() else {
+                continue;
+            };
+            let fetcher = KeyFetcher {
+                issuer: issuer.clone(),
+                remote: remote.clone(),
+                system_cas: system_cas.get_or_insert_with(load_system_cas).clone(),
+                cache: data_dir.join(DIRECTORY).join(issuer.cache_name()),
+                streak: FailureStreak::default(),
+                fetches: metrics.fetches.get_or_create_owned(&labels(issuer)),
+                failures: metrics.failures.get_or_create_owned(&labels(issuer)),
+            };
+            if let Err(error) = fetcher.load_cache() {
+                tracing::warn!(issuer = issuer.name(), %error, "cannot read the stored token keys");
+            }
+            all.push(Arc::new(fetcher));
+        }
+        Ok(Self {
+            security: security.clone(),
+            all,
+            metrics,
+        })
+    }
+
+    /// Starts the tasks, which run until the node stops.
+    pub fn spawn(&self) {
+        tokio::spawn(self.metrics.clone().watch_keys(self.security.clone()));
+        for fetcher in &self.all {
+            tokio::spawn(fetcher.clone().run(self.security.clone()));
+        }
+    }
+
+    pub fn problems(&self) -> Vec<Problem> {
+        let failed = self.all.iter().filter_map(|fetcher| fetcher.problem());
+        let issuers = self.security.issuers().iter();
+        let unusable = issuers.filter_map(|issuer| issuer.key_problem());
+        let action = "correct the key set, or remove these keys from it; the nodes read it again";
+        let kind = ProblemKind::TokenKeyUnusable;
+        let unusable = unusable.map(|what| Problem::new(kind, Severity::Warning, what, action));
+        failed.chain(unusable).collect()
+    }
+}
+
+/// Checks the CA files of the issuers, and returns what is wrong with their current keys. It asks
+/// no identity provider.
+///
+/// # Errors
+/// If a CA file cannot be used.
+pub fn check_issuers(security: &Security) -> anyhow::Result<Vec<String>> {
+    let issuers = security.issuers();
+    for remote in issuers.iter().filter_map(|issuer| issuer.remote()) {
+        add_private_cas(&mut RootCertStore::empty(), remote)?;
+    }
+    let problems = issuers.iter().filter_map(|issuer| issuer.key_problem());
+    Ok(problems.collect())
+}
+
+fn load_system_cas() -> RootCertStore {
+    let mut cas = RootCertStore::empty();
+    cas.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    cas
+}
+
+fn add_private_cas(cas: &mut RootCertStore, remote: &RemoteKeys) -> anyhow::Result<()> {
+    let Some(file) = &remote.ca_file else {
+        return Ok(());
+    };
+    let failed = || format!("cannot read auth.issuers.ca_file {}", file.display());
+    let pem = fs::read(file).with_context(failed)?;
+    let certificates = CertificateDer::pem_slice_iter(&pem).filter_map(Result::ok);
+    let (added, _) = cas.add_parsable_certificates(certificates);
+    ensure!(added > 0, "{}: it has no certificate in PEM", failed());
+    Ok(())
+}
+
+/// A URL from a discovery document, and when it was read.
+type Discovered = Option<(String, Instant)>;
+
+struct KeyFetcher {
+    issuer: Arc<Issuer>,
+    remote: RemoteKeys,
+    system_cas: RootCertStore,
+    /// The file with the last key set.
+    cache: PathBuf,
+    streak: FailureStreak,
+    fetches: Counter,
+    failures: Counter,
+}
+
+impl KeyFetcher {
+    async fn run(self: Arc<Self>, security: Arc<Security>) {
+        let mut discovered = None;
+        loop {
+            self.fetches.inc();
+            let fetched = self.fetch(&security, &mut discovered).await;
+            if let Err(error) = &fetched {
+                self.failures.inc();
+                // The provider may have moved its keys.
+                discovered = None;
+                if !self.streak.has_begun() {
+                    let (issuer, error) = (self.issuer.name(), format!("{error:#}"));
+                    tracing::warn!(issuer, error, "cannot refresh token keys; will retry");
+                }
+            }
+            self.streak.record(&fetched);
+            sleep(FETCH_INTERVAL_MIN).await;
+            if fetched.is_ok() {
+                let rest = self
+                    .remote
+                    .refresh_interval
+                    .saturating_sub(FETCH_INTERVAL_MIN);
+                let _ = timeout(rest, self.issuer.wait_for_demand()).await;
+            }
+        }
+    }
+
+    async fn fetch(
+        self: &Arc<Self>,
+        security: &Security,
+        discovered: &mut Discovered,
+    ) -> anyhow::Result<()> {
+        let fetcher = self.clone();
+        let client = spawn_blocking(move || fetcher.client()).await??;
+        let url = self.jwks_url(&client, discovered).await?;
+        let began_at_s = u64::try_from(clock::now().0 / 1_000).unwrap_or(0);
+        let text = get(&client, &url).await?;
+        let is_changed = self.issuer.set_keys(&text, Some(began_at_s));
+        if is_changed.with_context(|| format!("cannot use {url}"))? {
+            tracing::info!(issuer = self.issuer.name(), "fetched new token keys");
+            security.announce_change();
+        }
+        let fetcher = self.clone();
+        let stored = spawn_blocking(move || fetcher.store(&text)).await?;
+        stored.with_context(|| format!("cannot write {}", self.cache.display()))
+    }
+
+    async fn jwks_url(
+        &self,
+        client: &HttpClient,
+        discovered: &mut Discovered,
+    ) -> anyhow::Result<String> {
+        if let Some(url) = &self.remote.jwks_url {
+            return Ok(url.clone());
+        }
+        if let Some((url, read_at)) = discovered.as_ref()
+            && read_at.elapsed() < self.remote.refresh_interval
+        {
+            return Ok(url.clone());
+        }
+        let (source, read_at) = (self.issuer.discovery_url(), Instant::now());
+        let document = get(client, &source).await?;
+        let url = self.issuer.discovered_jwks_url(&document);
+        let url = url.with_context(|| format!("cannot use {source}"))?;
+        // A provider on another machine must not send the node to its own ports.
+        ensure!(
+            url.starts_with("https://") || !source.starts_with("https://"),
+            "{source} names keys without HTTPS: {url}"
+        );
+        *discovered = Some((url.clone(), read_at));
+        Ok(url)
+    }
+
+    /// A client for one fetch, because the CA file may have changed.
+    fn client(&self) -> anyhow::Result<HttpClient> {
+        let mut cas = self.system_cas.clone();
+        add_private_cas(&mut cas, &self.remote)?;
+        let tls = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(cas)
+            .with_no_client_auth();
+        let connector = HttpsConnectorBuilder::new().with_tls_config(tls);
+        let connector = connector.https_or_http().enable_http1().build();
+        Ok(Client::builder(TokioExecutor::new()).build(connector))
+    }
+
+    fn load_cache(&self) -> anyhow::Result<()> {
+        match fs::read(&self.cache) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            text => _ = self.issuer.set_keys(&text?, None)?,
+        }
+        Ok(())
+    }
+
+    /// Stores the key set durably, so that a removed key does not return after a power cut.
+    fn store(&self, text: &[u8]) -> io::Result<()> {
+        if fs::read(&self.cache).is_ok_and(|stored| stored == text) {
+            return Ok(());
+        }
+        let directory = self.cache.parent().unwrap_or(Path::new(DIRECTORY));
+        carillon_log::directory::create(directory)?;
+        let new = self.cache.with_extension("new");
+        let mut file = File::create(&new)?;
+        file.write_all(text)?;
+        file.sync_all()?;
+        fs::rename(new, &self.cache)?;
+        carillon_log::directory::sync(directory)
+    }
+
+    fn problem(&self) -> Option<Problem> {
+        let error = self.streak.error()?;
+        let (severity, effect) = match self.issuer.key_counts() {
+            (0, _) => (Severity::Critical, "none of its users can log in"),
+            _ => (Severity::Warning, "the previous ones stay valid"),
+        };
+        let name = self.issuer.name();
+        let message = format!("the keys of {name} cannot be refreshed, and {effect}: {error}");
+        let action =
+            "check the identity provider, the network to it, and its entry in auth.issuers";
+        let kind = ProblemKind::TokenKeyFetchFailed;
+        Some(Problem::new(kind, severity, message, action))
+    }
+}
+
+/// Fetches a document. It follows no redirect, which could lead to a URL without HTTPS.
+async fn get(client: &HttpClient, url: &str) -> anyhow::Result<Bytes> {
+    let exchange = async {
+        let request = Request::get(key_url(url).context("it is not an https:// URL")?)
+            .header(header::ACCEPT, "application/json, application/jwk-set+json")
+            .header(
+                header::USER_AGENT,
+                concat!("carillon/", env!("CARGO_PKG_VERSION")),
+            )
+            .body(Body::empty())?;
+        let response = client.request(request).await?;
+        let status = response.status();
+        ensure!(status == StatusCode::OK, "it returned {status}");
+        let body = to_bytes(Body::new(response.into_body()), DOCUMENT_BYTES_MAX).await;
+        body.with_context(|| format!("its body is incomplete, or over {DOCUMENT_BYTES_MAX} bytes"))
+    };
+    let answer: anyhow::Result<Bytes> = match timeout(REQUEST_TIMEOUT, exchange).await {
+        Ok(answer) => answer,
+        Err(_) => Err(anyhow::anyhow!("no answer within {REQUEST_TIMEOUT:?}")),
+    };
+    answer.with_context(|| format!("cannot fetch {url}"))
+}
