@@ -27,6 +27,7 @@ pub use pod_template::PodTemplate;
 pub use push::{Apns, Fcm, Push, PushApp, WebPush};
 pub use security::{
     Auth, NetworkPolicySettings, Rotation, SecretKey, SecretRef, ServingCertificate, Tls, TlsMode,
+    TokenIssuer,
 };
 pub use spec::{
     ClientService, ImCluster, ImClusterSpec, Monitoring, NodeConfig, PerMember, Resources, Search,

@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use crate::ImCluster;
 use crate::cluster::change::RESERVED_CLAIM_PREFIXES;
-use crate::cluster::{Media, Placement, Push, ServiceType, Storage, Tls, TlsMode, WebhookEvent};
+use crate::cluster::{
+    Auth, Media, Placement, Push, ServiceType, Storage, Tls, TlsMode, WebhookEvent,
+};
 use crate::limits::{
     ARCHIVE_INTERVAL_MIN, NAME_BYTES_MAX, NODES_MAX, OFFLOAD_AFTER_MIN, OVERLAP_MAX,
     REPLACEMENT_AFTER_MAX, REPLACEMENT_AFTER_MIN, REPLICATION_FACTOR_MAX, SHARDS_MAX,
@@ -120,15 +122,16 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
     );
     if let Some(auth) = &spec.auth {
         check(
-            auth.jwks.is_some() || auth.api_keys.is_some(),
+            auth.jwks.is_some() || auth.api_keys.is_some() || !auth.issuers.is_empty(),
             "spec.auth",
-            "needs jwks, apiKeys, or both",
+            "needs jwks, issuers or apiKeys",
         );
         check(
             auth.jwks.is_some() || (auth.issuer.is_none() && auth.audience.is_none()),
             "spec.auth",
             "issuer and audience need spec.auth.jwks: they restrict tokens",
         );
+        check_issuers(auth, &mut check);
     }
     if let Some(web) = &spec.web {
         let has_usual_port = |origin: &String| {
@@ -366,6 +369,29 @@ fn check_placement(
             !rule.members.is_empty() || (rule.isolate && !rule.exclusive),
             "spec.placement.rules",
             "a rule needs members, unless it only isolates",
+        );
+    }
+}
+
+fn check_issuers(auth: &Auth, check: &mut impl FnMut(bool, &'static str, &str)) {
+    let field = "spec.auth.issuers";
+    let is_alone = auth.issuers.len() == 1 && auth.jwks.is_none();
+    check(
+        is_alone || auth.issuers.iter().all(|one| one.user_prefix.is_some()),
+        field,
+        "each needs a userPrefix if there are several, or spec.auth.jwks; an empty one shares the users without a prefix",
+    );
+    for one in &auth.issuers {
+        check(
+            one.jwks.is_some() || one.jwks_url.is_some() || one.issuer.starts_with("https://"),
+            field,
+            "discovery needs an issuer with https://; or set jwksUrl or jwks",
+        );
+        let fetches = one.jwks_url.is_some() || one.ca.is_some() || one.refresh_interval.is_some();
+        check(
+            one.jwks.is_none() || !fetches,
+            field,
+            "jwks cannot be used with jwksUrl, ca or refreshInterval",
         );
     }
 }

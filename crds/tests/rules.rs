@@ -229,6 +229,31 @@ fn cel_and_rust_rules_reject_the_same_objects() {
         ),
         (
             vec![(
+                "spec/auth/issuers",
+                json!([{"issuer": "acme", "audiences": ["chat"]}]),
+            )],
+            "discovery needs an issuer with https://",
+        ),
+        (
+            vec![(
+                "spec/auth/issuers",
+                json!([{"issuer": "acme", "audiences": ["chat"], "jwksUrl": "https://a.example",
+                    "jwks": {"name": "a", "key": "b"}}]),
+            )],
+            "jwks cannot be used with jwksUrl",
+        ),
+        (
+            vec![
+                ("spec/auth/jwks", json!({"name": "a", "key": "b"})),
+                (
+                    "spec/auth/issuers",
+                    json!([{"issuer": "https://a.example", "audiences": ["chat"]}]),
+                ),
+            ],
+            "each needs a userPrefix",
+        ),
+        (
+            vec![(
                 "spec/media",
                 json!({"store": "s3://chat", "maxUploadSize": "6Gi"}),
             )],
@@ -499,6 +524,10 @@ fn accepts_changes_of_mutable_fields() {
             json!({"store": "gs://chat/old", "offloadAfter": "720h"}),
         ),
         ("spec/backups", json!({"region": "eu-west-1"})),
+        (
+            "spec/auth/issuers",
+            json!([{"issuer": "https://a.example", "audiences": ["chat"]}]),
+        ),
     ] {
         let violated = violations(&with(std::slice::from_ref(&change)), Some(&good()));
         assert_eq!(violated, Vec::<String>::new(), "{change:?}");

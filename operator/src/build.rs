@@ -7,6 +7,7 @@
 //! * Pods meet the restricted Pod Security standard, unless `spec.podTemplate` asks for more.
 //! * [`pod::revision`] contains exactly the settings whose change needs a restart.
 
+mod auth;
 pub mod claim_metadata;
 pub mod config;
 pub mod kinds;

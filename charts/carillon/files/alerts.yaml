@@ -55,6 +55,8 @@ groups:
       - {alert: CarillonNotificationBacklog, expr: 'carillon:problems{kind="NotificationBacklog"}', for: 5m, annotations: *problem}
       - {alert: CarillonCertificateExpiring, expr: 'carillon:problems{kind="CertificateExpiring"}', for: 1h, annotations: *problem}
       - {alert: CarillonCredentialReloadFailed, expr: 'carillon:problems{kind="CredentialReloadFailed"}', for: 5m, annotations: *problem}
+      - {alert: CarillonTokenKeyFetchFailed, expr: 'carillon:problems{kind="TokenKeyFetchFailed"}', for: 2m, annotations: *problem}
+      - {alert: CarillonTokenKeyUnusable, expr: 'carillon:problems{kind="TokenKeyUnusable"}', for: 5m, annotations: *problem}
       - {alert: CarillonClockDrift, expr: 'carillon:problems{kind="ClockDrift"}', for: 10m, annotations: *problem}
       - {alert: CarillonClockSkew, expr: 'carillon:problems{kind="ClockSkew"}', for: 30s, annotations: *problem}
       - {alert: CarillonClockJump, expr: 'carillon:problems{kind="ClockJump"}', for: 15s, annotations: *problem}

@@ -115,7 +115,8 @@ pub struct SecretKey {
 /// Authentication of clients. Nodes reload changed keys without a restart.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[x_kube(
-    validation = Rule::new("has(self.jwks) || has(self.apiKeys)").message("spec.auth needs jwks, apiKeys, or both"),
+    validation = Rule::new("has(self.jwks) || has(self.apiKeys) || (has(self.issuers) && size(self.issuers) > 0)").message("spec.auth needs jwks, issuers or apiKeys"),
+    validation = Rule::new("!has(self.issuers) || (size(self.issuers) == 1 && !has(self.jwks)) || self.issuers.all(one, has(one.userPrefix))").message("spec.auth.issuers: each needs a userPrefix if there are several, or spec.auth.jwks; an empty one shares the users without a prefix"),
     validation = Rule::new("has(self.jwks) || (!has(self.issuer) && !has(self.audience))").message("spec.auth.issuer and spec.auth.audience need spec.auth.jwks: they restrict tokens")
 )]
 #[serde(rename_all = "camelCase")]
@@ -123,18 +124,23 @@ pub struct Auth {
     /// JWKS document with the keys that sign client tokens (JWT).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jwks: Option<SecretKey>,
-    /// Claim of tokens that names the user. If unset: sub.
+    /// Claim that names the user in the tokens of jwks. If unset: sub.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255))]
     pub user_claim: Option<String>,
-    /// Required issuer of tokens. If unset: any.
+    /// Required issuer of the tokens of jwks. If unset: any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255))]
     pub issuer: Option<String>,
-    /// Required audience of tokens. If unset: any.
+    /// Required audience of the tokens of jwks. If unset: any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 255))]
     pub audience: Option<String>,
+    /// Identity providers, and other issuers of client tokens. A change restarts the nodes one by
+    /// one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["issuer"]))]
+    pub issuers: Vec<TokenIssuer>,
     /// Allowed clock difference when the nodes check a token's times. If unset: the node's default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = DURATION_PATTERN), length(max = 24))]
@@ -142,6 +148,46 @@ pub struct Auth {
     /// List of API keys for your backend (TOML: name, digest of the secret, scopes).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub api_keys: Option<SecretKey>,
+}
+
+/// An issuer of client tokens. Without jwks and jwksUrl, the nodes find its keys by OpenID Connect
+/// Discovery.
+#[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[x_kube(
+    validation = Rule::new("has(self.jwks) || has(self.jwksUrl) || self.issuer.startsWith('https://')").message("spec.auth.issuers: discovery needs an issuer with https://; or set jwksUrl or jwks"),
+    validation = Rule::new("!has(self.jwks) || (!has(self.jwksUrl) && !has(self.ca) && !has(self.refreshInterval))").message("spec.auth.issuers: jwks cannot be used with jwksUrl, ca or refreshInterval")
+)]
+#[serde(rename_all = "camelCase")]
+pub struct TokenIssuer {
+    /// The iss of its tokens, such as the URL of a realm in Keycloak.
+    #[schemars(length(min = 1, max = 255))]
+    pub issuer: String,
+    /// The aud of its tokens must contain one of these.
+    #[schemars(length(min = 1, max = 16), inner(length(min = 1, max = 255)))]
+    pub audiences: Vec<String>,
+    /// Claim that names the user. If unset: sub.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 255))]
+    pub user_claim: Option<String>,
+    /// Text before the IDs of its users: a name and a colon, or empty. Issuers with the same prefix
+    /// share their users. After a change, its users have new accounts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(regex(pattern = r"^([A-Za-z0-9._-]+:)?$"), length(max = 32))]
+    pub user_prefix: Option<String>,
+    /// JWKS document with its keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub jwks: Option<SecretKey>,
+    /// URL of its keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(regex(pattern = r"^https://[^\s]+$"), length(max = 2048))]
+    pub jwks_url: Option<String>,
+    /// Certificates of private CAs (PEM) that the nodes trust for it, besides the public ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca: Option<SecretKey>,
+    /// Interval at which the nodes fetch its keys, from 5s to 24h. If unset: the node's default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(regex(pattern = DURATION_PATTERN), length(max = 24))]
+    pub refresh_interval: Option<Duration>,
 }
 
 /// Network access to the nodes.

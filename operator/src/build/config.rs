@@ -11,7 +11,7 @@ use carillon_operator_plan::MemberName;
 use serde_json::{Map, Value, json};
 
 use super::settings::{NEW_SETTINGS, remove_newer};
-use super::{ADMIN_PORT, CLIENT_PORT, Context, HTTP_PORT, PEER_PORT, WEB_PORT, names, push};
+use super::{ADMIN_PORT, CLIENT_PORT, Context, HTTP_PORT, PEER_PORT, WEB_PORT, auth, names, push};
 
 pub const DATA_DIR: &str = "/var/lib/carillon";
 /// Mount path of the second volume.
@@ -150,6 +150,10 @@ fn common(context: &Context<'_>) -> Map<String, Value> {
             if let Some(text) = text {
                 table.insert(name.to_owned(), json!(text));
             }
+        }
+        if !auth.issuers.is_empty() {
+            let entries = auth::issuers(auth, AUTH_DIR);
+            table.insert("issuers".to_owned(), clean(&entries));
         }
         set("auth", Value::Object(table));
     }

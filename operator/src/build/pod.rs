@@ -16,7 +16,7 @@ use super::{
     HTTP_PORT, LEAVING_LABEL, MANAGED_BY_LABEL, MEMBER_LABEL, NODE_CONTAINER, NODE_POOL_ANNOTATION,
     PEER_PORT, PLACEMENT_ANNOTATION, PREFLIGHT_LABEL, RESTORE_ANNOTATION, REVISION_ANNOTATION,
     SECRET_MODE, SPEC_ANNOTATION, START_ANNOTATION, VERSION_ANNOTATION, WEB_PORT,
-    ZONE_KEY_ANNOTATION, claim_metadata, names, push, stores,
+    ZONE_KEY_ANNOTATION, auth, claim_metadata, names, push, stores,
 };
 
 /// The container of `kubectl logs` and `kubectl exec`.
@@ -508,9 +508,7 @@ fn mounts(context: &Context<'_>) -> Value {
     if spec.tls.serving_certificate.is_some() {
         all.push(read("client-tls", CLIENT_TLS_DIR));
     }
-    if spec.auth.is_some() {
-        all.push(read("auth", AUTH_DIR));
-    }
+    all.extend(auth::volume(spec).map(|_| read("auth", AUTH_DIR)));
     if spec.webhooks.is_some() {
         all.push(read("webhooks", WEBHOOKS_DIR));
     }
@@ -541,23 +539,7 @@ fn volumes(context: &Context<'_>, files: &NodeFiles, member: &MemberName) -> Val
     if let Some(clients) = &spec.tls.serving_certificate {
         all.push(secret("client-tls", &clients.secret.name));
     }
-    if let Some(auth) = &spec.auth {
-        let keys = [(&auth.jwks, "jwks"), (&auth.api_keys, "api-keys")];
-        let sources: Vec<Value> = keys
-            .into_iter()
-            .filter_map(|(key, path)| Some((key.as_ref()?, path)))
-            .map(|(key, path)| {
-                json!({"secret": {
-                    "name": key.name,
-                    "items": [{"key": key.key, "path": path}],
-                }})
-            })
-            .collect();
-        all.push(json!({
-            "name": "auth",
-            "projected": {"sources": sources, "defaultMode": SECRET_MODE},
-        }));
-    }
+    all.extend(auth::volume(spec));
     if let Some(webhooks) = &spec.webhooks {
         all.push(json!({
             "name": "webhooks",

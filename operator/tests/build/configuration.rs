@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use carillon_crds::ImCluster;
 use carillon_operator::build::pod;
 use carillon_operator::build::settings::NEW_SETTINGS;
 use carillon_operator::tls;
@@ -49,6 +50,35 @@ fn only_bootstrap_members_get_initial_peers() {
     }
     assert_eq!(found["cluster"]["replication_factor"].as_integer(), Some(3));
     assert!(join.get("cluster").is_none());
+}
+
+#[test]
+fn nodes_get_issuers_and_their_files() {
+    let built = |cluster: &ImCluster| {
+        let (context, member) = (context(cluster), MemberName::new("chat", 1));
+        let files = files(&context);
+        let pod = pod::pod(&context, &files, &member, &Start::Join);
+        let join: toml::Table = files.join.parse().expect("valid TOML");
+        (json!(join["auth"]["issuers"]), pod.body["spec"].to_string())
+    };
+    let (issuers, pod) = built(&cluster(|_| ()));
+    let wanted = json!([
+        {"issuer": "https://login.example.com/realms/staff", "audiences": ["chat"], "user_prefix": "",
+            "ca_file": "/etc/carillon/auth/issuers/0/ca.pem", "refresh_interval": "60s"},
+        {"issuer": "partner", "audiences": ["web", "app"], "user_claim": "uid",
+            "user_prefix": "partner:", "jwks": "/etc/carillon/auth/issuers/1/jwks"},
+        {"issuer": "shop", "audiences": ["chat"], "user_prefix": "shop:",
+            "jwks_url": "https://shop.example.com/keys"},
+    ]);
+    assert_eq!(issuers, wanted);
+    for path in ["/etc/carillon/auth", "issuers/0/ca.pem", "issuers/1/jwks"] {
+        assert!(pod.contains(path), "{path}: {pod}");
+    }
+    let discovered = json!({"issuers": [{"issuer": "https://a.example", "audiences": ["chat"]}]});
+    let (_, pod) = built(&cluster(|object| {
+        object["spec"]["auth"] = discovered.clone()
+    }));
+    assert!(!pod.contains("/etc/carillon/auth"), "{pod}");
 }
 
 /// Returns the `media` section of the configuration, and the environment variables for the store.
@@ -258,6 +288,8 @@ fn write_credentials(etc: &Path) {
         ("client-tls/tls.key", &node.key),
         ("auth/jwks", &jwks),
         ("auth/api-keys", ""),
+        ("auth/issuers/0/ca.pem", &ca.certificate),
+        ("auth/issuers/1/jwks", &jwks),
         ("push/ca.pem", &ca.certificate),
         ("push/vapid.pem", &p256),
         ("push/apps/com.example.chat/apns.p8", &p256),

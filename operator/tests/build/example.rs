@@ -33,6 +33,31 @@ fn push() -> Value {
     })
 }
 
+fn issuers() -> Value {
+    json!([
+        {
+            "issuer": "https://login.example.com/realms/staff",
+            "audiences": ["chat"],
+            "userPrefix": "",
+            "ca": {"name": "company", "key": "root.pem"},
+            "refreshInterval": "1m"
+        },
+        {
+            "issuer": "partner",
+            "audiences": ["web", "app"],
+            "userClaim": "uid",
+            "userPrefix": "partner:",
+            "jwks": {"name": "partner", "key": "jwks.json"}
+        },
+        {
+            "issuer": "shop",
+            "audiences": ["chat"],
+            "userPrefix": "shop:",
+            "jwksUrl": "https://shop.example.com/keys"
+        }
+    ])
+}
+
 pub(crate) fn cluster(change: impl Fn(&mut Value)) -> ImCluster {
     let mut object = json!({
         "apiVersion": "carillon.dev/v1alpha1",
@@ -113,6 +138,7 @@ pub(crate) fn cluster(change: impl Fn(&mut Value)) -> ImCluster {
         }
     });
     object["spec"]["push"] = push();
+    object["spec"]["auth"]["issuers"] = issuers();
     change(&mut object);
     serde_json::from_value(object).expect("valid ImCluster")
 }

@@ -41,7 +41,7 @@ fn wrong_from_the_start() -> Vec<(Value, &'static str)> {
         ),
         (
             json!({"auth": {"apiKeys": null}}),
-            "needs jwks, apiKeys, or both",
+            "needs jwks, issuers or apiKeys",
         ),
         (
             json!({"auth": {"issuer": "https://a.example"}}),

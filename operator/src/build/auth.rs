@@ -1,0 +1,54 @@
+//! The issuers of tokens in the nodes' configuration, and the volume with all files of `[auth]`.
+
+use carillon_crds::cluster::{Auth, ImClusterSpec};
+use serde_json::{Value, json};
+
+use super::SECRET_MODE;
+
+fn jwks_file(index: usize) -> String {
+    format!("issuers/{index}/jwks")
+}
+
+fn ca_file(index: usize) -> String {
+    format!("issuers/{index}/ca.pem")
+}
+
+/// The entries of `auth.issuers`, whose files are in `directory`. A setting is null where the node's
+/// default applies.
+pub(super) fn issuers(auth: &Auth, directory: &str) -> Value {
+    let path = |file: String| format!("{directory}/{file}");
+    let entries = auth.issuers.iter().enumerate().map(|(index, one)| {
+        json!({
+            "issuer": one.issuer,
+            "audiences": one.audiences,
+            "user_claim": one.user_claim,
+            "user_prefix": one.user_prefix,
+            "jwks": one.jwks.as_ref().map(|_| path(jwks_file(index))),
+            "jwks_url": one.jwks_url,
+            "ca_file": one.ca.as_ref().map(|_| path(ca_file(index))),
+            "refresh_interval": one.refresh_interval.map(|interval| interval.to_string()),
+        })
+    });
+    entries.collect()
+}
+
+/// The volume, if the section names any file.
+pub(super) fn volume(spec: &ImClusterSpec) -> Option<Value> {
+    let auth = spec.auth.as_ref()?;
+    let mut files = vec![
+        (&auth.jwks, "jwks".to_owned()),
+        (&auth.api_keys, "api-keys".to_owned()),
+    ];
+    for (index, one) in auth.issuers.iter().enumerate() {
+        files.extend([(&one.jwks, jwks_file(index)), (&one.ca, ca_file(index))]);
+    }
+    let sources = files.into_iter().filter_map(|(key, path)| {
+        let key = key.as_ref()?;
+        Some(json!({"secret": {"name": key.name, "items": [{"key": key.key, "path": path}]}}))
+    });
+    let sources: Vec<Value> = sources.collect();
+    if sources.is_empty() {
+        return None;
+    }
+    Some(json!({"name": "auth", "projected": {"sources": sources, "defaultMode": SECRET_MODE}}))
+}
