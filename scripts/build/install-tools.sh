@@ -74,6 +74,11 @@ if [ "$what" = test ] && [ "$(id -u)" = 0 ] && grep -qsx ID=debian /etc/os-relea
     ! command -v chromium >/dev/null; then
     packages+=(chromium)
 fi
+# With certutil, a test lets Chromium trust the CA of an example.
+if [ "$what" = test ] && [ "$(id -u)" = 0 ] && grep -qsx ID=debian /etc/os-release &&
+    ! command -v certutil >/dev/null; then
+    packages+=(libnss3-tools)
+fi
 # The tests of the SDKs skip nothing: they write the table of platforms.
 if [ "$what" = clients ]; then
     command -v javac >/dev/null || packages+=(default-jdk-headless)

@@ -6,13 +6,15 @@ umask 077
 mkdir local
 cd local
 
+# All TLS libraries support this curve. Browsers reject certificates with Ed25519.
+new_key=(-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes)
+
 # The CA, which issues the certificates of nodes and admins.
-openssl req -x509 -newkey ed25519 -nodes -days 30 -subj /CN=carillon-ca -keyout ca.key -out ca.pem
+openssl req -x509 "${new_key[@]}" -days 30 -subj /CN=carillon-ca -keyout ca.key -out ca.pem
 
 # issue NAME SUBJECT_ALTERNATIVE_NAMES: issues the certificate NAME.pem with the key NAME.key.
 issue() {
-    # All TLS libraries support this curve, unlike Ed25519.
-    openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj "/CN=$1" -keyout "$1.key" -out "$1.csr"
+    openssl req -new "${new_key[@]}" -subj "/CN=$1" -keyout "$1.key" -out "$1.csr"
     openssl x509 -req -in "$1.csr" -CA ca.pem -CAkey ca.key -days 30 -out "$1.pem" \
         -extfile <(printf 'subjectAltName=%s\nextendedKeyUsage=serverAuth,clientAuth\n' "$2")
 }
@@ -25,3 +27,7 @@ echo "{\"keys\": [{\"kty\": \"oct\", \"alg\": \"HS256\", \"k\": \"$secret\"}]}" 
 
 # No API keys yet.
 touch api-keys.toml
+
+# The node's access to the local S3 server, which accepts any key.
+printf 'export CARILLON_MEDIA_AWS_%s\n' ENDPOINT=http://127.0.0.1:7910 ALLOW_HTTP=true REGION=us-east-1 \
+    ACCESS_KEY_ID=example SECRET_ACCESS_KEY=example >bucket.env

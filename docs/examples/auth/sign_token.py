@@ -16,12 +16,17 @@ def base64url(data: bytes) -> str:
 
 def sign(user: str, key: bytes) -> str:
     header = {"alg": "HS256", "typ": "JWT"}
-    claims = {"sub": user, "exp": int(time.time()) + LIFETIME_SECONDS}
+    now = int(time.time())
+    claims = {"sub": user, "iat": now, "exp": now + LIFETIME_SECONDS}
     message = ".".join(base64url(json.dumps(part).encode()) for part in (header, claims))
     return f"{message}.{base64url(hmac.digest(key, message.encode(), 'sha256'))}"
 
 
-if __name__ == "__main__":
+def read_key() -> bytes:
     jwks = pathlib.Path(__file__).with_name("local") / "jwks.json"
     secret = json.loads(jwks.read_text())["keys"][0]["k"]
-    print(sign(sys.argv[1], base64.urlsafe_b64decode(secret + "=")))
+    return base64.urlsafe_b64decode(secret + "=")
+
+
+if __name__ == "__main__":
+    print(sign(sys.argv[1], read_key()))
