@@ -132,4 +132,4 @@ clean:
 	-tests/kubernetes/cluster/down
 	@$(ENVIRONMENT) rm -rf .cargo/local.toml "$$CARGO_TARGET_DIR" "$$CARILLON_CACHE/venv" "$$CARILLON_CACHE/go" \
 		"$$CARILLON_CACHE/bin" "$$CARILLON_CACHE/conda" "$$CARILLON_CACHE/kubernetes" "$$CARILLON_CACHE/rocksdb" \
-		"$$CARILLON_CACHE/docs" "$$HOME/.local/share/carillon/dev"
+		"$$CARILLON_CACHE/docs" "$$CARILLON_CACHE/keycloak" "$$HOME/.local/share/carillon/dev"

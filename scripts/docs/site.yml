@@ -60,6 +60,7 @@ nav:
       - backend/README.md
       - Authentication:
           - backend/tokens.md
+          - backend/identity-providers.md
           - backend/api-keys.md
       - Tasks:
           - backend/webhooks.md
