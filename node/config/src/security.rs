@@ -125,10 +125,9 @@ impl AuthConfig {
             ("auth.user_claim", has_own_claim),
         ] {
             if is_set && self.jwks.is_none() {
-                let problem =
-                    "applies only to the keys in auth.jwks, which is not set; describe an \
-                               identity provider in [[auth.issuers]]"
-                        .to_owned();
+                let problem = "applies only to auth.jwks, which is not set; describe an identity \
+                               provider in [[auth.issuers]]";
+                let problem = problem.to_owned();
                 return Err(ConfigError::Invalid { field, problem });
             }
         }
