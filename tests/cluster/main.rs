@@ -15,6 +15,7 @@ mod disk_full;
 mod erasure;
 mod faults;
 mod filters;
+mod issuers;
 mod large_groups;
 mod media;
 mod merges;

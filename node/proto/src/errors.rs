@@ -236,6 +236,9 @@ reasons! {
         FiltersUnavailable = "FILTERS_UNAVAILABLE": Unavailable, After(1_000),
             "the node has not yet loaded the [filters](../backend/filters.md#backups-and-standbys), \
              for example after a restore";
+        TokenKeyPending = "TOKEN_KEY_PENDING": Unavailable, After(1_000),
+            "the token's key may be new, and the node has not fetched it from the \
+             [identity provider](../backend/identity-providers.md) yet";
         ReviewUnavailable = "REVIEW_UNAVAILABLE": Unavailable, After(1_000),
             "the application backend did not respond to the review of the message";
         MediaUnavailable = "MEDIA_UNAVAILABLE": Unavailable, After(1_000),
