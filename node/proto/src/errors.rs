@@ -95,10 +95,11 @@ reasons! {
         CredentialInvalid = "CREDENTIAL_INVALID": Unauthenticated, No,
             "an invalid token or API key; the text has the cause";
         TokenExpired = "TOKEN_EXPIRED": Unauthenticated, Once("the client has a new token"),
-            "the token has expired";
+            "the token has expired, or is [revoked](../backend/tokens.md#revoke-tokens)";
 
         NotAllowed = "NOT_ALLOWED": PermissionDenied, No,
-            "a token of another user or device, a missing scope or role, or a \
+            "a token of another user or device, a missing scope or role, an API key that is \
+             bound to other users or conversations, or a \
              [reserved](../chat/ids.md) id or kind";
         InsufficientRole = "INSUFFICIENT_ROLE": PermissionDenied, No,
             "the caller's role in the group does not allow it ([groups](../chat/groups.md)); or a \
@@ -112,12 +113,16 @@ reasons! {
              absent: until `ReactivateUser`)";
         UserDeleted = "USER_DELETED": PermissionDenied, No,
             "the application backend has deleted the caller";
+        ProfileFieldLocked = "PROFILE_FIELD_LOCKED": PermissionDenied, No,
+            "the call would change a [locked field](../chat/profiles.md#lock-fields) of the \
+             profile (`field`)";
         JoinRequestRejected = "JOIN_REQUEST_REJECTED": PermissionDenied,
             Once("`until_ms` has passed"),
             "the group has rejected or removed the caller, or they have just joined and left (`until_ms`)";
         RejectedByReview = "REJECTED_BY_REVIEW": PermissionDenied, No,
             "the application backend [rejected the \
-             message](../backend/webhooks.md#review-messages); the text has its reason";
+             message](../backend/webhooks.md#review-messages), or cannot review it; the text has \
+             the reason";
         NotAContact = "NOT_A_CONTACT": PermissionDenied,
             Once("the recipient has written, or has accepted a request and allows contacts"),
             "the recipient's `can_message` does not allow a [first message](../chat/consent.md) \
@@ -228,6 +233,9 @@ reasons! {
             "the shard has no leader that responds; this call had no effect (`shard`)";
         ReviewUnavailable = "REVIEW_UNAVAILABLE": Unavailable, After(1_000),
             "the application backend did not respond to the review of the message";
+        ReviewFailed = "REVIEW_FAILED": Unavailable, After(1_000),
+            "the application backend works, but has failed on this or earlier messages of the \
+             caller, or still reviews them";
         MediaUnavailable = "MEDIA_UNAVAILABLE": Unavailable, After(1_000),
             "the object store for files does not respond";
         ColdTierUnavailable = "COLD_TIER_UNAVAILABLE": Unavailable, After(5_000),
