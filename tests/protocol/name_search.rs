@@ -21,7 +21,7 @@ async fn call(server: &BackendClient, user: &str, name: &str, team: &str) -> Res
     let update = v1::UserUpdate {
         user_id: user.to_owned(),
         update: Some(update),
-        tags: None,
+        ..Default::default()
     };
     server.update_users(vec![update]).await?;
     Ok(())

@@ -143,7 +143,7 @@ async fn deleted_user_keeps_messages_and_loses_profile() -> Result<()> {
             }),
             ..Default::default()
         }),
-        tags: None,
+        ..Default::default()
     };
     let users = vec![named(&alice, "Alice"), named(&bob, "Bob")];
     let known = server.update_users(users).await?;

@@ -75,6 +75,16 @@ impl BackendClient {
         present(self.call(request).await?.user, "ban_user")
     }
 
+    /// Revokes all tokens that a user has now, and those of the next `auth.clock_skew`. A
+    /// [`v1::RevokeTokensRequest`] can name an exact time instead.
+    pub async fn revoke_tokens(&self, user: &str) -> Result<v1::User, ClientError> {
+        let request = v1::RevokeTokensRequest {
+            user_id: user.to_owned(),
+            issued_before_ms: 0,
+        };
+        present(self.call(request).await?.user, "revoke_tokens")
+    }
+
     /// Sends a test notification to each push target of a user. Returns the devices that have one,
     /// each with its provider's answer in `last_result`. It waits longer than other calls.
     pub async fn test_push_targets(&self, user: &str) -> Result<Vec<v1::Device>, ClientError> {

@@ -39,6 +39,9 @@ pub enum AuthenticationError {
     /// The credential does not have the form `Bearer ...`.
     #[error("the metadata authorization must have the form \"Bearer ...\"")]
     Malformed,
+    /// The API key has expired.
+    #[error("the API key has expired; create a new one with carillon api-key create")]
+    KeyExpired,
     /// The API key is unknown or was removed.
     #[error("this cluster does not know the API key")]
     Secret,
@@ -66,6 +69,14 @@ pub enum AuthorizationError {
         name: String,
         /// The missing scope.
         scope: Scope,
+    },
+    /// The API key is bound to users or conversations, and the call goes beyond them.
+    #[error("the API key {name} is bound, and {problem}; use another key")]
+    Bound {
+        /// The key's name.
+        name: String,
+        /// What the key does not allow.
+        problem: &'static str,
     },
     /// This kind of credential cannot make the call.
     #[error("{0}")]
@@ -100,12 +111,48 @@ impl Caller {
                 (Some(own), Some(device)) if own != device => Err(AuthorizationError::Device),
                 _ => Ok(()),
             },
-            Self::Backend(key) => key.may(access),
+            Self::Backend(key) => match &key.restrictions.users {
+                Some(users) if !users.contains(user_id) => Err(key.bound(OTHER_USER)),
+                _ => key.may(access),
+            },
             Self::Operator(_) | Self::Local => Err(AuthorizationError::Kind(
                 "an operator certificate gives no access to conversations; use a user's token or \
                  an API key",
             )),
         }
+    }
+
+    /// Checks whether the caller may use this conversation; `None` stands for a call that is not
+    /// limited to one. Only an API key that is bound to conversations may not.
+    ///
+    /// # Errors
+    /// [`AuthorizationError`].
+    pub fn may_use_conversation(&self, id: Option<&str>) -> Result<(), AuthorizationError> {
+        match self {
+            Self::Backend(key) if key.restrictions.conversations.is_some() => {
+                key.names_conversation(id.unwrap_or_default())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The caller's API key, if it is bound to users or conversations.
+    #[must_use]
+    pub fn bound_key(&self) -> Option<&ApiKey> {
+        match self {
+            Self::Backend(key) if key.restrictions.is_bound() => Some(key),
+            _ => None,
+        }
+    }
+
+    /// When the caller's token was issued, in milliseconds since 1970; 0 if the token does not say.
+    /// `None` for a caller without a token.
+    #[must_use]
+    pub fn token_issued_at_ms(&self) -> Option<i64> {
+        let Self::User(token) = self else {
+            return None;
+        };
+        Some(i64::try_from(token.issued_at_s.saturating_mul(1_000)).unwrap_or(i64::MAX))
     }
 
     /// Checks whether the caller may administer the cluster.
@@ -194,7 +241,40 @@ impl Caller {
     }
 }
 
+/// Why a bound key may not act as a user, or manage them.
+const OTHER_USER: &str = "its list `users` does not have this user";
+
 impl ApiKey {
+    /// Checks that the key's list `users` has this user.
+    ///
+    /// # Errors
+    /// [`AuthorizationError::Bound`], also if the key has no such list.
+    pub fn names_user(&self, id: &str) -> Result<(), AuthorizationError> {
+        match &self.restrictions.users {
+            Some(users) if users.contains(id) => Ok(()),
+            _ => Err(self.bound(OTHER_USER)),
+        }
+    }
+
+    /// Checks that the key's list `conversations` has this conversation.
+    ///
+    /// # Errors
+    /// [`AuthorizationError::Bound`], also if the key has no such list.
+    pub fn names_conversation(&self, id: &str) -> Result<(), AuthorizationError> {
+        match &self.restrictions.conversations {
+            Some(conversations) if conversations.contains(id) => Ok(()),
+            _ if id.is_empty() => Err(self.bound("this call is not limited to one conversation")),
+            _ => Err(self.bound("its list `conversations` does not have this conversation")),
+        }
+    }
+
+    /// The error for a call that goes beyond the key's users or conversations.
+    #[must_use]
+    pub fn bound(&self, problem: &'static str) -> AuthorizationError {
+        let name = self.name.clone();
+        AuthorizationError::Bound { name, problem }
+    }
+
     fn may(&self, access: Access) -> Result<(), AuthorizationError> {
         let scope = match access {
             Access::Read => Scope::ChatRead,
@@ -288,6 +368,17 @@ impl Credentials {
         Ok(tokens? | servers?)
     }
 
+    /// See [`ApiKeys::expiries`].
+    #[must_use]
+    pub fn api_key_expiries(&self) -> Vec<(String, u64)> {
+        let servers = self.servers.load();
+        servers
+            .content
+            .as_ref()
+            .map(ApiKeys::expiries)
+            .unwrap_or_default()
+    }
+
     /// Authenticates a caller by the metadata `authorization`.
     ///
     /// # Errors
@@ -311,6 +402,9 @@ impl Credentials {
                 .content
                 .as_ref()
                 .and_then(|keys| keys.find(credential));
+            if found.is_some_and(|key| key.restrictions.has_expired(now_s)) {
+                return Err(AuthenticationError::KeyExpired);
+            }
             return Ok(Caller::Backend(
                 found.ok_or(AuthenticationError::Secret)?.clone(),
             ));
@@ -338,10 +432,12 @@ impl Credentials {
             Caller::Backend(key) => {
                 let servers = self.servers.load();
                 let known = servers.content.as_ref().is_some_and(|keys| keys.has(key));
-                if known {
-                    Ok(())
-                } else {
+                if !known {
                     Err(AuthenticationError::Secret)
+                } else if key.restrictions.has_expired(now_s) {
+                    Err(AuthenticationError::KeyExpired)
+                } else {
+                    Ok(())
                 }
             }
             Caller::Anyone | Caller::Operator(_) | Caller::Local => Ok(()),

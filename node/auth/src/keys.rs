@@ -1,17 +1,21 @@
 //! API keys of application backends. The file contains the name of each key, the digest of its
-//! secret, and its scopes.
+//! secret, its scopes, and its [`Restrictions`].
 //!
 //! The secrets are long and random, so a plain digest is safe: a person who can read the file
 //! cannot use the keys.
 
+mod restrictions;
+
 use std::collections::HashMap;
 use std::fmt;
+use std::sync::Arc;
 
 use aws_lc_rs::rand;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::Deserialize;
 
+pub use crate::keys::restrictions::{IdPatterns, Restrictions};
 use crate::tokens::KeyThumbprint;
 
 /// Prefix of every secret, so that leaked secrets can be recognized.
@@ -76,6 +80,8 @@ pub struct ApiKey {
     pub scopes: Vec<Scope>,
     /// The digest of the secret.
     pub thumbprint: KeyThumbprint,
+    /// When the key expires, and what it is bound to.
+    pub restrictions: Arc<Restrictions>,
 }
 
 /// Why a file of API keys cannot be used. The text repeats nothing from the file: a secret may have
@@ -123,10 +129,14 @@ struct Entry {
     name: String,
     sha256: String,
     scopes: Vec<Scope>,
+    expires_at: Option<toml::Value>,
+    users: Option<Vec<String>>,
+    conversations: Option<Vec<String>>,
 }
 
 impl ApiKeys {
-    /// Parses a file: an array `keys` of tables with `name`, `sha256` and `scopes`.
+    /// Parses a file: an array `keys` of tables with `name`, `sha256` and `scopes`, and optionally
+    /// `expires_at`, `users` and `conversations`.
     ///
     /// # Errors
     /// [`ApiKeysError`].
@@ -146,6 +156,9 @@ impl ApiKeys {
                 name,
                 sha256,
                 scopes,
+                expires_at,
+                users,
+                conversations,
             } = entry;
             let rejected = |problem| ApiKeysError::Key { number, problem };
             // Names appear in logs.
@@ -162,10 +175,12 @@ impl ApiKeys {
             }
             let thumbprint =
                 parse_hex(&sha256).ok_or_else(|| rejected("sha256 must have 64 hex digits"))?;
+            let restrictions = Restrictions::parse(expires_at, users, conversations);
             let key = ApiKey {
                 name,
                 scopes,
                 thumbprint,
+                restrictions: Arc::new(restrictions.map_err(rejected)?),
             };
             if by_thumbprint.insert(thumbprint, key).is_some() {
                 return Err(rejected("another key has the same secret"));
@@ -185,6 +200,15 @@ impl ApiKeys {
             .get(&KeyThumbprint::of(secret.as_bytes()))
     }
 
+    /// The name and the expiry time of each key that has one, the earliest first.
+    #[must_use]
+    pub fn expiries(&self) -> Vec<(String, u64)> {
+        let expiry = |key: &ApiKey| Some((key.name.clone(), key.restrictions.expires_at_s?));
+        let mut all: Vec<_> = self.by_thumbprint.values().filter_map(expiry).collect();
+        all.sort_by(|one, other| (one.1, &one.0).cmp(&(other.1, &other.0)));
+        all
+    }
+
     /// Whether the file still has this key with the same content.
     #[must_use]
     pub fn has(&self, key: &ApiKey) -> bool {
@@ -192,7 +216,8 @@ impl ApiKeys {
     }
 }
 
-/// Creates a key. Returns its secret, and the entry for the file of API keys.
+/// Creates a key. Returns its secret, and the entry for the file of API keys. The lines of
+/// [`Restrictions`] may follow the entry.
 ///
 /// # Errors
 /// [`RandomSourceError`].

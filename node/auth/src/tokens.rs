@@ -136,6 +136,8 @@ pub struct Token {
     /// `exp` plus the allowed clock difference. The token is invalid from this time on, in seconds
     /// since 1970.
     pub expires_at_s: u64,
+    /// `iat`, in seconds since 1970; 0 if the token has none.
+    pub issued_at_s: u64,
     /// The key that signed the token.
     pub key: KeyThumbprint,
 }
@@ -280,6 +282,7 @@ impl TokenKeys {
             user_id,
             device_id: claims.device_id,
             expires_at_s,
+            issued_at_s: claims.iat.map_or(Ok(0), NumericDate::seconds)?,
             key: key.thumbprint,
         })
     }

@@ -536,6 +536,12 @@ pub fn user(id: &UserId, record: &UserRecord, now: TimestampMs) -> v1::User {
             .iter()
             .map(|tag| tag.as_str().to_owned())
             .collect(),
+        locked_fields: record
+            .locked_fields
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
+        tokens_revoked_before_ms: record.tokens_revoked_before.unwrap_or_default().0,
     }
 }
 

@@ -316,6 +316,9 @@ impl From<CommandError> for Failure {
                 None => of(Reason::Banned),
             },
             CommandError::UserDeleted => of(Reason::UserDeleted),
+            CommandError::ProfileFieldLocked { field } => {
+                of(Reason::ProfileFieldLocked).with("field", field)
+            }
             CommandError::JoinRequestRejected { until } => {
                 of(Reason::JoinRequestRejected).with("until_ms", until)
             }

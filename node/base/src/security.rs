@@ -87,6 +87,16 @@ impl Security {
         self.tls().map(|tls| tls.expires_at_s())
     }
 
+    /// The name of each API key that expires within `time` or has expired, with the time that it has
+    /// left. The earliest comes first.
+    pub fn expiring_api_keys(&self, time: Duration) -> Vec<(String, Duration)> {
+        let all = self.state.iter();
+        all.flat_map(|state| state.credentials.api_key_expiries())
+            .map(|(name, at_s)| (name, Duration::from_secs(at_s.saturating_sub(now_s()))))
+            .filter(|(_, left)| *left < time)
+            .collect()
+    }
+
     /// Why the changed files cannot be used, if they cannot.
     pub fn reload_error(&self) -> Option<String> {
         self.reloads.error()

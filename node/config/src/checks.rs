@@ -364,6 +364,7 @@ impl Config {
         crate::push::validate(self.push.as_ref(), self.webhooks.as_ref())?;
         self.clients.rate_limits()?;
         self.clients.consent_rules()?;
+        self.clients.locked_fields()?;
         self.web.validate(self.listen.web.is_some())?;
         if let Some(media) = &self.media {
             media.validate(mode)?;

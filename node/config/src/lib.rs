@@ -26,6 +26,7 @@ mod fit;
 mod limits;
 mod log_archive;
 mod media;
+mod profiles;
 pub mod push;
 mod raft;
 pub mod rate_limits;
@@ -372,6 +373,9 @@ pub struct ClientConfig {
     pub reserved_kinds: Vec<consent::KindConfig>,
     /// Beginnings of the group ids that only application backends choose. Default: none.
     pub reserved_prefixes: Vec<String>,
+    /// Fields of their profile that no user can change: `name`, `avatar_url`, `status`, `attributes`
+    /// for all attributes, or `attributes.NAME` for one. The same on all nodes. Default: none.
+    pub locked_profile_fields: Vec<String>,
     /// Messages of a user per second on this node, with bursts of ten times as many. Further ones
     /// fail with RESOURCE_EXHAUSTED. 0: no limit. Application backends have no limit. Default: 20,
     /// in development mode no limit.
@@ -449,6 +453,7 @@ impl Default for ClientConfig {
             new_contacts_per_day: None,
             reserved_kinds: Vec::new(),
             reserved_prefixes: Vec::new(),
+            locked_profile_fields: Vec::new(),
             sends_per_s: None,
             calls_per_s: None,
             work_ms_per_s: None,

@@ -362,6 +362,13 @@ pub enum SideEffect {
         /// The user's new record.
         record: Box<UserRecord>,
     },
+    /// Tokens of a user were revoked: the streams with these tokens must end.
+    TokensRevoked {
+        /// The user.
+        user: UserId,
+        /// The user's new record.
+        record: Box<UserRecord>,
+    },
     /// New dead letters evicted older ones.
     DeadLettersEvicted {
         /// The evicted events.

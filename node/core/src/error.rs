@@ -5,7 +5,7 @@ use thiserror::Error;
 
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::offloading::SegmentId;
-use crate::users::{Account, BanReason};
+use crate::users::{Account, BanReason, ProfileField};
 
 /// Why a command was rejected. Clients get the text, and a reason for programs.
 #[derive(Clone, Debug, PartialEq, Eq, Error, Decode, Encode)]
@@ -136,6 +136,15 @@ pub enum CommandError {
     #[error("the caller's account was deleted; the application backend can reactivate it")]
     #[codec(tag = 24)]
     UserDeleted,
+    /// The change of a profile includes a locked field.
+    #[error(
+        "the field {field} of the profile is locked; only the application backend can change it"
+    )]
+    #[codec(tag = 79)]
+    ProfileFieldLocked {
+        /// The lock that applies.
+        field: ProfileField,
+    },
     /// A request was rejected, or the caller was removed, was muted, or has just joined and left.
     #[error("the group does not let the caller join for now; try again later")]
     #[codec(tag = 26)]

@@ -3,10 +3,12 @@
 //! These are pure values with their binary forms. [`crate::apply`] stores a
 //! [`crate::records::UserRecord`] for each user with any such data.
 
+use std::fmt;
+
 use carillon_codec::{Decode, Encode};
 
 use crate::ids::{TimestampMs, UserTag};
-use crate::settings::{Attributes, AvatarUrl};
+use crate::settings::{ATTRIBUTE_NAME_BYTES_MAX, Attributes, AvatarUrl};
 use crate::text::Text;
 
 /// The maximum length of a user's name, in bytes.
@@ -18,6 +20,8 @@ pub const BAN_REASON_BYTES_MAX: usize = 256;
 
 /// The maximum number of tags per user.
 pub const USER_TAGS_MAX: usize = 20;
+/// The maximum number of locked fields of a user, and of the configuration.
+pub const LOCKED_FIELDS_MAX: usize = 100;
 
 /// The display name of a user.
 pub type UserName = Text<USER_NAME_BYTES_MAX>;
@@ -43,6 +47,59 @@ impl Status {
     }
 }
 
+/// A part of a profile that the application backend can lock.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Decode, Encode)]
+pub enum ProfileField {
+    /// The name.
+    #[codec(tag = 1)]
+    Name,
+    /// The URL of the avatar.
+    #[codec(tag = 2)]
+    AvatarUrl,
+    /// The status with its end.
+    #[codec(tag = 3)]
+    Status,
+    /// All attributes.
+    #[codec(tag = 4)]
+    Attributes,
+    /// The attribute with this name.
+    #[codec(tag = 5)]
+    Attribute(Text<ATTRIBUTE_NAME_BYTES_MAX>),
+}
+
+impl ProfileField {
+    /// The texts that [`Self::parse`] accepts, for errors.
+    pub const FORMS: &'static str = "name, avatar_url, status, attributes or attributes.NAME";
+
+    /// Parses the form that `Display` writes; none for any other text.
+    pub fn parse(text: &str) -> Option<Self> {
+        Some(match text {
+            "name" => Self::Name,
+            "avatar_url" => Self::AvatarUrl,
+            "status" => Self::Status,
+            "attributes" => Self::Attributes,
+            _ => {
+                let name = text
+                    .strip_prefix("attributes.")
+                    .filter(|name| !name.is_empty())?;
+                Self::Attribute(Text::parse(name.to_owned()).ok()?)
+            }
+        })
+    }
+}
+
+impl fmt::Display for ProfileField {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Name => f.write_str("name"),
+            Self::AvatarUrl => f.write_str("avatar_url"),
+            Self::Status => f.write_str("status"),
+            Self::Attributes => f.write_str("attributes"),
+            Self::Attribute(name) => write!(f, "attributes.{}", name.as_str()),
+        }
+    }
+}
+
 /// New profile values. Fields that are none stay unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
 pub struct ProfileChange {
@@ -57,6 +114,11 @@ pub struct ProfileChange {
 
     /// The tags that the application backend gives to the user.
     pub tags: Option<Vec<UserTag>>,
+    /// The fields that the application backend locks for this user.
+    pub locked_fields: Option<Vec<ProfileField>>,
+    /// If the user makes the change: the fields that the configuration locks for all users. Then
+    /// these and the user's own locked fields must stay as they are. None: no lock applies.
+    pub locked_for_all: Option<Vec<ProfileField>>,
 }
 
 /// The state of a user's account.
@@ -106,4 +168,10 @@ pub enum AccountChange {
     /// [`crate::command::EraseMessage`] erases the user's messages.
     #[codec(tag = 5)]
     Erase,
+    /// Revokes tokens, closes their streams, and deletes the user's push targets.
+    #[codec(tag = 6)]
+    RevokeTokens {
+        /// The tokens that were issued before this time are revoked.
+        issued_before: TimestampMs,
+    },
 }

@@ -39,6 +39,8 @@ pub enum EntryKind {
     DeviceEnded = 4,
     /// Not an inbox entry: an encoded `v1.User` whose streams must all end.
     UserDisconnected = 7,
+    /// Not an inbox entry: an encoded `v1.User` whose streams with revoked tokens must end.
+    TokensRevoked = 10,
 }
 
 /// The first byte of a push with an entry of a timeline.
@@ -60,6 +62,7 @@ impl EntryKind {
             EntryKind::Contact,
             EntryKind::DeviceEnded,
             EntryKind::UserDisconnected,
+            EntryKind::TokensRevoked,
         ];
         all.into_iter().find(|kind| *kind as u8 == number)
     }
@@ -431,6 +434,7 @@ mod tests {
             EntryKind::Contact,
             EntryKind::DeviceEnded,
             EntryKind::UserDisconnected,
+            EntryKind::TokensRevoked,
         ] {
             let body = encoded(Push::Inbox {
                 kind: sent,

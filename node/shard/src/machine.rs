@@ -222,6 +222,7 @@ impl Machine for ShardMachine {
                         | SideEffect::PresenceChanged { .. }
                         | SideEffect::DevicesDisconnected { .. }
                         | SideEffect::UserDisconnected { .. }
+                        | SideEffect::TokensRevoked { .. }
                         | SideEffect::DeadLettersEvicted { .. }
                         | SideEffect::Hidden { .. }),
                     ) if entry.proposed_here => effect.side_effect = Some(event),

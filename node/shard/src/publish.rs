@@ -6,7 +6,7 @@ use bytes::Bytes;
 use carillon_core::annotations::Revision;
 use carillon_core::apply::{Delivery, SideEffect};
 use carillon_core::ids::{ConversationId, NodeId, Seq, UserId};
-use carillon_core::records::MessageRecord;
+use carillon_core::records::{MessageRecord, UserRecord};
 use carillon_core::settings::GroupSize;
 use carillon_core::system_message::{self, AffectedUsers};
 use carillon_proto::{internal, v1};
@@ -119,15 +119,10 @@ impl Replica {
             }
             (SideEffect::UserDisconnected { user, record }, _) => {
                 self.notify_presence(user.as_bytes());
-                let target = Target {
-                    user: user.as_bytes(),
-                    inbox_seq: 0,
-                    unread: 0,
-                    mentions: 0,
-                };
-                let subject = convert::user(user, record, now()).encode_to_vec();
-                let targets = [target].into_iter();
-                self.push_entry(EntryKind::UserDisconnected, &subject.into(), targets);
+                self.push_account(EntryKind::UserDisconnected, user, record);
+            }
+            (SideEffect::TokensRevoked { user, record }, _) => {
+                self.push_account(EntryKind::TokensRevoked, user, record);
             }
             (
                 SideEffect::Hidden {
@@ -195,6 +190,18 @@ impl Replica {
             let own = entry.encode_for(&delivery.user);
             self.push_entry(kind, &own, [target_of(delivery)].into_iter());
         }
+    }
+
+    /// Sends the changed account of a user to the nodes with streams of the user.
+    fn push_account(&self, kind: EntryKind, user: &UserId, record: &UserRecord) {
+        let target = Target {
+            user: user.as_bytes(),
+            inbox_seq: 0,
+            unread: 0,
+            mentions: 0,
+        };
+        let subject = convert::user(user, record, now()).encode_to_vec();
+        self.push_entry(kind, &subject.into(), [target].into_iter());
     }
 
     /// Pushes an entry to the nodes with sessions of its recipients.

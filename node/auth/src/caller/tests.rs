@@ -8,6 +8,7 @@ fn token(user: &str, device: Option<&str>) -> Caller {
         user_id: user.to_owned(),
         device_id: device.map(str::to_owned),
         expires_at_s: 100,
+        issued_at_s: 0,
         key: crate::tokens::KeyThumbprint::of(b"key"),
     })
 }
@@ -17,6 +18,7 @@ fn server(scopes: &[Scope]) -> Caller {
         name: "billing".to_owned(),
         scopes: scopes.to_vec(),
         thumbprint: crate::tokens::KeyThumbprint::of(b"secret"),
+        restrictions: Arc::default(),
     })
 }
 

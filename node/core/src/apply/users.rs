@@ -1,6 +1,6 @@
 //! Changes of profiles, settings and accounts.
 
-use super::{Apply, ApplyContext, devices, notifications, push_deletion};
+use super::{Apply, ApplyContext, SideEffect, devices, notifications, push_deletion};
 use crate::command::{ChangeAccount, ChangeProfile, ChangeUserSettings};
 use crate::error::CommandError;
 use crate::ids::{TimestampMs, UserId};
@@ -20,7 +20,17 @@ impl Apply for ChangeProfile {
     ) -> Result<Box<UserRecord>, CommandError> {
         let before = read::user(view, &self.user);
         let mut record = before.clone();
-        record.change(*self.change);
+        let mut change = *self.change;
+        let locked_for_all = change.locked_for_all.take();
+        record.change(change);
+        if let Some(locked_for_all) = &locked_for_all {
+            // Only a change counts, so that a form can send all of its fields.
+            let mut locked = locked_for_all.iter().chain(&before.locked_fields);
+            if let Some(field) = locked.find(|field| before.differs_in(&record, field)) {
+                let field = field.clone();
+                return Err(CommandError::ProfileFieldLocked { field });
+            }
+        }
         let actual = attributes_bytes(&record.attributes);
         if actual > ATTRIBUTES_BYTES_MAX {
             return Err(CommandError::AttributesLimit {
@@ -65,6 +75,9 @@ impl Apply for ChangeAccount {
         let mut signs_out = false;
         let account = match (change, &before.account) {
             (AccountChange::Erase, _) => return Ok(Box::new(erase(view, cx, user))),
+            (AccountChange::RevokeTokens { issued_before }, _) => {
+                return Ok(Box::new(revoke_tokens(view, cx, user, issued_before)));
+            }
             (AccountChange::Reactivate, _) => Account::Active,
             // A ban must not replace a deletion: the account would come back when the ban ends.
             (
@@ -93,6 +106,27 @@ impl Apply for ChangeAccount {
         }
         Ok(Box::new(record))
     }
+}
+
+fn revoke_tokens(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    user: UserId,
+    issued_before: TimestampMs,
+) -> UserRecord {
+    let before = read::user(view, &user);
+    let record = UserRecord {
+        tokens_revoked_before: before.tokens_revoked_before.max(Some(issued_before)),
+        ..before.clone()
+    };
+    // A target does not say which token has set it.
+    push_deletion::delete_targets(view, cx, &user);
+    let record = save(view, cx, &user, &before, record);
+    cx.side_effect = cx.with_deliveries.then(|| SideEffect::TokensRevoked {
+        user,
+        record: Box::new(record.clone()),
+    });
+    record
 }
 
 /// Applies the erasure rule of each kind of key to a user's own records, and disconnects the user.
@@ -147,6 +181,8 @@ fn clear_profile(view: &mut impl View, cx: &mut ApplyContext<'_>, user: &UserId)
         account,
         changed_at: before.changed_at,
         changed_without_status_at: before.changed_without_status_at,
+        // Otherwise a reactivation would make stolen tokens valid again.
+        tokens_revoked_before: before.tokens_revoked_before,
         ..UserRecord::default()
     };
     save(view, cx, user, &before, record);

@@ -64,7 +64,7 @@ pub struct ChangeProfile {
     pub change: Box<ProfileChange>,
 }
 
-/// Bans, deletes, reactivates or erases a user, or closes their streams.
+/// Bans, deletes, reactivates or erases a user, closes their streams, or revokes their tokens.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct ChangeAccount {
     /// The user.

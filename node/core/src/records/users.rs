@@ -4,7 +4,7 @@ use carillon_codec::{Decode, Encode};
 
 use crate::ids::{TimestampMs, UserTag};
 use crate::settings::{Attributes, AvatarUrl, merge_attributes};
-use crate::users::{Account, ProfileChange, Status, UserName};
+use crate::users::{Account, ProfileChange, ProfileField, Status, UserName};
 
 /// A user's profile and account. Users without any such data have no record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
@@ -27,6 +27,11 @@ pub struct UserRecord {
     pub changed_at: TimestampMs,
     /// `changed_at` of the last change that was not only one of the status.
     pub changed_without_status_at: TimestampMs,
+    /// The fields that the user cannot change; at most [`crate::users::LOCKED_FIELDS_MAX`].
+    #[codec(default)]
+    pub locked_fields: Vec<ProfileField>,
+    /// The user's tokens that were issued before this time are revoked. It never decreases.
+    pub tokens_revoked_before: Option<TimestampMs>,
 }
 
 impl UserRecord {
@@ -40,6 +45,19 @@ impl UserRecord {
         }
     }
 
+    /// Whether a field has another value in `other`.
+    pub(crate) fn differs_in(&self, other: &UserRecord, field: &ProfileField) -> bool {
+        match field {
+            ProfileField::Name => self.name != other.name,
+            ProfileField::AvatarUrl => self.avatar_url != other.avatar_url,
+            ProfileField::Status => self.status != other.status,
+            ProfileField::Attributes => self.attributes != other.attributes,
+            ProfileField::Attribute(name) => {
+                self.attributes.get(name) != other.attributes.get(name)
+            }
+        }
+    }
+
     pub(crate) fn change(&mut self, change: ProfileChange) {
         let ProfileChange {
             name,
@@ -47,6 +65,8 @@ impl UserRecord {
             status,
             attributes,
             tags,
+            locked_fields,
+            locked_for_all: _,
         } = change;
         self.name = name.unwrap_or_else(|| self.name.clone());
         self.avatar_url = avatar_url.unwrap_or_else(|| self.avatar_url.clone());
@@ -54,5 +74,8 @@ impl UserRecord {
         merge_attributes(&mut self.attributes, &attributes);
 
         self.tags = tags.unwrap_or_else(|| std::mem::take(&mut self.tags));
+        if let Some(locked_fields) = locked_fields {
+            self.locked_fields = locked_fields;
+        }
     }
 }

@@ -16,7 +16,7 @@ use carillon_core::settings::{GroupChange, GroupSize, SettingsChange};
 use carillon_core::support::SupportChange;
 use carillon_core::timers::{ScheduleChange, Timer};
 use carillon_core::user_settings::UserSettingsChange;
-use carillon_core::users::{AccountChange, ProfileChange};
+use carillon_core::users::{AccountChange, ProfileChange, ProfileField};
 use carillon_core::webhooks::{DeadLetterChange, EventId, TimelineId, WebhookPosition};
 use carillon_core::{
     CommandError, DeviceId, InboxSeq, MessageId, NodeId, SLOTS, Seq, ShardId, Slot, SlotRange,
@@ -295,6 +295,8 @@ fn any_user_command() -> impl Strategy<Value = Command> {
         status,
         attributes,
         tags: Some(vec![UserTag::copied("vip").expect("a valid tag")]),
+        locked_fields: ProfileField::parse("attributes.role").map(|field| vec![field]),
+        locked_for_all: Some(vec![ProfileField::Name]),
     });
     let account = prop_oneof![
         Just(AccountChange::Reactivate),
@@ -305,6 +307,9 @@ fn any_user_command() -> impl Strategy<Value = Command> {
         Just(AccountChange::Delete),
         Just(AccountChange::SignOut),
         Just(AccountChange::Erase),
+        any::<i64>().prop_map(|at| AccountChange::RevokeTokens {
+            issued_before: TimestampMs(at)
+        }),
     ];
     let choices = (
         prop::option::of(any_notifications()),

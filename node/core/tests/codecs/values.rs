@@ -18,7 +18,7 @@ use carillon_core::timers::{Expiry, ScheduledMessage};
 use carillon_core::user_settings::{
     NotificationLevel, NotificationSetting, QuietHours, UserSettings,
 };
-use carillon_core::users::{Account, Status};
+use carillon_core::users::{Account, ProfileField, Status};
 use carillon_core::{
     ClientMessageId, CommandError, ConversationId, ConversationName, DeviceId, InboxSeq, MessageId,
     RequestId, Seq, TimestampMs, UserId, UserTag,
@@ -297,6 +297,8 @@ pub fn any_user_record() -> impl Strategy<Value = UserRecord> {
             account,
             changed_at: TimestampMs(at),
             changed_without_status_at: TimestampMs(at / 2),
+            locked_fields: vec![ProfileField::Status],
+            tokens_revoked_before: Some(TimestampMs(at / 3)),
             tags: vec![UserTag::copied("vip").expect("a valid tag")],
         },
     )

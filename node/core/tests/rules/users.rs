@@ -10,7 +10,7 @@ use carillon_core::records::{Draft, UserRecord};
 use carillon_core::text::Text;
 use carillon_core::timers::{ScheduleChange, ScheduledMessage};
 use carillon_core::user_settings::{UserSettings, UserSettingsChange};
-use carillon_core::users::{Account, AccountChange, ProfileChange};
+use carillon_core::users::{Account, AccountChange, ProfileChange, ProfileField, Status};
 use carillon_core::{read, *};
 
 use crate::chat::{Chat, conversation, user};
@@ -67,7 +67,7 @@ impl Chat {
 
 fn disconnected(event: Option<SideEffect>) -> bool {
     match event {
-        Some(SideEffect::PresenceChanged { .. }) | None => false,
+        Some(SideEffect::PresenceChanged { .. } | SideEffect::TokensRevoked { .. }) | None => false,
         Some(SideEffect::UserDisconnected { .. }) => true,
         Some(SideEffect::DevicesDisconnected { devices, .. }) => {
             assert_eq!(devices.len(), 1);
@@ -127,6 +127,86 @@ fn profile_attributes_share_one_size_limit() {
         "{rejected:?}"
     );
     assert_eq!(read::user(&chat.view, &user("al")), first);
+}
+
+#[test]
+fn user_cannot_change_locked_fields() {
+    let role = |value: &str| ProfileChange {
+        attributes: [(text("role"), text(value))].into(),
+        ..ProfileChange::default()
+    };
+    let named = ProfileChange {
+        name: Some(text("Staff")),
+        ..ProfileChange::default()
+    };
+    let pictured = ProfileChange {
+        avatar_url: Some(text("a.png")),
+        ..ProfileChange::default()
+    };
+    let away = ProfileChange {
+        status: Some(Status {
+            text: text("away"),
+            until: None,
+        }),
+        ..ProfileChange::default()
+    };
+    let changes = [named, pictured, away, role("staff"), role("")];
+    for (lock, rejected) in [
+        ("name", &[0][..]),
+        ("avatar_url", &[1][..]),
+        ("status", &[2][..]),
+        ("attributes", &[3, 4][..]),
+        ("attributes.role", &[3, 4][..]),
+        ("attributes.team", &[][..]),
+    ] {
+        let field = ProfileField::parse(lock).expect("a field");
+        assert_eq!(field.to_string(), lock);
+        for (own, for_all) in [(vec![field.clone()], vec![]), (vec![], vec![field.clone()])] {
+            for (index, change) in changes.iter().enumerate() {
+                let mut chat = Chat::new();
+                let before = chat.profile(ProfileChange {
+                    locked_fields: Some(own.clone()),
+                    ..role("guest")
+                });
+                let by_user = |change: ProfileChange| ProfileChange {
+                    locked_for_all: Some(for_all.clone()),
+                    ..change
+                };
+                assert_eq!(chat.profile(by_user(role("guest"))), before, "no change");
+                let command = ChangeProfile {
+                    user: user("al"),
+                    change: Box::new(by_user(change.clone())),
+                };
+                let reply = chat.apply(command).reply;
+                if rejected.contains(&index) {
+                    let field = field.clone();
+                    let error = CommandError::ProfileFieldLocked { field };
+                    assert_eq!(reply, Reply::Rejected(error), "{lock}, {change:?}");
+                    assert_eq!(read::user(&chat.view, &user("al")), before);
+                    assert_ne!(chat.profile(change.clone()), before, "the backend may");
+                } else {
+                    assert!(
+                        matches!(reply, Reply::User(_)),
+                        "{lock}, {change:?}: {reply:?}"
+                    );
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn revocation_of_tokens_is_never_undone() {
+    let mut chat = Chat::new();
+    let revoke = |at| AccountChange::RevokeTokens {
+        issued_before: TimestampMs(at),
+    };
+    assert_eq!(chat.account(revoke(500)), (Account::Active, false));
+    for change in [revoke(400), AccountChange::Erase, AccountChange::Reactivate] {
+        chat.account(change.clone());
+        let revoked_before = read::user(&chat.view, &user("al")).tokens_revoked_before;
+        assert_eq!(revoked_before, Some(TimestampMs(500)), "{change:?}");
+    }
 }
 
 #[test]
@@ -276,7 +356,7 @@ fn record_without_status_does_not_show_when_the_status_changes() {
     let named = chat.profile(name("Alice"));
     for status in ["away", ""] {
         let changed = chat.profile(ProfileChange {
-            status: Some(carillon_core::users::Status {
+            status: Some(Status {
                 text: text(status),
                 until: None,
             }),

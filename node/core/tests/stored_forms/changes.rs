@@ -16,7 +16,7 @@ use carillon_core::settings::{
 use carillon_core::support::{Rating, SupportChange, SupportState};
 use carillon_core::timers::{Expiry, ScheduleChange, ScheduledMessage, Timer};
 use carillon_core::user_settings::{NotificationLevel, NotificationSetting};
-use carillon_core::users::{Account, AccountChange};
+use carillon_core::users::{Account, AccountChange, ProfileField};
 use carillon_core::webhooks::{DeadLetterChange, TimelineId};
 
 use crate::fixture::Forms;
@@ -156,6 +156,16 @@ fn add_changes(forms: &mut Forms) {
         AccountChange::Delete,
         AccountChange::SignOut,
         AccountChange::Erase,
+        AccountChange::RevokeTokens {
+            issued_before: TimestampMs(400),
+        },
+    ]);
+    forms.add_variants(&[
+        ProfileField::Name,
+        ProfileField::AvatarUrl,
+        ProfileField::Status,
+        ProfileField::Attributes,
+        ProfileField::Attribute(text("role")),
     ]);
     forms.add_variants(&[
         ScheduleChange::Set(Box::new(scheduled())),

@@ -19,7 +19,7 @@ use carillon_core::settings::{GroupChange, GroupSize};
 use carillon_core::support::SupportChange;
 use carillon_core::timers::{Expiry, ScheduleChange, Timer};
 use carillon_core::user_settings::{QuietHours, UserSettingsChange};
-use carillon_core::users::{AccountChange, ProfileChange, Status};
+use carillon_core::users::{AccountChange, ProfileChange, ProfileField, Status};
 use carillon_core::webhooks::{DeadLetterChange, EventId, TimelineId, WebhookPosition};
 
 use crate::changes::NOTIFICATIONS;
@@ -241,6 +241,8 @@ fn user_commands() -> Vec<Command> {
                 }),
                 attributes: [(text("size"), text("XL"))].into(),
                 tags: Some(vec![id("vip")]),
+                locked_fields: Some(vec![ProfileField::Name]),
+                locked_for_all: Some(vec![ProfileField::Status]),
             }),
         }),
         Command::from(ChangeAccount {

@@ -11,7 +11,7 @@ use carillon_core::records::*;
 use carillon_core::settings::{Profile, Role};
 use carillon_core::support::SupportState;
 use carillon_core::user_settings::{QuietHours, UserSettings};
-use carillon_core::users::{Account, Status};
+use carillon_core::users::{Account, ProfileField, Status};
 
 use crate::changes::{NOTIFICATIONS, RULES, rating, scheduled};
 use crate::fixture::{Forms, Value};
@@ -330,6 +330,8 @@ fn add_user_records(forms: &mut Forms) {
         account: Account::Active,
         changed_at: TimestampMs(401),
         changed_without_status_at: TimestampMs(399),
+        locked_fields: vec![ProfileField::Status],
+        tokens_revoked_before: Some(TimestampMs(398)),
     });
     let settings = UserSettings {
         hides_receipts: false,

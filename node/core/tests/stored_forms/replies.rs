@@ -136,6 +136,9 @@ fn errors() -> Vec<CommandError> {
         CommandError::ChangeWindowExpired,
         CommandError::ReactionsLimit { max },
         CommandError::OwnReactionsLimit { max },
+        CommandError::ProfileFieldLocked {
+            field: carillon_core::users::ProfileField::Name,
+        },
         CommandError::BansLimit { max },
         CommandError::PinsLimit { max },
         CommandError::BlockedByRecipient,

@@ -1,4 +1,4 @@
-//! The streams and calls of users on this node, so that a ban can end them.
+//! The streams and calls of users on this node, so that a ban or a revocation can end them.
 //!
 //! Owner of the state: the mutex around the activities, held for one lookup.
 
@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use carillon_auth::caller::Caller;
 use carillon_core::UserId;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
@@ -28,6 +29,8 @@ struct State {
 /// The part of an [`Activity`] that ends it.
 struct Running {
     number: u64,
+    /// See [`Caller::token_issued_at_ms`].
+    token_issued_at_ms: Option<i64>,
     /// Tells the activity why it must end. `None` once that is done.
     end: Option<oneshot::Sender<Failure>>,
     /// The channels that close when the activity has ended.
@@ -43,14 +46,15 @@ pub(crate) struct Activity {
 }
 
 impl ActiveUsers {
-    /// Begins an activity.
-    pub fn begin(self: &Arc<Self>, user: &UserId) -> Activity {
+    /// Begins an activity of a caller who acts as `user`.
+    pub fn begin(self: &Arc<Self>, caller: &Caller, user: &UserId) -> Activity {
         let (sender, end) = oneshot::channel();
         let mut state = self.state.lock();
         state.last += 1;
         let number = state.last;
         state.users.entry(user.clone()).or_default().push(Running {
             number,
+            token_issued_at_ms: caller.token_issued_at_ms(),
             end: Some(sender),
             waiters: Vec::new(),
         });
@@ -64,9 +68,20 @@ impl ActiveUsers {
 
     /// Tells all activities of a user to end. The returned channel closes when they have ended.
     pub fn end(&self, user: &UserId, why: &Failure) -> mpsc::Receiver<Infallible> {
+        self.end_if(user, why, |_| true)
+    }
+
+    /// The same for the activities of which `must_end` holds. It gets the time of their token.
+    pub fn end_if(
+        &self,
+        user: &UserId,
+        why: &Failure,
+        must_end: impl Fn(Option<i64>) -> bool,
+    ) -> mpsc::Receiver<Infallible> {
         let (waiter, ended) = mpsc::channel(1);
         let mut state = self.state.lock();
-        for running in state.users.get_mut(user).into_iter().flatten() {
+        let all = state.users.get_mut(user).into_iter().flatten();
+        for running in all.filter(|running| must_end(running.token_issued_at_ms)) {
             if let Some(end) = running.end.take() {
                 // The activity may have just ended.
                 let _ = end.send(why.clone());
@@ -123,16 +138,16 @@ mod tests {
     async fn end_reaches_all_activities_of_one_user() {
         let active_users = Arc::<ActiveUsers>::default();
         let [al, bo] = ["al", "bo"].map(|id| UserId::copied(id).expect("an id"));
-        let mut call = active_users.begin(&al);
-        let mut stream = active_users.begin(&al);
-        let mut others = active_users.begin(&bo);
+        let mut call = active_users.begin(&Caller::Anyone, &al);
+        let mut stream = active_users.begin(&Caller::Anyone, &al);
+        let mut others = active_users.begin(&Caller::Anyone, &bo);
         let mut ended = active_users.end(&al, &banned());
         assert_eq!(call.run(pending::<Result<(), _>>()).await, Err(banned()));
         assert_eq!(stream.run(ready(Ok(()))).await, Err(banned()));
         assert_eq!(others.run(ready(Ok(()))).await, Ok(()));
         let mut ended_again = active_users.end(&al, &banned());
         // A later activity is not ended, and nothing waits for it.
-        let mut later = active_users.begin(&al);
+        let mut later = active_users.begin(&Caller::Anyone, &al);
         assert!(ended.recv().now_or_never().is_none(), "the call still runs");
         assert!(ended_again.recv().now_or_never().is_none());
         drop((call, stream));

@@ -7,6 +7,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use carillon_auth::caller::Caller;
 use carillon_base::error::{Failure, Reason};
 use carillon_core::text::Text;
 use carillon_core::{CommandError, TimestampMs, UserId, UserTag};
@@ -22,8 +23,37 @@ pub const ACCOUNT_CACHE_TTL: Duration = Duration::from_secs(10);
 /// Maximum number of cached accounts.
 const CACHED_ACCOUNTS_MAX: usize = 65_536;
 
-/// The error for a banned or deleted user; `None` if there is no restriction.
-type AccountRestriction = Option<Failure>;
+/// Why the calls of a user may be rejected.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct AccountRestriction {
+    /// The error for a banned or deleted user.
+    failure: Option<Failure>,
+    /// Tokens that were issued before this time are revoked; 0: none is.
+    tokens_revoked_before_ms: i64,
+}
+
+impl AccountRestriction {
+    /// Rejects a revoked token, and a banned or deleted user.
+    pub fn check(self, caller: &Caller) -> Result<(), Failure> {
+        if self.revokes(caller.token_issued_at_ms()) {
+            return Err(self.revoked());
+        }
+        self.failure.map_or(Ok(()), Err)
+    }
+
+    fn revokes(&self, token_issued_at_ms: Option<i64>) -> bool {
+        token_issued_at_ms.is_some_and(|at_ms| at_ms < self.tokens_revoked_before_ms)
+    }
+
+    /// The reason is that of an expired token, so that clients ask for a new one.
+    fn revoked(&self) -> Failure {
+        let message = format!(
+            "the token is revoked; get a new one, whose claim iat is at least {}",
+            self.tokens_revoked_before_ms.unsigned_abs().div_ceil(1_000)
+        );
+        Failure::new(Reason::TokenExpired, message)
+    }
+}
 
 /// A cache of account restrictions and tags, and the streams and calls that a ban ends.
 #[derive(Default)]
@@ -63,11 +93,18 @@ impl AccountCache {
         self.cached.lock().remove(user);
     }
 
-    /// Applies a changed account. If the user is banned or deleted, tells the user's streams and
-    /// calls to end, and returns the channel that closes when they have ended.
+    /// Applies a changed account. If it has a restriction, tells the streams and calls that it
+    /// rejects to end, and returns the channel that closes when they have ended.
     pub fn update(&self, user: &UserId, account: &v1::User) -> Option<mpsc::Receiver<Infallible>> {
-        let restriction = self.store(user, Some(account), Instant::now())?;
-        Some(self.active_users.end(user, &restriction))
+        let restriction = self.store(user, Some(account), Instant::now());
+        if let Some(failure) = &restriction.failure {
+            return Some(self.active_users.end(user, failure));
+        }
+        (restriction.tokens_revoked_before_ms > 0).then(|| {
+            let is_revoked = |issued_at_ms| restriction.revokes(issued_at_ms);
+            self.active_users
+                .end_if(user, &restriction.revoked(), is_revoked)
+        })
     }
 
     /// Tells the streams and calls of a user to end, who was banned, deleted or signed out.
@@ -99,7 +136,7 @@ impl AccountCache {
         let known = cached.entry(user.clone()).or_insert(CachedAccount {
             at: now,
             changed_at_ms: 0,
-            restriction: None,
+            restriction: AccountRestriction::default(),
             tags: None,
         });
         known.at = now;
@@ -108,7 +145,10 @@ impl AccountCache {
             let changed_at_ms = profile.map_or(0, |profile| profile.changed_at_ms);
             if changed_at_ms >= known.changed_at_ms {
                 known.changed_at_ms = changed_at_ms;
-                known.restriction = restriction_of(account);
+                known.restriction = AccountRestriction {
+                    failure: failure_of(account),
+                    tokens_revoked_before_ms: account.tokens_revoked_before_ms,
+                };
                 known.tags = Some(tags_of(account));
             }
         }
@@ -121,7 +161,7 @@ pub(super) fn tags_of(user: &v1::User) -> Vec<UserTag> {
     tags.filter_map(|tag| UserTag::copied(tag).ok()).collect()
 }
 
-fn restriction_of(user: &v1::User) -> AccountRestriction {
+fn failure_of(user: &v1::User) -> Option<Failure> {
     let error = match user.restriction.as_ref()? {
         Restriction::Ban(ban) => CommandError::Banned {
             until: (ban.until_ms != 0).then_some(TimestampMs(ban.until_ms)),
@@ -142,9 +182,15 @@ mod tests {
         let start = Instant::now();
         let user = |number: usize| UserId::parse(format!("user{number}")).expect("an id");
         accounts.store(&user(0), None, start);
-        assert_eq!(accounts.get(&user(0), start), Some((None, true)));
+        assert_eq!(
+            accounts.get(&user(0), start),
+            Some((AccountRestriction::default(), true))
+        );
         let later = start + ACCOUNT_CACHE_TTL;
-        assert_eq!(accounts.get(&user(0), later), Some((None, false)));
+        assert_eq!(
+            accounts.get(&user(0), later),
+            Some((AccountRestriction::default(), false))
+        );
         for number in 1..=CACHED_ACCOUNTS_MAX {
             accounts.store(&user(number), None, later);
         }
@@ -159,7 +205,7 @@ mod tests {
                 ..Default::default()
             }),
             restriction,
-            tags: Vec::new(),
+            ..Default::default()
         }
     }
 
@@ -172,12 +218,18 @@ mod tests {
             reason: "spam".to_owned(),
         };
         let banned = account(2, Some(Restriction::Ban(ban)));
-        assert_eq!(accounts.store(&al, Some(&account(1, None)), now), None);
+        assert_eq!(
+            accounts.store(&al, Some(&account(1, None)), now).failure,
+            None
+        );
         assert!(accounts.update(&al, &banned).is_some());
         // A query that began before the ban is answered after it, and another one fails.
         for late in [Some(&account(1, None)), None] {
             let restriction = accounts.store(&al, late, now);
-            assert_eq!(restriction.map(|why| why.reason), Some(Reason::Banned));
+            assert_eq!(
+                restriction.failure.map(|why| why.reason),
+                Some(Reason::Banned)
+            );
         }
         assert!(accounts.update(&al, &account(3, None)).is_none());
         assert!(accounts.update(&al, &banned).is_none(), "a late ban");
@@ -188,11 +240,11 @@ mod tests {
         let accounts = AccountCache::default();
         let al = UserId::copied("al").expect("an id");
         let work = || std::future::ready(Ok(()));
-        let mut call = accounts.active_users.begin(&al);
+        let mut call = accounts.active_users.begin(&Caller::Anyone, &al);
         accounts.disconnect(&al, &account(1, None));
         let failure = call.run(work()).await.expect_err("the call must end");
         assert_eq!(failure.reason, Reason::CredentialInvalid);
-        let mut later = accounts.active_users.begin(&al);
+        let mut later = accounts.active_users.begin(&Caller::Anyone, &al);
         assert_eq!(later.run(work()).await, Ok(()));
     }
 }

@@ -24,9 +24,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Accounts {
-    /// Applies the changed account of a user on this node. If the user is banned or deleted,
-    /// rejects the user from now on, and returns when the user's streams and calls have ended and
-    /// none of their commands is in flight to a shard.
+    /// Applies the changed account of a user on this node. If it has a restriction, returns when
+    /// the streams and calls that it rejects have ended and none of the user's commands is in flight
+    /// to a shard.
     ///
     /// # Errors
     /// INVALID_ARGUMENT when the account has no valid user id.

@@ -1,6 +1,6 @@
-//! User accounts: profiles, and whether a user is banned or deleted.
+//! User accounts: profiles, revoked tokens, and whether a user is banned or deleted.
 //!
-//! The user's shard stores bans and deletions. This node learns of them at once
+//! The user's shard stores these restrictions. This node learns of them at once
 //! ([`changes`]), unless it is unreachable. So for each call it also queries the
 //! shard, and caches the answer for [`ACCOUNT_CACHE_TTL`]. If the shard does not answer, the last
 //! known state applies; unknown users are allowed.
@@ -49,7 +49,8 @@ pub struct Accounts {
 }
 
 impl Accounts {
-    /// Rejects a banned or deleted user. The application backend may still act for the user.
+    /// Rejects a revoked token, and a banned or deleted user. The application backend may still act
+    /// for the user.
     pub(crate) async fn check_account(
         &self,
         caller: &Caller,
@@ -61,7 +62,7 @@ impl Accounts {
         }
         let now = Instant::now();
         if let Some((restriction, true)) = self.cache.get(user, now) {
-            return restriction.map_or(Ok(()), Err);
+            return restriction.check(caller);
         }
         let answer = self.users(
             std::slice::from_ref(user),
@@ -75,7 +76,7 @@ impl Accounts {
             }
         };
         let restriction = self.cache.store(user, account.as_ref(), now);
-        restriction.map_or(Ok(()), Err)
+        restriction.check(caller)
     }
 
     /// Rejects a user whom this node knows to be banned or deleted. That suffices for a frame,
@@ -86,8 +87,8 @@ impl Accounts {
         user: &UserId,
     ) -> Result<(), Failure> {
         match self.cache.get(user, Instant::now()) {
-            Some((Some(restriction), true)) if !matches!(caller, Caller::Backend(_)) => {
-                Err(restriction)
+            Some((restriction, true)) if !matches!(caller, Caller::Backend(_)) => {
+                restriction.check(caller)
             }
             _ => Ok(()),
         }
@@ -184,8 +185,10 @@ pub(crate) fn profile_change(update: v1::ProfileUpdate) -> Result<ProfileChange,
         status: status.transpose()?,
         attributes: attributes(update.attributes)?,
 
-        // Users cannot set their own tags.
+        // Only the application backend sets these.
         tags: None,
+        locked_fields: None,
+        locked_for_all: None,
     })
 }
 

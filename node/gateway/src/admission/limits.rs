@@ -6,6 +6,7 @@ use std::time::Duration;
 use carillon_config::consent::ConsentRules;
 use carillon_config::rate_limits::RateLimits;
 use carillon_core::devices::ConcurrentDevices;
+use carillon_core::users::ProfileField;
 
 /// Limits that an operator may change.
 #[derive(Debug, Clone)]
@@ -32,6 +33,10 @@ pub struct Limits {
     pub message_change_window: Duration,
     /// What users may do to strangers, and what they may create.
     pub consent: ConsentRules,
+    /// The fields of their profile that no user can change.
+    pub locked_profile_fields: Vec<ProfileField>,
+    /// How far the clock that signs tokens may be ahead.
+    pub token_clock_skew: Duration,
     /// The rate limits of each user.
     pub rate_limits: RateLimits,
     /// Which of a user's devices may be connected at the same time.
@@ -52,6 +57,8 @@ impl Default for Limits {
             op_timeout: Duration::from_secs(10),
             message_change_window: Duration::from_secs(24 * 60 * 60),
             consent: ConsentRules::default(),
+            locked_profile_fields: Vec::new(),
+            token_clock_skew: Duration::ZERO,
             rate_limits: RateLimits::default(),
             concurrent_devices: ConcurrentDevices::default(),
         }

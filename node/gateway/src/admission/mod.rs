@@ -4,10 +4,12 @@
 //!   caller. [`socket`]: limits the bytes that a connection reads.
 //! - [`rate_limiter`]: the rate limits of users, devices and conversations.
 //! - [`work`] and [`pacer`]: limit the processor time of a user's calls and streams.
+//! - [`bound_keys`]: the calls that an API key with users or conversations may make.
 //! - [`limits`]: the values that an operator may change.
 //!
 //! Owner of the state: [`Admission`]. This module uses no other one of the gateway.
 
+pub(crate) mod bound_keys;
 pub(crate) mod budget;
 pub mod guard;
 pub mod limits;

@@ -8,6 +8,7 @@ mod dead_letters;
 mod import;
 mod moderation;
 mod push;
+mod revocation;
 mod search_names;
 
 use std::collections::BTreeSet;
@@ -20,7 +21,7 @@ use std::task::{Context, Poll};
 use carillon_auth::caller::{AuthorizationError, Caller};
 use carillon_core::command::{ChangeAccount, ChangeProfile, RoutedCommand};
 use carillon_core::records::UserRecord;
-use carillon_core::users::{AccountChange, ProfileChange};
+use carillon_core::users::{AccountChange, LOCKED_FIELDS_MAX, ProfileChange, ProfileField};
 use carillon_core::{TimestampMs, UserId, UserTag};
 use carillon_proto::methods::Method;
 use carillon_proto::v1;
@@ -34,13 +35,14 @@ use tonic::server::NamedService;
 use tower_service::Service;
 
 use crate::accounts::{check_count, parse_users, profile_change};
+use crate::admission::bound_keys;
 pub use crate::backend::moderation::ModerationService;
 use crate::service::{counted, timeout};
 use crate::unary::deadline;
 use crate::{Gateway, history};
 use carillon_base::clock::now;
 use carillon_base::convert::user;
-use carillon_base::error::Failure;
+use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::{
     BAN_SECONDS_MAX, QUERIES_CONCURRENT_MAX, REQUEST_BYTES_MAX, USER_TAGS_MAX, text,
 };
@@ -123,17 +125,18 @@ struct Call {
 }
 
 impl Users {
-    fn begin<R>(&self, request: tonic::Request<R>) -> Result<(Call, R), Failure> {
+    fn begin<R: 'static>(&self, request: tonic::Request<R>) -> Result<(Call, R), Failure> {
         let by = request.extensions().get::<Caller>().cloned();
         let call = Call {
             gateway: self.gateway.clone(),
             by: by.ok_or_else(|| Failure::internal("the call was not authenticated"))?,
             deadline: deadline(request.metadata(), self.gateway.limits.op_timeout).0,
         };
+        bound_keys::check_backend_call(&call.by, request.get_ref())?;
         Ok((call, request.into_inner()))
     }
 
-    async fn change<R>(
+    async fn change<R: 'static>(
         &self,
         request: tonic::Request<R>,
         change: impl FnOnce(R) -> Result<(String, AccountChange), Failure>,
@@ -161,6 +164,7 @@ impl Call {
             AccountChange::Ban { .. } => "banned",
             AccountChange::Delete => "deleted",
             AccountChange::SignOut => "signed out",
+            AccountChange::RevokeTokens { .. } => "tokens revoked",
             AccountChange::Erase => "erased",
         };
         let command = ChangeAccount {
@@ -188,6 +192,7 @@ impl Call {
             let user = UserId::parse(one.user_id)?;
             let change = ProfileChange {
                 tags: one.tags.map(tags).transpose()?,
+                locked_fields: one.locked_fields.map(locked_fields).transpose()?,
                 ..profile_change(one.update.unwrap_or_default())?
             };
             changes.push((user, Box::new(change)));
@@ -214,6 +219,22 @@ fn tags(tags: v1::UserTags) -> Result<Vec<UserTag>, Failure> {
         return Err(Failure::argument_limit("user_tags_max", max, actual));
     }
     Ok(tags.into_iter().collect())
+}
+
+/// Parses a user's locked fields and checks their number.
+fn locked_fields(locked: v1::LockedFields) -> Result<Vec<ProfileField>, Failure> {
+    if locked.fields.len() > LOCKED_FIELDS_MAX {
+        let (max, actual) = (LOCKED_FIELDS_MAX as u64, locked.fields.len() as u64);
+        return Err(Failure::argument_limit("locked_fields_max", max, actual));
+    }
+    let mut fields = BTreeSet::new();
+    for text in &locked.fields {
+        fields.insert(ProfileField::parse(text).ok_or_else(|| {
+            let message = format!("cannot lock {text:?}; use {}", ProfileField::FORMS);
+            Failure::new(Reason::InvalidRequest, message)
+        })?);
+    }
+    Ok(fields.into_iter().collect())
 }
 
 #[tonic::async_trait]
@@ -343,6 +364,15 @@ impl backend_server::Backend for Users {
         });
         let user = user.await?;
         Ok(v1::DeleteUserResponse { user }.into())
+    }
+
+    async fn revoke_tokens(
+        &self,
+        request: tonic::Request<v1::RevokeTokensRequest>,
+    ) -> Result<tonic::Response<v1::RevokeTokensResponse>, Status> {
+        let (call, request) = self.begin(request)?;
+        let user = Some(call.revoke_tokens(request).await?);
+        Ok(v1::RevokeTokensResponse { user }.into())
     }
 
     async fn sign_out_user(

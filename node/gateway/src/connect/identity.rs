@@ -52,6 +52,10 @@ impl Identity {
         caller
             .may_chat_as(user.as_str(), Some(device.as_str()), Access::Write)
             .map_err(|why| denied(&why))?;
+        // A stream carries the whole inbox of its user.
+        caller
+            .may_use_conversation(None)
+            .map_err(|why| denied(&why))?;
         let is_stale = history::is_other(&hello.history_generation, &generation);
         Ok(Self {
             share_key: device_key(user.as_bytes(), device.as_bytes()),

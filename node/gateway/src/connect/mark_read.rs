@@ -41,7 +41,7 @@ impl Reader {
             .accounts
             .cache
             .active_users
-            .begin(&identity.user);
+            .begin(self.session.caller(), &identity.user);
         match self.accept_mark(identity, request) {
             Ok(mark) => {
                 let accepted = AcceptedMark {

@@ -178,7 +178,7 @@ impl Reader {
     async fn run(mut self) {
         if let Some(identity) = self.hello().await {
             let active_users = &self.streams.accounts.cache.active_users;
-            let activity = active_users.begin(&identity.user);
+            let activity = active_users.begin(self.session.caller(), &identity.user);
             let listener = Listener::Session {
                 device: identity.device.clone(),
                 session: self.session.clone(),
@@ -222,10 +222,12 @@ impl Reader {
         if let Err(why) = activity.run(served).await {
             // The user may be erased next, and a later cursor would remain.
             self.streams.cursors.take(self.number, &identity.user);
-            if was_live {
-                self.session.remove(&why.message)
-            } else {
+            if !was_live {
                 self.session.reject(why)
+            } else if why.reason == Reason::TokenExpired {
+                self.session.disconnect_revoked(why)
+            } else {
+                self.session.remove(&why.message)
             }
         }
         drop(activity);

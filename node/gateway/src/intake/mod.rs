@@ -100,6 +100,13 @@ impl Intake {
             if draft.conversation.is_broadcast() && matches!(caller, Caller::User(_)) {
                 return Err(CommandError::InsufficientRole.into());
             }
+            // No membership limits who writes to a broadcast.
+            if draft.conversation.is_broadcast()
+                && let Some(key) = caller.bound_key()
+            {
+                let named = key.names_conversation(draft.conversation.as_str());
+                named.map_err(|why| carillon_base::security::denied(&why))?;
+            }
             let rate_limiter = &self.admission.rate_limiter;
             rate_limiter.check_conversation(caller, &draft.conversation)?;
         }
@@ -139,6 +146,11 @@ impl Intake {
             draft.content = replacement;
         }
         Ok(Accepted(draft))
+    }
+
+    /// What happens to messages and why, while the review webhook does not work.
+    pub fn review_outage(&self) -> Option<String> {
+        self.webhook.as_ref()?.outage()
     }
 
     /// Whether the content is so long that indexing its text may have a price.

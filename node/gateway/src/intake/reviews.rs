@@ -29,6 +29,7 @@ pub(super) async fn ask(
             let message = format!("the review rejected the message: {why}");
             Err(Failure::new(Reason::RejectedByReview, message))
         }
+        ReviewOutcome::Failed(why) => Err(Failure::new(Reason::ReviewFailed, why)),
         ReviewOutcome::Unavailable => {
             let message = "the review is unavailable; send the message again later";
             Err(Failure::new(Reason::ReviewUnavailable, message))

@@ -205,14 +205,19 @@ impl Sessions for Live {
                 self.registry.end_device(target.user, subject);
             }),
             Push::Inbox {
-                kind: EntryKind::UserDisconnected,
+                kind: kind @ (EntryKind::UserDisconnected | EntryKind::TokensRevoked),
                 subject,
                 targets,
             } => {
                 if let Ok(account) = v1::User::decode(subject.clone()) {
                     let ids = targets.map(|target| Bytes::copy_from_slice(target.user));
-                    ids.flat_map(UserId::parse)
-                        .for_each(|user| self.accounts.disconnect(&user, &account));
+                    for user in ids.flat_map(UserId::parse) {
+                        if kind == EntryKind::UserDisconnected {
+                            self.accounts.disconnect(&user, &account);
+                        } else {
+                            self.accounts.update(&user, &account);
+                        }
+                    }
                 }
             }
             Push::Inbox {

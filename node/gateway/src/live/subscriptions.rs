@@ -559,7 +559,7 @@ impl Subscriptions {
 
     fn on_inbox_state(&self, user: UserId, change: PendingChange, state: &TopicState) {
         if let Some(account) = &state.restricted_user {
-            // This node was unreachable when the user was banned.
+            // This node was unreachable when the user was banned, or when tokens were revoked.
             self.accounts.update(&user, account);
         }
         if change.announce {

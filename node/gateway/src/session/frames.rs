@@ -165,7 +165,8 @@ pub(crate) fn put_inbox_entry(out: &mut BytesMut, entry: &Entry<'_>) {
         EntryKind::Message
         | EntryKind::Enlarging
         | EntryKind::DeviceEnded
-        | EntryKind::UserDisconnected => {}
+        | EntryKind::UserDisconnected
+        | EntryKind::TokensRevoked => {}
         EntryKind::State => put_subject(ENTRY_STATE, out),
         EntryKind::Contact => put_subject(ENTRY_CONTACT, out),
     }

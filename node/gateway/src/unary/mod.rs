@@ -48,7 +48,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::Gateway;
 use crate::accounts::active_users::Activity;
-use crate::admission::work;
+use crate::admission::{bound_keys, work};
 use crate::intake::{Accepted, Actor, Draft, Purpose, direct};
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::{CALL_TIMEOUT_MAX, announced};
@@ -86,7 +86,10 @@ impl UnaryService {
 
     /// Reads the user, the caller and the deadline of a request, and replaces a conversation id of
     /// the form `@bob`.
-    fn begin<R: ClientRequest>(&self, request: Request<R>) -> Result<(Call, R), Failure> {
+    fn begin<R: ClientRequest + prost::Name>(
+        &self,
+        request: Request<R>,
+    ) -> Result<(Call, R), Failure> {
         let metadata = request.metadata();
         let user = caller(metadata)?;
         let known = request.extensions().get::<Caller>().cloned();
@@ -103,6 +106,7 @@ impl UnaryService {
         if let Some(id) = request.conversation_id_mut() {
             direct::resolve(&call.user, id);
         }
+        bound_keys::check_chat_call(&call.caller, &mut request)?;
         Ok((call, request))
     }
 }
@@ -124,7 +128,7 @@ impl Call {
     fn begin_activity(&self) -> Option<Activity> {
         let active_users = &self.gateway.accounts.cache.active_users;
         let is_of_user = !matches!(self.caller, Caller::Backend(_));
-        is_of_user.then(|| active_users.begin(&self.user))
+        is_of_user.then(|| active_users.begin(&self.caller, &self.user))
     }
 
     /// Rejects users who are banned or deleted.

@@ -77,7 +77,8 @@ impl Call {
         self,
         request: v1::UpdateProfileRequest,
     ) -> Result<v1::UpdateProfileResponse, Failure> {
-        let change = profile_change(request.update.unwrap_or_default())?;
+        let mut change = profile_change(request.update.unwrap_or_default())?;
+        change.locked_for_all = Some(self.gateway.limits.locked_profile_fields.clone());
         let picture = change.avatar_url.as_ref();
         self.gateway.intake.store_picture(picture).await?;
         let command = ChangeProfile {

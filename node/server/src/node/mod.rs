@@ -650,6 +650,12 @@ fn limits(config: &Config) -> anyhow::Result<Limits> {
         streams_per_user_max: config.clients.streams_per_user_max,
         message_change_window: config.clients.message_change_window,
         consent: config.clients.consent_rules()?,
+        locked_profile_fields: config.clients.locked_fields()?,
+        token_clock_skew: config
+            .auth
+            .as_ref()
+            .map(|auth| auth.clock_skew)
+            .unwrap_or_default(),
         rate_limits: config.clients.rate_limits()?,
         concurrent_devices: config.clients.concurrent_devices.into(),
     })

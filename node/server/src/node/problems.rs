@@ -38,6 +38,10 @@ const WEBHOOK_LAG_MAX: Duration = Duration::from_secs(300);
 const NOTIFICATION_LAG_MAX: Duration = Duration::from_secs(300);
 /// Minimum remaining lifetime of a certificate, in seconds.
 const CERTIFICATE_LIFETIME_S_MIN: i64 = 7 * 24 * 60 * 60;
+/// Minimum remaining lifetime of an API key.
+const API_KEY_LIFETIME_MIN: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+/// Maximum number of expiring API keys that a problem names.
+const API_KEYS_NAMED_MAX: usize = 8;
 /// Maximum number of lost segments that a problem names.
 const SEGMENTS_NAMED_MAX: usize = 8;
 
@@ -227,6 +231,7 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
                 format!("a certificate of node {node} expires in {}h", left_s.max(0) / 3_600),
                 "renew it; the node reloads its files",
             )),
+            self.expiring_api_keys(),
             self.security.reload_error().map(|error| Problem::new(
                 Kind::CredentialReloadFailed,
                 Warning,
@@ -234,6 +239,32 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
                 "correct the files before the node restarts",
             )),
         ]
+    }
+
+    fn expiring_api_keys(&self) -> Option<Problem> {
+        let expiring = self.security.expiring_api_keys(API_KEY_LIFETIME_MIN);
+        if expiring.is_empty() {
+            return None;
+        }
+        let named = expiring
+            .iter()
+            .take(API_KEYS_NAMED_MAX)
+            .map(|(name, left)| {
+                if left.is_zero() {
+                    format!("{name} has expired")
+                } else {
+                    format!("{name} expires in {}h", left.as_secs() / 3_600)
+                }
+            });
+        let message = format!(
+            "API keys of node {} expire: {} ({} in all)",
+            self.config.node_id,
+            Vec::from_iter(named).join(", "),
+            expiring.len()
+        );
+        let action =
+            "give the backend a new key from carillon api-key create; then remove the old entry";
+        Some(Problem::new(Kind::ApiKeyExpiring, Warning, message, action))
     }
 
     fn job_problems(&self) -> Vec<Option<Problem>> {
@@ -300,6 +331,10 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
             webhooks.map(warning(
                 Kind::WebhookBacklog,
                 "check that the backend answers at webhooks.url",
+            )),
+            self.gateway.intake().review_outage().map(warning(
+                Kind::ReviewUnavailable,
+                "check that the backend answers at webhooks.review.url, also the node's probe",
             )),
             self.problems.restore.error().map(|error| {
                 Problem::new(

@@ -36,7 +36,8 @@ impl Answerable for SubscribeQuery {
 fn inbox(reader: &impl ReadView, topic: &TopicRequest) -> Result<TopicState, QueryError> {
     let user = UserId::copied(&topic.id)?;
     let (record, now) = (read::user(reader, &user), now());
-    let is_restricted = record.account.check(now).is_err();
+    let is_restricted =
+        record.account.check(now).is_err() || record.tokens_revoked_before.is_some();
     Ok(TopicState {
         last_entry: read::inbox_head(reader, &user).0,
         has_large_groups: !read::large_rows(reader, &user, 1).is_empty(),

@@ -1,12 +1,17 @@
 //! `carillon api-key create`: API keys for the application backend.
 
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
 use carillon_auth::identity::{NAME_BYTES_MAX, is_name};
-use carillon_auth::keys::{Scope, make};
+use carillon_auth::keys::{IdPatterns, Restrictions, Scope, make};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use crate::arguments::Output;
+use crate::arguments::{Output, length};
 use crate::output;
+
+/// Maximum lifetime of a key that expires: 100 years.
+const LIFETIME_MAX: Duration = Duration::from_secs(100 * 366 * 24 * 60 * 60);
 
 #[derive(Debug, Subcommand)]
 pub enum ApiKeyCommand {
@@ -24,6 +29,33 @@ pub struct CreateArguments {
     /// Scopes, comma-separated: chat.read, chat.write, users, moderation
     #[arg(long = "scope", required = true, value_delimiter = ',', value_parser = scope)]
     scopes: Vec<Scope>,
+    /// Lifetime, such as 90d (default: unlimited)
+    #[arg(long, value_name = "TIME", value_parser = lifetime)]
+    expires_in: Option<Duration>,
+    /// Bind the key to this user; can be repeated
+    ///
+    /// A final `*` stands for any rest of an ID.
+    #[arg(long = "for-user", value_name = "USER")]
+    for_users: Vec<String>,
+    /// Bind the key to this conversation; can be repeated
+    ///
+    /// A final `*` stands for any rest of an ID.
+    #[arg(long = "for-conversation", value_name = "CONVERSATION")]
+    for_conversations: Vec<String>,
+}
+
+fn lifetime(text: &str) -> Result<Duration, String> {
+    let lifetime = length(text)?;
+    if lifetime > LIFETIME_MAX {
+        return Err("use at most 100 years".to_owned());
+    }
+    Ok(lifetime)
+}
+
+/// The list of an option; none if the option is not given.
+fn patterns(ids: Vec<String>) -> anyhow::Result<Option<IdPatterns>> {
+    let patterns = (!ids.is_empty()).then(|| IdPatterns::new(ids));
+    patterns.transpose().map_err(anyhow::Error::msg)
 }
 
 fn name(text: &str) -> Result<String, String> {
@@ -46,7 +78,16 @@ fn scope(text: &str) -> Result<Scope, String> {
 /// it to a file.
 pub fn run(command: ApiKeyCommand, output: Output) -> anyhow::Result<()> {
     let ApiKeyCommand::Create(arguments) = command;
+    let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
+    let restrictions = Restrictions {
+        expires_at_s: arguments
+            .expires_in
+            .map(|lifetime| (now + lifetime).as_secs()),
+        users: patterns(arguments.for_users)?,
+        conversations: patterns(arguments.for_conversations)?,
+    };
     let (secret, entry) = make(&arguments.name, &arguments.scopes)?;
+    let entry = format!("{entry}{restrictions}");
     match output {
         Output::Json => output::json(&json!({ "secret": secret, "entry": entry }))?,
         Output::Table => {

@@ -26,6 +26,8 @@ pub enum UserCommand {
     Ban(BanArguments),
     /// Lift a ban or restore a deleted user
     Reactivate(UserArguments),
+    /// Revoke all tokens that a user has now
+    RevokeTokens(UserArguments),
 }
 
 #[derive(Debug, Args)]
@@ -64,6 +66,12 @@ pub struct SetArguments {
     /// removes all tags.
     #[arg(long = "tag", value_name = "TAG")]
     tags: Vec<String>,
+    /// Field that the user cannot change; can be repeated
+    ///
+    /// One of name, avatar_url, status, attributes and attributes.NAME. The fields replace the
+    /// earlier ones. `--lock ""` unlocks all.
+    #[arg(long = "lock", value_name = "FIELD")]
+    locks: Vec<String>,
 }
 
 /// The parts of a profile that the application backend sets.
@@ -143,18 +151,30 @@ pub async fn run(command: UserCommand, cluster: &Cluster, output: Output) -> any
             }
         }
         UserCommand::Set(arguments) => {
-            let SetArguments { user, update, tags } = *arguments;
+            let SetArguments {
+                user,
+                update,
+                tags,
+                locks,
+            } = *arguments;
             let update = update.wire();
-            if update == v1::ProfileUpdate::default() && tags.is_empty() {
+            if update == v1::ProfileUpdate::default() && tags.is_empty() && locks.is_empty() {
                 bail!("no setting is given; see carillon user set --help");
             }
             let tags = (!tags.is_empty()).then(|| v1::UserTags {
                 tags: tags.into_iter().filter(|tag| !tag.is_empty()).collect(),
             });
+            let locked_fields = (!locks.is_empty()).then(|| v1::LockedFields {
+                fields: locks
+                    .into_iter()
+                    .filter(|field| !field.is_empty())
+                    .collect(),
+            });
             let update = v1::UserUpdate {
                 user_id: user.clone(),
                 update: Some(update),
                 tags,
+                locked_fields,
             };
             let changed = server.update_users(vec![update]).await;
             let changed = changed.with_context(|| format!("cannot change {user}"))?;
@@ -167,6 +187,10 @@ pub async fn run(command: UserCommand, cluster: &Cluster, output: Output) -> any
         }) => {
             let banned = server.ban_user(&user, duration, &reason).await;
             changed(output, &user, "ban", banned)
+        }
+        UserCommand::RevokeTokens(UserArguments { user }) => {
+            let revoked = server.revoke_tokens(&user).await;
+            changed(output, &user, "revoke the tokens of", revoked)
         }
         UserCommand::Reactivate(UserArguments { user }) => {
             let user_id = user.clone();
@@ -190,6 +214,21 @@ fn changed(
 
 /// Describes the state of a user's account.
 fn account_state(user: &v1::User) -> String {
+    let mut parts = vec![restriction(user)];
+    if user.tokens_revoked_before_ms != 0 {
+        let time = format_time(user.tokens_revoked_before_ms);
+        parts.push(format!("tokens from before {time} revoked"));
+    }
+    if !user.locked_fields.is_empty() {
+        parts.push(format!(
+            "locked: {}",
+            printable(&user.locked_fields.join(" "))
+        ));
+    }
+    parts.join("; ")
+}
+
+fn restriction(user: &v1::User) -> String {
     match &user.restriction {
         None => "active".to_owned(),
         Some(Restriction::DeletedAtMs(at_ms)) => format!("deleted {}", format_time(*at_ms)),

@@ -182,7 +182,7 @@ impl<'a> Import<'a> {
         Ok(is_change.then(|| v1::UserUpdate {
             user_id: user.id.clone(),
             update: Some(update),
-            tags: None,
+            ..Default::default()
         }))
     }
 

@@ -351,6 +351,10 @@ fn each_removal_of_a_device_leaves_nothing_of_its_target() {
             }
         },
         |world| world.change_account(AccountChange::SignOut),
+        |world| {
+            let issued_before = carillon_core::TimestampMs(1);
+            world.change_account(AccountChange::RevokeTokens { issued_before });
+        },
         |world| world.change_account(AccountChange::Delete),
         |world| world.change_account(AccountChange::Erase),
     ];

@@ -1,0 +1,66 @@
+//! The calls that an API key may make if it is bound to users or conversations.
+//!
+//! Invariant: such a key is denied each call that this module does not know to stay within its
+//! lists. So a new call is denied until it is added here, or has a field `conversation_id` in `Chat`.
+//!
+//! Has no state.
+
+use std::any::Any;
+
+use carillon_auth::caller::{AuthorizationError, Caller};
+use carillon_auth::keys::ApiKey;
+use carillon_base::error::Failure;
+use carillon_base::security::denied;
+use carillon_proto::requests::ClientRequest;
+use carillon_proto::v1;
+use prost::Name;
+
+/// The requests of `Chat` that name no conversation, and that a bot needs in its conversations.
+const WITHOUT_CONVERSATION: [&str; 3] = [
+    v1::CreateUploadRequest::NAME,
+    v1::GetMediaUrlsRequest::NAME,
+    v1::GetProfilesRequest::NAME,
+];
+
+/// Checks the conversation of a call of `Chat`. Its user is checked before it is decoded.
+pub(crate) fn check_chat_call<R: ClientRequest + Name>(
+    caller: &Caller,
+    request: &mut R,
+) -> Result<(), Failure> {
+    if caller.bound_key().is_none() || WITHOUT_CONVERSATION.contains(&R::NAME) {
+        return Ok(());
+    }
+    let id = request.conversation_id_mut().map(|id| id.as_str());
+    caller.may_use_conversation(id).map_err(|why| denied(&why))
+}
+
+/// Checks a call that acts as no user: one of `Backend` or `Moderation`. No membership limits such a
+/// call, so the key must name its users or its conversation.
+pub(crate) fn check_backend_call(caller: &Caller, request: &dyn Any) -> Result<(), Failure> {
+    match caller.bound_key() {
+        Some(key) => names_subjects(key, request).map_err(|why| denied(&why)),
+        None => Ok(()),
+    }
+}
+
+fn names_subjects(key: &ApiKey, request: &dyn Any) -> Result<(), AuthorizationError> {
+    macro_rules! check {
+        ($($name:ident: $($kind:ident)|+ => $check:expr;)+) => {
+            $($(if let Some($name) = request.downcast_ref::<v1::$kind>() {
+                return $check;
+            })+)+
+        };
+    }
+    check! {
+        one: BanUserRequest | ReactivateUserRequest | DeleteUserRequest | SignOutUserRequest
+            | RevokeTokensRequest | TestPushTargetsRequest
+            => key.names_user(&one.user_id);
+        many: GetUsersRequest | SendNotificationRequest
+            => many.user_ids.iter().try_for_each(|id| key.names_user(id));
+        update: UpdateUsersRequest
+            => update.users.iter().try_for_each(|user| key.names_user(&user.user_id));
+        within: SearchRequest | ImportMessagesRequest
+            => key.names_conversation(&within.conversation_id);
+    }
+    Err(key.bound("this call cannot be limited to its users and conversations"))
+}

@@ -1,0 +1,70 @@
+//! `RevokeTokens`: rejects the tokens of a user that were issued before some time.
+
+use std::time::Duration;
+
+use carillon_base::clock::now;
+use carillon_base::error::{Failure, Reason};
+use carillon_core::command::ChangeAccount;
+use carillon_core::users::AccountChange;
+use carillon_core::{TimestampMs, UserId};
+use carillon_proto::v1;
+
+use crate::backend::{Call, MS_PER_SECOND};
+
+impl Call {
+    pub(super) async fn revoke_tokens(
+        &self,
+        request: v1::RevokeTokensRequest,
+    ) -> Result<v1::User, Failure> {
+        let user = UserId::parse(request.user_id)?;
+        let clock_skew = self.gateway.limits.token_clock_skew;
+        let issued_before = issued_before(request.issued_before_ms, now(), clock_skew)?;
+        let change = AccountChange::RevokeTokens { issued_before };
+        self.change(user.clone(), change.clone()).await?;
+        // Until all nodes knew of the revocation, a revoked token could still set a push target.
+        let again = ChangeAccount {
+            user: user.clone(),
+            change,
+        };
+        self.execute(&user, &again).await
+    }
+}
+
+/// The time before which tokens are revoked. By default it covers each token that the cluster can
+/// have accepted until now. A later time would lock the user out, and could not be undone.
+fn issued_before(
+    requested_ms: i64,
+    now: TimestampMs,
+    clock_skew: Duration,
+) -> Result<TimestampMs, Failure> {
+    let skew_s = i64::try_from(clock_skew.as_secs()).unwrap_or(i64::MAX);
+    let latest_s = (now.0 / MS_PER_SECOND + 1).saturating_add(skew_s);
+    let latest_ms = latest_s.saturating_mul(MS_PER_SECOND);
+    if requested_ms == 0 {
+        Ok(TimestampMs(latest_ms))
+    } else if (1..=latest_ms).contains(&requested_ms) {
+        Ok(TimestampMs(requested_ms))
+    } else {
+        let message = format!(
+            "issued_before_ms is {requested_ms}; give milliseconds since 1970, at most \
+             {latest_ms}, or 0 for all tokens"
+        );
+        Err(Failure::new(Reason::InvalidRequest, message))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn revocation_covers_tokens_of_a_signer_whose_clock_is_ahead() {
+        let time = |requested_ms| {
+            issued_before(requested_ms, TimestampMs(100_500), Duration::from_secs(30)).ok()
+        };
+        // At this time the cluster accepts an `iat` of up to 130.
+        assert_eq!(time(0), Some(TimestampMs(131_000)));
+        assert_eq!(time(100_400), Some(TimestampMs(100_400)));
+        assert_eq!((time(131_001), time(-1)), (None, None));
+    }
+}
