@@ -34,12 +34,12 @@ pub struct ReviewConfig {
     /// Timeout of a request; the sender waits for it. Default: 2s.
     #[serde(default = "default_review_timeout", with = "humantime_serde")]
     pub timeout: Duration,
-    /// Whether a message is accepted if the review fails. Default: `accept`.
+    /// Whether a message is accepted while the application backend is down. Default: `accept`.
     #[serde(default)]
     pub failure_policy: FailurePolicy,
 }
 
-/// The decision about a message if its review fails.
+/// The decision about a message while the review webhook is down.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FailurePolicy {

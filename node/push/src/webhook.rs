@@ -29,7 +29,7 @@ pub async fn send(client: &WebhookClient, event: v1::WebhookEvent) -> SendResult
             Cause::Target,
             "it has rejected the event notification_created; see its log",
         ),
-        PostOutcome::Retry(_) => (
+        PostOutcome::Retry(..) => (
             Outcome::Unavailable,
             Cause::Upstream,
             "the node retries for 24 hours; check webhooks.url, the secret, and the backend's log",

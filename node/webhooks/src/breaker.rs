@@ -1,5 +1,5 @@
-//! A circuit breaker: after repeated failures, it stops requests to the application backend for a
-//! while, so that callers do not wait in vain.
+//! A circuit breaker: after repeated failures, it stops the reviews of one sender for a while, so
+//! that this sender cannot keep the application backend busy.
 //!
 //! While closed, it allows all requests. After [`FAILURES_MAX`] consecutive failures it opens and
 //! allows none until [`OPEN_FOR`] after the last failure. Then it allows one trial at a time. A
@@ -17,7 +17,7 @@ pub const FAILURES_MAX: u32 = 5;
 /// Time without requests after a failure while the breaker is open.
 pub const OPEN_FOR: Duration = Duration::from_secs(5);
 
-/// A circuit breaker for calls to the application backend.
+/// A circuit breaker for the reviews of one sender.
 #[derive(Debug, Default)]
 pub struct Breaker {
     /// Failures since the last response.
@@ -50,6 +50,11 @@ impl Breaker {
             }
             Some(_) => false,
         }
+    }
+
+    /// Whether it allows no request now.
+    pub fn is_pausing(&self, now: Instant) -> bool {
+        self.trial_at.is_some_and(|at| at > now)
     }
 
     /// Records a response. Returns true if it closes the breaker.

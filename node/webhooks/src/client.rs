@@ -39,8 +39,9 @@ pub enum PostOutcome {
     /// A retry cannot succeed: the backend rejected the events with this status, or they have no
     /// JSON form.
     Rejected(Option<StatusCode>),
-    /// A retry may succeed. The text says why the request failed.
-    Retry(String),
+    /// A retry may succeed. It has the status, if there was a response, and says why the request
+    /// failed.
+    Retry(Option<StatusCode>, String),
 }
 
 /// The connection to the application backend.
@@ -93,7 +94,7 @@ impl WebhookClient {
         };
         match self.post_body(id, &body).await {
             Ok(status) => outcome_of(status),
-            Err(error) => PostOutcome::Retry(format!("{error:#}")),
+            Err(error) => PostOutcome::Retry(None, format!("{error:#}")),
         }
     }
 
@@ -102,26 +103,25 @@ impl WebhookClient {
     /// # Errors
     /// If there is no response in time.
     pub async fn post_body(&self, id: &str, body: &Bytes) -> anyhow::Result<StatusCode> {
-        let answer = tokio::time::timeout(self.timeout, self.request(id, body)).await;
-        let answer = answer.ok();
-        let (status, _) =
-            answer.with_context(|| format!("no answer within {:?}", self.timeout))??;
-        Ok(status)
+        Ok(self.ask(id, body).await?.0)
     }
 
-    /// Posts a body once. Returns the response body if the status is 200 to 299.
+    /// Posts a body once. Returns the status, and the response body unless it is too long or
+    /// incomplete.
     ///
     /// # Errors
-    /// If there is no such response in time.
-    pub async fn ask(&self, id: &str, body: &Bytes) -> anyhow::Result<Bytes> {
+    /// If there is no response in time.
+    pub async fn ask(&self, id: &str, body: &Bytes) -> anyhow::Result<(StatusCode, Option<Bytes>)> {
         let answer = tokio::time::timeout(self.timeout, self.request(id, body)).await;
-        let (status, body) =
-            answer.with_context(|| format!("no answer within {:?}", self.timeout))??;
-        ensure!(
-            status.is_success(),
-            "the application backend returned {status}"
-        );
-        body.context("the response body is too long or incomplete")
+        answer
+            .ok()
+            .with_context(|| format!("no answer within {:?}", self.timeout))?
+    }
+
+    /// Whether a request that took this time counts as slow. Events that wait for it are posted in
+    /// other requests from then on.
+    pub fn is_slow(&self, took: Duration) -> bool {
+        took >= self.timeout / 2
     }
 
     /// Sends a request. Returns the status, and the body if it could be read.
@@ -167,7 +167,10 @@ pub fn outcome_of(status: StatusCode) -> PostOutcome {
     } else if status.is_client_error() && !retryable.contains(&status) {
         PostOutcome::Rejected(Some(status))
     } else {
-        PostOutcome::Retry(format!("the application backend returned {status}"))
+        PostOutcome::Retry(
+            Some(status),
+            format!("the application backend returned {status}"),
+        )
     }
 }
 

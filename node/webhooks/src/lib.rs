@@ -2,8 +2,9 @@
 //!
 //! Code map:
 //! - [`client`]: signed requests. [`events`]: the events and their JSON encoding.
-//! - [`review`]: has the application backend review messages before they are accepted. [`breaker`]:
-//!   stops the reviews while the backend does not answer.
+//! - [`review`]: has the application backend review messages before they are accepted. [`probe`]:
+//!   finds out whether a failed review means an outage. [`breaker`]: pauses a sender whose reviews
+//!   fail.
 //! - [`transient`]: events that are sent once and not stored, such as read positions.
 //!
 //! The gateway asks for reviews and sends transient events. `carillon_jobs::webhooks` sends the
@@ -13,5 +14,6 @@
 mod breaker;
 pub mod client;
 pub mod events;
+mod probe;
 pub mod review;
 pub mod transient;

@@ -1,11 +1,13 @@
 //! Asks the application backend whether it accepts a message, before the message is stored.
 //!
-//! A sender waits only for a short time. A setting decides whether messages are accepted without a
-//! response. While the backend does not respond, a circuit breaker skips the requests.
+//! Invariant: only a failed [probe](crate::probe) lets the failure policy decide. Any other failure
+//! belongs to the message: it is not accepted, and affects no other sender. Each sender has few
+//! reviews in flight, and a [`Breaker`] of their own.
 //!
-//! Owner of the state: [`Review`], with its [`Breaker`].
+//! Owner of the state: [`Review`], and a task for each review in flight.
 
-use std::sync::LazyLock;
+use std::collections::HashMap;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -18,34 +20,76 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use prost_reflect::{DynamicMessage, MessageDescriptor};
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout_at};
 
 use crate::breaker::{Breaker, BreakerTransition};
-use crate::client::WebhookClient;
+use crate::client::{PostOutcome, WebhookClient, outcome_of};
 use crate::events::json;
+use crate::probe::Prober;
 use carillon_config::{FailurePolicy, WebhooksConfig};
 
 /// Maximum number of concurrent reviews of a node. Each uses a connection; further ones wait.
 const IN_FLIGHT_MAX: usize = 1_024;
+/// The same for one sender.
+const SENDER_IN_FLIGHT_MAX: usize = 2;
+/// Number of new senders after which the idle ones are removed.
+const IDLE_SENDERS_MAX: usize = 1_024;
 
 static REVIEW: LazyLock<MessageDescriptor> = LazyLock::new(|| descriptor("ReviewRequest"));
 static VERDICT: LazyLock<MessageDescriptor> = LazyLock::new(|| descriptor("ReviewResponse"));
 
 /// Asks the application backend whether it accepts a message before the message is stored.
 pub struct Review {
+    shared: Arc<Shared>,
+    permits: Arc<Semaphore>,
+    senders: Mutex<Senders>,
+}
+
+/// What the tasks of the reviews use.
+struct Shared {
     client: WebhookClient,
-    /// Maximum time that a sender waits.
+    /// Time limit of a request, and of the wait for its turn.
     limit: Duration,
     failure_policy: FailurePolicy,
-    permits: Semaphore,
-    breaker: Mutex<Breaker>,
+    prober: Arc<Prober>,
     metrics: Metrics,
+}
+
+#[derive(Default)]
+struct Senders {
+    by_id: HashMap<String, Arc<Sender>>,
+    /// The number of senders that were left when the idle ones were last removed.
+    kept: usize,
+}
+
+struct Sender {
+    permits: Arc<Semaphore>,
+    breaker: Mutex<Breaker>,
 }
 
 #[derive(Default)]
 struct Metrics {
     unanswered: Counter,
+    failed: Counter,
     paused: Gauge,
+}
+
+/// Why a request has brought no verdict.
+#[derive(Debug, Clone)]
+pub(crate) struct RequestFailure {
+    pub kind: FailureKind,
+    pub why: String,
+}
+
+/// How a request has failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FailureKind {
+    /// There was no connection, or no response in time.
+    NoResponse,
+    /// The status says that the same request will fail again, as 400 and 413 do.
+    Rejected,
+    /// Any other status, or an invalid body.
+    Error,
 }
 
 /// The outcome of a review.
@@ -57,12 +101,15 @@ pub enum ReviewOutcome {
     Changed(v1::Content),
     /// The message is rejected for this reason.
     Rejected(String),
+    /// The backend works, but has not reviewed the message for this reason. A retry may succeed.
+    Failed(&'static str),
     /// The message is rejected because the backend did not respond.
     Unavailable,
 }
 
 impl Review {
-    /// Creates the review client, if `[webhooks.review]` is configured.
+    /// Creates the review client, if `[webhooks.review]` is configured. Must be called within a
+    /// Tokio runtime.
     ///
     /// # Errors
     /// See [`WebhookClient::new`].
@@ -77,8 +124,13 @@ impl Review {
             metrics.unanswered.clone(),
         );
         registry.register(
+            "webhook_reviews_failed",
+            "Messages not accepted because their review failed while the application backend worked",
+            metrics.failed.clone(),
+        );
+        registry.register(
             "webhook_review_breaker_open",
-            "1 while reviews are skipped because the application backend does not answer, else 0",
+            "1 while the application backend fails the probes of the review webhook, else 0",
             metrics.paused.clone(),
         );
         let Some((webhooks, review)) =
@@ -86,28 +138,78 @@ impl Review {
         else {
             return Ok(None);
         };
-        Ok(Some(Self {
-            client: WebhookClient::new(&review.url, &webhooks.secret_file, review.timeout)?,
+        let client = || WebhookClient::new(&review.url, &webhooks.secret_file, review.timeout);
+        let shared = Arc::new(Shared {
+            client: client()?,
             limit: review.timeout,
             failure_policy: review.failure_policy,
-            permits: Semaphore::new(IN_FLIGHT_MAX),
-            breaker: Mutex::default(),
+            prober: Prober::start(client()?, review.timeout, metrics.paused.clone())?,
             metrics,
+        });
+        Ok(Some(Self {
+            shared,
+            permits: Arc::new(Semaphore::new(IN_FLIGHT_MAX)),
+            senders: Mutex::default(),
         }))
     }
 
     /// Reviews a message.
     pub async fn ask(&self, message: &v1::ReviewRequest) -> ReviewOutcome {
-        let may_ask = self.breaker.lock().may_ask(Instant::now(), self.limit);
-        if may_ask {
-            match self.answer(message).await {
-                Ok(verdict) => {
-                    self.answered();
-                    return verdict;
-                }
-                Err(error) => self.failed(&error),
-            }
+        let shared = self.shared.clone();
+        if shared.is_silent() {
+            return shared.by_policy();
         }
+        let sender = self.senders.lock().get(&message.sender_id);
+        let deadline = Instant::now() + shared.limit;
+        let Ok(Ok(own)) = timeout_at(deadline, sender.permits.clone().acquire_owned()).await else {
+            return ReviewOutcome::Failed(
+                "earlier messages of the caller are still being reviewed; send this one again",
+            );
+        };
+        if !sender.breaker.lock().may_ask(Instant::now(), shared.limit) {
+            return ReviewOutcome::Failed(
+                "the reviews of the caller's last messages have failed; wait some seconds",
+            );
+        }
+        // Senders can use up these permits, so their lack is no outage.
+        let Ok(Ok(of_node)) = timeout_at(deadline, self.permits.clone().acquire_owned()).await
+        else {
+            return ReviewOutcome::Unavailable;
+        };
+        let Ok(body) = encode(message) else {
+            return ReviewOutcome::Rejected("it has no JSON form".to_owned());
+        };
+        let sender_id = message.sender_id.clone();
+        // In a task, so that a sender cannot free their permit by cancelling the call.
+        let review = tokio::spawn(async move {
+            let _permits = (own, of_node);
+            shared.review(&sender_id, &sender, &body).await
+        });
+        review.await.unwrap_or(ReviewOutcome::Unavailable)
+    }
+
+    /// What happens to messages and why, while probes fail.
+    pub fn outage(&self) -> Option<String> {
+        let why = self.shared.prober.failure()?.why;
+        let effect = match self.shared.failure_policy {
+            FailurePolicy::Accept => "accepted without a review",
+            FailurePolicy::Reject => "rejected",
+        };
+        Some(format!(
+            "the review webhook fails, so messages are {effect}: {why}"
+        ))
+    }
+}
+
+impl Shared {
+    /// Whether a request would only wait in vain. A backend that responds with errors is still
+    /// asked: it may fail on the probe alone.
+    fn is_silent(&self) -> bool {
+        let failure = self.prober.failure();
+        failure.is_some_and(|failure| failure.kind == FailureKind::NoResponse)
+    }
+
+    fn by_policy(&self) -> ReviewOutcome {
         self.metrics.unanswered.inc();
         match self.failure_policy {
             FailurePolicy::Accept => ReviewOutcome::Accepted,
@@ -115,39 +217,87 @@ impl Review {
         }
     }
 
-    fn answered(&self) {
-        let mut breaker = self.breaker.lock();
-        if breaker.answered() {
-            self.metrics.paused.set(0);
-            tracing::info!("message reviews resumed");
+    async fn review(&self, sender_id: &str, sender: &Sender, body: &Bytes) -> ReviewOutcome {
+        let RequestFailure { kind, why } = match request(&self.client, body).await {
+            Ok(verdict) => {
+                sender.breaker.lock().answered();
+                return verdict;
+            }
+            Err(failure) => failure,
+        };
+        // An outage does not explain a 413, and a 400 for the probe does not explain a 500.
+        let is_rejected = kind == FailureKind::Rejected;
+        let probe = self.prober.check().await;
+        if probe.is_some_and(|probe| (probe.kind == FailureKind::Rejected) == is_rejected) {
+            return self.by_policy();
+        }
+        self.metrics.failed.inc();
+        tracing::warn!(sender = sender_id, error = why, "message review failed");
+        if is_rejected {
+            return ReviewOutcome::Rejected(format!("{why}; shorten or change the message"));
+        }
+        let transition = sender.breaker.lock().failed(Instant::now());
+        match transition {
+            BreakerTransition::StaysClosed => ReviewOutcome::Failed(
+                "the application backend has failed to review the message; send it again",
+            ),
+            // Otherwise an SDK would repeat the message without end.
+            BreakerTransition::Opens | BreakerTransition::StaysOpen => ReviewOutcome::Rejected(
+                "the application backend keeps failing to review it; change the message".to_owned(),
+            ),
         }
     }
+}
 
-    fn failed(&self, error: &anyhow::Error) {
-        let mut breaker = self.breaker.lock();
-        let becomes = self.failure_policy;
-        match breaker.failed(Instant::now()) {
-            BreakerTransition::StaysClosed => {
-                tracing::warn!(%error, failure_policy = ?becomes, "message review failed");
-            }
-            BreakerTransition::Opens => {
-                self.metrics.paused.set(1);
-                tracing::warn!(%error, failure_policy = ?becomes, "message reviews paused: the application backend does not respond");
-            }
-            BreakerTransition::StaysOpen => tracing::debug!(%error, "message reviews still paused"),
+impl Senders {
+    fn get(&mut self, id: &str) -> Arc<Sender> {
+        if let Some(sender) = self.by_id.get(id) {
+            return sender.clone();
         }
-    }
-
-    async fn answer(&self, message: &v1::ReviewRequest) -> anyhow::Result<ReviewOutcome> {
-        let id = format!("{:032x}", rand::random::<u128>());
-        let body = json(&REVIEW, message)?;
-        let answer = timeout(self.limit, async {
-            let _permit = self.permits.acquire().await?;
-            self.client.ask(&id, &body).await
+        if self.by_id.len() >= self.kept + IDLE_SENDERS_MAX {
+            let now = Instant::now();
+            self.by_id.retain(|_, sender| {
+                Arc::strong_count(sender) > 1 || sender.breaker.lock().is_pausing(now)
+            });
+            self.kept = self.by_id.len();
+        }
+        let sender = Arc::new(Sender {
+            permits: Arc::new(Semaphore::new(SENDER_IN_FLIGHT_MAX)),
+            breaker: Mutex::default(),
         });
-        let answer = answer.await;
-        verdict(&answer.with_context(|| format!("no answer within {:?}", self.limit))??)
+        self.by_id.insert(id.to_owned(), sender.clone());
+        sender
     }
+}
+
+/// The body of a request.
+pub(crate) fn encode(message: &v1::ReviewRequest) -> anyhow::Result<Bytes> {
+    json(&REVIEW, message)
+}
+
+/// Posts a body once, and reads the verdict.
+pub(crate) async fn request(
+    client: &WebhookClient,
+    body: &Bytes,
+) -> Result<ReviewOutcome, RequestFailure> {
+    let failure = |kind, error: anyhow::Error| RequestFailure {
+        kind,
+        why: format!("{error:#}"),
+    };
+    let id = format!("{:032x}", rand::random::<u128>());
+    let answer = client.ask(&id, body).await;
+    let (status, answer) = answer.map_err(|error| failure(FailureKind::NoResponse, error))?;
+    let kind = match outcome_of(status) {
+        PostOutcome::Accepted => {
+            let answer = answer.context("the response body is too long or incomplete");
+            let outcome = answer.and_then(|answer| verdict(&answer));
+            return outcome.map_err(|error| failure(FailureKind::Error, error));
+        }
+        PostOutcome::Rejected(_) => FailureKind::Rejected,
+        PostOutcome::Retry(..) => FailureKind::Error,
+    };
+    let why = format!("the application backend returned {status}");
+    Err(RequestFailure { kind, why })
 }
 
 fn verdict(answer: &Bytes) -> anyhow::Result<ReviewOutcome> {

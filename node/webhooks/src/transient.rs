@@ -1,15 +1,21 @@
 //! Events that are useful only now: read positions, presence changes, reactions and pins. The node
 //! where they occur sends them once. They are lost if the node fails.
 //!
-//! Owner of the state: a bounded queue and the task that empties it. No caller waits for either.
+//! The events of all users share requests. After a failed or slow request, each of its users has a
+//! queue of their own for a while, so that the user who has caused it delays only their own events.
+//!
+//! Owner of the state: bounded queues and the tasks that empty them. No caller waits for either.
 
+use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_proto::v1::webhook_event::Event;
 use carillon_proto::v1::{self, WebhookEvent};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
-use tokio::sync::mpsc;
+use tokio::sync::mpsc::{self, error::TrySendError};
+use tokio::time::{Instant, timeout_at};
 
 use crate::client::{PostOutcome, WebhookClient};
 use crate::events::set_generation;
@@ -23,6 +29,10 @@ const EVENTS_MAX: usize = 256;
 const RETRY_AFTER: Duration = Duration::from_millis(250);
 /// Number of tries after which the events are dropped.
 const TRIES_MAX: u32 = 6;
+/// Maximum number of users with a queue of their own. Each holds up to [`EVENTS_MAX`] events.
+const OWN_QUEUES_MAX: usize = 1_024;
+/// How long a user keeps their own queue after a failed or slow request.
+const OWN_QUEUE_TIME: Duration = Duration::from_secs(60);
 
 /// Sends events that are not stored, such as reads and presence changes, to the application
 /// backend.
@@ -64,7 +74,11 @@ impl TransientEvents {
         }
         let client = WebhookClient::new(&config.url, &config.secret_file, config.timeout)?;
         let (queue, waiting) = mpsc::channel(WAITING_MAX);
-        tokio::spawn(send(client, waiting, dropped.clone()));
+        let poster = Arc::new(Poster {
+            client,
+            dropped: dropped.clone(),
+        });
+        tokio::spawn(poster.send_shared(waiting));
         Ok(Some(Self {
             queue,
             reads,
@@ -121,34 +135,124 @@ impl TransientEvents {
     }
 }
 
-/// Posts waiting events until the node stops.
-async fn send(client: WebhookClient, mut waiting: mpsc::Receiver<WebhookEvent>, dropped: Counter) {
-    let mut batch = Vec::with_capacity(EVENTS_MAX);
-    while waiting.recv_many(&mut batch, EVENTS_MAX).await > 0 {
-        let count = batch.len() as u64;
-        let id = format!("{:032x}", rand::random::<u128>());
-        let mut pause = RETRY_AFTER;
-        let mut is_accepted = false;
-        for _ in 0..TRIES_MAX {
-            match client.post(&id, &batch).await {
-                PostOutcome::Accepted => {
-                    is_accepted = true;
-                    break;
+/// The user who has caused an event.
+fn user_of(event: &WebhookEvent) -> &str {
+    match &event.event {
+        Some(Event::MessageRead(read)) => &read.user_id,
+        Some(Event::PresenceChanged(device)) => &device.user_id,
+        Some(Event::MessageAnnotated(change)) => &change.user_id,
+        _ => "",
+    }
+}
+
+/// The queues of single users. A queue closes when its task ends.
+type OwnQueues = HashMap<String, mpsc::Sender<WebhookEvent>>;
+
+/// What the tasks that post events share.
+struct Poster {
+    client: WebhookClient,
+    dropped: Counter,
+}
+
+impl Poster {
+    /// Posts waiting events until the node stops.
+    async fn send_shared(self: Arc<Self>, mut waiting: mpsc::Receiver<WebhookEvent>) {
+        let (mut own, mut batch) = (OwnQueues::new(), Vec::new());
+        while waiting.recv_many(&mut batch, EVENTS_MAX).await > 0 {
+            let shared = self.divert(&own, std::mem::take(&mut batch));
+            if shared.is_empty() {
+                continue;
+            }
+            let began = Instant::now();
+            let is_accepted = self.post(&shared, 1).await;
+            if is_accepted && !self.client.is_slow(began.elapsed()) {
+                continue;
+            }
+            own.retain(|_, queue| !queue.is_closed());
+            for user in shared.iter().map(user_of) {
+                if own.len() < OWN_QUEUES_MAX && !own.contains_key(user) {
+                    let (queue, waiting) = mpsc::channel(EVENTS_MAX);
+                    own.insert(user.to_owned(), queue);
+                    tokio::spawn(self.clone().send_own(waiting));
                 }
-                PostOutcome::Rejected(status) => {
-                    tracing::warn!(?status, count, "webhook events rejected; dropping them");
-                    break;
-                }
-                PostOutcome::Retry(why) => {
-                    tracing::debug!(error = why, retry_after = ?pause, "webhook endpoint unavailable; will retry");
-                    tokio::time::sleep(pause).await;
-                    pause *= 2;
+            }
+            if !is_accepted {
+                // Events remain only if the requests of many users fail, as in an outage.
+                let rest = self.divert(&own, shared);
+                if !rest.is_empty() && !self.post(&rest, TRIES_MAX).await {
+                    self.dropped.inc_by(rest.len() as u64);
                 }
             }
         }
-        batch.clear();
-        if !is_accepted {
-            dropped.inc_by(count);
+    }
+
+    /// Moves events to the queues of their users. Returns those of users without one.
+    fn divert(&self, own: &OwnQueues, events: Vec<WebhookEvent>) -> Vec<WebhookEvent> {
+        let mut rest = Vec::new();
+        for event in events {
+            let Some(queue) = own.get(user_of(&event)) else {
+                rest.push(event);
+                continue;
+            };
+            match queue.try_send(event) {
+                Ok(()) => {}
+                Err(TrySendError::Closed(event)) => rest.push(event),
+                Err(TrySendError::Full(_)) => {
+                    self.dropped.inc();
+                }
+            }
         }
+        rest
+    }
+
+    /// Posts the events of one user, until their requests have worked for a while.
+    async fn send_own(self: Arc<Self>, mut waiting: mpsc::Receiver<WebhookEvent>) {
+        let (mut until, mut batch) = (Instant::now() + OWN_QUEUE_TIME, Vec::new());
+        loop {
+            let received = timeout_at(until, waiting.recv_many(&mut batch, EVENTS_MAX)).await;
+            match received {
+                Ok(0) => return,
+                Ok(_) => {}
+                Err(_) => {
+                    waiting.close();
+                    // An event may have arrived just before.
+                    if waiting.recv_many(&mut batch, EVENTS_MAX).await == 0 {
+                        return;
+                    }
+                }
+            }
+            let began = Instant::now();
+            let is_accepted = self.post(&batch, TRIES_MAX).await;
+            if !is_accepted {
+                self.dropped.inc_by(batch.len() as u64);
+            }
+            if !is_accepted || self.client.is_slow(began.elapsed()) {
+                until = Instant::now() + OWN_QUEUE_TIME;
+            }
+            batch.clear();
+        }
+    }
+
+    /// Posts events up to `tries` times. Returns whether the backend has accepted them.
+    async fn post(&self, events: &[WebhookEvent], tries: u32) -> bool {
+        let id = format!("{:032x}", rand::random::<u128>());
+        let mut pause = RETRY_AFTER;
+        for attempt in 0..tries {
+            if attempt > 0 {
+                tokio::time::sleep(pause).await;
+                pause *= 2;
+            }
+            match self.client.post(&id, events).await {
+                PostOutcome::Accepted => return true,
+                PostOutcome::Rejected(status) => {
+                    tracing::warn!(?status, count = events.len(), "webhook events rejected");
+                    return false;
+                }
+                PostOutcome::Retry(_, why) => {
+                    tracing::debug!(error = why, "webhook endpoint unavailable");
+                }
+            }
+        }
+        false
     }
 }

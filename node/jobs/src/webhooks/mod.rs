@@ -7,13 +7,15 @@
 //! events before it. So a node failure loses no events, but some may be sent again. Rejected events
 //! are stored as dead letters before the marker advances.
 //!
-//! [`pending`] and [`round`] decide what to send. `carillon_webhooks` encodes and sends
-//! it.
+//! [`pending`] and [`round`] decide what to send, and [`isolation`] which events get requests of
+//! their own. [`sending`] posts them with `carillon_webhooks`.
 //!
 //! Owner of the state: a task for each shard that this node leads, with its [`PendingTimelines`].
 
+mod isolation;
 mod pending;
 mod round;
+mod sending;
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
@@ -37,19 +39,19 @@ use carillon_routing::router::Router;
 use carillon_shard::Replica;
 use carillon_shard::events::ShardObserver;
 use carillon_shard::replicas::Replicas;
-use carillon_webhooks::client::{PostOutcome, WebhookClient};
+use carillon_webhooks::client::WebhookClient;
 use carillon_webhooks::events;
 use futures_util::future::join_all;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
-use rand::Rng as _;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::webhooks::isolation::{SetAside, Suspects};
 use crate::webhooks::pending::PendingTimelines;
-use crate::webhooks::round::Round;
+use crate::webhooks::round::{Origin, Round};
 
 /// First and longest delay before a request is retried.
 const RETRY_MIN: Duration = Duration::from_millis(250);
@@ -76,6 +78,7 @@ pub struct Webhooks {
     router: Arc<Router>,
     cluster: Arc<Cluster>,
     workers: Mutex<HashMap<ShardId, Arc<ShardWorker>>>,
+    suspects: Mutex<Suspects>,
     metrics: Metrics,
     me: Weak<Webhooks>,
 }
@@ -84,9 +87,13 @@ pub struct Webhooks {
 struct ShardWorker {
     shard: ShardId,
     pending: Mutex<PendingTimelines>,
+    aside: Mutex<SetAside>,
     wake: Notify,
+    wake_retries: Notify,
+    /// Ends all pauses.
+    ended: Notify,
     has_ended: AtomicBool,
-    /// When the oldest unaccepted event occurred, in milliseconds; 0 if there is none.
+    /// When the oldest event of the shared request occurred, in milliseconds; 0 if there is none.
     oldest_pending_ms: AtomicI64,
 }
 
@@ -147,6 +154,7 @@ impl Webhooks {
             router,
             cluster,
             workers: Mutex::default(),
+            suspects: Mutex::default(),
             metrics,
             me: me.clone(),
         }))
@@ -166,53 +174,34 @@ impl Webhooks {
     /// The age of the oldest event that the backend has not accepted.
     pub fn lag(&self) -> Duration {
         let workers = self.workers.lock();
-        let pending = workers
-            .values()
-            .map(|worker| worker.oldest_pending_ms.load(Ordering::Relaxed));
+        let pending = workers.values().flat_map(|worker| {
+            let of_aside = worker.aside.lock().oldest_ms().unwrap_or(0);
+            [worker.oldest_pending_ms.load(Ordering::Relaxed), of_aside]
+        });
         let oldest = pending.filter(|since| *since > 0).min();
         let lag_ms = oldest.map_or(0, |since| now().0 - since);
         Duration::from_millis(u64::try_from(lag_ms).unwrap_or(0))
     }
 
-    /// Sends the events of a shard while this node leads it.
-    async fn run(self: Arc<Self>, worker: Arc<ShardWorker>) {
-        while !worker.has_ended() {
-            let Some(replica) = self.replicas.get(worker.shard) else {
-                return;
-            };
-            // Read before the events, so that no lost event takes the id of a later one.
-            let generation = self.cluster.meta().history_generation();
-            let collect = {
-                let worker = worker.clone();
-                move || collect_round(worker.clone(), replica.clone())
-            };
-            let Some(mut round) = retry_collect(&worker, collect).await else {
-                return;
-            };
-            self.resolve(&worker, &mut round).await;
-            for event in &mut round.events {
-                events::set_generation(event, &generation);
-            }
-            if !round.events.is_empty() && !self.send(&worker, &round).await {
-                return;
-            }
-            if !round.positions.is_empty()
-                && !self
-                    .advance(&worker, std::mem::take(&mut round.positions))
-                    .await
-            {
-                return;
-            }
-            let next_at = {
-                let mut pending = worker.pending.lock();
-                round
-                    .remaining
-                    .drain(..)
-                    .for_each(|timeline| pending.add(timeline));
-                pending.next_at()
-            };
-            worker.until(next_at).await;
+    /// Reads the next events of one timeline, or else of all that are not set aside. Returns `None`
+    /// if this node no longer leads the shard.
+    async fn read(&self, worker: &Arc<ShardWorker>, only: Option<TimelineId>) -> Option<Round> {
+        let replica = self
+            .replicas
+            .get(worker.shard)
+            .filter(|_| !worker.has_ended())?;
+        // Read before the events, so that no lost event takes the id of a later one.
+        let generation = self.cluster.meta().history_generation();
+        let collect = {
+            let worker = worker.clone();
+            move || collect_round(worker.clone(), replica.clone(), only.clone())
+        };
+        let mut round = retry_collect(worker, collect).await?;
+        self.resolve(worker, &mut round).await;
+        for event in &mut round.events {
+            events::set_generation(event, &generation);
         }
+        Some(round)
     }
 
     /// Reads the messages that users have missed. If this fails for a user, it is retried later.
@@ -250,7 +239,14 @@ impl Webhooks {
                 let Some(message) = message.filter(|message| message.content().is_some()) else {
                     continue;
                 };
-                let at_ms = message.sent_at_ms;
+                let origin = Origin {
+                    id: EventId {
+                        timeline: TimelineId::Inbox(user.clone()),
+                        seq: known.inbox_seq.0,
+                    },
+                    sender: message.sender_id.clone(),
+                    at_ms: message.sent_at_ms,
+                };
                 let event = v1::MissedMessage {
                     user_id: user.as_str().to_owned(),
                     conversation: resolved
@@ -262,7 +258,10 @@ impl Webhooks {
                     badge,
                     quiet: is_quiet(&missed.settings, now()),
                 };
-                round.add(events::message_missed(&user, known.inbox_seq, event), at_ms);
+                round.add(
+                    events::message_missed(&user, known.inbox_seq, event),
+                    origin,
+                );
             }
             round.positions.push(WebhookPosition {
                 timeline: TimelineId::Inbox(user.clone()),
@@ -272,66 +271,6 @@ impl Webhooks {
                 round.remaining.push(TimelineId::Inbox(user));
             }
         }
-    }
-
-    /// Posts events until the backend accepts or rejects them. Returns false if this node loses the
-    /// leadership first.
-    async fn send(&self, worker: &ShardWorker, round: &Round) -> bool {
-        worker
-            .oldest_pending_ms
-            .store(round.oldest_ms, Ordering::Relaxed);
-        // The last part is sent first.
-        let mut parts = vec![&round.events[..]];
-        let mut dead_letters = Vec::new();
-        while let Some(part) = parts.pop() {
-            let id = format!("{:032x}", rand::random::<u128>());
-            let mut pause = RETRY_MIN;
-            loop {
-                match self.client.post(&id, part).await {
-                    PostOutcome::Accepted => {
-                        self.metrics.accepted.inc_by(part.len() as u64);
-                        break;
-                    }
-                    PostOutcome::Rejected(_) if part.len() > 1 => {
-                        // Only one of the events may be the cause, so send them in two halves.
-                        let (first, rest) = part.split_at(part.len() / 2);
-                        parts.extend([rest, first]);
-                        break;
-                    }
-                    PostOutcome::Rejected(status) => {
-                        // 0: the event has no JSON form.
-                        let status = status.map_or(0, |status| status.as_u16());
-                        tracing::warn!(
-                            event = part[0].id,
-                            status,
-                            "webhook event rejected; kept as a dead letter"
-                        );
-                        self.metrics.dead_letters.inc();
-                        let event = events::parse_id(&part[0].id);
-                        dead_letters.extend(event.map(|(event, _)| (event, status)));
-                        break;
-                    }
-                    PostOutcome::Retry(why) => {
-                        self.metrics.failed.inc();
-                        tracing::warn!(shard = worker.shard.0, error = why, retry_after = ?pause, "webhook endpoint unavailable; will retry");
-                        // Retries may take long, so store the dead letters first.
-                        if !self
-                            .store_dead_letters(worker, std::mem::take(&mut dead_letters))
-                            .await
-                        {
-                            return false;
-                        }
-                        let jitter = rand::rng().random_range(0.5..1.0);
-                        if !worker.pause(pause.mul_f64(jitter)).await {
-                            return false;
-                        }
-                        pause = (pause * 2).min(RETRY_MAX);
-                    }
-                }
-            }
-        }
-        worker.oldest_pending_ms.store(0, Ordering::Relaxed);
-        self.store_dead_letters(worker, dead_letters).await && !worker.has_ended()
     }
 
     /// Stores rejected events as dead letters. Returns false if this node loses the leadership
@@ -425,7 +364,10 @@ impl ShardWorker {
         Self {
             shard,
             pending: Mutex::default(),
+            aside: Mutex::default(),
             wake: Notify::new(),
+            wake_retries: Notify::new(),
+            ended: Notify::new(),
             has_ended: AtomicBool::new(false),
             oldest_pending_ms: AtomicI64::new(0),
         }
@@ -434,35 +376,55 @@ impl ShardWorker {
     fn end(&self) {
         self.has_ended.store(true, Ordering::Release);
         self.wake.notify_one();
+        self.wake_retries.notify_one();
+        self.ended.notify_waiters();
     }
 
     fn has_ended(&self) -> bool {
         self.has_ended.load(Ordering::Acquire)
     }
 
-    /// Waits for a notification, or until `at`.
-    async fn until(&self, at: Option<Instant>) {
-        match at {
-            // Both cases only mean that there may be new events.
-            Some(at) => {
-                let _ = tokio::time::timeout_at(at, self.wake.notified()).await;
-            }
-            None => self.wake.notified().await,
-        }
+    /// Sets the timeline of an event aside. Returns false if too many are.
+    fn set_aside(&self, event: &Origin) -> bool {
+        let is_aside = self.aside.lock().add(event, Instant::now());
+        self.wake_retries.notify_one();
+        is_aside
     }
 
     /// Waits for `length`. Returns false if this node loses the leadership first.
     async fn pause(&self, length: Duration) -> bool {
-        let deadline = Instant::now() + length;
-        while !self.has_ended() && Instant::now() < deadline {
-            self.until(Some(deadline)).await;
+        let ended = self.ended.notified();
+        if !self.has_ended() {
+            let _ = tokio::time::timeout(length, ended).await;
         }
         !self.has_ended()
     }
 }
 
-async fn collect_round(worker: Arc<ShardWorker>, replica: Arc<Replica>) -> anyhow::Result<Round> {
-    let round = tokio::task::spawn_blocking(move || round::collect(&worker.pending, &replica));
+/// Waits for a notification, or until `at`.
+async fn until(wake: &Notify, at: Option<Instant>) {
+    match at {
+        // Both cases only mean that there may be new events.
+        Some(at) => {
+            let _ = tokio::time::timeout_at(at, wake.notified()).await;
+        }
+        None => wake.notified().await,
+    }
+}
+
+async fn collect_round(
+    worker: Arc<ShardWorker>,
+    replica: Arc<Replica>,
+    only: Option<TimelineId>,
+) -> anyhow::Result<Round> {
+    let round = tokio::task::spawn_blocking(move || match only {
+        Some(timeline) => {
+            let mut one = Round::default();
+            round::read_timeline(&replica, timeline, &mut one);
+            one
+        }
+        None => round::collect(&worker.pending, &worker.aside, &replica),
+    });
     Ok(round.await?)
 }
 

@@ -5,7 +5,7 @@
 use carillon_base::clock::now;
 use carillon_core::read::{self, LargeGroupSummaries, MissedMessagesPage};
 use carillon_core::view::ReadView;
-use carillon_core::webhooks::{TimelineId, WebhookPosition};
+use carillon_core::webhooks::{EventId, TimelineId, WebhookPosition};
 use carillon_core::{ConversationId, UserId};
 use carillon_proto::v1;
 use carillon_shard::Replica;
@@ -15,6 +15,7 @@ use carillon_webhooks::events;
 use parking_lot::Mutex;
 use prost::Message as _;
 
+use crate::webhooks::isolation::SetAside;
 use crate::webhooks::pending::PendingTimelines;
 
 /// Maximum number of events in a request.
@@ -28,14 +29,25 @@ const TIMELINES_MAX: usize = 1_024;
 /// Number of markers that are read at a time.
 const MARKERS_PAGE: usize = 1_000;
 
+/// Where an event comes from.
+#[derive(Debug, Clone)]
+pub struct Origin {
+    /// Its timeline and position.
+    pub id: EventId,
+    /// The user who has caused it; may be empty.
+    pub sender: String,
+    /// When it occurred, in milliseconds.
+    pub at_ms: i64,
+}
+
 /// The events that one pass has collected.
 #[derive(Default)]
 pub struct Round {
     /// The events to send.
     pub events: Vec<v1::WebhookEvent>,
+    /// The origin of each event.
+    pub origins: Vec<Origin>,
     event_bytes: usize,
-    /// When the oldest event occurred, in milliseconds.
-    pub oldest_ms: i64,
     /// The positions of the timelines after these events.
     pub positions: Vec<WebhookPosition>,
     /// References to the missed messages of users, with the badge number of each.
@@ -54,21 +66,43 @@ impl Round {
             || self.event_bytes >= EVENT_BYTES_MAX
     }
 
-    /// Adds an event that occurred at `at_ms`.
-    pub fn add(&mut self, event: v1::WebhookEvent, at_ms: i64) {
+    /// Adds an event.
+    pub fn add(&mut self, event: v1::WebhookEvent, origin: Origin) {
         self.event_bytes += event.encoded_len();
-        self.oldest_ms = if self.events.is_empty() {
-            at_ms
-        } else {
-            self.oldest_ms.min(at_ms)
-        };
         self.events.push(event);
+        self.origins.push(origin);
+    }
+
+    /// Removes the events of which `is_held` holds, and keeps the positions before them. It gets the
+    /// index of each event, and must also hold of all later events of the same timeline.
+    pub fn hold_back(&mut self, is_held: impl Fn(usize, &Origin) -> bool) -> Vec<Origin> {
+        let events = std::mem::take(&mut self.events);
+        let origins = std::mem::take(&mut self.origins);
+        let mut held = Vec::new();
+        for (index, (event, origin)) in events.into_iter().zip(origins).enumerate() {
+            if is_held(index, &origin) {
+                for position in &mut self.positions {
+                    if position.timeline == origin.id.timeline {
+                        position.through = position.through.min(origin.id.seq.saturating_sub(1));
+                    }
+                }
+                held.push(origin);
+            } else {
+                self.events.push(event);
+                self.origins.push(origin);
+            }
+        }
+        held
     }
 }
 
 /// Collects the next events. Missed messages are only references, since they are in other shards.
 /// Reads the store, so it may block.
-pub fn collect(pending: &Mutex<PendingTimelines>, replica: &Replica) -> Round {
+pub fn collect(
+    pending: &Mutex<PendingTimelines>,
+    aside: &Mutex<SetAside>,
+    replica: &Replica,
+) -> Round {
     let reader = replica.reader();
     if pending.lock().take_incomplete() {
         read_markers(pending, reader);
@@ -78,18 +112,28 @@ pub fn collect(pending: &Mutex<PendingTimelines>, replica: &Replica) -> Round {
         if round.is_full() {
             break;
         }
-        let next = pending.lock().next();
-        // After a split, another shard sends the events of this timeline.
-        let next = next.filter(|timeline| reader.slots().contains(timeline.slot()));
-        match next {
-            Some(TimelineId::Conversation(conversation)) => {
-                entries(reader, conversation, &mut round);
-            }
-            Some(TimelineId::Inbox(user)) => inbox(replica, user, &mut round),
-            None => break,
+        let Some(timeline) = pending.lock().next() else {
+            break;
+        };
+        // A timeline that is set aside returns to the list afterwards.
+        if !aside.lock().contains(&timeline) {
+            read_timeline(replica, timeline, &mut round);
         }
     }
     round
+}
+
+/// Adds the next events of one timeline. Reads the store, so it may block.
+pub fn read_timeline(replica: &Replica, timeline: TimelineId, round: &mut Round) {
+    let reader = replica.reader();
+    // After a split, another shard sends the events of this timeline.
+    if !reader.slots().contains(timeline.slot()) {
+        return;
+    }
+    match timeline {
+        TimelineId::Conversation(conversation) => entries(reader, conversation, round),
+        TimelineId::Inbox(user) => inbox(replica, user, round),
+    }
 }
 
 fn read_markers(pending: &Mutex<PendingTimelines>, reader: &ShardReader) {
@@ -117,8 +161,15 @@ fn entries(reader: &ShardReader, conversation: ConversationId, round: &mut Round
     for (seq, record) in page.messages {
         // A withheld message is visible only to its sender, so it causes no event.
         if !record.is_withheld {
-            let at_ms = record.at.0;
-            round.add(events::message_created(&conversation, seq, record), at_ms);
+            let origin = Origin {
+                id: EventId {
+                    timeline: TimelineId::Conversation(conversation.clone()),
+                    seq: seq.0,
+                },
+                sender: record.sender.as_str().to_owned(),
+                at_ms: record.at.0,
+            };
+            round.add(events::message_created(&conversation, seq, record), origin);
         }
     }
     let timeline = TimelineId::Conversation(conversation);
