@@ -4,7 +4,7 @@
 //! - [`client`]: signed requests. [`events`]: the events and their JSON encoding.
 //! - [`review`]: has the application backend review messages before they are accepted. [`probe`]:
 //!   finds out whether a failed review means an outage. [`breaker`]: pauses a sender whose reviews
-//!   fail.
+//!   fail. [`verdict`]: one request and its response.
 //! - [`transient`]: events that are sent once and not stored, such as read positions.
 //!
 //! The gateway asks for reviews and sends transient events. `carillon_jobs::webhooks` sends the
@@ -17,3 +17,4 @@ pub mod events;
 mod probe;
 pub mod review;
 pub mod transient;
+mod verdict;

@@ -15,7 +15,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 use crate::client::WebhookClient;
-use crate::review::{FailureKind, RequestFailure, encode, request};
+use crate::verdict::{FailureKind, RequestFailure, encode, request};
 
 /// The sender of the probe.
 const SENDER: &str = "carillon-probe";

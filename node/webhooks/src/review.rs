@@ -7,25 +7,23 @@
 //! Owner of the state: [`Review`], and a task for each review in flight.
 
 use std::collections::HashMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context as _;
 use bytes::Bytes;
-use carillon_proto::json::descriptor;
 use carillon_proto::v1;
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use prost_reflect::{DynamicMessage, MessageDescriptor};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use crate::breaker::{Breaker, BreakerTransition};
-use crate::client::{PostOutcome, WebhookClient, outcome_of};
-use crate::events::json;
+use crate::client::WebhookClient;
 use crate::probe::Prober;
+pub use crate::verdict::ReviewOutcome;
+use crate::verdict::{FailureKind, RequestFailure, encode, request};
 use carillon_config::{FailurePolicy, WebhooksConfig};
 
 /// Maximum number of concurrent reviews of a node. Each uses a connection; further ones wait.
@@ -34,9 +32,6 @@ const IN_FLIGHT_MAX: usize = 1_024;
 const SENDER_IN_FLIGHT_MAX: usize = 2;
 /// Number of new senders after which the idle ones are removed.
 const IDLE_SENDERS_MAX: usize = 1_024;
-
-static REVIEW: LazyLock<MessageDescriptor> = LazyLock::new(|| descriptor("ReviewRequest"));
-static VERDICT: LazyLock<MessageDescriptor> = LazyLock::new(|| descriptor("ReviewResponse"));
 
 /// Asks the application backend whether it accepts a message before the message is stored.
 pub struct Review {
@@ -72,39 +67,6 @@ struct Metrics {
     unanswered: Counter,
     failed: Counter,
     paused: Gauge,
-}
-
-/// Why a request has brought no verdict.
-#[derive(Debug, Clone)]
-pub(crate) struct RequestFailure {
-    pub kind: FailureKind,
-    pub why: String,
-}
-
-/// How a request has failed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum FailureKind {
-    /// There was no connection, or no response in time.
-    NoResponse,
-    /// The status says that the same request will fail again, as 400 and 413 do.
-    Rejected,
-    /// Any other status, or an invalid body.
-    Error,
-}
-
-/// The outcome of a review.
-#[derive(Debug, PartialEq)]
-pub enum ReviewOutcome {
-    /// The message is accepted unchanged.
-    Accepted,
-    /// The message is accepted with this content.
-    Changed(v1::Content),
-    /// The message is rejected for this reason.
-    Rejected(String),
-    /// The backend works, but has not reviewed the message for this reason. A retry may succeed.
-    Failed(&'static str),
-    /// The message is rejected because the backend did not respond.
-    Unavailable,
 }
 
 impl Review {
@@ -267,68 +229,5 @@ impl Senders {
         });
         self.by_id.insert(id.to_owned(), sender.clone());
         sender
-    }
-}
-
-/// The body of a request.
-pub(crate) fn encode(message: &v1::ReviewRequest) -> anyhow::Result<Bytes> {
-    json(&REVIEW, message)
-}
-
-/// Posts a body once, and reads the verdict.
-pub(crate) async fn request(
-    client: &WebhookClient,
-    body: &Bytes,
-) -> Result<ReviewOutcome, RequestFailure> {
-    let failure = |kind, error: anyhow::Error| RequestFailure {
-        kind,
-        why: format!("{error:#}"),
-    };
-    let id = format!("{:032x}", rand::random::<u128>());
-    let answer = client.ask(&id, body).await;
-    let (status, answer) = answer.map_err(|error| failure(FailureKind::NoResponse, error))?;
-    let kind = match outcome_of(status) {
-        PostOutcome::Accepted => {
-            let answer = answer.context("the response body is too long or incomplete");
-            let outcome = answer.and_then(|answer| verdict(&answer));
-            return outcome.map_err(|error| failure(FailureKind::Error, error));
-        }
-        PostOutcome::Rejected(_) => FailureKind::Rejected,
-        PostOutcome::Retry(..) => FailureKind::Error,
-    };
-    let why = format!("the application backend returned {status}");
-    Err(RequestFailure { kind, why })
-}
-
-fn verdict(answer: &Bytes) -> anyhow::Result<ReviewOutcome> {
-    if answer.trim_ascii().is_empty() {
-        return Ok(ReviewOutcome::Accepted);
-    }
-    let mut json = serde_json::Deserializer::from_slice(answer);
-    let verdict = DynamicMessage::deserialize(VERDICT.clone(), &mut json);
-    let verdict = verdict.context("the response is not a valid ReviewResponse")?;
-    let verdict: v1::ReviewResponse = verdict.transcode_to()?;
-    Ok(match (verdict.rejection_reason, verdict.content) {
-        (rejected, _) if !rejected.is_empty() => ReviewOutcome::Rejected(rejected),
-        (_, Some(content)) => ReviewOutcome::Changed(content),
-        (_, None) => ReviewOutcome::Accepted,
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn parses_json_and_empty_review_responses() {
-        let of = |answer: &'static str| verdict(&Bytes::from_static(answer.as_bytes()));
-        for accepted in ["", "\n", "{}"] {
-            assert_eq!(of(accepted).expect("an answer"), ReviewOutcome::Accepted);
-        }
-        let rejected = of(r#"{"rejection_reason": "no"}"#).expect("an answer");
-        assert_eq!(rejected, ReviewOutcome::Rejected("no".to_owned()));
-        let changed = of(r#"{"content": {"text": "d***"}}"#).expect("an answer");
-        assert!(matches!(changed, ReviewOutcome::Changed(_)), "{changed:?}");
-        assert!(of("yes").is_err() && of(r#"{"accepted": true}"#).is_err());
     }
 }

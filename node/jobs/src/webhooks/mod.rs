@@ -423,7 +423,10 @@ async fn collect_round(
             round::read_timeline(&replica, timeline, &mut one);
             one
         }
-        None => round::collect(&worker.pending, &worker.aside, &replica),
+        None => {
+            let is_set_aside = |timeline: &TimelineId| worker.aside.lock().contains(timeline);
+            round::collect(&worker.pending, is_set_aside, &replica)
+        }
     });
     Ok(round.await?)
 }

@@ -15,7 +15,6 @@ use carillon_webhooks::events;
 use parking_lot::Mutex;
 use prost::Message as _;
 
-use crate::webhooks::isolation::SetAside;
 use crate::webhooks::pending::PendingTimelines;
 
 /// Maximum number of events in a request.
@@ -100,7 +99,7 @@ impl Round {
 /// Reads the store, so it may block.
 pub fn collect(
     pending: &Mutex<PendingTimelines>,
-    aside: &Mutex<SetAside>,
+    is_set_aside: impl Fn(&TimelineId) -> bool,
     replica: &Replica,
 ) -> Round {
     let reader = replica.reader();
@@ -116,7 +115,7 @@ pub fn collect(
             break;
         };
         // A timeline that is set aside returns to the list afterwards.
-        if !aside.lock().contains(&timeline) {
+        if !is_set_aside(&timeline) {
             read_timeline(replica, timeline, &mut round);
         }
     }

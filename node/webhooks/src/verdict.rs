@@ -1,0 +1,113 @@
+//! One request to the review webhook, and what its response means.
+//!
+//! Has no state.
+
+use std::sync::LazyLock;
+
+use anyhow::Context as _;
+use bytes::Bytes;
+use carillon_proto::json::descriptor;
+use carillon_proto::v1;
+use prost_reflect::{DynamicMessage, MessageDescriptor};
+
+use crate::client::{PostOutcome, WebhookClient, outcome_of};
+use crate::events::json;
+
+static REVIEW: LazyLock<MessageDescriptor> = LazyLock::new(|| descriptor("ReviewRequest"));
+static VERDICT: LazyLock<MessageDescriptor> = LazyLock::new(|| descriptor("ReviewResponse"));
+
+/// Why a request has brought no verdict.
+#[derive(Debug, Clone)]
+pub(crate) struct RequestFailure {
+    pub kind: FailureKind,
+    pub why: String,
+}
+
+/// How a request has failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FailureKind {
+    /// There was no connection, or no response in time.
+    NoResponse,
+    /// The status says that the same request will fail again, as 400 and 413 do.
+    Rejected,
+    /// Any other status, or an invalid body.
+    Error,
+}
+
+/// The outcome of a review.
+#[derive(Debug, PartialEq)]
+pub enum ReviewOutcome {
+    /// The message is accepted unchanged.
+    Accepted,
+    /// The message is accepted with this content.
+    Changed(v1::Content),
+    /// The message is rejected for this reason.
+    Rejected(String),
+    /// The backend works, but has not reviewed the message for this reason. A retry may succeed.
+    Failed(&'static str),
+    /// The message is rejected because the backend did not respond.
+    Unavailable,
+}
+
+/// The body of a request.
+pub(crate) fn encode(message: &v1::ReviewRequest) -> anyhow::Result<Bytes> {
+    json(&REVIEW, message)
+}
+
+/// Posts a body once, and reads the verdict.
+pub(crate) async fn request(
+    client: &WebhookClient,
+    body: &Bytes,
+) -> Result<ReviewOutcome, RequestFailure> {
+    let failure = |kind, error: anyhow::Error| RequestFailure {
+        kind,
+        why: format!("{error:#}"),
+    };
+    let id = format!("{:032x}", rand::random::<u128>());
+    let answer = client.ask(&id, body).await;
+    let (status, answer) = answer.map_err(|error| failure(FailureKind::NoResponse, error))?;
+    let kind = match outcome_of(status) {
+        PostOutcome::Accepted => {
+            let answer = answer.context("the response body is too long or incomplete");
+            let outcome = answer.and_then(|answer| verdict(&answer));
+            return outcome.map_err(|error| failure(FailureKind::Error, error));
+        }
+        PostOutcome::Rejected(_) => FailureKind::Rejected,
+        PostOutcome::Retry(..) => FailureKind::Error,
+    };
+    let why = format!("the application backend returned {status}");
+    Err(RequestFailure { kind, why })
+}
+
+fn verdict(answer: &Bytes) -> anyhow::Result<ReviewOutcome> {
+    if answer.trim_ascii().is_empty() {
+        return Ok(ReviewOutcome::Accepted);
+    }
+    let mut json = serde_json::Deserializer::from_slice(answer);
+    let verdict = DynamicMessage::deserialize(VERDICT.clone(), &mut json);
+    let verdict = verdict.context("the response is not a valid ReviewResponse")?;
+    let verdict: v1::ReviewResponse = verdict.transcode_to()?;
+    Ok(match (verdict.rejection_reason, verdict.content) {
+        (rejected, _) if !rejected.is_empty() => ReviewOutcome::Rejected(rejected),
+        (_, Some(content)) => ReviewOutcome::Changed(content),
+        (_, None) => ReviewOutcome::Accepted,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_json_and_empty_review_responses() {
+        let of = |answer: &'static str| verdict(&Bytes::from_static(answer.as_bytes()));
+        for accepted in ["", "\n", "{}"] {
+            assert_eq!(of(accepted).expect("an answer"), ReviewOutcome::Accepted);
+        }
+        let rejected = of(r#"{"rejection_reason": "no"}"#).expect("an answer");
+        assert_eq!(rejected, ReviewOutcome::Rejected("no".to_owned()));
+        let changed = of(r#"{"content": {"text": "d***"}}"#).expect("an answer");
+        assert!(matches!(changed, ReviewOutcome::Changed(_)), "{changed:?}");
+        assert!(of("yes").is_err() && of(r#"{"accepted": true}"#).is_err());
+    }
+}
