@@ -366,6 +366,11 @@ impl Gateway {
         &self.admission.audit
     }
 
+    /// What happens to messages and why, while the review webhook does not work.
+    pub fn review_outage(&self) -> Option<String> {
+        self.intake.review_outage()
+    }
+
     /// The records of uploaded files.
     pub fn files(&self) -> &Files {
         &self.intake.files

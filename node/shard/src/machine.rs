@@ -223,6 +223,7 @@ impl Machine for ShardMachine {
                         | SideEffect::DevicesDisconnected { .. }
                         | SideEffect::UserDisconnected { .. }
                         | SideEffect::Reported { .. }
+                        | SideEffect::TokensRevoked { .. }
                         | SideEffect::DeadLettersEvicted { .. }
                         | SideEffect::Hidden { .. }),
                     ) if entry.proposed_here => effect.side_effect = Some(event),

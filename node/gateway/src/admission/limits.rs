@@ -7,6 +7,7 @@ use carillon_config::consent::ConsentRules;
 use carillon_config::rate_limits::RateLimits;
 use carillon_config::reports::ReportRules;
 use carillon_core::devices::ConcurrentDevices;
+use carillon_core::users::ProfileField;
 
 /// Limits that an operator may change.
 #[derive(Debug, Clone)]
@@ -35,6 +36,10 @@ pub struct Limits {
     pub consent: ConsentRules,
     /// How often users may report, and whether the application backend is told.
     pub reports: ReportRules,
+    /// The fields of their profile that no user can change.
+    pub locked_profile_fields: Vec<ProfileField>,
+    /// How far the clock that signs tokens may be ahead.
+    pub token_clock_skew: Duration,
     /// The rate limits of each user.
     pub rate_limits: RateLimits,
     /// Which of a user's devices may be connected at the same time.
@@ -56,6 +61,8 @@ impl Default for Limits {
             message_change_window: Duration::from_secs(24 * 60 * 60),
             consent: ConsentRules::default(),
             reports: ReportRules::default(),
+            locked_profile_fields: Vec::new(),
+            token_clock_skew: Duration::ZERO,
             rate_limits: RateLimits::default(),
             concurrent_devices: ConcurrentDevices::default(),
         }

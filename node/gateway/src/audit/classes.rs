@@ -10,7 +10,8 @@ pub(crate) enum Class {
     /// The same, for methods that an application calls for each of its users. The number of
     /// records is limited, and only the first call of a record waits.
     Frequent,
-    /// A call waits for its record only for a short time, because it must work without a quorum.
+    /// A call waits for its record only for a short time, because it must work without a quorum
+    /// and on full disks.
     Repair,
     /// A call changes no data and returns no content, and monitors repeat it all day. Its record
     /// is stored at the end of the window.
@@ -34,10 +35,8 @@ const TABLE: [(&str, &[&str], Class); 7] = [
     (
         "Admin",
         &[
-            "CreateBackup",
             "EraseUser",
             "ListAuditRecords",
-            "OffloadConversation",
         ],
         Class::Strict,
     ),
@@ -49,12 +48,14 @@ const TABLE: [(&str, &[&str], Class); 7] = [
             "CancelMerge",
             "CancelMove",
             "CancelPromotion",
+            "CreateBackup",
             "DeleteBackups",
             "Demote",
             "FinalizeUpgrade",
             "GetJoinToken",
             "MergeShards",
             "MoveReplica",
+            "OffloadConversation",
             "Promote",
             "RecoverShard",
             "RemoveNode",

@@ -77,7 +77,6 @@ fn to_proto(kind: ReviewKind) -> v1::ReviewKind {
         ReviewKind::JoinRequest => v1::ReviewKind::JoinRequest,
         ReviewKind::Reaction => v1::ReviewKind::Reaction,
         ReviewKind::SupportRating => v1::ReviewKind::SupportRating,
-        ReviewKind::Upload => v1::ReviewKind::Upload,
     }
 }
 
@@ -93,6 +92,7 @@ async fn outcome(
             let message = format!("the review rejected the message: {why}");
             Err(Failure::new(Reason::RejectedByReview, message))
         }
+        ReviewOutcome::Failed(why) => Err(Failure::new(Reason::ReviewFailed, why)),
         ReviewOutcome::Unavailable => {
             let message = "the review is unavailable; send the message again later";
             Err(Failure::new(Reason::ReviewUnavailable, message))

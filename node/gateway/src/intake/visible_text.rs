@@ -58,7 +58,6 @@ const VISIBLE: &[(&str, TextClass)] = &[
     // Other requests
     ("AddContactRequest.message", Prose),
     ("AddReactionRequest.reaction", Label),
-    ("CreateUploadRequest.name", Prose),
     ("JoinConversationRequest.message", Prose),
     ("RateSupportConversationRequest.comment", Prose),
 ];
@@ -69,7 +68,6 @@ pub(crate) fn kind_of(request: &str) -> Option<ReviewKind> {
         "AddContactRequest" => ReviewKind::ContactRequest,
         "AddReactionRequest" => ReviewKind::Reaction,
         "CreateConversationRequest" | "UpdateConversationRequest" => ReviewKind::Conversation,
-        "CreateUploadRequest" => ReviewKind::Upload,
         "JoinConversationRequest" => ReviewKind::JoinRequest,
         "RateSupportConversationRequest" => ReviewKind::SupportRating,
         "UpdateProfileRequest" => ReviewKind::Profile,

@@ -669,6 +669,12 @@ fn limits(config: &Config) -> anyhow::Result<Limits> {
         message_change_window: config.clients.message_change_window,
         consent: config.clients.consent_rules()?,
         reports: config.report_rules(),
+        locked_profile_fields: config.clients.locked_fields()?,
+        token_clock_skew: config
+            .auth
+            .as_ref()
+            .map(|auth| auth.clock_skew)
+            .unwrap_or_default(),
         rate_limits: config.clients.rate_limits()?,
         concurrent_devices: config.clients.concurrent_devices.into(),
     })
