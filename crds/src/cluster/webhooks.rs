@@ -50,7 +50,7 @@ pub struct Review {
     pub failure_policy: Option<FailurePolicy>,
     /// Texts to review. Message: sent, scheduled and edited messages. Profile and Conversation:
     /// names, avatars, attributes, statuses and announcements. ContactRequest, JoinRequest and
-    /// SupportRating: their texts. Reaction: reactions. Upload: names of files. If unset: Message.
+    /// SupportRating: their texts. Reaction: reactions. If unset: Message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 8))]
     pub kinds: Option<Vec<ReviewKind>>,
@@ -65,7 +65,6 @@ pub enum ReviewKind {
     JoinRequest,
     Reaction,
     SupportRating,
-    Upload,
 }
 
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]

@@ -60,8 +60,6 @@ pub enum ReviewKind {
     Reaction,
     /// The comment of a support rating.
     SupportRating,
-    /// The name of an uploaded file.
-    Upload,
 }
 
 impl ReviewKind {

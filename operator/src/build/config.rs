@@ -252,7 +252,6 @@ fn review(review: &Review) -> Value {
             ReviewKind::JoinRequest => "join_request",
             ReviewKind::Reaction => "reaction",
             ReviewKind::SupportRating => "support_rating",
-            ReviewKind::Upload => "upload",
         });
         table["kinds"] = json!(names.collect::<Vec<_>>());
     }

@@ -1,9 +1,9 @@
 //! Changes of a group by the application's moderators. They take the same paths as those of members,
 //! without the checks of a role.
 
-use super::groups::{delete_group, mute, save_role};
+use super::groups::{delete_group, mute};
 use super::members::remove_users;
-use super::open_group::{OpenGroup, changed};
+use super::open_group::{OpenGroup, changed, save_role};
 use super::timeline::append;
 use super::{Apply, ApplyContext};
 use crate::command::ModerateGroup;

@@ -5,7 +5,7 @@
 
 use super::invitations::{self, Invitees};
 use super::members::{distinct, remove_departed, within_limit};
-use super::open_group::{Author, OpenGroup, changed};
+use super::open_group::{Author, OpenGroup, changed, save_role};
 use super::timeline::{NewEntry, append, current_member};
 use super::{Apply, ApplyContext, MEMBERS_CHANGED_MAX, count, file_uses, grants, large, retention};
 use crate::command::{ChangeGroup, CreateGroup};
@@ -259,23 +259,6 @@ fn change_role(
     });
     let message = append(view, cx, &keys, &mut group.head, entry);
     Ok(changed(view, cx, conversation, group, vec![user], message))
-}
-
-/// Gives a member a role.
-pub(super) fn save_role(
-    view: &mut impl View,
-    cx: &mut ApplyContext<'_>,
-    keys: &ConversationKeys<'_>,
-    (user, mut member): (&UserId, MemberRecord),
-    role: Role,
-) {
-    member.role = role;
-    if role == Role::Owner {
-        // No member could unmute the owner.
-        member.muted_until = None;
-        cx.save(view, &keys.owner(), &OwnerRecord { user: user.clone() });
-    }
-    cx.save(view, &keys.members().key(user), &member);
 }
 
 pub(super) fn mute(

@@ -8,9 +8,8 @@
 //! `MEMBERS_MAX`, or 0 when a large group was deleted; a group with members has exactly one owner;
 //! `head.bans` is the number of records that are bans.
 
-use super::groups::save_role;
 use super::invitations::{self, Invitees};
-use super::open_group::{OpenGroup, changed};
+use super::open_group::{OpenGroup, changed, save_role};
 use super::timeline::{NewEntry, append, current_member};
 use super::{Apply, ApplyContext, BANS_MAX, EARLIER_PERIODS_MAX, MEMBERS_MAX, count, grants};
 use crate::command::{AddMembers, RemoveMembers};

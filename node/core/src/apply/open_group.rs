@@ -9,7 +9,7 @@ use crate::ids::{ConversationId, Seq, UserId};
 use crate::keys::ConversationKeys;
 use crate::permissions::{Action, allows};
 use crate::records::{
-    ConversationHead, ConversationInfo, ConversationKind, MemberRecord, MessageRecord,
+    ConversationHead, ConversationInfo, ConversationKind, MemberRecord, MessageRecord, OwnerRecord,
 };
 use crate::reply::{ConversationSummary, GroupChanged};
 use crate::settings::{GroupSize, Role};
@@ -168,4 +168,21 @@ pub(super) fn changed(
         invited: Vec::new(),
         summary,
     }
+}
+
+/// Gives a member a role.
+pub(super) fn save_role(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    (user, mut member): (&UserId, MemberRecord),
+    role: Role,
+) {
+    member.role = role;
+    if role == Role::Owner {
+        // No member could unmute the owner.
+        member.muted_until = None;
+        cx.save(view, &keys.owner(), &OwnerRecord { user: user.clone() });
+    }
+    cx.save(view, &keys.members().key(user), &member);
 }

@@ -1,6 +1,8 @@
 //! Due timers.
 
-use super::{Apply, ApplyContext, annotations, audit, expiry, files, messages, reports, schedule, trimming};
+use super::{
+    Apply, ApplyContext, annotations, audit, expiry, files, messages, reports, schedule, trimming,
+};
 use crate::command::RunTimer;
 use crate::error::CommandError;
 use crate::records::ScheduledRecord;

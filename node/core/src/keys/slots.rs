@@ -10,8 +10,9 @@ use crate::ids::{MessageId, SLOTS, Seq, Slot, TimestampMs, UserId};
 use crate::notifications::{Due, Job, Priority};
 use crate::push::TokenHash;
 use crate::records::{
-    AuditRecord, DeadLetterRecord, FileRecord, FiltersRecord, ReferenceRecord, ReportRecord, ReportedMessageRecord, ReporterRecord,
-    RoleRecord, SourceShard, StatementRecord, TokenOwners, WebhookRecord,
+    AuditRecord, DeadLetterRecord, FileRecord, FiltersRecord, ReferenceRecord, ReportRecord,
+    ReportedMessageRecord, ReporterRecord, RoleRecord, SourceShard, StatementRecord, TokenOwners,
+    WebhookRecord,
 };
 use crate::reports::{ReportId, ReportState};
 use crate::timers::Timer;

@@ -30,7 +30,8 @@ impl Driver {
                     Timer::DeleteReport(_)
                     | Timer::Send(..)
                     | Timer::ExpireInbox(..)
-                    | Timer::PurgeReactions(..) | Timer::File(_) => {
+                    | Timer::PurgeReactions(..)
+                    | Timer::File(_) => {
                         panic!("no operation sets this timer: {command:?}")
                     }
                 }

@@ -32,14 +32,7 @@ const TABLE: [(&str, &[&str], Class); 7] = [
     ),
     ("Backend", OTHERS, Class::Strict),
     ("Moderation", OTHERS, Class::Strict),
-    (
-        "Admin",
-        &[
-            "EraseUser",
-            "ListAuditRecords",
-        ],
-        Class::Strict,
-    ),
+    ("Admin", &["EraseUser", "ListAuditRecords"], Class::Strict),
     (
         "Admin",
         &[

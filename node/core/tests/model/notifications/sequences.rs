@@ -339,7 +339,7 @@ fn users_without_targets_cause_no_records_until_they_set_one() {
 
 #[test]
 fn each_removal_of_a_device_leaves_nothing_of_its_target() {
-    let causes: [fn(&mut World); 6] = [
+    let causes: [fn(&mut World); 7] = [
         |world| {
             let (user, device) = (id("bo"), id("phone"));
             world.apply(DeleteDevice { user, device });
