@@ -4,6 +4,7 @@
 pub mod backups;
 pub mod change;
 pub mod cold;
+pub mod encryption;
 pub mod media;
 pub mod placement;
 pub mod pod_template;
@@ -21,12 +22,14 @@ pub use change::{
     UpdateStrategy,
 };
 pub use cold::ColdTier;
+pub use encryption::{Encryption, EncryptionMode};
 pub use media::Media;
 pub use placement::{Placement, PlacementRule, Rebalancing, RemainingWork, Splitting};
 pub use pod_template::PodTemplate;
 pub use push::{Apns, Fcm, Push, PushApp, WebPush};
 pub use security::{
     Auth, NetworkPolicySettings, Rotation, SecretKey, SecretRef, ServingCertificate, Tls, TlsMode,
+    TokenIssuer,
 };
 pub use spec::{
     ClientService, ImCluster, ImClusterSpec, Monitoring, NodeConfig, PerMember, Resources, Search,
@@ -39,4 +42,4 @@ pub use status::{
 };
 pub use status::{RoleStatus, StandbyStatus};
 pub use web::{Web, WebIngress, WebRoute};
-pub use webhooks::{FailurePolicy, Review, WebhookEvent, Webhooks};
+pub use webhooks::{FailurePolicy, Review, ReviewKind, WebhookEvent, Webhooks};

@@ -60,9 +60,12 @@ nav:
       - backend/README.md
       - Authentication:
           - backend/tokens.md
+          - backend/identity-providers.md
           - backend/api-keys.md
       - Tasks:
           - backend/webhooks.md
+          - backend/moderation.md
+          - backend/filters.md
           - backend/broadcasts.md
           - backend/import-history.md
           - backend/import-export.md
@@ -86,6 +89,8 @@ nav:
           - operate/security/README.md
           - operate/security/certificates.md
           - operate/security/access.md
+          - operate/security/encryption.md
+          - operate/security/audit.md
           - operate/security/strangers.md
           - operate/security/hostile-clients.md
           - operate/security/wrong-clock.md

@@ -1,6 +1,7 @@
 //! Clusters under faults, changes and upgrades. Each test starts its own cluster.
 
 mod archive;
+mod audit;
 mod backup;
 mod bans;
 mod clocks;
@@ -13,9 +14,12 @@ mod damage;
 mod disk_full;
 mod erasure;
 mod faults;
+mod filters;
+mod issuers;
 mod large_groups;
 mod media;
 mod merges;
+mod moderation;
 mod node_failures;
 mod notifications;
 mod overload;
@@ -24,6 +28,7 @@ mod placement;
 mod power;
 mod recovery;
 mod redirects;
+mod restrictions;
 mod scaling;
 mod search;
 mod security;
@@ -39,4 +44,5 @@ mod tiers;
 mod tracing;
 mod upgrades;
 mod watching;
+mod webhook_isolation;
 mod webhooks;

@@ -21,9 +21,9 @@ pub struct Webhooks {
     /// no device of a user has received. MessageRead: read positions. PresenceChanged: devices that
     /// connect and disconnect. MessageAnnotated: reactions and pins. The last three are sent
     /// at most once. NotificationCreated: notifications that your backend passes to a provider; it
-    /// needs spec.push.
+    /// needs spec.push. ReportCreated: new reports in the moderators' queue.
     #[serde(default = "usual")]
-    #[schemars(length(max = 6))]
+    #[schemars(length(max = 7))]
     pub events: Vec<WebhookEvent>,
     /// Timeout of a request. If unset: the node's default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -48,6 +48,23 @@ pub struct Review {
     /// What happens to a message if the review fails. If unset, it is accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure_policy: Option<FailurePolicy>,
+    /// Texts to review. Message: sent, scheduled and edited messages. Profile and Conversation:
+    /// names, avatars, attributes, statuses and announcements. ContactRequest, JoinRequest and
+    /// SupportRating: their texts. Reaction: reactions. If unset: Message.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 8))]
+    pub kinds: Option<Vec<ReviewKind>>,
+}
+
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReviewKind {
+    Message,
+    Profile,
+    Conversation,
+    ContactRequest,
+    JoinRequest,
+    Reaction,
+    SupportRating,
 }
 
 #[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,6 +81,7 @@ pub enum WebhookEvent {
     PresenceChanged,
     MessageAnnotated,
     NotificationCreated,
+    ReportCreated,
 }
 
 fn usual() -> Vec<WebhookEvent> {

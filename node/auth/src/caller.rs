@@ -9,8 +9,9 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 
 use crate::identity::{Identity, Role};
+use crate::issuers::{Issuer, IssuerSettings, Issuers, KeyFileError};
 use crate::keys::{ApiKey, ApiKeys, ApiKeysError, SECRET_PREFIX, Scope};
-use crate::tokens::{Token, TokenError, TokenKeys, TokenKeysError, TokenRules};
+use crate::tokens::{Token, TokenError, TokenRules};
 
 /// An authenticated caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,11 +40,14 @@ pub enum AuthenticationError {
     /// The credential does not have the form `Bearer ...`.
     #[error("the metadata authorization must have the form \"Bearer ...\"")]
     Malformed,
+    /// The API key has expired.
+    #[error("the API key has expired; create a new one with carillon api-key create")]
+    KeyExpired,
     /// The API key is unknown or was removed.
     #[error("this cluster does not know the API key")]
     Secret,
     /// This cluster has no keys to verify tokens.
-    #[error("this cluster accepts no tokens: auth.jwks is not configured")]
+    #[error("this cluster accepts no tokens: it has neither auth.jwks nor auth.issuers")]
     NoTokens,
     /// The token is invalid.
     #[error(transparent)]
@@ -66,6 +70,14 @@ pub enum AuthorizationError {
         name: String,
         /// The missing scope.
         scope: Scope,
+    },
+    /// The API key is bound to users or conversations, and the call goes beyond them.
+    #[error("the API key {name} is bound, and {problem}; use another key")]
+    Bound {
+        /// The key's name.
+        name: String,
+        /// What the key does not allow.
+        problem: &'static str,
     },
     /// This kind of credential cannot make the call.
     #[error("{0}")]
@@ -100,12 +112,48 @@ impl Caller {
                 (Some(own), Some(device)) if own != device => Err(AuthorizationError::Device),
                 _ => Ok(()),
             },
-            Self::Backend(key) => key.may(access),
+            Self::Backend(key) => match &key.restrictions.users {
+                Some(users) if !users.contains(user_id) => Err(key.bound(OTHER_USER)),
+                _ => key.may(access),
+            },
             Self::Operator(_) | Self::Local => Err(AuthorizationError::Kind(
                 "an operator certificate gives no access to conversations; use a user's token or \
                  an API key",
             )),
         }
+    }
+
+    /// Checks whether the caller may use this conversation; `None` stands for a call that is not
+    /// limited to one. Only an API key that is bound to conversations may not.
+    ///
+    /// # Errors
+    /// [`AuthorizationError`].
+    pub fn may_use_conversation(&self, id: Option<&str>) -> Result<(), AuthorizationError> {
+        match self {
+            Self::Backend(key) if key.restrictions.conversations.is_some() => {
+                key.names_conversation(id.unwrap_or_default())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The caller's API key, if it is bound to users or conversations.
+    #[must_use]
+    pub fn bound_key(&self) -> Option<&ApiKey> {
+        match self {
+            Self::Backend(key) if key.restrictions.is_bound() => Some(key),
+            _ => None,
+        }
+    }
+
+    /// When the caller's token was issued, in milliseconds since 1970; 0 if the token does not say.
+    /// `None` for a caller without a token.
+    #[must_use]
+    pub fn token_issued_at_ms(&self) -> Option<i64> {
+        let Self::User(token) = self else {
+            return None;
+        };
+        Some(i64::try_from(token.issued_at_s.saturating_mul(1_000)).unwrap_or(i64::MAX))
     }
 
     /// Checks whether the caller may administer the cluster.
@@ -149,6 +197,24 @@ impl Caller {
         }
     }
 
+    /// Checks whether the caller may moderate: see reports, and read and delete what users wrote.
+    ///
+    /// # Errors
+    /// [`AuthorizationError`].
+    pub fn may_moderate(&self) -> Result<(), AuthorizationError> {
+        match self {
+            Self::Anyone => Ok(()),
+            Self::Backend(key) if key.scopes.contains(&Scope::Moderation) => Ok(()),
+            Self::Backend(key) => Err(AuthorizationError::Scope {
+                name: key.name.clone(),
+                scope: Scope::Moderation,
+            }),
+            Self::User(_) | Self::Operator(_) | Self::Local => Err(AuthorizationError::Kind(
+                "moderation needs an API key with the scope moderation",
+            )),
+        }
+    }
+
     /// Checks whether the caller may read the messages of all users, without being one of them.
     ///
     /// # Errors
@@ -176,7 +242,40 @@ impl Caller {
     }
 }
 
+/// Why a bound key may not act as a user, or manage them.
+const OTHER_USER: &str = "its list `users` does not have this user";
+
 impl ApiKey {
+    /// Checks that the key's list `users` has this user.
+    ///
+    /// # Errors
+    /// [`AuthorizationError::Bound`], also if the key has no such list.
+    pub fn names_user(&self, id: &str) -> Result<(), AuthorizationError> {
+        match &self.restrictions.users {
+            Some(users) if users.contains(id) => Ok(()),
+            _ => Err(self.bound(OTHER_USER)),
+        }
+    }
+
+    /// Checks that the key's list `conversations` has this conversation.
+    ///
+    /// # Errors
+    /// [`AuthorizationError::Bound`], also if the key has no such list.
+    pub fn names_conversation(&self, id: &str) -> Result<(), AuthorizationError> {
+        match &self.restrictions.conversations {
+            Some(conversations) if conversations.contains(id) => Ok(()),
+            _ if id.is_empty() => Err(self.bound("this call is not limited to one conversation")),
+            _ => Err(self.bound("its list `conversations` does not have this conversation")),
+        }
+    }
+
+    /// The error for a call that goes beyond the key's users or conversations.
+    #[must_use]
+    pub fn bound(&self, problem: &'static str) -> AuthorizationError {
+        let name = self.name.clone();
+        AuthorizationError::Bound { name, problem }
+    }
+
     fn may(&self, access: Access) -> Result<(), AuthorizationError> {
         let scope = match access {
             Access::Read => Scope::ChatRead,
@@ -214,13 +313,8 @@ pub enum CredentialsError {
         source: std::io::Error,
     },
     /// The keys that verify tokens cannot be used.
-    #[error("cannot use {path} (auth.jwks): {source}")]
-    TokenKeys {
-        /// The file.
-        path: PathBuf,
-        /// The reason.
-        source: TokenKeysError,
-    },
+    #[error(transparent)]
+    TokenKeys(#[from] KeyFileError),
     /// The API keys cannot be used.
     #[error("cannot use {path} (auth.api_keys): {source}")]
     ApiKeys {
@@ -240,8 +334,7 @@ struct LoadedFile<T> {
 /// The credentials of callers, loaded from files.
 pub struct Credentials {
     files: CredentialFiles,
-    rules: TokenRules,
-    tokens: ArcSwap<LoadedFile<TokenKeys>>,
+    issuers: Issuers,
     servers: ArcSwap<LoadedFile<ApiKeys>>,
 }
 
@@ -252,11 +345,27 @@ impl Credentials {
     /// [`CredentialsError`].
     pub fn load(files: CredentialFiles, rules: TokenRules) -> Result<Self, CredentialsError> {
         Ok(Self {
-            tokens: ArcSwap::from_pointee(tokens(&files)?),
+            issuers: Issuers::load(files.jwks.clone(), rules)?,
             servers: ArcSwap::from_pointee(servers(&files)?),
             files,
-            rules,
         })
+    }
+
+    /// Also accepts the tokens of these issuers, and loads their files.
+    ///
+    /// # Errors
+    /// [`CredentialsError`].
+    pub fn with_issuers(mut self, all: Vec<IssuerSettings>) -> Result<Self, CredentialsError> {
+        for settings in all {
+            self.issuers.add(settings)?;
+        }
+        Ok(self)
+    }
+
+    /// The issuers whose tokens are accepted.
+    #[must_use]
+    pub fn issuers(&self) -> &[Arc<Issuer>] {
+        self.issuers.all()
     }
 
     /// Reads the files again, and returns whether their content has changed. If one file is
@@ -265,9 +374,20 @@ impl Credentials {
     /// # Errors
     /// [`CredentialsError`]. The previous content of the invalid file stays valid.
     pub fn reload(&self) -> Result<bool, CredentialsError> {
-        let tokens = update(&self.tokens, tokens(&self.files));
+        let tokens = self.issuers.reload();
         let servers = update(&self.servers, servers(&self.files));
         Ok(tokens? | servers?)
+    }
+
+    /// See [`ApiKeys::expiries`].
+    #[must_use]
+    pub fn api_key_expiries(&self) -> Vec<(String, u64)> {
+        let servers = self.servers.load();
+        servers
+            .content
+            .as_ref()
+            .map(ApiKeys::expiries)
+            .unwrap_or_default()
     }
 
     /// Authenticates a caller by the metadata `authorization`.
@@ -293,16 +413,17 @@ impl Credentials {
                 .content
                 .as_ref()
                 .and_then(|keys| keys.find(credential));
+            if found.is_some_and(|key| key.restrictions.has_expired(now_s)) {
+                return Err(AuthenticationError::KeyExpired);
+            }
             return Ok(Caller::Backend(
                 found.ok_or(AuthenticationError::Secret)?.clone(),
             ));
         }
-        let tokens = self.tokens.load();
-        let keys = tokens
-            .content
-            .as_ref()
-            .ok_or(AuthenticationError::NoTokens)?;
-        Ok(Caller::User(keys.check(credential, &self.rules, now_s)?))
+        if self.issuers().is_empty() {
+            return Err(AuthenticationError::NoTokens);
+        }
+        Ok(Caller::User(self.issuers.check(credential, now_s)?))
     }
 
     /// Checks whether the credential of an authenticated caller is still valid.
@@ -312,18 +433,18 @@ impl Credentials {
     pub fn revalidate(&self, caller: &Caller, now_s: u64) -> Result<(), AuthenticationError> {
         match caller {
             Caller::User(token) if token.expires_at_s <= now_s => Err(TokenError::Expired.into()),
-            Caller::User(token) => match &self.tokens.load().content {
-                Some(keys) if keys.has(&token.key) => Ok(()),
-                Some(_) => Err(TokenError::UnknownKey.into()),
-                None => Err(AuthenticationError::NoTokens),
-            },
+            Caller::User(_) if self.issuers().is_empty() => Err(AuthenticationError::NoTokens),
+            Caller::User(token) if self.issuers.has_key_of(token) => Ok(()),
+            Caller::User(_) => Err(TokenError::UnknownKey.into()),
             Caller::Backend(key) => {
                 let servers = self.servers.load();
                 let known = servers.content.as_ref().is_some_and(|keys| keys.has(key));
-                if known {
-                    Ok(())
-                } else {
+                if !known {
                     Err(AuthenticationError::Secret)
+                } else if key.restrictions.has_expired(now_s) {
+                    Err(AuthenticationError::KeyExpired)
+                } else {
+                    Ok(())
                 }
             }
             Caller::Anyone | Caller::Operator(_) | Caller::Local => Ok(()),
@@ -342,21 +463,6 @@ fn update<T>(
         file.store(Arc::new(read));
     }
     Ok(changed)
-}
-
-fn tokens(files: &CredentialFiles) -> Result<LoadedFile<TokenKeys>, CredentialsError> {
-    let bytes = read(files.jwks.as_deref())?;
-    let content = match &files.jwks {
-        None => None,
-        Some(path) => {
-            let keys = TokenKeys::parse(&bytes);
-            Some(keys.map_err(|source| CredentialsError::TokenKeys {
-                path: path.clone(),
-                source,
-            })?)
-        }
-    };
-    Ok(LoadedFile { content, bytes })
 }
 
 fn servers(files: &CredentialFiles) -> Result<LoadedFile<ApiKeys>, CredentialsError> {

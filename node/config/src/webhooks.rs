@@ -25,7 +25,7 @@ pub struct WebhooksConfig {
     pub review: Option<ReviewConfig>,
 }
 
-/// The webhook that reviews messages of users before they are stored.
+/// The webhook that reviews messages and other texts of users before they are stored.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReviewConfig {
@@ -34,12 +34,41 @@ pub struct ReviewConfig {
     /// Timeout of a request; the sender waits for it. Default: 2s.
     #[serde(default = "default_review_timeout", with = "humantime_serde")]
     pub timeout: Duration,
-    /// Whether a message is accepted if the review fails. Default: `accept`.
+    /// Whether a message is accepted while the application backend is down. Default: `accept`.
     #[serde(default)]
     pub failure_policy: FailurePolicy,
+    /// The kinds of texts to review. Default: `message`.
+    #[serde(default = "ReviewKind::usual")]
+    pub kinds: Vec<ReviewKind>,
 }
 
-/// The decision about a message if its review fails.
+/// A kind of text that other users see.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ReviewKind {
+    /// Sent, scheduled and edited messages.
+    Message,
+    /// The name, avatar, status and attributes of a user.
+    Profile,
+    /// The id, name, avatar, announcement and attributes of a group.
+    Conversation,
+    /// The message of a contact request.
+    ContactRequest,
+    /// The message of a join request.
+    JoinRequest,
+    /// Reactions.
+    Reaction,
+    /// The comment of a support rating.
+    SupportRating,
+}
+
+impl ReviewKind {
+    fn usual() -> Vec<Self> {
+        vec![Self::Message]
+    }
+}
+
+/// The decision about a message while the review webhook is down.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FailurePolicy {
@@ -66,6 +95,8 @@ pub enum WebhookEventKind {
     MessageAnnotated,
     /// Notifications for push targets with a `webhook_token`. Needs `[push]`.
     NotificationCreated,
+    /// New reports in the moderators' queue.
+    ReportCreated,
 }
 
 impl WebhookEventKind {

@@ -9,6 +9,7 @@
 
 mod annotations;
 mod attempts;
+mod audit;
 mod budget;
 mod contacts;
 mod conversation_state;
@@ -17,6 +18,12 @@ mod deliveries;
 mod devices;
 mod erasure;
 mod expiry;
+mod file_uses;
+mod files;
+mod filters;
+mod grants;
+mod group_moderation;
+mod group_rules;
 mod groups;
 mod importing;
 mod inbox;
@@ -32,6 +39,7 @@ mod open_group;
 mod push;
 mod push_deletion;
 mod readers;
+mod reports;
 mod retention;
 mod revisions;
 mod rewind;
@@ -65,11 +73,13 @@ use crate::records::{
     ContactRecord, MessageRecord, Record, RoleRecord, ShardClock, ShardRole, UserRecord,
 };
 use crate::reply::Reply;
+use crate::reports::ReportId;
 use crate::settings::GroupSize;
 use crate::view::View;
 use crate::webhooks::EventId;
 
 pub use self::inbox::EXPIRED_TOGETHER;
+pub use self::unread::received;
 
 /// The maximum number of members of a group.
 pub const MEMBERS_MAX: u32 = 100_000;
@@ -357,6 +367,18 @@ pub enum SideEffect {
     /// A user was banned, deleted or signed out: all of the user's streams must end, also those of
     /// devices that the shard does not know.
     UserDisconnected {
+        /// The user.
+        user: UserId,
+        /// The user's new record.
+        record: Box<UserRecord>,
+    },
+    /// The webhook event of a new report waits.
+    Reported {
+        /// The report.
+        report: ReportId,
+    },
+    /// Tokens of a user were revoked: the streams with these tokens must end.
+    TokensRevoked {
         /// The user.
         user: UserId,
         /// The user's new record.

@@ -7,10 +7,14 @@
 //! tag, and the old one stays readable. The table says from which cluster version on a command may
 //! be written.
 
+mod audit;
 mod batch;
 mod borrowed;
+mod files;
+mod filters;
 mod groups;
 mod messages;
+mod moderation;
 mod push;
 mod roles;
 mod shards;
@@ -19,18 +23,24 @@ mod users;
 use bytes::{Bytes, BytesMut};
 use carillon_codec::{Decode, DecodeError, Encode, Reader};
 
+pub use self::audit::StoreAuditRecord;
 pub use self::batch::{
     BATCH_HEADER_BYTES_MAX, BatchReader, encode_batch, encode_batch_header, is_exclusive_batch,
     offloaded, push_command, pushed_bytes,
 };
 pub use self::borrowed::{DeliverRef, SendMessageRef};
+pub use self::files::ChangeFile;
+pub use self::filters::{SaveFilters, SpendFilterReportBudget};
 pub use self::groups::{
-    AddMembers, ChangeGroup, ChangeSupport, CreateGroup, DeclineInvitation, JoinGroup,
-    RejectJoinRequests, RemoveMembers, SetInviteCode,
+    AddMembers, ChangeGroup, ChangeSupport, CreateGroup, DeclineInvitation, EndGrants, JoinGroup,
+    ModerateGroup, RejectJoinRequests, RemoveMembers, SetInviteCode,
 };
 pub use self::messages::{
     AnnotateMessage, ChangeMessage, EraseMessage, HideMessages, ImportMessage, SendMessage,
     UpdateReceipt,
+};
+pub use self::moderation::{
+    CreateReport, EraseFromReport, ModerateMessage, ResolveReport, SpendReportBudget,
 };
 pub use self::push::{
     AdvanceJob, BeginNotifications, ChangePushTarget, ClaimPushToken, CompleteNotifications,
@@ -55,6 +65,7 @@ use crate::reply::{
     GroupChanged, GroupCreated, ItemsAccepted, MessageChanged, MessageSent, MessagesHidden,
     PushTargetSet, ReadMarked, RelationChanged, Reply, RoleProgress, TokenClaimed,
 };
+use crate::reports::Resolution;
 use crate::user_settings::UserSettings;
 use crate::version::ClusterVersion;
 
@@ -226,6 +237,9 @@ commands! {
         20 AdvanceOutbox() -> (), IS_DEFERRABLE;
         21 AdvanceWebhooks() -> ();
         22 ChangeDeadLetter(event) -> ();
+        86 SaveFilters(filters) -> ItemsAccepted;
+        87 SpendFilterReportBudget(spend) -> ();
+        96 StoreAuditRecord(record) -> ();
         23 Offload(conversation) -> ();
         24 Rehydrate(conversation) -> ();
         25 Deliver() -> ();
@@ -248,9 +262,17 @@ commands! {
         52 UpdateBlocker(user) -> ();
         53 CountInvitations(user) -> ();
         54 DeclineInvitation(conversation) -> ();
+        88 EndGrants(conversation) -> ();
+        89 ModerateGroup(conversation) -> GroupChanged;
         55 EraseConsentRecords(owner) -> ();
         56 SpendUploadBudget(user) -> ();
+        70 ChangeFile(file) -> ();
         57 RewindInbox(user) -> ();
+        78 SpendReportBudget(user) -> ();
+        79 CreateReport(subject) -> ();
+        80 ResolveReport(report) -> Box<Resolution>;
+        81 EraseFromReport(report) -> ();
+        82 ModerateMessage(conversation) -> ();
         60 RunRoleStep() -> RoleProgress, ALLOWED_WHILE_READ_ONLY;
         61 SetPushTarget(user) -> PushTargetSet;
         62 ChangePushTarget(user) -> ();

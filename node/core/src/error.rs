@@ -3,9 +3,10 @@
 use carillon_codec::{Decode, Encode};
 use thiserror::Error;
 
+use crate::files::MediaId;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::offloading::SegmentId;
-use crate::users::{Account, BanReason};
+use crate::users::{Account, BanReason, ProfileField};
 
 /// Why a command was rejected. Clients get the text, and a reason for programs.
 #[derive(Clone, Debug, PartialEq, Eq, Error, Decode, Encode)]
@@ -66,6 +67,20 @@ pub enum CommandError {
     Muted {
         /// When the mute ends.
         until: TimestampMs,
+    },
+    /// The group is in slow mode, and the caller's last message is too recent.
+    #[error("the group is in slow mode; send the message again when the pause ends")]
+    #[codec(tag = 73)]
+    SlowMode {
+        /// When the pause ends.
+        until: TimestampMs,
+    },
+    /// An ordinary member tried to add a user who was removed.
+    #[error("{user} was removed from the group; ask its owner or an admin to add them")]
+    #[codec(tag = 74)]
+    UserRemoved {
+        /// The user.
+        user: UserId,
     },
     /// The user whom the change affects is not a member of the group.
     #[error("the user is not a member of the group; add them first")]
@@ -136,6 +151,15 @@ pub enum CommandError {
     #[error("the caller's account was deleted; the application backend can reactivate it")]
     #[codec(tag = 24)]
     UserDeleted,
+    /// The change of a profile includes a locked field.
+    #[error(
+        "the field {field} of the profile is locked; only the application backend can change it"
+    )]
+    #[codec(tag = 79)]
+    ProfileFieldLocked {
+        /// The lock that applies.
+        field: ProfileField,
+    },
     /// A request was rejected, or the caller was removed, was muted, or has just joined and left.
     #[error("the group does not let the caller join for now; try again later")]
     #[codec(tag = 26)]
@@ -266,6 +290,33 @@ pub enum CommandError {
         max: u64,
         /// When the budget is whole again.
         until: TimestampMs,
+    },
+    /// There is no report with this id.
+    #[error("the report does not exist, or was resolved over 30 days ago; check its id")]
+    #[codec(tag = 67)]
+    ReportNotFound,
+    /// The caller's budget of reports is spent.
+    #[error("the caller has made {max} reports in a day, the maximum; try again later")]
+    #[codec(tag = 68)]
+    ReportsLimit {
+        /// The limit.
+        max: u32,
+        /// When the budget is whole again.
+        until: TimestampMs,
+    },
+    /// A reported message does not exist or is not for the caller, or none is the reported user's.
+    #[error(
+        "the caller cannot report these messages; name messages that the caller has received, at \
+         least one of them from the reported user"
+    )]
+    #[codec(tag = 69)]
+    NotReportable,
+    /// The file was never created, or is deleted.
+    #[error("{file} does not exist, or was deleted; upload the file again")]
+    #[codec(tag = 63)]
+    FileNotFound {
+        /// The file.
+        file: MediaId,
     },
     /// The room would have too many bans.
     #[error("the room would have more than {max} banned users; lift some bans, or mute the user")]

@@ -8,6 +8,7 @@
 //! [`ConversationKeys`], [`UserKeys`] or [`SlotKeys`].
 
 mod conversations;
+mod files;
 mod parts;
 mod raw;
 mod slots;
@@ -104,8 +105,12 @@ pub enum SharedErasure {
     WithMessages,
     /// [`crate::command::EraseConsentRecords`] removes the user from them.
     WithConsent,
+    /// [`crate::command::EraseFromReport`] deletes what the user has written from them.
+    WithReports,
     /// The deletion of the user's push targets leaves jobs that remove the user from them.
     WithPushTargets,
+    /// The deletion of the user's files, messages and profile removes the user from them.
+    WithFiles,
 }
 
 /// Whether each kind is cached, by its number. Does not compile if two kinds have the same number.

@@ -24,6 +24,7 @@
 //! - [`user_settings`]: privacy, notifications and quiet hours.
 //! - [`batch_context`]: settings of the leader that apply to a whole batch.
 //! - [`webhooks`]: webhook events, webhook positions and dead letters.
+//! - [`audit`]: the calls that the audit log records, and their targets.
 //! - [`push`]: push targets, and the claims of their tokens.
 //! - [`notifications`]: pending notifications, and the steps that send them.
 //! - [`decision`]: what each push target gets for a pending notification.
@@ -33,6 +34,8 @@
 //! - [`settings`]: a group's profile and rules, and changes to them.
 //! - [`joining`]: limits of join requests.
 //! - [`support`]: support conversations between customers and a team.
+//! - [`reports`]: what users report to moderators.
+//! - [`files`]: uploaded files, and what keeps them.
 //! - [`offloading`]: messages in the cold tier.
 //! - [`timers`]: expiry, retention and scheduled messages.
 //! - [`permissions`]: what each role may do in a group.
@@ -52,6 +55,7 @@
 
 pub mod annotations;
 pub mod apply;
+pub mod audit;
 pub mod batch_context;
 pub mod command;
 pub mod consent;
@@ -61,6 +65,7 @@ pub mod decision;
 pub mod delivery;
 pub mod devices;
 pub mod error;
+pub mod files;
 pub mod ids;
 pub mod joining;
 pub mod keys;
@@ -73,6 +78,7 @@ pub mod push;
 pub mod read;
 pub mod records;
 pub mod reply;
+pub mod reports;
 pub mod settings;
 pub mod slots;
 pub mod support;

@@ -6,17 +6,21 @@
 //! read all records.
 
 mod annotations;
+mod audit;
 mod budget;
 mod consent;
 mod contacts;
 mod conversation;
 mod devices;
+mod files;
+mod filters;
 mod inbox;
 mod invitations;
 mod joining;
 mod notifications;
 mod offloading;
 mod push;
+mod reports;
 mod roles;
 mod schedule;
 mod support;
@@ -27,25 +31,33 @@ pub use carillon_codec::Record;
 use carillon_codec::{Decode, Encode};
 
 pub use self::annotations::{AnnotationRecord, MessageAnnotations, OwnReactions, RevisionRecord};
+pub use self::audit::AuditRecord;
 pub use self::budget::{BudgetRecord, ContactedRecord, RecentGroup, UploadBudgetRecord};
 pub use self::consent::{BlockedUsers, BlockerRecord};
 pub use self::contacts::{ContactRecord, Relation, Side};
 pub use self::conversation::{
     ChangedMessage, ConversationHead, ConversationInfo, ConversationKind, DedupRecord, Deletion,
     EDITS_MAX, EditRecord, Expires, LastMessage, MemberRecord, MembershipPeriod, MessageChanges,
-    MessageRecord, OutboxRecord, ReaderRecord,
+    MessageRecord, OutboxRecord, OwnerRecord, ReaderRecord,
 };
 pub use self::devices::DeviceRecord;
+pub use self::files::{FileRecord, FileState, ReferenceRecord};
+pub use self::filters::{FILTERS_SLOT, FiltersRecord};
 pub use self::inbox::{
     ALL_TIMELINE_ONLY, ConversationPreferences, ConversationRow, CursorRecord, DRAFT_BYTES_MAX,
     Draft, DraftRecord, ExpiredRecord, InboxEntry, InboxRecord, SEQ_BLOCK, SKIP_STRIDES, SeqBlock,
     Skips,
 };
-pub use self::invitations::{DepartureRecord, InvitationRecord, Offer, RecentInviter};
+pub use self::invitations::{
+    DepartureRecord, InvitationRecord, InviteCodeRecord, Offer, RecentInviter,
+};
 pub use self::joining::JoinRecord;
 pub use self::notifications::{Attempt, MembersMarker, NotificationRecord, TargetProgress};
 pub use self::offloading::OffloadedRangeRecord;
 pub use self::push::{PushDevices, PushTargetRecord, TokenOwners};
+pub use self::reports::{
+    ReportBudgetRecord, ReportRecord, ReportedMessageRecord, ReporterRecord, StatementRecord,
+};
 pub use self::roles::{RoleEpoch, RoleRecord, ShardRole, SourcePosition, SourceShard};
 pub use self::schedule::ScheduledRecord;
 pub use self::support::SupportRecord;
@@ -74,6 +86,7 @@ macro_rules! records {
 
 records! {
     AnnotationRecord: "annotation";
+    AuditRecord: "audit record";
     BlockedUsers: "blocked users";
     BlockerRecord: "blocker", plain: true;
     BudgetRecord: "budget of new contacts", plain: true;
@@ -90,9 +103,12 @@ records! {
     DraftRecord: "draft";
     EditRecord: "edit record";
     ExpiredRecord: "inbox expiry position";
+    FileRecord: "file";
+    FiltersRecord: "filters";
     InboxEntry: "inbox entry";
     InboxRecord: "inbox entry";
     InvitationRecord: "invitation";
+    InviteCodeRecord: "invite code";
     JoinRecord: "join request";
     MemberRecord: "member", plain: true;
     MembersMarker: "members marker";
@@ -102,16 +118,23 @@ records! {
     OffloadedRangeRecord: "offloaded range", plain: true;
     OutboxRecord: "outbox marker", plain: true;
     OwnReactions: "own reactions";
+    OwnerRecord: "owner";
     PushDevices: "devices with push targets";
     PushTargetRecord: "push target";
     ReaderRecord: "reader", plain: true;
+    ReferenceRecord: "file reference", plain: true;
     Relation: "relation", plain: true;
+    ReportBudgetRecord: "budget of reports";
+    ReportRecord: "report";
+    ReportedMessageRecord: "reported message";
+    ReporterRecord: "reporter";
     RevisionRecord: "revision";
     RoleRecord: "shard role", plain: true;
     ScheduledRecord: "scheduled message";
     SeqBlock: "message block", plain: true;
     ShardClock: "shard clock";
     SourceShard: "source shard", plain: true;
+    StatementRecord: "statement of a reporter";
     SupportRecord: "support";
     TokenOwners: "token owners";
     UploadBudgetRecord: "budget of uploads", plain: true;

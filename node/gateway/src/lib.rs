@@ -6,7 +6,7 @@
 //! directly into the session's queue. All other calls are unary.
 //!
 //! Code map, from the top down. A module uses only those below it.
-//! - [`web`]: the services for browsers. [`backend`]: the service for the application backend.
+//! - [`web`]: the services for browsers. [`backend`]: the services for the application backend.
 //! - [`service`]: the tower service of `Chat`. It passes `Connect` to [`connect`], which reads a
 //!   stream's frames, and all other calls to [`unary`].
 //! - [`intake`]: checks and reviews content before it becomes a command.
@@ -17,6 +17,7 @@
 //! - [`session`]: the state and the wire format of a stream, and the table of all streams.
 //! - [`shards`]: sends commands and queries.
 //! - [`admission`]: the guard in front of all services, and the limits of each caller.
+//! - [`audit`]: the audit log.
 //! - [`features`]: what this cluster announces to clients. [`history`]: tells them that history was
 //!   rewound. [`metrics`].
 //!
@@ -29,6 +30,7 @@
 
 mod accounts;
 mod admission;
+mod audit;
 mod backend;
 mod connect;
 mod features;
@@ -51,6 +53,7 @@ use carillon_base::error::{Failure, Reason};
 use carillon_base::overload::OverloadMonitor;
 use carillon_base::security::Security;
 use carillon_base::trace::Tracer;
+use carillon_config::AuditConfig;
 use carillon_control::streams::Scheduler;
 use carillon_core::command::RoutedCommand;
 use carillon_core::{NodeId, Slot};
@@ -61,7 +64,7 @@ use carillon_routing::cluster::Cluster;
 use carillon_routing::query::TypedQuery;
 use carillon_routing::router::Router;
 use carillon_routing::sessions::Sessions;
-use carillon_services::media::Media;
+use carillon_services::media::{Files, Media};
 use carillon_webhooks::review::Review;
 use carillon_webhooks::transient::TransientEvents;
 use tokio::sync::{Semaphore, watch};
@@ -70,18 +73,19 @@ use tokio::time::Instant;
 pub use crate::accounts::{ACCOUNT_CACHE_TTL, Accounts};
 use crate::admission::limits::Limits;
 pub use crate::admission::{Admission, guard, limits};
-pub use crate::backend::BackendService;
+pub use crate::audit::Audit;
+pub use crate::backend::{BackendService, ModerationService};
 use crate::connect::Streams;
 use crate::connect::cursors::Cursors;
 pub use crate::features::Features;
 pub use crate::intake::Intake;
+use crate::intake::filter_reports::FilterReports;
+use crate::intake::filters::Filters;
 use crate::live::Live;
 pub use crate::metrics::GatewayMetrics;
 use crate::read_marks::ReadMarks;
 use crate::redirects::Redirects;
-pub use crate::service::{
-    AuthenticatedService, ChatService, ErrorDetailsService, code, unknown_call,
-};
+pub use crate::service::{AuthenticatedService, ChatService, ErrorDetailsService, unknown_call};
 pub use crate::session::SessionTable;
 use crate::shards::Shards;
 
@@ -95,6 +99,8 @@ pub struct GatewayOptions {
     pub node_id: NodeId,
     /// Limits of client requests.
     pub limits: Limits,
+    /// The settings of the audit log.
+    pub audit: AuditConfig,
     /// The configured features.
     pub features: Features,
     /// Sends commands and queries to the shards.
@@ -117,6 +123,8 @@ pub struct GatewayOptions {
     pub transient_events: Option<TransientEvents>,
     /// The files that messages name, if `[media]` is configured.
     pub media: Option<Arc<Media>>,
+    /// The records of these files.
+    pub files: Arc<Files>,
     /// The providers of notifications, if `[push]` is configured.
     pub providers: Option<Arc<Providers>>,
     /// Decides which streams go to other nodes.
@@ -175,6 +183,7 @@ impl Gateway {
         let GatewayOptions {
             node_id,
             limits,
+            audit,
             features,
             router,
             cluster,
@@ -186,6 +195,7 @@ impl Gateway {
             review,
             transient_events,
             media,
+            files,
             scheduler,
             providers,
         } = options;
@@ -194,12 +204,22 @@ impl Gateway {
         let shards = Shards {
             router: router.clone(),
         };
-        let admission = Arc::new(Admission::new(limits.clone(), security));
+        let audit = Audit::new(
+            audit,
+            limits.op_timeout,
+            router.clone(),
+            cluster.clone(),
+            metrics.clone(),
+        );
+        let admission = Arc::new(Admission::new(limits.clone(), security, audit));
         let intake = Arc::new(Intake {
             admission: admission.clone(),
             shards: shards.clone(),
+            filters: Filters::new(cluster.clone(), shards.clone()),
+            reports: FilterReports::new(metrics.clone()),
             webhook: review,
             media,
+            files,
             has_search: features.is_configured("search"),
         });
         let sessions = Arc::new(SessionTable::new(
@@ -320,11 +340,17 @@ impl Gateway {
         BackendService::new(self.clone())
     }
 
+    /// The `Moderation` service for moderators' tools.
+    pub fn moderation_service(self: &Arc<Self>) -> ModerationService {
+        ModerationService::new(self.clone())
+    }
+
     /// What [`web::serve`] needs.
     pub fn web_services(self: &Arc<Self>) -> web::Services {
         web::Services {
             chat: self.service(),
             backend: self.backend_service(),
+            moderation: self.moderation_service(),
             admission: self.admission.clone(),
             sessions: self.sessions.clone(),
         }
@@ -335,9 +361,19 @@ impl Gateway {
         self.admission.clone()
     }
 
-    /// The intake of content, with the files that it has stored.
-    pub fn intake(&self) -> &Intake {
-        &self.intake
+    /// The audit log.
+    pub fn audit(&self) -> &Arc<Audit> {
+        &self.admission.audit
+    }
+
+    /// What happens to messages and why, while the review webhook does not work.
+    pub fn review_outage(&self) -> Option<String> {
+        self.intake.review_outage()
+    }
+
+    /// The records of uploaded files.
+    pub fn files(&self) -> &Files {
+        &self.intake.files
     }
 
     /// The sessions of this node.
@@ -361,15 +397,17 @@ impl Gateway {
     }
 
     /// Wakes streams to send pushed messages, stores their cursors, and ends them when the history
-    /// generation changes or the cluster is demoted, until the node stops.
+    /// generation changes or the cluster is demoted, until the node stops. Also follows the filters,
+    /// and creates their reports.
     pub async fn run(self: Arc<Self>) {
         let rounds = self.live.push_rounds.clone().run();
         let demotions = self.streams.disconnect_on_demotion();
-        futures_util::future::join4(
+        futures_util::future::join5(
             rounds,
             self.streams.disconnect_on_history_change(),
             demotions,
             self.streams.store_cursors(),
+            futures_util::future::join(self.intake.filters.run(), self.intake.create_reports()),
         )
         .await;
     }

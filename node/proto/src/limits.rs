@@ -49,6 +49,8 @@ pub const MEMBERS_CHANGED_MAX: usize = 500;
 pub const MUTE_SECONDS_MAX: u32 = 10 * 365 * 24 * 60 * 60;
 /// Maximum time for which a user may be banned, in seconds: ten years. A ban may also have no end.
 pub const BAN_SECONDS_MAX: u32 = MUTE_SECONDS_MAX;
+/// Maximum time between two messages of a member in slow mode, in seconds: six hours.
+pub const SLOW_MODE_SECONDS_MAX: u32 = 6 * 60 * 60;
 /// Maximum time that a `Sync` call waits, in milliseconds.
 pub const SYNC_WAIT_MS_MAX: u32 = 30_000;
 /// Maximum number of users in a presence query.
@@ -63,6 +65,14 @@ pub const REQUEST_BYTES_MAX: usize = 1 << 20;
 pub const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 /// Maximum number of messages in one `ImportMessages` call.
 pub const IMPORTED_MAX: usize = 500;
+/// Maximum number of filters of a cluster.
+pub const FILTERS_MAX: usize = 20_000;
+/// Maximum size of all encoded filters of a cluster, in bytes.
+pub const FILTERS_BYTES_MAX: usize = 512 << 10;
+/// Maximum size of a filter's word or domain, in bytes.
+pub const FILTER_BYTES_MAX: usize = 256;
+/// Maximum number of matches in a response of `TestFilters`.
+pub const FILTER_MATCHES_MAX: usize = 1_000;
 /// Maximum number of events in one `DeleteDeadLetters` call.
 pub const DEAD_LETTERS_MAX: usize = 100;
 

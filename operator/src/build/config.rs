@@ -4,14 +4,15 @@
 
 use carillon_crds::cluster::spec::Section;
 use carillon_crds::cluster::{
-    ColdTier, FailurePolicy, ImClusterSpec, Media, NodeConfig, Review, WebhookEvent, Webhooks,
+    ColdTier, FailurePolicy, ImClusterSpec, Media, NodeConfig, Review, ReviewKind, WebhookEvent,
+    Webhooks,
 };
 use carillon_crds::quantity;
 use carillon_operator_plan::MemberName;
 use serde_json::{Map, Value, json};
 
 use super::settings::{NEW_SETTINGS, remove_newer};
-use super::{ADMIN_PORT, CLIENT_PORT, Context, HTTP_PORT, PEER_PORT, WEB_PORT, names, push};
+use super::{ADMIN_PORT, CLIENT_PORT, Context, HTTP_PORT, PEER_PORT, WEB_PORT, auth, names, push};
 
 pub const DATA_DIR: &str = "/var/lib/carillon";
 /// Mount path of the second volume.
@@ -151,6 +152,10 @@ fn common(context: &Context<'_>) -> Map<String, Value> {
                 table.insert(name.to_owned(), json!(text));
             }
         }
+        if !auth.issuers.is_empty() {
+            let entries = auth::issuers(auth, AUTH_DIR);
+            table.insert("issuers".to_owned(), clean(&entries));
+        }
         set("auth", Value::Object(table));
     }
     if spec.search.enabled {
@@ -211,6 +216,7 @@ fn webhooks(webhooks: &Webhooks) -> Value {
         WebhookEvent::MessageRead => "message_read",
         WebhookEvent::PresenceChanged => "presence_changed",
         WebhookEvent::NotificationCreated => "notification_created",
+        WebhookEvent::ReportCreated => "report_created",
     });
     let mut table = json!({
         "url": webhooks.url,
@@ -237,6 +243,18 @@ fn review(review: &Review) -> Value {
             FailurePolicy::Reject => "reject",
         });
     }
+    if let Some(kinds) = &review.kinds {
+        let names = kinds.iter().map(|kind| match kind {
+            ReviewKind::Message => "message",
+            ReviewKind::Profile => "profile",
+            ReviewKind::Conversation => "conversation",
+            ReviewKind::ContactRequest => "contact_request",
+            ReviewKind::JoinRequest => "join_request",
+            ReviewKind::Reaction => "reaction",
+            ReviewKind::SupportRating => "support_rating",
+        });
+        table["kinds"] = json!(names.collect::<Vec<_>>());
+    }
     table
 }
 
@@ -257,6 +275,9 @@ fn media(media: &Media) -> Value {
     }
     if let Some(retention) = media.retention {
         table["retention"] = json!(retention.to_string());
+    }
+    if let Some(deletes) = media.delete_restored_files {
+        table["delete_restored_files"] = json!(deletes);
     }
     table
 }
@@ -318,6 +339,7 @@ fn sections(config: &NodeConfig) -> Map<String, Value> {
         ("store", &config.store),
         ("clients", &config.clients),
         ("disk", &config.disk),
+        ("audit", &config.audit),
         ("logging", &logging),
         ("tracing", &config.tracing),
     ];

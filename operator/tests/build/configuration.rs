@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use carillon_crds::ImCluster;
 use carillon_operator::build::pod;
 use carillon_operator::build::settings::NEW_SETTINGS;
 use carillon_operator::tls;
@@ -44,11 +45,41 @@ fn only_bootstrap_members_get_initial_peers() {
             [review]
             url = "https://chat.example.com/review"
             failure_policy = "reject"
+            kinds = ["message", "contact_request"]
         };
         assert_eq!(webhooks, toml::Value::Table(wanted));
     }
     assert_eq!(found["cluster"]["replication_factor"].as_integer(), Some(3));
     assert!(join.get("cluster").is_none());
+}
+
+#[test]
+fn nodes_get_issuers_and_their_files() {
+    let built = |cluster: &ImCluster| {
+        let (context, member) = (context(cluster), MemberName::new("chat", 1));
+        let files = files(&context);
+        let pod = pod::pod(&context, &files, &member, &Start::Join);
+        let join: toml::Table = files.join.parse().expect("valid TOML");
+        (json!(join["auth"]["issuers"]), pod.body["spec"].to_string())
+    };
+    let (issuers, pod) = built(&cluster(|_| ()));
+    let wanted = json!([
+        {"issuer": "https://login.example.com/realms/staff", "audiences": ["chat"], "user_prefix": "",
+            "ca_file": "/etc/carillon/auth/issuers/0/ca.pem", "refresh_interval": "60s"},
+        {"issuer": "partner", "audiences": ["web", "app"], "user_claim": "uid",
+            "user_prefix": "partner:", "jwks": "/etc/carillon/auth/issuers/1/jwks"},
+        {"issuer": "shop", "audiences": ["chat"], "user_prefix": "shop:",
+            "jwks_url": "https://shop.example.com/keys"},
+    ]);
+    assert_eq!(issuers, wanted);
+    for path in ["/etc/carillon/auth", "issuers/0/ca.pem", "issuers/1/jwks"] {
+        assert!(pod.contains(path), "{path}: {pod}");
+    }
+    let discovered = json!({"issuers": [{"issuer": "https://a.example", "audiences": ["chat"]}]});
+    let (_, pod) = built(&cluster(|object| {
+        object["spec"]["auth"] = discovered.clone()
+    }));
+    assert!(!pod.contains("/etc/carillon/auth"), "{pod}");
 }
 
 /// Returns the `media` section of the configuration, and the environment variables for the store.
@@ -89,6 +120,29 @@ fn nodes_get_media_store_settings() {
     ]
     .map(|(name, value)| json!({"name": format!("CARILLON_MEDIA_{name}"), "value": value}));
     assert_eq!(env, wanted);
+}
+
+#[test]
+fn nodes_get_the_encryption_of_each_bucket() {
+    let cluster = cluster(|object| {
+        let spec = &mut object["spec"];
+        spec["media"]["encryption"] = json!({"mode": "S3"});
+        spec["cold"]["encryption"] = json!({"mode": "KMS", "kmsKeyId": "old"});
+        spec["backups"]["encryption"] = json!({"mode": "KMS"});
+    });
+    let objects = crate::example::all(&cluster);
+    let pod = objects.iter().find(|object| object.kind.kind == "Pod");
+    let env = &pod.expect("a Pod").body["spec"]["containers"][0]["env"];
+    let env = env.as_array().expect("a list");
+    for (name, value) in [
+        ("CARILLON_MEDIA_AWS_SERVER_SIDE_ENCRYPTION", "AES256"),
+        ("CARILLON_COLD_AWS_SERVER_SIDE_ENCRYPTION", "aws:kms"),
+        ("CARILLON_COLD_AWS_SSE_KMS_KEY_ID", "old"),
+        ("CARILLON_BACKUP_AWS_SERVER_SIDE_ENCRYPTION", "aws:kms"),
+    ] {
+        let wanted = json!({"name": name, "value": value});
+        assert!(env.contains(&wanted), "{wanted} is not in {env:?}");
+    }
 }
 
 #[test]
@@ -204,6 +258,14 @@ fn new_settings_name_their_release() {
 }
 
 #[test]
+fn audit_retention_reaches_the_nodes() {
+    let cluster = cluster(|object| object["spec"]["config"]["audit"] = json!({"retention": "90d"}));
+    let files = files(&context(&cluster));
+    let join: toml::Table = files.join.parse().expect("valid TOML");
+    assert_eq!(join["audit"]["retention"].as_str(), Some("90d"));
+}
+
+#[test]
 fn null_setting_is_omitted() {
     let cluster = cluster(|object| {
         object["spec"]["config"]["raft"] = json!({"heartbeat_interval": null});
@@ -258,6 +320,8 @@ fn write_credentials(etc: &Path) {
         ("client-tls/tls.key", &node.key),
         ("auth/jwks", &jwks),
         ("auth/api-keys", ""),
+        ("auth/issuers/0/ca.pem", &ca.certificate),
+        ("auth/issuers/1/jwks", &jwks),
         ("push/ca.pem", &ca.certificate),
         ("push/vapid.pem", &p256),
         ("push/apps/com.example.chat/apns.p8", &p256),

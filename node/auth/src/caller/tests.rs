@@ -8,6 +8,7 @@ fn token(user: &str, device: Option<&str>) -> Caller {
         user_id: user.to_owned(),
         device_id: device.map(str::to_owned),
         expires_at_s: 100,
+        issued_at_s: 0,
         key: crate::tokens::KeyThumbprint::of(b"key"),
     })
 }
@@ -17,6 +18,7 @@ fn server(scopes: &[Scope]) -> Caller {
         name: "billing".to_owned(),
         scopes: scopes.to_vec(),
         thumbprint: crate::tokens::KeyThumbprint::of(b"secret"),
+        restrictions: Arc::default(),
     })
 }
 
@@ -83,6 +85,21 @@ fn managing_users_requires_users_scope() {
         operator(Role::Admin),
     ] {
         caller.may_manage_users().expect_err("not in scope");
+    }
+}
+
+#[test]
+fn moderation_requires_moderation_scope() {
+    let moderator = server(&[Scope::Moderation]);
+    moderator.may_moderate().expect("in scope");
+    moderator.may_manage_users().expect_err("another scope");
+    moderator.may_read_messages().expect_err("another scope");
+    for caller in [
+        server(&[Scope::ChatWrite, Scope::Users]),
+        token("alice", None),
+        operator(Role::Admin),
+    ] {
+        caller.may_moderate().expect_err("not in scope");
     }
 }
 

@@ -1,6 +1,8 @@
 //! Due timers.
 
-use super::{Apply, ApplyContext, annotations, expiry, messages, schedule, trimming};
+use super::{
+    Apply, ApplyContext, annotations, audit, expiry, files, messages, reports, schedule, trimming,
+};
 use crate::command::RunTimer;
 use crate::error::CommandError;
 use crate::records::ScheduledRecord;
@@ -19,11 +21,14 @@ impl Apply for RunTimer {
             return Ok(None);
         }
         match timer {
+            Timer::ExpireAuditRecord(slot, id) => audit::expire(view, slot, id, at),
             Timer::Expire(conversation, seq) => messages::expire(view, cx, conversation, seq, at),
             Timer::Trim(conversation) => trimming::trim(view, cx, conversation, at)?,
             Timer::PurgeReactions(conversation, seq) => {
                 annotations::continue_purge(view, cx, &conversation, seq, at)
             }
+            Timer::DeleteReport(report) => reports::delete(view, report, at),
+            Timer::File(timer) => files::run_timer(view, cx, at, timer),
             Timer::Send(user, id) => return Ok(schedule::begin(view, cx, &user, &id, at)),
             Timer::ExpireInbox(user, before) => expiry::expire(view, cx, &user, at, before),
         }

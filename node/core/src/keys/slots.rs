@@ -4,12 +4,19 @@
 use bytes::Bytes;
 
 use super::{Key, KeyRange, ParsePart, Part, RawKey, SharedErasure, Table};
-use crate::ids::{Slot, TimestampMs};
+use crate::audit::AuditId;
+use crate::files::{FileUse, Holder, MediaId};
+use crate::ids::{MessageId, SLOTS, Seq, Slot, TimestampMs, UserId};
 use crate::notifications::{Due, Job, Priority};
 use crate::push::TokenHash;
-use crate::records::{DeadLetterRecord, RoleRecord, SourceShard, TokenOwners};
+use crate::records::{
+    AuditRecord, DeadLetterRecord, FileRecord, FiltersRecord, ReferenceRecord, ReportRecord,
+    ReportedMessageRecord, ReporterRecord, RoleRecord, SourceShard, StatementRecord, TokenOwners,
+    WebhookRecord,
+};
+use crate::reports::{ReportId, ReportState};
 use crate::timers::Timer;
-use crate::webhooks::{EventId, OF_CONVERSATION, OF_INBOX, TimelineId};
+use crate::webhooks::{EventId, OF_CONVERSATION, OF_INBOX, OF_REPORT, TimelineId};
 
 /// The keys of one slot.
 pub struct SlotKeys(pub Slot);
@@ -22,11 +29,41 @@ crate::kinds! {
     /// The dead letters, in the order of their rejection.
     DEAD_LETTER = 37: dead_letters() -> Table<(TimestampMs, EventId), DeadLetterRecord>,
         erase: Keep;
+    /// The reports in a state, by their number.
+    REPORT = 72: reports(state: ReportState) -> Table<MessageId, ReportRecord>, erase: WithReports;
+    /// The copies of a report's messages.
+    REPORTED_MESSAGE = 73:
+        reported_messages(report: MessageId) -> Table<Seq, ReportedMessageRecord>,
+        erase: WithReports;
+    /// The users who have made a report.
+    REPORTER = 74: reporters(report: MessageId) -> Table<UserId, ReporterRecord>,
+        erase: WithReports;
+    /// The statements of a report, numbered in the order of their reporters.
+    STATEMENT = 75: statements(report: MessageId) -> Table<u32, StatementRecord>,
+        erase: WithReports;
+    /// The reports whose subjects have a fingerprint.
+    REPORT_SUBJECT = 76: reports_about(fingerprint: u64) -> Table<MessageId, ()>, erase: Keep;
+    /// The reports whose webhook event is unsent.
+    WEBHOOK_REPORT = 77: report_webhooks() -> Table<MessageId, WebhookRecord>, erase: Keep;
+    /// The filters of the cluster, in [`FILTERS_SLOT`](crate::records::FILTERS_SLOT).
+    FILTERS = 80: filters() -> Key<FiltersRecord>, erase: Keep;
+    /// The audit log, oldest first. It has no content, and must still show who has read or erased
+    /// the data of an erased user.
+    AUDIT = 90: audit_records() -> Table<AuditId, AuditRecord>, erase: Keep;
     /// The jobs for notifications, earliest first. Those of a user's notifications are erased with
     /// them.
     JOB = 55: jobs(priority: Priority) -> Table<(TimestampMs, Job), ()>, erase: Keep;
     /// The claims of push tokens.
     TOKEN_OWNERS = 56: token_owners() -> Table<TokenHash, TokenOwners>, erase: WithPushTargets;
+    /// The uploaded files.
+    FILE = 64: files() -> Table<MediaId, FileRecord>, erase: WithFiles;
+    /// The references to a file.
+    FILE_REFERENCE = 65: file_references(file: MediaId) -> Table<Holder, ReferenceRecord>,
+        erase: WithFiles;
+    /// The files in this slot that a user has uploaded, and whose objects may exist.
+    UPLOAD = 66: uploads(uploader: &UserId) -> Table<MediaId, ()>, erase: WithFiles;
+    /// The records of a holder in this slot that refer to files.
+    FILE_USE = 67: file_uses(holder: &Holder) -> Table<(MediaId, FileUse), ()>, erase: WithFiles;
     /// The role of the shard.
     ROLE = 60: role() -> Key<RoleRecord>, cached: true, erase: Keep;
     /// On a standby: the role that the shard of the source has there.
@@ -68,9 +105,14 @@ impl Part for Timer {
         match self {
             Timer::Expire(of, seq) => (Timer::EXPIRE, (of, seq)).write(key),
             Timer::Trim(of) => (Timer::TRIM, (of, ())).write(key),
+            Timer::DeleteReport(report) => (Timer::DELETE_REPORT, report).write(key),
+            Timer::ExpireAuditRecord(slot, id) => {
+                (Timer::EXPIRE_AUDIT_RECORD, (u32::from(slot.0), id)).write(key)
+            }
             Timer::Send(user, id) => (Timer::SEND, (user, id)).write(key),
             Timer::ExpireInbox(user, before) => (Timer::EXPIRE_INBOX, (user, before)).write(key),
             Timer::PurgeReactions(of, seq) => (Timer::PURGE_REACTIONS, (of, seq)).write(key),
+            Timer::File(timer) => (Timer::FILE, timer).write(key),
         }
     }
 }
@@ -81,6 +123,12 @@ impl ParsePart for Timer {
         match *tag {
             Timer::EXPIRE => ParsePart::parse(rest).map(|(of, seq)| Timer::Expire(of, seq)),
             Timer::TRIM => ParsePart::parse(rest).map(|(of, ())| Timer::Trim(of)),
+            Timer::DELETE_REPORT => ParsePart::parse(rest).map(Timer::DeleteReport),
+            Timer::EXPIRE_AUDIT_RECORD => {
+                let (slot, id) = <(u32, AuditId)>::parse(rest)?;
+                let slot = u16::try_from(slot).ok().filter(|slot| *slot < SLOTS)?;
+                Some(Timer::ExpireAuditRecord(Slot(slot), id))
+            }
             Timer::SEND => ParsePart::parse(rest).map(|(user, id)| Timer::Send(user, id)),
             Timer::EXPIRE_INBOX => {
                 ParsePart::parse(rest).map(|(user, before)| Timer::ExpireInbox(user, before))
@@ -88,8 +136,32 @@ impl ParsePart for Timer {
             Timer::PURGE_REACTIONS => {
                 ParsePart::parse(rest).map(|(of, seq)| Timer::PurgeReactions(of, seq))
             }
+            Timer::FILE => ParsePart::parse(rest).map(Timer::File),
             _ => None,
         }
+    }
+}
+
+impl Part for ReportState {
+    const BYTES: Option<usize> = Some(1);
+
+    fn write(&self, key: &mut RawKey) {
+        key.push(&[*self as u8]);
+    }
+}
+
+impl Part for ReportId {
+    const BYTES: Option<usize> = Some(4 + 8);
+
+    fn write(&self, key: &mut RawKey) {
+        (u32::from(self.slot.0), self.number).write(key);
+    }
+}
+
+impl ParsePart for ReportId {
+    fn parse(bytes: &[u8]) -> Option<ReportId> {
+        let (slot, number): (u32, MessageId) = ParsePart::parse(bytes)?;
+        ReportId::new(slot, number)
     }
 }
 
@@ -130,6 +202,7 @@ impl Part for EventId {
         match &self.timeline {
             TimelineId::Conversation(id) => (OF_CONVERSATION, (id, self.seq)).write(key),
             TimelineId::Inbox(id) => (OF_INBOX, (id, self.seq)).write(key),
+            TimelineId::Report(id) => (OF_REPORT, (id, self.seq)).write(key),
         }
     }
 }
@@ -142,6 +215,7 @@ impl ParsePart for EventId {
                 ParsePart::parse(rest).map(|(id, seq)| (TimelineId::Conversation(id), seq))?
             }
             OF_INBOX => ParsePart::parse(rest).map(|(id, seq)| (TimelineId::Inbox(id), seq))?,
+            OF_REPORT => ParsePart::parse(rest).map(|(id, seq)| (TimelineId::Report(id), seq))?,
             _ => return None,
         };
         Some(EventId { timeline, seq })

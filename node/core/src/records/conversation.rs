@@ -349,6 +349,13 @@ impl MemberRecord {
     }
 }
 
+/// The owner of a group, so that finding them needs no scan of all members.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct OwnerRecord {
+    /// The owner; in a group without members, the last one.
+    pub user: UserId,
+}
+
 /// One entry of a conversation's timeline.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct MessageRecord {
@@ -433,10 +440,12 @@ impl MessageChanges {
 /// The deletion of a message.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct Deletion {
-    /// The sender or moderator who deleted the message; none if it expired or was erased.
+    /// The sender or moderator who deleted the message; none if no user did.
     pub by: Option<UserId>,
     /// When it was deleted.
     pub at: TimestampMs,
+    /// A moderator of the cluster deleted it, who is no user.
+    pub is_moderated: bool,
 }
 
 impl MessageRecord {
@@ -477,6 +486,8 @@ pub struct ReaderRecord {
     /// The reader has read through this entry without a receipt. Stored only to start expiries.
     #[codec(default)]
     pub private_read_seq: Seq,
+    /// When the user last sent a message that slow mode counted.
+    pub last_sent_at: Option<TimestampMs>,
 }
 
 /// The reply to a send, stored to answer retries.

@@ -216,6 +216,7 @@ proptest! {
             deleted: deleted.then(|| Deletion {
                 by: on_level.then(|| sender.clone()),
                 at: TimestampMs(at),
+                is_moderated: flags[0],
             }),
             revision: Revision(numbers[5]),
         }));
@@ -322,6 +323,7 @@ proptest! {
             hidden_through: Seq(numbers[1]),
             hides,
             private_read_seq: Seq(numbers[0] % 3),
+            last_sent_at: hides.then_some(TimestampMs(at)),
         })?;
     }
 
@@ -371,6 +373,8 @@ proptest! {
             let _ = PushDevices::decode(&versioned);
             let _ = PushTargetRecord::decode(&versioned);
             let _ = TokenOwners::decode(&versioned);
+            let _ = carillon_core::records::FileRecord::decode(&versioned);
+            let _ = carillon_core::records::ReferenceRecord::decode(&versioned);
             let _ = NotificationRecord::decode(&versioned);
             let _ = MembersMarker::decode(&versioned);
         }

@@ -1,6 +1,7 @@
 //! Tests of single commands and queries, one file for each feature.
 
 mod annotations;
+mod audit;
 mod broadcasts;
 mod chat;
 mod consent;
@@ -9,12 +10,15 @@ mod counting;
 mod dead_letters;
 mod devices;
 mod expiry;
+mod files;
+mod filters;
 mod groups;
 mod joining;
 mod large_groups;
 mod members;
 mod merges;
 mod messages;
+mod moderation;
 mod notes;
 mod notifications;
 mod offloading;
@@ -22,6 +26,7 @@ mod pages;
 mod permissions;
 mod push;
 mod receipts;
+mod reports;
 mod revisions;
 mod rewind;
 mod rooms;

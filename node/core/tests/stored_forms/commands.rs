@@ -13,13 +13,13 @@ use carillon_core::ids::{
 use carillon_core::merge::MergeId;
 use carillon_core::offloading::MessageRangeValue;
 use carillon_core::records::{
-    BlockerRecord, ConversationKind, Draft, LastMessage, RoleEpoch, SourcePosition,
+    BlockerRecord, ConversationKind, Draft, FiltersRecord, LastMessage, RoleEpoch, SourcePosition,
 };
-use carillon_core::settings::{GroupChange, GroupSize};
+use carillon_core::settings::{GroupChange, GroupModeration, GroupSize};
 use carillon_core::support::SupportChange;
 use carillon_core::timers::{Expiry, ScheduleChange, Timer};
 use carillon_core::user_settings::{QuietHours, UserSettingsChange};
-use carillon_core::users::{AccountChange, ProfileChange, Status};
+use carillon_core::users::{AccountChange, ProfileChange, ProfileField, Status};
 use carillon_core::webhooks::{DeadLetterChange, EventId, TimelineId, WebhookPosition};
 
 use crate::changes::NOTIFICATIONS;
@@ -32,7 +32,10 @@ pub fn add(forms: &mut Forms) {
         message_commands(),
         group_commands(),
         user_commands(),
+        crate::reports::commands(),
+        crate::files::commands(),
         shard_commands(),
+        crate::audit::commands(),
         crate::push::commands(),
     ];
     forms.add_variants(&commands.concat());
@@ -143,11 +146,20 @@ fn group_commands() -> Vec<Command> {
             conversation: id("team"),
             actor: id("ann"),
             members: vec![id("bob")],
+            banned_until: Some(TimestampMs(400)),
         }),
         Command::from(ChangeGroup {
             conversation: id("team"),
             actor: id("ann"),
             change: GroupChange::Delete,
+        }),
+        Command::from(ModerateGroup {
+            conversation: id("team"),
+            action: GroupModeration::Delete,
+        }),
+        Command::from(EndGrants {
+            conversation: id("team"),
+            grantor: id("ann"),
         }),
         Command::from(JoinGroup {
             conversation: id("team"),
@@ -241,6 +253,8 @@ fn user_commands() -> Vec<Command> {
                 }),
                 attributes: [(text("size"), text("XL"))].into(),
                 tags: Some(vec![id("vip")]),
+                locked_fields: Some(vec![ProfileField::Name]),
+                locked_for_all: Some(vec![ProfileField::Status]),
             }),
         }),
         Command::from(ChangeAccount {
@@ -359,6 +373,21 @@ fn shard_commands() -> Vec<Command> {
                 seq: 300,
             },
             change: DeadLetterChange::Remove,
+        }),
+        Command::from(SpendFilterReportBudget {
+            spend: SpendReportBudget {
+                user: id("ann"),
+                request_id: id("r1"),
+                subject: Box::new(carillon_core::reports::ReportSubject::User(id("bob"))),
+                reports_per_day: 300,
+            },
+        }),
+        Command::from(SaveFilters {
+            replaces: 300,
+            filters: FiltersRecord {
+                version: 301,
+                list: "hi".into(),
+            },
         }),
         Command::from(Offload {
             conversation: id("team"),

@@ -11,7 +11,7 @@ use carillon_core::records::*;
 use carillon_core::settings::{Profile, Role};
 use carillon_core::support::SupportState;
 use carillon_core::user_settings::{QuietHours, UserSettings};
-use carillon_core::users::{Account, Status};
+use carillon_core::users::{Account, ProfileField, Status};
 
 use crate::changes::{NOTIFICATIONS, RULES, rating, scheduled};
 use crate::fixture::{Forms, Value};
@@ -156,6 +156,7 @@ fn add_conversation_records(forms: &mut Forms) {
         hidden_through: Seq(299),
         hides: true,
         private_read_seq: Seq(301),
+        last_sent_at: Some(TimestampMs(400)),
     });
     forms.add(&OutboxRecord {
         delivered_through: Seq(300),
@@ -176,9 +177,15 @@ fn add_message_records(forms: &mut Forms) {
         deleted: Some(Deletion {
             by: Some(id("bob")),
             at: TimestampMs(401),
+            is_moderated: false,
         }),
         revision: Revision(303),
     };
+    forms.add(&Deletion {
+        by: None,
+        at: TimestampMs(401),
+        is_moderated: true,
+    });
     let message = MessageRecord {
         message_id: MessageId(300),
         sender: id("ann"),
@@ -330,6 +337,8 @@ fn add_user_records(forms: &mut Forms) {
         account: Account::Active,
         changed_at: TimestampMs(401),
         changed_without_status_at: TimestampMs(399),
+        locked_fields: vec![ProfileField::Status],
+        tokens_revoked_before: Some(TimestampMs(398)),
     });
     let settings = UserSettings {
         hides_receipts: false,
@@ -407,5 +416,9 @@ fn add_shard_records(forms: &mut Forms) {
         merges: MergeState::default(),
     });
     forms.add(&WebhookRecord { sent_through: 300 });
+    forms.add(&FiltersRecord {
+        version: 300,
+        list: "hi".into(),
+    });
     forms.add(&DeadLetterRecord { status: 404 });
 }

@@ -4,6 +4,7 @@ use carillon_core::annotations::Revision;
 use carillon_core::contacts::{BlockMode, ContactState, ContactStatus};
 use carillon_core::conversation_state::ConversationState;
 use carillon_core::error::CommandError;
+use carillon_core::files::MediaId;
 use carillon_core::ids::{MessageId, Seq, TimestampMs};
 use carillon_core::offloading::SegmentId;
 use carillon_core::records::{ConversationKind, ConversationRow};
@@ -93,6 +94,7 @@ fn replies() -> Vec<Reply> {
             blocked: Default::default(),
         }),
         Reply::UserSettings(UserSettings::default()),
+        Reply::Resolution(Box::new(crate::reports::resolution())),
         Reply::Done,
         Reply::Rejected(CommandError::NotAMember),
         Reply::Meta("hi".into()),
@@ -128,6 +130,8 @@ fn errors() -> Vec<CommandError> {
         CommandError::NotDeliveredYet,
         CommandError::AttributesLimit { max, actual },
         CommandError::Muted { until },
+        CommandError::SlowMode { until },
+        CommandError::UserRemoved { user: id("bob") },
         CommandError::UserNotAMember,
         CommandError::OwnerRequired,
         CommandError::MessageNotFound,
@@ -136,6 +140,9 @@ fn errors() -> Vec<CommandError> {
         CommandError::ChangeWindowExpired,
         CommandError::ReactionsLimit { max },
         CommandError::OwnReactionsLimit { max },
+        CommandError::ProfileFieldLocked {
+            field: carillon_core::users::ProfileField::Name,
+        },
         CommandError::BansLimit { max },
         CommandError::PinsLimit { max },
         CommandError::BlockedByRecipient,
@@ -162,6 +169,12 @@ fn errors() -> Vec<CommandError> {
             last: Seq(300),
         },
         CommandError::EditsLimit { max },
+        CommandError::ReportNotFound,
+        CommandError::NotReportable,
+        CommandError::ReportsLimit {
+            max,
+            until: TimestampMs(400),
+        },
         CommandError::RetryTooOld,
         CommandError::FirstMessage,
         CommandError::InvitationsLimit { max },
@@ -169,6 +182,7 @@ fn errors() -> Vec<CommandError> {
             max,
             until: TimestampMs(400),
         },
+        CommandError::FileNotFound { file: MediaId(300) },
         CommandError::UploadsLimit {
             max: 300,
             until: TimestampMs(400),

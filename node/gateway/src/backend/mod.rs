@@ -1,12 +1,19 @@
 //! `carillon.v1.Backend`: the application backend's API for users, search, import, dead letters and
 //! notifications.
 //!
-//! Owner of no state. Callers are authorized before the generated server runs. Account changes,
-//! such as bans, are logged under the target `audit`.
+//! Owner of no state. Callers are authorized, and their calls recorded in the audit log, before the
+//! generated server runs.
 
 mod dead_letters;
+mod filters;
+mod groups;
 mod import;
+mod media;
+mod messages;
+mod moderation;
 mod push;
+mod reports;
+mod revocation;
 mod search_names;
 
 use std::collections::BTreeSet;
@@ -16,10 +23,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use carillon_auth::caller::Caller;
+use carillon_auth::caller::{AuthorizationError, Caller};
 use carillon_core::command::{ChangeAccount, ChangeProfile, RoutedCommand};
+use carillon_core::files::Holder;
 use carillon_core::records::UserRecord;
-use carillon_core::users::{AccountChange, ProfileChange};
+use carillon_core::users::{AccountChange, LOCKED_FIELDS_MAX, ProfileChange, ProfileField};
 use carillon_core::{TimestampMs, UserId, UserTag};
 use carillon_proto::methods::Method;
 use carillon_proto::v1;
@@ -33,12 +41,14 @@ use tonic::server::NamedService;
 use tower_service::Service;
 
 use crate::accounts::{check_count, parse_users, profile_change};
+use crate::admission::bound_keys;
+pub use crate::backend::moderation::ModerationService;
 use crate::service::{counted, timeout};
 use crate::unary::deadline;
 use crate::{Gateway, history};
 use carillon_base::clock::now;
 use carillon_base::convert::user;
-use carillon_base::error::Failure;
+use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::{
     BAN_SECONDS_MAX, QUERIES_CONCURRENT_MAX, REQUEST_BYTES_MAX, USER_TAGS_MAX, text,
 };
@@ -63,16 +73,24 @@ impl BackendService {
             inner: BackendServer::new(users).max_decoding_message_size(REQUEST_BYTES_MAX),
         }
     }
+}
 
-    fn admit(&self, request: &mut Request<Body>) -> Result<(), Failure> {
-        let caller = crate::admission::guard::caller(&self.gateway.admission.security, request)?;
-        let allowed = caller.may_manage_users();
-        allowed.map_err(|why| denied(&why))?;
-        request.extensions_mut().insert(caller);
-        let method = Method::at(request.uri().path());
-        self.gateway.check_standby(method)?;
-        history::check_header(&self.gateway.cluster, request.headers())
+/// Authenticates the caller, and checks with `may` that they can use the service.
+fn admit(
+    gateway: &Gateway,
+    request: &mut Request<Body>,
+    may: fn(&Caller) -> Result<(), AuthorizationError>,
+) -> Result<(), Failure> {
+    let caller = crate::admission::guard::caller(&gateway.admission.security, request)?;
+    if let Err(why) = may(&caller) {
+        let failure = denied(&why);
+        gateway.audit().record_denial(&caller, &*request, &failure);
+        return Err(failure);
     }
+    request.extensions_mut().insert(caller);
+    let method = Method::at(request.uri().path());
+    gateway.check_standby(method)?;
+    history::check_header(&gateway.cluster, request.headers())
 }
 
 impl NamedService for BackendService {
@@ -89,21 +107,19 @@ impl Service<Request<Body>> for BackendService {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        if let Err(failure) = self.admit(&mut request) {
+        if let Err(failure) = admit(&self.gateway, &mut request, Caller::may_manage_users) {
             return Box::pin(ready(Ok(failure.into_status().into_http())));
         }
         let method = Method::at(request.uri().path()).map(Method::name);
         let metrics = self.gateway.metrics.clone();
         let timeout = timeout(request.headers());
-        Box::pin(counted(
-            metrics,
-            (method, timeout),
-            self.inner.call(request),
-        ))
+        let (audit, mut inner) = (self.gateway.audit(), self.inner.clone());
+        let call = audit.record(request, move |request| inner.call(request));
+        Box::pin(counted(metrics, (method, timeout), call))
     }
 }
 
-/// Implements the generated `Backend` trait.
+/// Implements the generated traits `Backend` and `Moderation`.
 #[derive(Clone)]
 struct Users {
     gateway: Arc<Gateway>,
@@ -117,17 +133,18 @@ struct Call {
 }
 
 impl Users {
-    fn begin<R>(&self, request: tonic::Request<R>) -> Result<(Call, R), Failure> {
+    fn begin<R: 'static>(&self, request: tonic::Request<R>) -> Result<(Call, R), Failure> {
         let by = request.extensions().get::<Caller>().cloned();
         let call = Call {
             gateway: self.gateway.clone(),
             by: by.ok_or_else(|| Failure::internal("the call was not authenticated"))?,
             deadline: deadline(request.metadata(), self.gateway.limits.op_timeout).0,
         };
+        bound_keys::check_backend_call(&call.by, request.get_ref())?;
         Ok((call, request.into_inner()))
     }
 
-    async fn change<R>(
+    async fn change<R: 'static>(
         &self,
         request: tonic::Request<R>,
         change: impl FnOnce(R) -> Result<(String, AccountChange), Failure>,
@@ -150,21 +167,11 @@ impl Call {
     }
 
     async fn change(&self, user: UserId, change: AccountChange) -> Result<v1::User, Failure> {
-        let what = match &change {
-            AccountChange::Reactivate => "reactivated",
-            AccountChange::Ban { .. } => "banned",
-            AccountChange::Delete => "deleted",
-            AccountChange::SignOut => "signed out",
-            AccountChange::Erase => "erased",
-        };
         let command = ChangeAccount {
             user: user.clone(),
             change,
         };
         let changed = self.execute(&user, &command).await;
-        let failure = changed.as_ref().err().map(|failure| failure.reason.name());
-        let by = self.by.name().unwrap_or("anyone");
-        tracing::info!(target: "audit", actor = by, %user, change = what, error = failure, "user account change");
         // After an error the account may be changed nevertheless.
         self.gateway.accounts.cache.invalidate(&user);
         let account = changed?;
@@ -182,13 +189,15 @@ impl Call {
             let user = UserId::parse(one.user_id)?;
             let change = ProfileChange {
                 tags: one.tags.map(tags).transpose()?,
+                locked_fields: one.locked_fields.map(locked_fields).transpose()?,
                 ..profile_change(one.update.unwrap_or_default())?
             };
             changes.push((user, Box::new(change)));
         }
         let changes = changes.into_iter().map(|(id, change)| async move {
             let picture = change.avatar_url.as_ref();
-            self.gateway.intake.store_picture(picture).await?;
+            let (intake, holder) = (&self.gateway.intake, Holder::User(id.clone()));
+            intake.store_picture(holder, &id, picture).await?;
             let user = id.clone();
             self.execute(&id, &ChangeProfile { user, change }).await
         });
@@ -208,6 +217,22 @@ fn tags(tags: v1::UserTags) -> Result<Vec<UserTag>, Failure> {
         return Err(Failure::argument_limit("user_tags_max", max, actual));
     }
     Ok(tags.into_iter().collect())
+}
+
+/// Parses a user's locked fields and checks their number.
+fn locked_fields(locked: v1::LockedFields) -> Result<Vec<ProfileField>, Failure> {
+    if locked.fields.len() > LOCKED_FIELDS_MAX {
+        let (max, actual) = (LOCKED_FIELDS_MAX as u64, locked.fields.len() as u64);
+        return Err(Failure::argument_limit("locked_fields_max", max, actual));
+    }
+    let mut fields = BTreeSet::new();
+    for text in &locked.fields {
+        fields.insert(ProfileField::parse(text).ok_or_else(|| {
+            let message = format!("cannot lock {text:?}; use {}", ProfileField::FORMS);
+            Failure::new(Reason::InvalidRequest, message)
+        })?);
+    }
+    Ok(fields.into_iter().collect())
 }
 
 #[tonic::async_trait]
@@ -337,6 +362,15 @@ impl backend_server::Backend for Users {
         });
         let user = user.await?;
         Ok(v1::DeleteUserResponse { user }.into())
+    }
+
+    async fn revoke_tokens(
+        &self,
+        request: tonic::Request<v1::RevokeTokensRequest>,
+    ) -> Result<tonic::Response<v1::RevokeTokensResponse>, Status> {
+        let (call, request) = self.begin(request)?;
+        let user = Some(call.revoke_tokens(request).await?);
+        Ok(v1::RevokeTokensResponse { user }.into())
     }
 
     async fn sign_out_user(

@@ -1,6 +1,8 @@
 //! The purposes of content: for each, how a request becomes a [`Draft`], and which command the
 //! [`Accepted`] draft becomes.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use carillon_base::clock::now;
 use carillon_base::error::Failure;
@@ -8,12 +10,14 @@ use carillon_base::limits;
 use carillon_config::consent::ConsentRules;
 use carillon_core::command::{ChangeMessage, ChangeSchedule, ImportMessage, SendMessageRef};
 use carillon_core::consent::Who;
+use carillon_core::files::Holder;
 use carillon_core::timers::{Expiry, SCHEDULE_AHEAD_MS_MAX, ScheduleChange, ScheduledMessage};
 use carillon_core::{ClientMessageId, ConversationId, Seq, TimestampMs};
 use carillon_proto::v1;
 use prost::Message as _;
 
-use crate::intake::{Accepted, Actor};
+use crate::intake::filter_reports::Flagged;
+use crate::intake::{Accepted, Actor, is_exempt};
 use crate::session::frames;
 
 /// A content that is not checked yet, with the parsed fields of its request. Its constructors fail
@@ -24,18 +28,47 @@ pub(crate) struct Draft<'a, P> {
     pub(super) purpose: P,
     /// The encoded `Content`.
     pub(super) content: Bytes,
+    /// What a filter reports once the content is stored.
+    pub(super) flagged: Option<Arc<Flagged>>,
+}
+
+impl<P: Purpose> Draft<'_, P> {
+    /// Whether neither the filters nor the webhook see the content.
+    pub(super) fn is_exempt(&self) -> bool {
+        P::IS_HISTORY || is_exempt(self.actor.caller)
+    }
+}
+
+impl<P> Accepted<'_, P> {
+    /// What the caller must report after the command has succeeded.
+    pub fn flagged(&self) -> Option<Arc<Flagged>> {
+        self.0.flagged.clone()
+    }
 }
 
 /// What a request does with its content. It selects the steps that apply.
 pub(crate) trait Purpose {
     /// Whether the conversation's rate limit and the rule for broadcasts apply.
     const HAS_CONVERSATION_LIMIT: bool;
-    /// Whether another system has accepted the content already. Then it has no price, and the
-    /// webhook does not see it.
+    /// Whether another system has accepted the content already. Then it has no price, and neither
+    /// the filters nor the webhook see it.
     const IS_HISTORY: bool = false;
+    /// Whether the content is stored with its sender instead of its conversation.
+    const IS_STORED_WITH_USER: bool = false;
 
     /// Names the message in the request to the webhook.
     fn identify(&self, request: &mut v1::ReviewRequest);
+}
+
+impl<P: Purpose> Draft<'_, P> {
+    /// The holder of the content's files.
+    pub(super) fn holder(&self) -> Holder {
+        if P::IS_STORED_WITH_USER {
+            Holder::User(self.actor.user.clone())
+        } else {
+            Holder::Conversation(self.conversation.clone())
+        }
+    }
 }
 
 /// A message to send now, from a stream or from `SendMessage`.
@@ -65,6 +98,7 @@ impl<'a> Draft<'a, NewMessage> {
                 first_attempt: limits::first_attempt(send.first_attempt_ms, now().0),
             },
             content: send.content,
+            flagged: None,
         })
     }
 
@@ -110,6 +144,7 @@ pub(crate) struct Schedule {
 
 impl Purpose for Schedule {
     const HAS_CONVERSATION_LIMIT: bool = true;
+    const IS_STORED_WITH_USER: bool = true;
 
     fn identify(&self, request: &mut v1::ReviewRequest) {
         request.client_message_id = self.id.to_string();
@@ -130,6 +165,7 @@ impl<'a> Draft<'a, Schedule> {
                 at: send_time(request.send_at_ms)?,
             },
             content: encoded(request.content),
+            flagged: None,
         })
     }
 }
@@ -193,6 +229,7 @@ impl<'a> Draft<'a, Edit> {
                 seq: Seq(request.seq),
             },
             content: encoded(request.content),
+            flagged: None,
         })
     }
 }
@@ -244,6 +281,7 @@ impl<'a> Draft<'a, Import> {
                 sent_at: TimestampMs(message.sent_at_ms.clamp(0, now().0)),
             },
             content: encoded(message.content),
+            flagged: None,
         })
     }
 }

@@ -4,8 +4,8 @@
 //! leaderships (`preferred_leaders`, `disk_pressure`, `partial_partitions`, `clock_skew`). Other
 //! nodes control it through `control`. While it leads the meta group it runs the controller
 //! (`controller`). It checks data in the background (`scrub`, `findings`), reports what is wrong
-//! (`problems`), and records unsafe recoveries (`rewind`). It ends with a graceful stop
-//! (`shutdown`).
+//! (`problems`), records unsafe recoveries (`rewind`), and fetches the keys of identity providers
+//! (`token_keys`). It ends with a graceful stop (`shutdown`).
 //!
 //! Owner of the state: [`Node`] has the components; each component owns its state.
 
@@ -34,6 +34,7 @@ mod serve;
 mod shutdown;
 mod split_replicas;
 mod status;
+mod token_keys;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -72,7 +73,7 @@ use carillon_routing::identity::Identity;
 use carillon_routing::router::Router;
 use carillon_routing::watermarks::Watermarks;
 use carillon_services::cold::ColdTier;
-use carillon_services::media::Media;
+use carillon_services::media::{Files, Media};
 use carillon_services::search::Search;
 use carillon_shard::Services;
 use carillon_shard::conversation_list_cache::ConversationListCache;
@@ -98,6 +99,8 @@ pub use crate::node::data::{DamagePolicy, is_new_data_dir};
 use crate::node::local::LocalReplicas;
 use crate::node::problems::ProblemState;
 use crate::node::serve::{serve_clients, serve_local, serve_operators, serve_peers};
+use crate::node::token_keys::KeyFetchers;
+pub use crate::node::token_keys::check_issuers;
 use crate::permissions;
 use crate::socket::Socket;
 
@@ -120,6 +123,7 @@ pub struct Node {
     identity: Arc<Identity>,
     watermarks: Arc<Watermarks>,
     security: Arc<Security>,
+    key_fetchers: KeyFetchers,
     local: Arc<LocalReplicas>,
     links: Arc<Links>,
     calls: Arc<PeerCalls>,
@@ -403,6 +407,7 @@ impl Node {
         gateway_metrics.register(&mut metrics);
         let tracer = Tracer::start(&config, &mut metrics)
             .context("configuration field tracing.otlp_endpoint")?;
+        let key_fetchers = KeyFetchers::open(&security, data, &mut metrics)?;
         let cluster = Cluster::new(config.node());
         let replicas = Replicas::new();
         cluster.set_local(replicas.clone());
@@ -415,6 +420,13 @@ impl Node {
         let media = config.media.as_ref();
         let media = media.map(|media| Media::open(media, config.listen.http, &mut metrics));
         let media = media.transpose().context("configuration section [media]")?;
+        let archive_retention = config.log_archive.as_ref().map(|archive| archive.retention);
+        let files = Files::new(
+            media.clone(),
+            router.clone(),
+            cluster.clone(),
+            archive_retention,
+        );
         let push = config.push.as_ref();
         let providers = push.map(|push| Providers::load(push, config.webhooks.as_ref()));
         let providers = providers
@@ -423,6 +435,7 @@ impl Node {
         let gateway = Gateway::new(GatewayOptions {
             node_id: config.node(),
             limits: limits(&config)?,
+            audit: config.audit.clone(),
             features: Features::configured(&config),
             router: router.clone(),
             cluster: cluster.clone(),
@@ -434,6 +447,7 @@ impl Node {
             review,
             transient_events,
             media: media.clone(),
+            files: files.clone(),
             scheduler: scheduler(&config),
             providers: providers.clone(),
         });
@@ -494,11 +508,13 @@ impl Node {
             replicas.clone(),
             observers.clone(),
         );
-        let timers = Timers::new(router.clone(), config.clients.consent_rules()?.can_message);
+        let can_message = config.clients.consent_rules()?.can_message;
+        let timers = Timers::new(router.clone(), files, can_message);
         let batcher = ProposalBatcher::new(&config.raft);
         Ok(Arc::new(Self {
             flusher: Flusher::new(store.clone()),
             security,
+            key_fetchers,
             store,
             log,
             services: Services {
@@ -590,10 +606,12 @@ impl Node {
         tokio::spawn(self.services.fanout.clone().run());
         tokio::spawn(self.gateway.clone().run());
         tokio::spawn(self.gateway.clone().disconnect_revoked());
+        tokio::spawn(self.gateway.audit().clone().run());
         tokio::spawn(self.gateway.overload().clone().run());
         tokio::spawn(self.disk_monitor.clone().run());
         tokio::spawn(data::exit_when_deleted(self.config.data_dir.clone()));
         tokio::spawn(self.security.clone().watch_files());
+        self.key_fetchers.spawn();
         if let Some(providers) = self.providers.clone() {
             tokio::spawn(providers.watch_files());
         }
@@ -651,6 +669,13 @@ fn limits(config: &Config) -> anyhow::Result<Limits> {
         streams_per_user_max: config.clients.streams_per_user_max,
         message_change_window: config.clients.message_change_window,
         consent: config.clients.consent_rules()?,
+        reports: config.report_rules(),
+        locked_profile_fields: config.clients.locked_fields()?,
+        token_clock_skew: config
+            .auth
+            .as_ref()
+            .map(|auth| auth.clock_skew)
+            .unwrap_or_default(),
         rate_limits: config.clients.rate_limits()?,
         concurrent_devices: config.clients.concurrent_devices.into(),
     })

@@ -6,6 +6,7 @@
 //! A feature's file has the same name as in the gateway.
 
 mod annotations;
+mod audit;
 mod changes;
 mod cold;
 mod consent;
@@ -16,12 +17,15 @@ mod counting;
 mod dead_letters;
 mod devices;
 mod feed;
+mod files;
+mod filters;
 mod invitations;
 mod join_requests;
 mod large;
 mod members;
 mod messages;
 mod messages_by_sender;
+mod moderation;
 mod notifications;
 mod push;
 mod resolve;
@@ -96,6 +100,19 @@ fn member(
         Membership::NotAMember => Err(CommandError::NotAMember.into()),
         Membership::NoConversation => Err(CommandError::ConversationNotFound.into()),
     }
+}
+
+/// Rejects a user who may not see who the members of the conversation are.
+fn check_may_list_members(
+    reader: &impl ReadView,
+    conversation: &ConversationId,
+    user: &str,
+) -> Result<(), QueryError> {
+    member(reader, conversation, user)?;
+    if read::hides_members_from(reader, conversation, &UserId::copied(user)?) {
+        return Err(CommandError::InsufficientRole.into());
+    }
+    Ok(())
 }
 
 /// Returns a message if the user is a member who may see it. System messages are not found.
