@@ -7,6 +7,8 @@ use anyhow::{Context as _, bail, ensure};
 use carillon_client::Credentials;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
+use crate::format::now_ms;
+
 /// Carillon: a self-hosted chat backend
 #[derive(Debug, Parser)]
 #[command(name = "carillon", version, propagate_version = true)]
@@ -221,6 +223,17 @@ pub fn length(typed: &str) -> Result<Duration, String> {
     }
 }
 
+/// Parses a point in time, or the duration since then. Returns milliseconds since 1970.
+pub fn time_ms(typed: &str) -> Result<i64, String> {
+    if let Ok(time) = typed.parse::<jiff::Timestamp>() {
+        return Ok(time.as_millisecond());
+    }
+    let ago = length(typed).map_err(|_| {
+        format!("{typed:?} is not a time; use a form like 7d or 2027-01-31T08:00:00Z")
+    })?;
+    Ok(now_ms().saturating_sub(i64::try_from(ago.as_millis()).unwrap_or(i64::MAX)))
+}
+
 /// Parses an attribute, NAME=VALUE.
 pub fn attribute(typed: &str) -> Result<(String, String), String> {
     match typed.split_once('=') {
@@ -297,6 +310,13 @@ mod tests {
         assert_eq!(attribute("a=b=c"), Ok(("a".into(), "b=c".into())));
         assert_eq!(attribute("a="), Ok(("a".into(), String::new())));
         assert!(attribute("a").is_err() && attribute("=b").is_err());
+    }
+
+    #[test]
+    fn time_is_a_date_or_a_duration() {
+        assert_eq!(time_ms("1970-01-01T00:00:01Z"), Ok(1_000));
+        assert!(time_ms("1h").is_ok_and(|at_ms| at_ms <= now_ms() - 3_600_000));
+        assert!(time_ms("yesterday").is_err());
     }
 
     #[test]

@@ -3,6 +3,8 @@
 
 #[path = "cluster/chatting.rs"]
 mod chatting;
+#[path = "cluster/moderation.rs"]
+mod moderation;
 #[path = "cluster/push.rs"]
 mod push;
 
@@ -296,6 +298,7 @@ fn commands_work(place: &Place) {
     removed_node_cannot_return(place);
     banned_user_sees_the_reason(place);
     audit_log_has_the_reason(place);
+    moderation::moderator_handles_abuse(place);
     for table in [
         &["admin", "nodes"][..],
         &["admin", "events"],

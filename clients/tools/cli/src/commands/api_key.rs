@@ -26,7 +26,7 @@ pub struct CreateArguments {
     /// Letters, digits, `.`, `_` and `-`.
     #[arg(value_parser = name)]
     name: String,
-    /// Scopes, comma-separated: chat.read, chat.write, users, moderation
+    /// Comma-separated: chat.read, chat.write, users, moderation
     #[arg(long = "scope", required = true, value_delimiter = ',', value_parser = scope)]
     scopes: Vec<Scope>,
     /// Lifetime, such as 90d (default: unlimited)

@@ -11,7 +11,9 @@ pub mod group;
 pub mod live_bench;
 pub mod media;
 pub mod messages;
+pub mod moderation;
 pub mod push;
+pub mod report;
 pub mod search;
 pub mod user;
 pub mod webhooks;
@@ -43,6 +45,8 @@ pub enum Command {
     Delete(changes::MessageArguments),
     /// Add or delete a reaction
     React(changes::ReactArguments),
+    /// Report messages, a user or a group to the moderators
+    Report(report::ReportArguments),
     /// List your conversations and mark them as read
     #[command(subcommand)]
     Conversation(conversation::ConversationCommand),
@@ -64,6 +68,12 @@ pub enum Command {
     /// Outside of development mode this needs an API key with the scope `users` (--token-file).
     #[command(subcommand)]
     User(user::UserCommand),
+    /// Handle reports, delete abuse and manage filters
+    ///
+    /// Outside of development mode this needs an API key with the scope `moderation`
+    /// (--token-file). The audit log records each call, with --reason.
+    #[command(subcommand)]
+    Moderation(moderation::ModerationCommand),
     /// Manage webhook events
     ///
     /// Outside of development mode this needs an API key with the scope `users`, and to list
@@ -111,6 +121,7 @@ pub async fn run(arguments: Arguments<Command>) -> anyhow::Result<ExitCode> {
         Command::Edit(arguments) => changes::edit(arguments, &cluster, output).await?,
         Command::Delete(arguments) => changes::delete(arguments, &cluster, output).await?,
         Command::React(arguments) => changes::react(arguments, &cluster, output).await?,
+        Command::Report(arguments) => report::run(arguments, &cluster, output).await?,
         Command::Conversation(command) => conversation::run(command, &cluster, output).await?,
         Command::History(arguments) => messages::history(arguments, &cluster, output).await?,
         Command::Search(arguments) => search::run(arguments, &cluster, output).await?,
@@ -120,6 +131,7 @@ pub async fn run(arguments: Arguments<Command>) -> anyhow::Result<ExitCode> {
         }
         Command::Media(command) => media::run(command, &cluster, output).await?,
         Command::User(command) => user::run(command, &cluster, output).await?,
+        Command::Moderation(command) => moderation::run(command, &cluster, output).await?,
         Command::Webhooks(command) => webhooks::run(command, &cluster, output).await?,
         Command::Push(command) => push::run(command, &cluster, output).await?,
         Command::Group(command) => group::run(command, &cluster, output).await?,

@@ -266,7 +266,7 @@ fn show(output: Output, users: Vec<v1::User>) -> anyhow::Result<()> {
 }
 
 /// Returns a table row: user, name, status and attributes.
-fn row(profile: &v1::Profile) -> [String; 4] {
+pub(super) fn row(profile: &v1::Profile) -> [String; 4] {
     let name = if profile.deleted {
         "(deleted)".to_owned()
     } else {

@@ -105,11 +105,18 @@ fn show(output: Output, events: Vec<v1::DeadLetter>) -> anyhow::Result<()> {
                 };
                 // Of a deleted message, only its position may be known.
                 let message = message.filter(|message| message.body.is_some());
+                let subject = match (&event.event, message) {
+                    (Some(Event::ReportCreated(report)), _) => {
+                        format!("[report {}]", printable(&report.report_id))
+                    }
+                    (_, Some(message)) => format::content(message),
+                    (_, None) => "[deleted]".to_owned(),
+                };
                 table.add_row([
                     printable(&event.id),
                     format_time(dead_letter.rejected_at_ms),
                     dead_letter.status.to_string(),
-                    message.map_or_else(|| "[deleted]".to_owned(), format::content),
+                    subject,
                 ]);
             }
             output::show(&table)

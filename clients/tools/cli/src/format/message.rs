@@ -49,6 +49,7 @@ fn deleted(deletion: &v1::Deletion) -> String {
         Reason::Hidden => "[hidden]".to_owned(),
         Reason::Retention => "[deleted by retention]".to_owned(),
         Reason::Expired => "[expired]".to_owned(),
+        Reason::Moderator if deletion.actor_id.is_empty() => "[deleted by a moderator]".to_owned(),
         Reason::Moderator => format!("[deleted by {}]", printable(&deletion.actor_id)),
         Reason::Sender | Reason::Erased | Reason::Unspecified => "[deleted]".to_owned(),
     }

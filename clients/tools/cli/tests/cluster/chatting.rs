@@ -5,12 +5,12 @@ use serde_json::{Value, json};
 use super::{CarillonProcess, Place, texts};
 
 /// Runs a command whose arguments have no spaces, and returns its JSON.
-fn ask(place: &Place, line: &str) -> Value {
+pub fn ask(place: &Place, line: &str) -> Value {
     place.ask(&line.split(' ').collect::<Vec<_>>())
 }
 
 /// Sends a message, and waits until the recipient's inbox has it.
-fn deliver(place: &Place, sender: &str, recipient: &str, text: &str) {
+pub fn deliver(place: &Place, sender: &str, recipient: &str, text: &str) {
     let head = ask(place, &format!("sync --as {recipient}"))["inbox_head"].as_u64();
     ask(
         place,

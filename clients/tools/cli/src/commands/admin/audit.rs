@@ -5,8 +5,8 @@ use carillon_client::{AdminClient, admin_proto as proto};
 use carillon_proto::json::to_value;
 use clap::Args;
 
-use crate::arguments::{Output, length};
-use crate::format::{format_time, now_ms, printable};
+use crate::arguments::{Output, time_ms};
+use crate::format::{format_time, printable};
 use crate::output;
 
 #[derive(Debug, Args)]
@@ -28,17 +28,6 @@ pub struct AuditArguments {
     /// Maximum number of records
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
-}
-
-/// Parses a point in time, or the duration since then. Returns milliseconds since 1970.
-fn time_ms(typed: &str) -> Result<i64, String> {
-    if let Ok(time) = typed.parse::<jiff::Timestamp>() {
-        return Ok(time.as_millisecond());
-    }
-    let ago = length(typed).map_err(|_| {
-        format!("{typed:?} is not a time; use a form like 7d or 2027-01-31T08:00:00Z")
-    })?;
-    Ok(now_ms().saturating_sub(i64::try_from(ago.as_millis()).unwrap_or(i64::MAX)))
 }
 
 pub async fn run(
@@ -136,12 +125,5 @@ mod tests {
             ..Default::default()
         };
         assert_eq!(results(&record), "OK (12), unknown");
-    }
-
-    #[test]
-    fn time_is_a_date_or_a_duration() {
-        assert_eq!(time_ms("1970-01-01T00:00:01Z"), Ok(1_000));
-        assert!(time_ms("1h").is_ok_and(|at_ms| at_ms <= now_ms() - 3_600_000));
-        assert!(time_ms("yesterday").is_err());
     }
 }
