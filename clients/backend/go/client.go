@@ -110,6 +110,11 @@ func (c *Client) Backend() carillonv1.BackendClient {
 	return carillonv1.NewBackendClient(caller{client: c})
 }
 
+// Moderation returns the calls for moderators. They need the scope `moderation`.
+func (c *Client) Moderation() carillonv1.ModerationClient {
+	return carillonv1.NewModerationClient(caller{client: c})
+}
+
 // AsUser returns the calls of a user. They fail if the id is invalid, and the stream Connect always fails.
 func (c *Client) AsUser(userID string) carillonv1.ChatClient {
 	return carillonv1.NewChatClient(caller{client: c, userID: &userID})
@@ -145,6 +150,7 @@ func (c caller) Invoke(ctx context.Context, method string, request, response any
 		}
 		headers.Set("carillon-user", *c.userID)
 	}
+	setAuditHeaders(ctx, headers)
 	request = withRetryID(request)
 	return c.client.retry(metadata.NewOutgoingContext(ctx, headers), func(ctx context.Context, n node) *Error {
 		if err := n.connection.Invoke(ctx, method, request, response, options...); err != nil {

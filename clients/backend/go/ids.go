@@ -30,6 +30,8 @@ func withRetryID(request any) any {
 		return merged(&carillonv1.ScheduleMessageRequest{ClientMessageId: rand.Text()}, original)
 	case *carillonv1.CreateConversationRequest:
 		return merged(&carillonv1.CreateConversationRequest{RequestId: rand.Text()}, original)
+	case *carillonv1.CreateReportRequest:
+		return merged(&carillonv1.CreateReportRequest{RequestId: rand.Text()}, original)
 	}
 	return request
 }

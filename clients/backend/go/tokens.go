@@ -49,7 +49,7 @@ type TokenSigner struct {
 	keyID, issuer, audience string
 }
 
-// NewTokenSigner fails if the key is malformed, or if nodes do not accept its type or size.
+// NewTokenSigner fails if the key is malformed, or if its type or size is not supported.
 func NewTokenSigner(options SignerOptions) (*TokenSigner, error) {
 	key, err := parseKey(options)
 	if err != nil {
@@ -57,7 +57,7 @@ func NewTokenSigner(options SignerOptions) (*TokenSigner, error) {
 	}
 	method := chooseMethod(key)
 	if method == nil {
-		return nil, errors.New("nodes do not accept this key; " +
+		return nil, errors.New("the signer cannot use this key; " +
 			"use Ed25519, P-256, RSA of at least 2048 bits, or a secret of at least 32 bytes")
 	}
 	return &TokenSigner{method, key, options.KeyID, options.Issuer, options.Audience}, nil

@@ -70,7 +70,7 @@ func (v *WebhookVerifier) Events(body io.Reader, headers http.Header) ([]*carill
 	return batch.Events, nil
 }
 
-// Review reads a request as Events does, and returns the message to review or [ErrInvalidWebhook].
+// Review reads a request as Events does, and returns the texts to review or [ErrInvalidWebhook].
 func (v *WebhookVerifier) Review(body io.Reader, headers http.Header) (*carillonv1.ReviewRequest, error) {
 	var request carillonv1.ReviewRequest
 	if err := v.parse(body, headers, &request); err != nil {

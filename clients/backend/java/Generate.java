@@ -6,7 +6,7 @@ import java.util.Locale;
 import java.util.regex.Pattern;
 
 /**
- * Generates the classes Chat and Backend, and copies the contract with Java's options for protoc.
+ * Generates the classes of the services, and copies the contract with Java's options for protoc.
  * The stubs of gRPC's own generator can throw only gRPC's exception, which has no reason.
  *
  * <p>Usage: java Generate.java CONTRACT_DIRECTORY OUTPUT_DIRECTORY
@@ -49,7 +49,7 @@ class Generate {
       """;
 
   public static void main(String[] arguments) throws IOException {
-    for (String service : List.of("Chat", "Backend")) {
+    for (String service : List.of("Chat", "Backend", "Moderation")) {
       String file = "carillon/v1/" + service.toLowerCase(Locale.ROOT) + ".proto";
       String contract = Files.readString(Path.of(arguments[0], file));
       write(Path.of(arguments[1], "contract", file), contract.replace(PACKAGE, PACKAGE + OPTIONS));

@@ -45,7 +45,7 @@ def call(runner: Runner, secured: Secured) -> Callable[..., list[dict]]:
     """Makes a call with the API key. Returns a response for each of `times`."""
     # The key ends as the file of `carillon api-key create` does.
     defaults = {"endpoints": [secured.endpoint], "api_key": API_KEY + "\n", "ca": secured.ca}
-    defaults |= {"timeout_ms": TIMEOUT_MS, "times": 1}
+    defaults |= {"timeout_ms": TIMEOUT_MS, "times": 1, "reason": "", "actor": ""}
     return lambda method, request, **options: runner.run(
         "call", method=method, request=request, **defaults | options
     )

@@ -28,6 +28,7 @@ class Fault(enum.Enum):
 @dataclasses.dataclass
 class Attempt:
     request: bytes
+    headers: dict[str, str]
     started_s: float
     reason: str = ""
     retry_delay_s: float = 0
@@ -63,7 +64,7 @@ class Proxy(grpc.GenericRpcHandler):
         return grpc.unary_unary_rpc_method_handler(lambda *rest: self._handle(call.method, *rest))
 
     def _handle(self, path: str, request: bytes, context: grpc.ServicerContext) -> bytes:
-        attempt = Attempt(request, time.monotonic())
+        attempt = Attempt(request, dict(context.invocation_metadata()), time.monotonic())
         self.attempts.append(attempt)
         match fault := next(self._faults, None):
             case Fault.NEVER_ANSWER:
@@ -81,7 +82,7 @@ class Proxy(grpc.GenericRpcHandler):
         return response + UNKNOWN_FIELD if fault is Fault.ADD_UNKNOWN_FIELD else response
 
     def _forward(self, path: str, attempt: Attempt, context: grpc.ServicerContext) -> bytes:
-        names = ("authorization", "carillon-user")
+        names = ("authorization", "carillon-user", "carillon-reason", "carillon-actor")
         headers = [(name, value) for name, value in context.invocation_metadata() if name in names]
         try:
             return self._channel.unary_unary(path)(

@@ -3,8 +3,8 @@
 A runner is a program around one package. It reads a JSON command from each line, and answers with a
 line. The commands, by their `op`:
 
-- `call`: creates a client, and calls `method` of Backend, or of Chat as `user`, `times` times with
-  the same request object. Returns the responses.
+- `call`: creates a client, and calls `method` of Backend or Moderation, or of Chat as `user`,
+  `times` times with the same request object, `reason` and `actor`. Returns the responses.
 - `mint`: returns a token.
 - `events`: returns the events of a webhook request, whose `body` is in base64.
 - `review`: returns the response to a review. It obeys the texts `reject:REASON` and `replace:TEXT`.

@@ -136,7 +136,7 @@ def start_secured(directory: pathlib.Path, limited_users: list[str]) -> Iterator
     (directory / "webhook-secret").write_text(WEBHOOK_SECRET)
     (directory / "api-keys.toml").write_text(
         f'[[keys]]\nname = "tests"\nsha256 = "{hashlib.sha256(API_KEY.encode()).hexdigest()}"\n'
-        'scopes = ["users", "chat.write"]\n'
+        'scopes = ["users", "chat.write", "moderation"]\n'
     )
     receiver = Receiver()
     url = f"http://127.0.0.1:{receiver.server_port}"
@@ -144,8 +144,9 @@ def start_secured(directory: pathlib.Path, limited_users: list[str]) -> Iterator
         f'[tls]\nca = "{ca.certificate}"\ncertificate = "{certificate}"\nkey = "{key}"\n'
         f'[auth]\njwks = "{directory}/jwks.json"\napi_keys = "{directory}/api-keys.toml"\n'
         f'[webhooks]\nurl = "{url}/events"\nsecret_file = "{directory}/webhook-secret"\n'
-        'events = ["message_created"]\n'
+        'events = ["message_created", "report_created"]\n'
         f'[webhooks.review]\nurl = "{url}/review"\ntimeout = "30s"\nfailure_policy = "reject"\n'
+        'kinds = ["message", "profile"]\n'
         # The tests count attempts, so a busy machine must not cause further ones.
         '[clients]\nload_shedding_delay = "0s"\n'
         + "".join(

@@ -1,5 +1,8 @@
 """The tokens that the packages mint."""
 
+import time
+
+import grpc
 import jwt
 import pytest
 from runner import fails
@@ -28,10 +31,24 @@ def test_node_accepts_minted_token(mint, send, secured, user, algorithm):
     assert claims == {"sub": user, "iss": CLAIMS["issuer"], "device_id": "phone"}
 
 
+def test_minted_token_works_until_a_revocation_covers_its_time(mint, call, send, secured, user):
+    def assert_revoked(token: str) -> None:
+        with pytest.raises(grpc.RpcError, match="UNAUTHENTICATED"):
+            secured.texts(f"@{user}", token)
+
+    send()
+    call("RevokeTokens", {"user_id": user, "issued_before_ms": (int(time.time()) - 60) * 1_000})
+    token = mint(key_id="HS256", secret=secured.keys["HS256"])
+    assert secured.texts(f"@{user}", token) == ["hello"]
+    assert_revoked(secured.token(user))  # It has no `iat`.
+    call("RevokeTokens", {"user_id": user})
+    assert_revoked(token)
+
+
 @pytest.mark.parametrize(
     "key", ["RSA -pkeyopt rsa_keygen_bits:1024", "EC -pkeyopt ec_paramgen_curve:P-384", "ED448"]
 )
-def test_key_that_nodes_do_not_accept_is_rejected(mint, key):
+def test_unsupported_key_is_rejected(mint, key):
     with fails("argument"):
         mint(private_key=generate_key(key))
 

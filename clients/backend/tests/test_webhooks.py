@@ -40,7 +40,7 @@ def events(runner):
 
 
 def test_posted_event_is_verified_and_parsed(events, post, user):
-    messages = [event["messageCreated"] for event in events(post)]
+    messages = [event.get("messageCreated", {}) for event in events(post)]
     (message,) = [message for message in messages if message.get("senderId") == user]
     assert (message["seq"], message["content"]) == ("1", {"text": TEXT})
     assert int(message["sentAtMs"]) > 10**12
@@ -105,6 +105,13 @@ def test_notification_keeps_its_payload(events):
     ]
 
 
+def test_mebibyte_of_messages_is_read_when_json_makes_it_six_times_as_long(events):
+    content = {"text": "\x01" * 65_000}
+    body = json.dumps({"events": [{"message_created": {"content": content}}] * 17})
+    found = events(sign(body.encode()))
+    assert [event["messageCreated"]["content"] == content for event in found] == [True] * 17
+
+
 @pytest.mark.parametrize("secrets", [[], [""], ["short"], ["whsec_" + "?" * 44]], ids=str)
 def test_missing_or_weak_secret_is_rejected(events, secrets):
     with fails("argument"):
@@ -129,3 +136,19 @@ def test_node_obeys_the_review(runner, secured, user, monkeypatch):
     assert secured.texts(f"@{user}", secured.token(user)) == ["fine", TEXT]
     with fails("argument"):
         review(sign(b'{"content": {"text": "reject:"}}'))
+
+
+def test_handler_for_messages_reviews_a_profile(runner, secured, user, monkeypatch):
+    def review(post: Post) -> str:
+        return runner.run("review", secrets=[WEBHOOK_SECRET], **post.arguments())
+
+    def rename(name: str) -> None:
+        request = v1.UpdateProfileRequest(update={"name": name})
+        secured.call("Chat/UpdateProfile", request, v1.UpdateProfileResponse, secured.token(user))
+
+    monkeypatch.setattr(secured.receiver, "review", review)
+    rename("Ann")
+    with pytest.raises(grpc.RpcError, match="no advertising"):
+        rename("reject:no advertising")
+    with pytest.raises(grpc.RpcError, match="PERMISSION_DENIED"):
+        rename("replace:Bob")

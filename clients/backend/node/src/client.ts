@@ -8,6 +8,8 @@ import { Attempts } from "./retry.js";
 import * as v1 from "./v1.js";
 
 const TIMEOUT_MS = 10_000;
+/** More than the audit log keeps, and too few for a node to reject the headers. */
+const AUDIT_TEXT_BYTES_MAX = 1_024;
 const ENDPOINT = /^https?:\/\/[^/@?#\s]+:\d+\/?$/;
 
 export interface ClientOptions {
@@ -23,8 +25,26 @@ export interface ClientOptions {
 
 /** The calls of `carillon.v1.Backend`. */
 export type BackendCalls = connect.Client<typeof v1.Backend>;
+/** The calls of `carillon.v1.Moderation`. */
+export type ModerationCalls = connect.Client<typeof v1.Moderation>;
 /** The calls of `carillon.v1.Chat`, without its stream. */
 export type ChatCalls = Omit<connect.Client<typeof v1.Chat>, "connect">;
+
+/** All calls of a client. */
+export type Calls = Pick<Client, "backend" | "moderation" | "asUser">;
+
+/** What the audit log records with a call. */
+export interface Audit {
+  /** Why the call is made. */
+  reason?: string | undefined;
+  /** The person for whom it is made. */
+  actor?: string | undefined;
+}
+
+function percentEncode(text: string): string {
+  const bytes = Buffer.from(text).subarray(0, AUDIT_TEXT_BYTES_MAX).toString("latin1");
+  return bytes.replace(/[^!-$&-~]/g, (byte) => `%${Buffer.from(byte, "latin1").toString("hex")}`);
+}
 
 interface Node {
   endpoint: string;
@@ -39,6 +59,8 @@ interface Node {
 export class Client {
   /** The calls that manage users. They need the scope `users`. */
   readonly backend: BackendCalls;
+  /** The calls for moderators. They need the scope `moderation`. */
+  readonly moderation: ModerationCalls;
   readonly #nodes: Node[];
   readonly #headers: Record<string, string> = {};
   readonly #timeoutMs: number;
@@ -64,18 +86,35 @@ export class Client {
       return { endpoint, session, transport };
     });
     this.backend = connect.createClient(v1.Backend, this.#transport(this.#headers));
+    this.moderation = connect.createClient(v1.Moderation, this.#transport(this.#headers));
   }
 
   /** Returns the calls of a user. Throws a `TypeError` if the id is invalid. */
   asUser(userId: string): ChatCalls {
-    const headers = { ...this.#headers, "carillon-user": checkUserId(userId) };
-    return connect.createClient(v1.Chat, this.#transport(headers));
+    return this.#chat(this.#headers, userId);
+  }
+
+  /** Returns calls that the audit log records with these texts. They use the same connections. */
+  withAudit({ reason, actor }: Audit): Calls {
+    const headers = { ...this.#headers };
+    if (reason) headers["carillon-reason"] = percentEncode(reason);
+    if (actor) headers["carillon-actor"] = percentEncode(actor);
+    return {
+      backend: connect.createClient(v1.Backend, this.#transport(headers)),
+      moderation: connect.createClient(v1.Moderation, this.#transport(headers)),
+      asUser: (userId) => this.#chat(headers, userId),
+    };
   }
 
   /** Closes the connections. Calls that are running fail. */
   close(): void {
     this.#closed = true;
     for (const node of this.#nodes) node.session.abort();
+  }
+
+  #chat(ownHeaders: Record<string, string>, userId: string): ChatCalls {
+    const headers = { ...ownHeaders, "carillon-user": checkUserId(userId) };
+    return connect.createClient(v1.Chat, this.#transport(headers));
   }
 
   #transport(ownHeaders: Record<string, string>): connect.Transport {

@@ -14,6 +14,7 @@ const RETRY_ID_FIELDS = new Map<DescMessage, string>([
     v1.CreateConversationRequestSchema,
     v1.CreateConversationRequestSchema.field.requestId.localName,
   ],
+  [v1.CreateReportRequestSchema, v1.CreateReportRequestSchema.field.requestId.localName],
 ]);
 
 export function checkUserId(userId: string): string {

@@ -2,6 +2,7 @@
 
 export { Code } from "@connectrpc/connect";
 export { Client, type ClientOptions, type BackendCalls, type ChatCalls } from "./client.js";
+export type { Audit, Calls, ModerationCalls } from "./client.js";
 export { CarillonError } from "./errors.js";
 export { TokenSigner, type SignerOptions, type TokenOptions } from "./tokens.js";
 export * as v1 from "./v1.js";

@@ -42,7 +42,7 @@ function chooseAlgorithm(key: KeyObject): string {
   if (namedCurve === "prime256v1") return "ES256";
   if (key.asymmetricKeyType === "ed25519") return "EdDSA";
   throw new TypeError(
-    "nodes do not accept this key; " +
+    "the signer cannot use this key; " +
       "use Ed25519, P-256, RSA of at least 2048 bits, or a secret of at least 32 bytes",
   );
 }
@@ -53,7 +53,7 @@ export class TokenSigner {
   readonly #header: { alg: string; kid?: string };
   readonly #claims: { iss?: string; aud?: string };
 
-  /** Throws if the key is malformed, or if nodes do not accept its type or size. */
+  /** Throws if the key is malformed, or if its type or size is not supported. */
   constructor(options: SignerOptions) {
     this.#key = parseKey(options);
     this.#header = { alg: chooseAlgorithm(this.#key), kid: options.keyId };

@@ -54,7 +54,7 @@ export class WebhookVerifier {
     return this.#parse(body, headers, v1.WebhookBatchSchema).events;
   }
 
-  /** Returns the message to review, or throws a `WebhookError`. Pass the body unchanged. */
+  /** Returns the texts to review, or throws a `WebhookError`. Pass the body unchanged. */
   review(body: Uint8Array | string, headers: WebhookHeaders): v1.ReviewRequest {
     return this.#parse(body, headers, v1.ReviewRequestSchema);
   }

@@ -17,7 +17,7 @@ import java.util.*;
 /** Runs the commands of the tests with the Java package. ../runner.py describes them. */
 public class Runner {
   static class Command {
-    String op, api_key, ca, user, method, body;
+    String op, api_key, ca, user, method, body, reason, actor;
     String private_key, secret, key_id, issuer, audience, device_id;
     String[] endpoints, secrets;
     JsonElement request;
@@ -47,6 +47,16 @@ public class Runner {
               .asUser(c.user)
               .createConversation(c.request(CreateConversationRequest.newBuilder()).build());
       case "GetUsers" -> client.backend().getUsers(c.request(GetUsersRequest.newBuilder()).build());
+      case "UpdateUsers" ->
+          client.backend().updateUsers(c.request(UpdateUsersRequest.newBuilder()).build());
+      case "RevokeTokens" ->
+          client.backend().revokeTokens(c.request(RevokeTokensRequest.newBuilder()).build());
+      case "CreateReport" ->
+          client.asUser(c.user).createReport(c.request(CreateReportRequest.newBuilder()).build());
+      case "ListReports" ->
+          client.moderation().listReports(c.request(ListReportsRequest.newBuilder()).build());
+      case "ResolveReport" ->
+          client.moderation().resolveReport(c.request(ResolveReportRequest.newBuilder()).build());
       default -> throw new AssertionError(c.method);
     };
   }
@@ -56,7 +66,7 @@ public class Runner {
     try (var client = options.timeout(Duration.ofMillis(c.timeout_ms)).build()) {
       var responses = new ArrayList<JsonElement>();
       for (int i = 0; i < c.times; i++) {
-        responses.add(toJson(callOnce(client, c)));
+        responses.add(toJson(callOnce(client.withAudit(c.reason, c.actor), c)));
       }
       return responses;
     }

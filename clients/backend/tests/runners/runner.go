@@ -21,6 +21,7 @@ import (
 
 type command struct {
 	Op, CA, User, Method, Issuer, Audience string
+	Reason, Actor                          string
 	Endpoints, Secrets                     []string
 	Request                                json.RawMessage
 	Times                                  int
@@ -43,9 +44,10 @@ func repeat[Q, R proto.Message](c command, request Q, method func(context.Contex
 	if err := protojson.Unmarshal(c.Request, request); err != nil {
 		log.Fatal(err)
 	}
+	ctx := backend.WithAudit(context.Background(), backend.Audit{Reason: c.Reason, Actor: c.Actor})
 	var responses []json.RawMessage
 	for range c.Times {
-		response, err := method(context.Background(), request)
+		response, err := method(ctx, request)
 		if err != nil {
 			return nil, err
 		}
@@ -71,6 +73,16 @@ func call(c command) (any, error) {
 		return repeat(c, &v1.CreateConversationRequest{}, client.AsUser(c.User).CreateConversation)
 	case "GetUsers":
 		return repeat(c, &v1.GetUsersRequest{}, client.Backend().GetUsers)
+	case "UpdateUsers":
+		return repeat(c, &v1.UpdateUsersRequest{}, client.Backend().UpdateUsers)
+	case "RevokeTokens":
+		return repeat(c, &v1.RevokeTokensRequest{}, client.Backend().RevokeTokens)
+	case "CreateReport":
+		return repeat(c, &v1.CreateReportRequest{}, client.AsUser(c.User).CreateReport)
+	case "ListReports":
+		return repeat(c, &v1.ListReportsRequest{}, client.Moderation().ListReports)
+	case "ResolveReport":
+		return repeat(c, &v1.ResolveReportRequest{}, client.Moderation().ResolveReport)
 	}
 	panic(c.Method)
 }

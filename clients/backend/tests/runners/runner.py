@@ -16,13 +16,21 @@ METHODS = {
     "SendMessage": "send_message",
     "ScheduleMessage": "schedule_message",
     "CreateConversation": "create_conversation",
+    "CreateReport": "create_report",
     "GetUsers": "get_users",
+    "UpdateUsers": "update_users",
+    "RevokeTokens": "revoke_tokens",
+    "ListReports": "list_reports",
+    "ResolveReport": "resolve_report",
 }
 
 
 def method_of(client: carillon.Client | carillon.AsyncClient, command: Command) -> Any:
-    service = client.as_user(command["user"]) if "user" in command else client.backend
-    return getattr(service, METHODS[command["method"]])
+    audited = client.with_audit(reason=command["reason"], actor=command["actor"])
+    name = METHODS[command["method"]]
+    if "user" in command:
+        return getattr(audited.as_user(command["user"]), name)
+    return getattr(audited.backend, name, None) or getattr(audited.moderation, name)
 
 
 def call(command: Command) -> object:

@@ -11,10 +11,11 @@ async function call(command: Command) {
   const { endpoints, api_key: apiKey, ca, timeout_ms: timeoutMs } = command;
   const client = new carillon.Client({ endpoints, apiKey, ca, timeoutMs });
   try {
-    const service = "user" in command ? client.asUser(command.user) : client.backend;
-    const method = [...v1.Chat.methods, ...v1.Backend.methods].find(
-      ({ name }) => name === command.method,
-    )!;
+    const calls = client.withAudit({ reason: command.reason, actor: command.actor });
+    const withoutUser = { ...calls.backend, ...calls.moderation };
+    const service = "user" in command ? calls.asUser(command.user) : withoutUser;
+    const methods = [...v1.Chat.methods, ...v1.Backend.methods, ...v1.Moderation.methods];
+    const method = methods.find(({ name }) => name === command.method)!;
     const request = fromJson(method.input, command.request);
     const responses = [];
     for (let i = 0; i < command.times; i++) {

@@ -69,7 +69,7 @@ impl Origin {
         };
         if !matches!(caller, None | Some(Caller::User(_))) {
             let value = |key: &str| headers.get(key).map_or(&[][..], HeaderValue::as_bytes);
-            let name = String::from_utf8_lossy(value(ACTOR_METADATA_KEY));
+            let name = decode_reason(value(ACTOR_METADATA_KEY));
             origin.on_behalf_of = AuditName::cut(name.trim());
             origin.reason = AuditText::cut(&decode_reason(value(REASON_METADATA_KEY)));
         }

@@ -6,7 +6,7 @@
 from . import v1
 from ._client import AsyncClient, Client
 from ._errors import CarillonError
-from ._services import AsyncBackend, AsyncChat, Backend, Chat
+from ._services import AsyncBackend, AsyncChat, AsyncModeration, Backend, Chat, Moderation
 from ._tokens import TokenSigner
 from ._webhooks import (
     WebhookError,
@@ -20,10 +20,12 @@ __all__ = [
     "AsyncBackend",
     "AsyncChat",
     "AsyncClient",
+    "AsyncModeration",
     "Backend",
     "CarillonError",
     "Chat",
     "Client",
+    "Moderation",
     "TokenSigner",
     "WebhookError",
     "WebhookVerifier",

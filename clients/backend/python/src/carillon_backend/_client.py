@@ -1,6 +1,8 @@
 """The clients of a cluster."""
 
+import copy
 import re
+import urllib.parse
 from collections.abc import Sequence
 from types import ModuleType
 from typing import ClassVar, Self
@@ -10,9 +12,11 @@ import grpc.aio
 
 from ._channels import AsyncCaller, Caller, Channels
 from ._ids import check_user_id
-from ._services import AsyncBackend, AsyncChat, Backend, Chat
+from ._services import AsyncBackend, AsyncChat, AsyncModeration, Backend, Chat, Moderation
 
 TIMEOUT_S = 10.0
+# More than the audit log keeps, and too few for a node to reject the headers.
+AUDIT_TEXT_BYTES_MAX = 1_024
 
 
 class BaseClient:
@@ -46,6 +50,22 @@ class BaseClient:
         self._timeout_s = timeout_s
         self._channels = Channels(self._api, endpoints, ca)
 
+    def with_audit(self, *, reason: str = "", actor: str = "") -> Self:
+        """Returns a client whose calls the audit log records with these texts.
+
+        It shares the connections of this client, so close only one of the two.
+
+        Args:
+            reason: Why the calls are made.
+            actor: The person for whom they are made.
+        """
+        headers = dict(self._headers)
+        for name, text in (("carillon-reason", reason), ("carillon-actor", actor)):
+            headers[name] = urllib.parse.quote(text.encode(errors="replace")[:AUDIT_TEXT_BYTES_MAX])
+        client = copy.copy(self)
+        client._headers = tuple((name, value) for name, value in headers.items() if value)
+        return client
+
     def _headers_of(self, user_id: str) -> tuple[tuple[str, str], ...]:
         return (*self._headers, ("carillon-user", check_user_id(user_id)))
 
@@ -59,6 +79,11 @@ class Client(BaseClient):
     def backend(self) -> Backend:
         """The calls that manage users. They need the scope `users`."""
         return Backend(Caller(self._channels, self._headers, self._timeout_s))
+
+    @property
+    def moderation(self) -> Moderation:
+        """The calls for moderators. They need the scope `moderation`."""
+        return Moderation(Caller(self._channels, self._headers, self._timeout_s))
 
     def as_user(self, user_id: str) -> Chat:
         """Returns the calls of a user. Raises `ValueError` if the id is invalid."""
@@ -85,6 +110,11 @@ class AsyncClient(BaseClient):
     def backend(self) -> AsyncBackend:
         """The calls that manage users. They need the scope `users`."""
         return AsyncBackend(AsyncCaller(self._channels, self._headers, self._timeout_s))
+
+    @property
+    def moderation(self) -> AsyncModeration:
+        """The calls for moderators. They need the scope `moderation`."""
+        return AsyncModeration(AsyncCaller(self._channels, self._headers, self._timeout_s))
 
     def as_user(self, user_id: str) -> AsyncChat:
         """Returns the calls of a user. Raises `ValueError` if the id is invalid."""

@@ -14,6 +14,7 @@ RETRY_ID_FIELDS: dict[type[Message], str] = {
     v1.SendMessageRequest: "client_message_id",
     v1.ScheduleMessageRequest: "client_message_id",
     v1.CreateConversationRequest: "request_id",
+    v1.CreateReportRequest: "request_id",
 }
 
 

@@ -28,7 +28,7 @@ def choose_algorithm(private_key: bytes | None, secret: bytes | None) -> tuple[s
         case ed25519.Ed25519PrivateKey() as key:
             return "EdDSA", key
     raise ValueError(
-        "nodes do not accept this key; "
+        "the signer cannot use this key; "
         "use Ed25519, P-256, RSA of at least 2048 bits, or a secret of at least 32 bytes"
     )
 
@@ -55,7 +55,7 @@ class TokenSigner:
             audience: The value of `auth.audience`, if the nodes set it.
 
         Raises:
-            ValueError: The key is malformed, or nodes do not accept its type or size.
+            ValueError: The key is malformed, or its type or size is not supported.
         """
         self._algorithm, self._key = choose_algorithm(private_key, secret)
         self._headers = {"kid": key_id} if key_id else None

@@ -56,7 +56,7 @@ class WebhookVerifier:
         return list(self._parse(body, headers, v1.WebhookBatch()).events)
 
     def review(self, body: bytes, headers: Headers) -> v1.ReviewRequest:
-        """Returns the message to review, or raises `WebhookError`. Pass the body unchanged."""
+        """Returns the texts to review, or raises `WebhookError`. Pass the body unchanged."""
         return self._parse(body, headers, v1.ReviewRequest())
 
     def _parse(self, body: bytes, headers: Headers, message: Body) -> Body:

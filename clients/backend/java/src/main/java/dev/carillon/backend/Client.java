@@ -1,5 +1,7 @@
 package dev.carillon.backend;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import io.grpc.Metadata;
 import java.time.Duration;
 import java.util.List;
@@ -12,15 +14,33 @@ public final class Client implements AutoCloseable {
       Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
   private static final Metadata.Key<String> USER =
       Metadata.Key.of("carillon-user", Metadata.ASCII_STRING_MARSHALLER);
+  private static final Metadata.Key<String> REASON =
+      Metadata.Key.of("carillon-reason", Metadata.ASCII_STRING_MARSHALLER);
+  private static final Metadata.Key<String> ACTOR =
+      Metadata.Key.of("carillon-actor", Metadata.ASCII_STRING_MARSHALLER);
+  // More than the audit log keeps, and too few for a node to reject the headers.
+  private static final int AUDIT_TEXT_BYTES_MAX = 1_024;
 
   private final Channels channels;
   private final String apiKey;
   private final Duration timeout;
+  private final String reason;
+  private final String actor;
 
   private Client(Builder options) {
     channels = new Channels(options.endpoints, options.ca);
     apiKey = options.apiKey;
     timeout = options.timeout;
+    reason = "";
+    actor = "";
+  }
+
+  private Client(Client shared, String reason, String actor) {
+    channels = shared.channels;
+    apiKey = shared.apiKey;
+    timeout = shared.timeout;
+    this.reason = percentEncode(reason);
+    this.actor = percentEncode(actor);
   }
 
   /**
@@ -36,6 +56,23 @@ public final class Client implements AutoCloseable {
   /** Returns the calls that manage users. They need the scope {@code users}. */
   public Backend backend() {
     return new Backend(new Caller(channels, headers(), timeout));
+  }
+
+  /** Returns the calls for moderators. They need the scope {@code moderation}. */
+  public Moderation moderation() {
+    return new Moderation(new Caller(channels, headers(), timeout));
+  }
+
+  /**
+   * Returns a client whose calls the audit log records with these texts.
+   *
+   * <p>It shares the connections of this client, so close only one of the two.
+   *
+   * @param reason why the calls are made; may be empty
+   * @param actor the person for whom they are made; may be empty
+   */
+  public Client withAudit(String reason, String actor) {
+    return new Client(this, reason, actor);
   }
 
   /**
@@ -60,7 +97,24 @@ public final class Client implements AutoCloseable {
     if (apiKey != null) {
       headers.put(AUTHORIZATION, "Bearer " + apiKey);
     }
+    if (!reason.isEmpty()) {
+      headers.put(REASON, reason);
+    }
+    if (!actor.isEmpty()) {
+      headers.put(ACTOR, actor);
+    }
     return headers;
+  }
+
+  private static String percentEncode(String text) {
+    byte[] bytes = text.getBytes(UTF_8);
+    var encoded = new StringBuilder();
+    for (int i = 0; i < Math.min(bytes.length, AUDIT_TEXT_BYTES_MAX); i++) {
+      int value = Byte.toUnsignedInt(bytes[i]);
+      boolean isPlain = value > ' ' && value <= '~' && value != '%';
+      encoded.append(isPlain ? Character.toString(value) : "%%%02X".formatted(value));
+    }
+    return encoded.toString();
   }
 
   /** The options of a client. Its methods throw IllegalArgumentException for a malformed one. */

@@ -2,6 +2,7 @@ package dev.carillon.backend;
 
 import com.google.protobuf.Message;
 import dev.carillon.backend.v1.CreateConversationRequest;
+import dev.carillon.backend.v1.CreateReportRequest;
 import dev.carillon.backend.v1.ScheduleMessageRequest;
 import dev.carillon.backend.v1.SendMessageRequest;
 import java.util.UUID;
@@ -32,6 +33,9 @@ final class Ids {
     }
     if (request instanceof CreateConversationRequest create && create.getRequestId().isEmpty()) {
       return create.toBuilder().setRequestId(newId()).build();
+    }
+    if (request instanceof CreateReportRequest report && report.getRequestId().isEmpty()) {
+      return report.toBuilder().setRequestId(newId()).build();
     }
     return request;
   }

@@ -37,7 +37,7 @@ public final class TokenSigner {
   /**
    * Returns a signer for an Ed25519, P-256 or RSA key in PEM (PKCS #8).
    *
-   * @throws IllegalArgumentException if the key is malformed, or nodes do not accept it
+   * @throws IllegalArgumentException if the key is malformed, or the signer cannot use it
    */
   public static TokenSigner fromPrivateKey(String pem) {
     PrivateKey key = parse(pem);
@@ -129,7 +129,7 @@ public final class TokenSigner {
 
   private static IllegalArgumentException unsupportedKey() {
     return new IllegalArgumentException(
-        "nodes do not accept this key; "
+        "the signer cannot use this key; "
             + "use Ed25519, P-256, RSA of at least 2048 bits, or a secret of at least 32 bytes");
   }
 }

@@ -44,7 +44,7 @@ public final class WebhookVerifier {
     return parse(body, headers, WebhookBatch.newBuilder()).build().getEventsList();
   }
 
-  /** Returns the message to review; {@link Review} has the responses. Pass the body unchanged. */
+  /** Returns the texts to review; {@link Review} has the responses. Pass the body unchanged. */
   public ReviewRequest review(byte[] body, Map<String, List<String>> headers)
       throws WebhookException {
     return parse(body, headers, ReviewRequest.newBuilder()).build();

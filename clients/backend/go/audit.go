@@ -1,0 +1,35 @@
+package backend
+
+import (
+	"context"
+	"net/url"
+
+	"google.golang.org/grpc/metadata"
+)
+
+// More than the audit log keeps, and too few for a node to reject the headers.
+const auditTextBytesMax = 1024
+
+// Audit is what the audit log records with a call. Both texts may be empty.
+type Audit struct {
+	// Reason says why the call is made.
+	Reason string
+	// Actor is the person for whom it is made.
+	Actor string
+}
+
+type auditKey struct{}
+
+// WithAudit returns a context whose calls of a [Client] are recorded with these texts.
+func WithAudit(ctx context.Context, audit Audit) context.Context {
+	return context.WithValue(ctx, auditKey{}, audit)
+}
+
+func setAuditHeaders(ctx context.Context, headers metadata.MD) {
+	audit, _ := ctx.Value(auditKey{}).(Audit)
+	for name, text := range map[string]string{"carillon-reason": audit.Reason, "carillon-actor": audit.Actor} {
+		if text != "" {
+			headers.Set(name, url.PathEscape(text[:min(len(text), auditTextBytesMax)]))
+		}
+	}
+}
