@@ -87,6 +87,7 @@ nav:
           - operate/multiple-sites.md
       - Security:
           - operate/security/README.md
+          - operate/security/going-public.md
           - operate/security/certificates.md
           - operate/security/access.md
           - operate/security/encryption.md
