@@ -1,5 +1,6 @@
 //! The handle of a chat. `carillon_sdk::Chat` documents the calls.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use crate::input::{ChatOptions, unsigned};
 use crate::list::ListHandle;
 use crate::model::{SearchPage, Unsent};
 use crate::push::{PushStatus, PushTarget};
+use crate::report::NewReport;
 use crate::runtime::RUNTIME;
 use crate::timeline::TimelineHandle;
 use crate::token::{self, TokenRequests};
@@ -86,6 +88,19 @@ impl ChatHandle {
 
     pub async fn download(&self, url: String) -> Result<String> {
         Ok(self.chat.download(&url).await?.display().to_string())
+    }
+
+    pub async fn save_file(&self, url: String, name: String, directory: String) -> Result<String> {
+        let saved = self
+            .chat
+            .save_file(&url, &name, Path::new(&directory))
+            .await?;
+        Ok(saved.display().to_string())
+    }
+
+    pub async fn report(&self, report: NewReport) -> Result<()> {
+        let report = sdk::NewReport::try_from(report)?;
+        Ok(self.chat.report(report).await?)
     }
 
     pub async fn call(&self, method: String, request_json: String) -> Result<String> {

@@ -11,6 +11,10 @@ pub struct ErrorInfo {
     pub message: String,
     /// Whether the same call can succeed later.
     pub is_transient: bool,
+    /// When the cause ends, such as the wait of `SLOW_MODE`, in milliseconds since the Unix epoch.
+    /// For a rejected item it is by the device's clock.
+    #[uniffi(default = None)]
+    pub until_ms: Option<i64>,
 }
 
 /// Carries an error across the interface. Each SDK converts it to its own exception.
@@ -28,6 +32,7 @@ impl HandleError {
             reason: reason.to_owned(),
             message,
             is_transient: false,
+            until_ms: None,
         };
         Self::Failed { info }
     }
@@ -43,6 +48,7 @@ impl From<sdk::Error> for ErrorInfo {
             reason: error.reason,
             message: error.message,
             is_transient: error.is_transient,
+            until_ms: error.until_ms,
         }
     }
 }

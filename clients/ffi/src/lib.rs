@@ -17,6 +17,7 @@ mod input;
 mod list;
 mod model;
 mod push;
+mod report;
 mod runtime;
 mod timeline;
 mod token;

@@ -64,6 +64,26 @@ class ChatTest(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(caught.exception.reason, reason)
         return caught.exception
 
+    async def test_received_file_is_saved_under_its_name_and_reported(self) -> None:
+        ann, ben = await self.open(self.ann), await self.open(self.ben)
+        source = self.directory / "clip"
+        source.write_bytes(b"frames")
+        outgoing = await ann.timeline(f"@{self.ben}")
+        await outgoing.send_file(source, "video/webm;codecs=vp8,opus", "look", name="My clip.webm")
+        (item,) = (await until(await ben.timeline(f"@{self.ann}"), sent)).items
+        media = item.attachments[0].media
+        assert media is not None and item.seq is not None
+        saved = await ben.save_file(media, self.directory)
+        self.assertEqual((saved.name, saved.read_bytes()), ("My clip.webm", b"frames"))
+        report = carillon.NewReport(
+            reason=carillon.ReportReason.SPAM,
+            user_id=self.ann,
+            conversation_id=f"@{self.ann}",
+            messages=[carillon.ReportedMessage(seq=item.seq, text=item.text)],
+        )
+        await ben.report(report)
+        await self.assert_fails("INVALID_REQUEST", ann.report(report))
+
     def test_package_comes_from_the_wheel(self) -> None:
         self.assertTrue(Path(carillon.__file__).is_relative_to(sys.prefix))
         self.assertTrue(Path(carillon.__file__).with_name("py.typed").exists())

@@ -262,5 +262,6 @@ fn invalid(message: &str) -> Error {
         reason: Error::INVALID_ARGUMENT.to_owned(),
         message: message.to_owned(),
         is_transient: false,
+        until_ms: None,
     }
 }

@@ -1,6 +1,6 @@
 //! The handle of a chat.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use carillon_client::{ChatRequest, ConversationId};
@@ -9,7 +9,7 @@ use carillon_proto::{json, v1};
 use crate::error::{Error, Result};
 use crate::incoming::Incoming;
 use crate::list::{ConversationList, PresenceList};
-use crate::model::{Progress, PushStatus, PushTarget, Status, Unsent};
+use crate::model::{NewReport, Progress, PushStatus, PushTarget, Status, Unsent};
 use crate::options::Options;
 use crate::push::PushFiles;
 use crate::timeline::Timeline;
@@ -216,6 +216,42 @@ impl Chat {
     /// `INVALID_ARGUMENT` for another address, `MEDIA_NOT_FOUND`, `UNAVAILABLE`, `FILE_FAILED`.
     pub async fn download(&self, url: &str) -> Result<PathBuf> {
         self.worker.download(url).await
+    }
+
+    /// Like [`Chat::download`], and copies the file into `directory` under the `name` of its
+    /// [`v1::Media`]. The sender chose that name, so unsafe characters become `_`. If the name is
+    /// taken, it gets a number. Returns the path of the copy.
+    pub async fn save_file(&self, url: &str, name: &str, directory: &Path) -> Result<PathBuf> {
+        let cached = self.download(url).await?;
+        let (name, directory) = (name.to_owned(), directory.to_owned());
+        self.worker.save_file(cached, name, directory).await
+    }
+
+    /// Reports messages, a user or a conversation to the moderators. It does not use the outbox. A
+    /// text that the cluster may not have, as that of an encrypted or deleted message, is sent as
+    /// unverified.
+    ///
+    /// # Errors
+    /// Those of [`Chat::call`], such as `QUOTA_REACHED` after 20 reports in a day.
+    pub async fn report(&self, report: NewReport) -> Result<()> {
+        let conversation_id = match report.conversation_id.as_str() {
+            "" => String::new(),
+            named => self.full_id(named),
+        };
+        let (id, messages) = (conversation_id.clone(), report.messages);
+        let seqs = messages.keys().copied().collect();
+        let texts = (self.worker).run(move |engine| engine.unverified_texts(&id, messages));
+        let unverified_texts = texts.await?;
+        let request = v1::CreateReportRequest {
+            request_id: format!("{:032x}", rand::random::<u128>()),
+            conversation_id,
+            seqs,
+            user_id: report.user_id,
+            reason: report.reason.into(),
+            comment: report.comment,
+            unverified_texts,
+        };
+        self.call(request).await.map(drop)
     }
 
     /// Makes any unary call of the contract, such as a [`v1::CreateConversationRequest`]. It does

@@ -16,6 +16,9 @@ pub struct Error {
     pub message: String,
     /// Whether the same call can succeed later.
     pub is_transient: bool,
+    /// When the cause ends, such as the wait of `SLOW_MODE`, in milliseconds since the Unix epoch.
+    /// For a rejected item it is by the device's clock, else by the cluster's.
+    pub until_ms: Option<i64>,
 }
 
 impl Error {
@@ -52,6 +55,7 @@ impl Error {
             reason: reason.to_owned(),
             message: message.into(),
             is_transient: transient.contains(&reason),
+            until_ms: None,
         }
     }
 
@@ -86,6 +90,7 @@ impl From<ClientError> for Error {
                 reason: rejection.reason.clone(),
                 message: rejection.message.clone(),
                 is_transient: error.is_transient(),
+                until_ms: (rejection.metadata.get("until_ms")).and_then(|ms| ms.parse().ok()),
             };
         }
         let reason = match error {

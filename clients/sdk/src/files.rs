@@ -13,6 +13,11 @@ use carillon_proto::v1::attachment::Kind;
 use crate::error::{Error, Result};
 use crate::model::NewFile;
 
+/// The longest name of a saved file, without its number. File systems allow 255 bytes.
+const NAME_BYTES_MAX: usize = 240;
+/// How many files of one name a directory can get.
+const SAME_NAMES_MAX: u32 = 1_000;
+
 /// The kind of attachment for a file.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum FileKind {
@@ -118,7 +123,7 @@ impl Files {
         };
         let media = Some(v1::Media {
             name: name.clone(),
-            mime_type: file.mime_type,
+            mime_type: upload_type(&file.mime_type).to_owned(),
             size_bytes,
             thumbnail: file.thumbnail.into(),
             ..Default::default()
@@ -205,6 +210,59 @@ impl Files {
     }
 }
 
+/// Nodes reject parameters such as `codecs=vp8,opus`, and use only `charset=utf-8`.
+fn upload_type(mime_type: &str) -> &str {
+    match mime_type.split_once(';') {
+        Some((essence, rest)) if !rest.trim().eq_ignore_ascii_case("charset=utf-8") => {
+            essence.trim()
+        }
+        _ => mime_type,
+    }
+}
+
+/// Returns a name that is no path, hides no file, and cannot disguise its extension. A long name
+/// loses its start, so that the extension stays.
+fn safe_name(name: &str) -> String {
+    let is_unsafe = |one: char| {
+        one.is_control()
+            || r#"/\:*?"<>|"#.contains(one)
+            || matches!(one, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    };
+    let name = name.replace(is_unsafe, "_");
+    let start = (name.len().saturating_sub(NAME_BYTES_MAX)..name.len())
+        .find(|at| name.is_char_boundary(*at));
+    match name[start.unwrap_or(0)..].trim_matches(['.', ' ']) {
+        "" => "file".to_owned(),
+        safe => safe.to_owned(),
+    }
+}
+
+/// Copies a file into a directory, under a safe form of `name`. Replaces no file.
+pub(crate) fn save(source: &Path, name: &str, directory: &Path) -> Result<PathBuf> {
+    let mut original = File::open(source).map_err(|error| Error::file("read", source, error))?;
+    let name = safe_name(name);
+    let (stem, extension) = name.split_at(name.rfind('.').unwrap_or(name.len()));
+    for number in 1..=SAME_NAMES_MAX {
+        let path = match number {
+            1 => directory.join(&name),
+            _ => directory.join(format!("{stem} ({number}){extension}")),
+        };
+        let mut copy = match File::create_new(&path) {
+            Ok(copy) => copy,
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => continue,
+            Err(error) => return Err(Error::file("create", &path, error)),
+        };
+        if let Err(error) = io::copy(&mut original, &mut copy) {
+            // A part must not look like the file.
+            let _ = fs::remove_file(&path);
+            return Err(Error::file("write", &path, error));
+        }
+        return Ok(path);
+    }
+    let cause = format!("{SAME_NAMES_MAX} files have this name; choose another directory");
+    Err(Error::file("create", &directory.join(&name), cause))
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -233,6 +291,34 @@ mod tests {
             [true, false, true]
         );
         files.cache_path("media:../lock").expect_err("no address");
+    }
+
+    #[test]
+    fn upload_type_keeps_only_the_charset() {
+        assert_eq!(upload_type("video/webm;codecs=vp8,opus"), "video/webm");
+        for kept in ["image/png", "text/plain; charset=UTF-8"] {
+            assert_eq!(upload_type(kept), kept);
+        }
+    }
+
+    #[test]
+    fn saved_file_has_safe_name_and_replaces_none() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let source = directory.path().join("cached");
+        fs::write(&source, b"content").expect("written");
+        let (long, cut) = ("ä".repeat(200) + ".pdf", "ä".repeat(118) + ".pdf");
+        for (name, expected) in [
+            ("Budget 2027.xlsx", "Budget 2027.xlsx"),
+            ("Budget 2027.xlsx", "Budget 2027 (2).xlsx"),
+            ("../../a\u{202e}gnp.exe", "_.._a_gnp.exe"),
+            ("..", "file"),
+            ("", "file (2)"),
+            (long.as_str(), cut.as_str()),
+        ] {
+            let path = save(&source, name, directory.path()).expect("saved");
+            assert_eq!(path, directory.path().join(expected));
+            assert_eq!(fs::read(path).expect("read"), b"content");
+        }
     }
 
     #[test]

@@ -49,8 +49,8 @@ pub use error::Error;
 pub use incoming::{Incoming, IncomingMessage};
 pub use list::{ConversationList, PresenceList};
 pub use model::{
-    ConversationRow, Delivery, ItemKind, ListState, NewFile, NewMessage, PushStatus, PushTarget,
-    PushTransport, Reaction, Status, TimelineItem, TimelineState, Unsent, User,
+    ConversationRow, Delivery, ItemKind, ListState, NewFile, NewMessage, NewReport, PushStatus,
+    PushTarget, PushTransport, Reaction, Status, TimelineItem, TimelineState, Unsent, User,
 };
 pub use options::{Limits, Options, TokenSource};
 pub use push::decrypt_notification;

@@ -1,5 +1,6 @@
 //! The plain data that views show and calls take.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use carillon_proto::v1;
@@ -126,7 +127,8 @@ pub struct TimelineItem {
     pub id: String,
     /// The position in the conversation, once the message is sent.
     pub seq: Option<u64>,
-    /// The sender, or the user who made the change.
+    /// The sender, or the user who made the change. Its id is empty if no user made it, as with a
+    /// moderator of the cluster.
     pub sender: User,
     /// Whether the sender is the user of this chat.
     pub is_own: bool,
@@ -146,6 +148,14 @@ pub struct TimelineItem {
     pub local_path: Option<PathBuf>,
     /// The message as the contract has it: content with attachments, system message or deletion.
     pub message: v1::Message,
+}
+
+impl TimelineItem {
+    /// Whether a moderator has deleted the message: one of the cluster, or the group's owner or an
+    /// admin.
+    pub fn is_deleted_by_moderator(&self) -> bool {
+        self.message.deletion().map(v1::Deletion::reason) == Some(v1::deletion::Reason::Moderator)
+    }
 }
 
 /// What a timeline has besides its items.
@@ -280,7 +290,7 @@ impl From<String> for NewMessage {
 pub struct NewFile {
     /// The file. The SDK copies it, so the app may delete it after the call.
     pub path: PathBuf,
-    /// The MIME type, such as `image/webp`.
+    /// The MIME type, such as `image/webp`. The SDK drops parameters other than `charset=utf-8`.
     pub mime_type: String,
     /// The name that recipients see. Empty: the last part of `path`.
     pub name: String,
@@ -297,6 +307,21 @@ impl NewFile {
             ..Self::default()
         }
     }
+}
+
+/// A report of messages, a user or a conversation.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct NewReport {
+    /// Why the user reports.
+    pub reason: v1::ReportReason,
+    /// The reported user. Empty only to report a conversation.
+    pub user_id: String,
+    /// The conversation; `@bob` is the direct one with bob. Empty only to report a user.
+    pub conversation_id: String,
+    /// Up to 20 messages: the text that the user has seen, by `seq`.
+    pub messages: BTreeMap<u64, String>,
+    /// The user's explanation: at most 1,024 bytes; may be empty.
+    pub comment: String,
 }
 
 impl Keyed for ConversationRow {

@@ -209,6 +209,17 @@ impl Worker {
             .await
     }
 
+    pub(crate) async fn save_file(
+        &self,
+        source: PathBuf,
+        name: String,
+        directory: PathBuf,
+    ) -> Result<PathBuf> {
+        let save = move || crate::files::save(&source, &name, &directory);
+        let saved = self.0.runtime.spawn_blocking(save);
+        saved.await.map_err(|_| Error::closed("chat"))?
+    }
+
     pub(crate) async fn copy_file(
         &self,
         file: NewFile,

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use carillon_sdk::proto::attachment::Kind;
 use carillon_sdk::{
-    Chat, Delivery, Keyed, NewFile, Options, PushStatus, PushTarget, PushTransport, Status,
-    Timeline, Updates, proto,
+    Chat, Delivery, Keyed, NewFile, NewReport, Options, PushStatus, PushTarget, PushTransport,
+    Status, Timeline, Updates, proto,
 };
 use tempfile::TempDir;
 use tokio::time::timeout;
@@ -324,4 +324,52 @@ async fn wrong_scheme_and_web_port_are_named() {
         let named = timeout(SOON, named).await;
         assert!(named.is_ok(), "{cause}: {:?}", chat.status());
     }
+}
+
+#[tokio::test]
+#[ignore = "needs a node: clients/sdk/test.sh"]
+async fn slow_mode_rejects_with_its_end_and_message_can_be_reported() {
+    let ((owner, _owner), (member, directory)) = tokio::join!(online("olga"), online("milo"));
+    let group = r#"{"request_id": "slow", "conversation_id": "slow", "member_ids": ["milo"],
+        "update": {"slow_mode_s": 3600}}"#;
+    let created = owner.call_json("CreateConversation", group).await;
+    created.expect("created");
+    let timeline = member.timeline("slow").await.expect("opened");
+    for text in ["one", "two"] {
+        timeline.send(text).await.expect("queued");
+    }
+    assert_eq!(member.flush(SOON).await.expect("answered").rejected, 1);
+    member.close().await;
+
+    let member = Chat::open(options("milo", &directory))
+        .await
+        .expect("opened");
+    let timeline = member.timeline("slow").await.expect("opened");
+    let items = until(timeline.updates(), |items, _| {
+        items
+            .iter()
+            .any(|item| item.text == "one" && item.seq.is_some())
+    })
+    .await;
+    let [.., one, two] = items.as_slice() else {
+        panic!("too few items: {items:?}");
+    };
+    let Delivery::Rejected { error } = &two.delivery else {
+        panic!("not rejected: {two:?}");
+    };
+    assert_eq!(error.reason, "SLOW_MODE");
+    assert!(
+        error.until_ms > Some(one.sent_at_ms + 3_000_000),
+        "{error:?}"
+    );
+
+    // The text is beyond the limit of unverified texts.
+    let report = NewReport {
+        reason: proto::ReportReason::Spam,
+        user_id: "milo".to_owned(),
+        conversation_id: "slow".to_owned(),
+        messages: [(one.seq.expect("sent"), "€".repeat(6_000))].into(),
+        ..NewReport::default()
+    };
+    owner.report(report).await.expect("reported");
 }

@@ -110,7 +110,15 @@ export interface Unsent {
   readonly id?: string;
   readonly content?: contract.Content;
   /** Set if the cluster has rejected it. */
-  readonly rejection?: { readonly reason: string; readonly message: string };
+  readonly rejection?: Rejection;
+}
+
+/** Why the cluster has rejected a message, as in a `CarillonError`. */
+export interface Rejection {
+  readonly reason: string;
+  readonly message: string;
+  /** Details by name, such as the `until_ms` of `SLOW_MODE`. */
+  readonly metadata?: Record<string, string>;
 }
 
 export interface Status {
@@ -247,7 +255,7 @@ export interface TimelineItem {
   /** The position in the conversation, once the item is sent. */
   readonly seq: number | undefined;
   readonly kind: "content" | "system" | "deleted";
-  /** The sender's id. */
+  /** The sender's id. Empty for a system message that no user has caused, such as a moderator's. */
   readonly sender: string;
   /** The sender's name, else the id. */
   readonly senderName: string;
@@ -261,6 +269,8 @@ export interface TimelineItem {
   readonly text: string;
   readonly content: contract.Content | undefined;
   readonly system: contract.SystemMessage | undefined;
+  /** Why a deleted item is deleted, for example with the reason `MODERATOR`. */
+  readonly deletion: contract.Deletion | undefined;
   readonly edited: boolean;
   readonly pinned: boolean;
   readonly reactions: readonly Reaction[];
@@ -280,4 +290,4 @@ export interface Reaction {
 export type Delivery =
   | { readonly state: "preparing"; /** The uploaded part, from 0 to 1. */ readonly progress: number }
   | { readonly state: "queued" | "sending" | "sent" }
-  | { readonly state: "rejected"; readonly reason: string; readonly message: string };
+  | ({ readonly state: "rejected" } & Rejection);

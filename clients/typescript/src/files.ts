@@ -1,5 +1,6 @@
 // Reads, describes and uploads files.
 import type { FileSource, ImageOptions } from "./api.ts";
+import { mimeTypeOf } from "./connection/wire.ts";
 import type { CreateUploadResponse } from "./contract.ts";
 import { CarillonError } from "./errors.ts";
 
@@ -18,7 +19,7 @@ export async function readFile(file: FileSource) {
   const name = (file as { name?: string }).name;
   return {
     bytes,
-    media: { name, mime_type: file.type || "application/octet-stream", size_bytes: bytes.length },
+    media: { name, mime_type: mimeTypeOf(file), size_bytes: bytes.length },
   };
 }
 

@@ -1,7 +1,7 @@
 // The module that nodes serve at /carillon.js: the connection without a store. docs/sdks/http.md is its guide.
 import type { ConnectionOptions } from "./connection/api.ts";
 import { Connection } from "./connection/connection.ts";
-import { areEndpoints } from "./connection/wire.ts";
+import { areEndpoints, mimeTypeOf } from "./connection/wire.ts";
 import type { Content, Media } from "./contract.ts";
 import { CarillonError, transientError } from "./errors.ts";
 
@@ -27,7 +27,7 @@ export class Chat extends Connection {
 
   /** Uploads a file. Resolves with the `media` of an attachment: `{ attachments: [{ image: { media } }] }`. */
   async upload(file: Blob & { name?: string }): Promise<Media> {
-    const about = { mime_type: file.type || "application/octet-stream", size_bytes: file.size };
+    const about = { mime_type: mimeTypeOf(file), size_bytes: file.size };
     const { url, upload_url, method, headers } = await this.call("CreateUpload", about);
     const { ok, status } = await fetch(upload_url!, { method, headers, body: file }).catch(error => {
       throw transientError("unavailable", `cannot upload the file: ${error.message}`);

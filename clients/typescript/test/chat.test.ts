@@ -10,6 +10,7 @@ import {
   type TimelineSnapshot,
 } from "../src/index.ts";
 import { memoryStore } from "../src/memory.ts";
+import { createReport } from "../src/moderation.ts";
 import { Records } from "../src/store/records.ts";
 import { startCluster, type Cluster } from "./support/cluster.ts";
 import { until } from "./support/until.ts";
@@ -273,6 +274,13 @@ describe("outbox", () => {
     await until(timeline, isSent(1));
   });
 
+  test("an upload loses the parameters of its type, except the charset", async () => {
+    const chat = await open(users().alice);
+    const uploaded = async (type: string) => (await chat.upload(new Blob(["one"], { type }))).mime_type;
+    expect(await uploaded("video/webm;codecs=vp8,opus")).toBe("video/webm");
+    expect(await uploaded("text/plain;charset=utf-8")).toBe("text/plain;charset=utf-8");
+  });
+
   test("a signed URL is renewed before it expires", async () => {
     const chat = await open(users().alice);
     const { url } = await chat.upload(new Blob(["one"]));
@@ -415,4 +423,20 @@ describe("store", () => {
     await expect(chat.timeline("@dave").send("late")).rejects.toMatchObject({ reason: "CLOSED" });
     await expect(open("dave", { store })).rejects.toMatchObject({ reason: "STORE_OF_OTHER_USER" });
   });
+});
+
+test("a report has the device's text only of a message that the cluster cannot copy", async () => {
+  const { alice, bob, id, say } = users();
+  await say("kept");
+  await say("€".repeat(6_000));
+  const chat = await open(alice);
+  const timeline = chat.timeline(id);
+  const { items } = await until(timeline, snapshot => snapshot.items.length === 2);
+  await cluster.as(bob)("DeleteMessage", { conversation_id: id, seq: 2 });
+  await until(timeline, snapshot => snapshot.items[1]?.deletion?.reason === "SENDER");
+  const called = vi.spyOn(chat, "call");
+  const subject = { userId: bob, conversationId: `@${bob}`, messages: items };
+  await createReport(chat, { ...subject, reason: "REPORT_REASON_HARASSMENT" });
+  const unverified_texts = [{ seq: 2, text: "€".repeat(5_461) }];
+  expect(called.mock.lastCall).toMatchObject(["CreateReport", { seqs: [1, 2], unverified_texts }]);
 });

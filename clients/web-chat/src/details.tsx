@@ -1,10 +1,12 @@
-import type { contract, ConversationRow, StateUpdate } from "@carillon/client";
-import { useMembers } from "@carillon/client/react";
-import { Avatar, IconButton, useChat } from "@carillon/client/react/components";
+import type { CarillonError, contract, ConversationRow, StateUpdate } from "@carillon/client";
+import { useMembers, useStatus } from "@carillon/client/react";
+import { Avatar, IconButton, ReportDialog, useChat } from "@carillon/client/react/components";
+import { useState } from "react";
 import { ErrorLine, reportError } from "./errors.tsx";
 import { Dialog, Field, Form, PictureField, Switch, useAction, userIds } from "./forms.tsx";
 import { ICONS } from "./icons.ts";
 import { navigate } from "./route.ts";
+import { BAN_SECONDS, Duration, Rules } from "./rules.tsx";
 
 const ROLES: Partial<Record<contract.MemberRole, string>> = {
   MEMBER_ROLE_OWNER: "Owner",
@@ -13,16 +15,25 @@ const ROLES: Partial<Record<contract.MemberRole, string>> = {
 
 export function Details({
   row,
-  isGroup,
+  otherId,
+  group,
   onClose,
 }: {
   row: ConversationRow;
-  isGroup: boolean;
+  /** The other user of a direct conversation. */
+  otherId: string | undefined;
+  group: contract.Conversation | undefined;
   onClose(): void;
 }) {
   const chat = useChat();
   const { archived, notifications } = row.summary.state ?? {};
   const update = (change: StateUpdate) => chat.updateConversationState(row.id, change).catch(reportError);
+  const [isReporting, setIsReporting] = useState(false);
+  const canReport = useStatus(chat).features.includes("moderation") && otherId !== chat.user;
+  if (isReporting) {
+    const subject = otherId ? { userId: otherId } : { conversationId: row.id };
+    return <ReportDialog subject={subject} onClose={onClose} />;
+  }
   return (
     <Dialog title={row.title} onClose={onClose}>
       <div>
@@ -34,12 +45,17 @@ export function Details({
         />
         <Switch label="Archive" on={archived} onChange={archived => update({ archived })} />
       </div>
-      {isGroup && <Group row={row} />}
+      {!otherId && <Group row={row} group={group} />}
+      {canReport && (
+        <button className="carillon-link-button danger" onClick={() => setIsReporting(true)}>
+          {otherId ? "Report the user" : "Report the group"}
+        </button>
+      )}
     </Dialog>
   );
 }
 
-function Group({ row }: { row: ConversationRow }) {
+function Group({ row, group }: { row: ConversationRow; group: contract.Conversation | undefined }) {
   const chat = useChat();
   const conversation_id = row.id;
   const members = useMembers(chat, conversation_id);
@@ -47,7 +63,10 @@ function Group({ row }: { row: ConversationRow }) {
   const moderates = members.items.some(({ user_id, role }) => user_id === chat.user && role && role in ROLES);
   const update = (update: contract.ConversationUpdate) =>
     chat.call("UpdateConversation", { conversation_id, update });
-  const remove = (id: string) => chat.call("RemoveMembers", { conversation_id, member_ids: [id] });
+  const hidesMembers = (members.error as CarillonError | undefined)?.reason === "INSUFFICIENT_ROLE";
+  const [banSeconds, setBanSeconds] = useState(BAN_SECONDS[0]!);
+  const remove = (id: string, ban_seconds?: number) =>
+    chat.call("RemoveMembers", { conversation_id, member_ids: [id], ban_seconds });
 
   async function add(field: (name: string) => string, form: HTMLFormElement) {
     await chat.call("AddMembers", { conversation_id, member_ids: userIds(field("members")) });
@@ -70,7 +89,7 @@ function Group({ row }: { row: ConversationRow }) {
                 <IconButton
                   path={ICONS.close}
                   label={`Remove ${name}`}
-                  onClick={() => run(() => remove(user_id).then(members.reload))}
+                  onClick={() => run(() => remove(user_id, banSeconds).then(members.reload))}
                 />
               )}
             </li>
@@ -82,10 +101,17 @@ function Group({ row }: { row: ConversationRow }) {
           Show more
         </button>
       )}
-      <ErrorLine error={error ?? members.error} />
-      <Form className="inline" submit="Add" onSubmit={add}>
-        <Field label="User ids to add" name="members" placeholder="carol, dave" required />
-      </Form>
+      {moderates && (
+        <Duration label="Ban removed members" values={BAN_SECONDS} now={banSeconds} onPick={setBanSeconds} />
+      )}
+      <ErrorLine error={error ?? (hidesMembers ? undefined : members.error)} />
+      {hidesMembers ? (
+        <p>Only admins see the members.</p>
+      ) : (
+        <Form className="inline" submit="Add" onSubmit={add}>
+          <Field label="User ids to add" name="members" placeholder="carol, dave" required />
+        </Form>
+      )}
       {moderates && (
         <>
           <h3>Group</h3>
@@ -93,6 +119,7 @@ function Group({ row }: { row: ConversationRow }) {
           <Form className="inline" submit="Rename" onSubmit={field => update({ name: field("name") })}>
             <Field label="Name" name="name" defaultValue={row.summary.name} required />
           </Form>
+          {group && <Rules group={group} update={update} />}
         </>
       )}
       <button

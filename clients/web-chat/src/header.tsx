@@ -63,7 +63,9 @@ export function Header({ timeline }: { timeline: LiveTimeline }) {
         <bdi className="carillon-ellipsis">{subtitle()}</bdi>
       </div>
       {row && <IconButton path={ICONS.details} label="Details" onClick={() => setShowsDetails(true)} />}
-      {row && showsDetails && <Details row={row} isGroup={!otherId} onClose={() => setShowsDetails(false)} />}
+      {row && showsDetails && (
+        <Details row={row} otherId={otherId} group={group} onClose={() => setShowsDetails(false)} />
+      )}
     </div>
   );
 }

@@ -118,7 +118,8 @@ pub struct TimelineItem {
     pub id: String,
     /// The position in the conversation, once the message is sent.
     pub seq: Option<i64>,
-    /// The sender, or the user who made the change.
+    /// The sender, or the user who made the change. Its id is empty if no user made it, as with a
+    /// moderator of the cluster.
     pub sender: User,
     /// Whether the sender is the user of this chat.
     pub is_own: bool,
@@ -129,6 +130,8 @@ pub struct TimelineItem {
     pub text: String,
     /// Whether the content was edited.
     pub edited: bool,
+    /// Whether a moderator has deleted it: one of the cluster, or the group's owner or an admin.
+    pub is_deleted_by_moderator: bool,
     /// The message that this one replies to.
     pub reply_to_seq: Option<i64>,
     pub attachments: Vec<Attachment>,
@@ -257,6 +260,7 @@ impl From<proto::Attachment> for Attachment {
 impl From<sdk::TimelineItem> for TimelineItem {
     fn from(item: sdk::TimelineItem) -> Self {
         let content = item.message.content().cloned().unwrap_or_default();
+        let is_deleted_by_moderator = item.is_deleted_by_moderator();
         let reactions = item.reactions.into_iter().map(|reaction| Reaction {
             reaction: reaction.reaction,
             count: int(reaction.count),
@@ -275,6 +279,7 @@ impl From<sdk::TimelineItem> for TimelineItem {
             },
             text: item.text,
             edited: item.edited,
+            is_deleted_by_moderator,
             reply_to_seq: (content.reply_to_seq != 0).then(|| long(content.reply_to_seq)),
             attachments: content.attachments.into_iter().map(Into::into).collect(),
             reactions: reactions.collect(),

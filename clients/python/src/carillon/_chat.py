@@ -183,6 +183,15 @@ class Chat:
         """
         return Path(await checked(self._handle.download(url)))
 
+    async def save_file(self, media: ffi.Media, directory: str | os.PathLike[str]) -> Path:
+        """Like `download`, and copies the file into `directory` under a safe form of its name."""
+        saved = self._handle.save_file(media.url, media.name, os.fspath(directory))
+        return Path(await checked(saved))
+
+    async def report(self, report: ffi.NewReport) -> None:
+        """Reports messages, a user or a conversation to the moderators. It needs a network."""
+        await checked(self._handle.report(report))
+
     async def call(self, method: str, /, **request: Any) -> Mapping[str, Any]:
         """Makes any unary call of the contract, such as `CreateConversation`, without the outbox.
 

@@ -15,6 +15,7 @@ mod messages;
 mod outbox;
 mod people;
 mod render;
+mod reports;
 mod rows;
 mod sending;
 #[cfg(test)]

@@ -199,8 +199,8 @@ impl Engine {
                     self.message_of(outgoing, sent.seq, sent.sent_at_ms),
                     Source::Entry,
                 )?;
-                // The stored message may differ, after a review or an earlier attempt. Unless the
-                // inbox brings it, it stays outside the spans until a frame or a page does.
+                // The stored message may differ, after a filter, a review or an earlier attempt. Unless
+                // the inbox brings it, it stays outside the spans until a frame or a page does.
                 let is_room = self.conversations.get(id).is_some_and(|open| open.is_room);
                 if sent.duplicate || is_room || self.own_state(id)?.large {
                     Ok(())
@@ -291,7 +291,8 @@ impl Engine {
         }
     }
 
-    fn reject(&mut self, position: u64, error: Error) -> Result<()> {
+    fn reject(&mut self, position: u64, mut error: Error) -> Result<()> {
+        error.until_ms = (error.until_ms).map(|ms| ms.saturating_sub(self.clock.offset_ms));
         self.outbox
             .entry(position)
             .and_modify(|pending| pending.searched_seq = None);

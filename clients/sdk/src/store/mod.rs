@@ -18,13 +18,20 @@ pub(crate) use self::outbox::{Action, OutboxEntry, Outgoing};
 use crate::error::{Error, Result};
 use crate::lock::{IfLocked, lock_file};
 
-const SCHEMA_VERSION: u32 = 3;
+const SCHEMA_VERSION: u32 = 4;
+/// The version after `incoming.sql`.
+const INCOMING_SCHEMA_VERSION: u32 = 3;
 /// The version of `schema.sql`.
 const FIRST_SCHEMA_VERSION: u32 = 2;
 /// Upgrades a database of version 1.
 const UPGRADE_TO_2: &str = "BEGIN;
     ALTER TABLE account ADD COLUMN history_generation TEXT NOT NULL DEFAULT '';
     PRAGMA user_version = 2;
+    COMMIT";
+/// Upgrades a database of version 3.
+const UPGRADE_TO_4: &str = "BEGIN;
+    ALTER TABLE outbox ADD COLUMN rejection_until_ms INTEGER;
+    PRAGMA user_version = 4;
     COMMIT";
 /// Prepared statements that a connection keeps: more than the store has.
 const STATEMENTS_MAX: usize = 64;
@@ -88,15 +95,18 @@ impl Store {
                 creation.commit()?;
             }
             1 => database.execute_batch(UPGRADE_TO_2)?,
-            FIRST_SCHEMA_VERSION | SCHEMA_VERSION => {}
+            FIRST_SCHEMA_VERSION..=SCHEMA_VERSION => {}
             newer => {
                 return Err(Error::store(format!(
                     "a newer SDK wrote its version {newer}"
                 )));
             }
         }
-        if version < SCHEMA_VERSION {
+        if version < INCOMING_SCHEMA_VERSION {
             database.execute_batch(include_str!("incoming.sql"))?;
+        }
+        if version < SCHEMA_VERSION {
+            database.execute_batch(UPGRADE_TO_4)?;
         }
         let owner: String = database.query_row("SELECT user FROM account", [], |row| row.get(0))?;
         if owner != self.user {

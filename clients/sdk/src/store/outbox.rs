@@ -73,7 +73,7 @@ impl Store {
             Action::Draft { text } => ("draft", 0, text.as_str(), Vec::new()),
         };
         self.execute(
-            "REPLACE INTO outbox VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
+            "REPLACE INTO outbox VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
             params![
                 position,
                 entry.conversation,
@@ -83,7 +83,8 @@ impl Store {
                 text,
                 body,
                 rejection.map(|error| &error.reason),
-                rejection.map(|error| &error.message)
+                rejection.map(|error| &error.message),
+                rejection.and_then(|error| error.until_ms)
             ],
         )?;
         Ok(self.database()?.last_insert_rowid().cast_unsigned())
@@ -107,11 +108,15 @@ fn action(row: &Row<'_>) -> rusqlite::Result<Action> {
             let rejection = row
                 .get::<_, Option<String>>(7)?
                 .zip(row.get::<_, Option<String>>(8)?);
+            let until_ms = row.get(9)?;
             Action::Send(Box::new(Outgoing {
                 request: decode(row, 6)?,
                 after_seq: seq,
                 file: Some(text).filter(|name| !name.is_empty()),
-                rejection: rejection.map(|(reason, message)| Error::new(&reason, message)),
+                rejection: rejection.map(|(reason, message)| Error {
+                    until_ms,
+                    ..Error::new(&reason, message)
+                }),
             }))
         }
         "edit" => Action::Edit {

@@ -113,6 +113,19 @@ public final class Chat {
         URL(fileURLWithPath: try await checked { try await handle.download(url: url) })
     }
 
+    /// Like `download`, and copies the file into `directory` under a safe form of its name.
+    public func saveFile(_ media: Media, in directory: URL) async throws -> URL {
+        let path = try await checked {
+            try await handle.saveFile(url: media.url, name: media.name, directory: directory.path)
+        }
+        return URL(fileURLWithPath: path)
+    }
+
+    /// Reports messages, a user or a conversation to the moderators. It needs a network.
+    public func report(_ report: NewReport) async throws {
+        try await checked { try await handle.report(report: report) }
+    }
+
     /// Makes any unary call of the contract, such as `CreateConversation`, without the outbox. The
     /// request and the response are in the JSON of the web port.
     public func call(_ method: String, requestJson: String = "{}") async throws -> String {

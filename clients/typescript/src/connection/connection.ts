@@ -102,13 +102,8 @@ export class Connection {
   /** Sends a message. Resolves once it is stored. */
   send(conversation_id: string, content: contract.Content, options?: SendOptions) {
     if (this.isClosed) return Promise.reject(this.#endpoints.endError);
-    let send = {
-      conversation_id,
-      client_message_id: randomId(),
-      first_attempt_ms: Date.now(),
-      content,
-      ...options,
-    };
+    STANDALONE: options = { client_message_id: randomId(), first_attempt_ms: Date.now(), ...options };
+    let send = { conversation_id, content, ...options };
     if (isOtherGeneration(this.#seenGeneration, this.#generation)) send = withoutReply(send);
     return this.#sends.add(++this.#requests, send);
   }

@@ -27,6 +27,10 @@ export const sizeOf = (value: object) => new TextEncoder().encode(toJson(value))
 export const uploadMs = (bytes: number) =>
   Math.min(UPLOAD_MS_MAX, Math.floor(bytes / UPLINK_BYTES_PER_S) * 1_000);
 
+/** The type of an upload. Nodes reject parameters such as `codecs=vp8,opus`, and use only `charset=utf-8`. */
+export const mimeTypeOf = (file: { type?: string }) =>
+  file.type?.replace(/;(?! ?charset=utf-8$).*/i, "") || "application/octet-stream";
+
 /** The parts of a request that can reply to a message. */
 export type Reply = { content?: Content; draft?: Content };
 

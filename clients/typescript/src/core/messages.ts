@@ -90,6 +90,7 @@ export function toItem(
     text: content?.text ?? "",
     content,
     system,
+    deletion: message.deletion,
     edited: Boolean(content && message.edited_at_ms),
     pinned: message.annotations?.pinned ?? false,
     reactions: (message.annotations?.reactions ?? []).map(({ reaction = "", count = 0, own = false }) => ({

@@ -1,5 +1,5 @@
 // What the store holds.
-import type { StateUpdate } from "../api.ts";
+import type { Rejection, StateUpdate } from "../api.ts";
 import type * as contract from "../contract.ts";
 import type { Span } from "./spans.ts";
 
@@ -82,7 +82,7 @@ export type OutboxEntry = Change & {
   conversation: string;
   /** The position in the outbox. */
   place: number;
-  rejection?: { reason: string; message: string };
+  rejection?: Rejection;
 };
 
 /** The start of the address of a file in the outbox. The id of its message follows. */

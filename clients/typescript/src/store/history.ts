@@ -87,7 +87,7 @@ export function storeSent(records: Records, message: StoredMessage, mayDiffer: b
     history.lastSeq = Math.max(history.lastSeq, seq);
     if (await records.message(history.id, seq)) return;
     await putMessages(records, history, [message]);
-    // A review may have changed the content, or an edit that of a duplicate: then it waits for its copy.
+    // If no inbox entry will correct it, it stays outside of the spans until a frame or a page does.
     const isNext = !mayDiffer && seq > history.pagedSeq && (seq === 1 || spanAt(history.spans, seq - 1));
     if (isNext) history.spans = addSpan(history.spans, seq, seq);
   });

@@ -21,7 +21,7 @@ function check(change: Change) {
   if ("content" in change && !change.content?.text && !change.content?.attachments?.length)
     throw invalid("INVALID_CONTENT", "a message needs a text or an attachment");
   if ("content" in change && !isShowable(change.content))
-    throw invalid("INVALID_CONTENT", "a text is a string, attachments are an array, and a reply names a seq");
+    throw invalid("INVALID_CONTENT", "the content has an invalid type");
   // Without its reaction, a stored entry would look like a deletion.
   if ("reaction" in change && typeof change.reaction !== "string")
     throw invalid("INVALID_REACTION", "a reaction is a string");

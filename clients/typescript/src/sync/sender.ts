@@ -149,7 +149,7 @@ export class Sender {
   /** Ends an entry after a rejection. Throws the errors after which it is tried again. */
   async #onError(entry: OutboxEntry, error: unknown, tried: number) {
     if (!this.#isRejection(error)) throw error;
-    const { reason, message } = error;
+    const { reason, message, metadata } = error;
     if (reason === "HISTORY_CHANGED") return void (await this.#finish(entry));
     // The user's list has a conversation only a moment after its first message.
     const isUnlisted = reason === "CONVERSATION_NOT_FOUND" && (entry.kind === "read" || "update" in entry);
@@ -161,7 +161,7 @@ export class Sender {
     // The draft of a conversation without messages stays on this device.
     if (entry.kind === "send" || (isUnlisted && entry.kind === "draft" && entry.update.draft?.text)) {
       await this.#ifQueued(entry, records =>
-        records.putOutboxEntry({ ...entry, rejection: { reason, message } }),
+        records.putOutboxEntry({ ...entry, rejection: { reason, message, metadata } }),
       );
     } else if ((await this.#finish(entry)) && !(isUnlisted && entry.kind !== "state"))
       this.#context.report(error);
@@ -262,10 +262,15 @@ export class Sender {
           ? sent_at_ms + expiry.after_seconds * 1_000
           : undefined,
     };
-    const mayDiffer = duplicate || this.#context.status.features.includes("message_review");
-    await this.#finish(entry, records =>
-      storeSent(records, { ...message, outboxPlace: entry.place }, mayDiffer),
-    );
+    await this.#finish(entry, async records => {
+      // A filter or a review may have changed the content. The inbox brings the cluster's copy, but not that
+      // of a large group or a room. A room need not have a row.
+      const row = await records.row(conversation_id);
+      const lacksInbox = row
+        ? row.state?.large || row.kind === "CONVERSATION_KIND_ROOM"
+        : !conversation_id.includes(":");
+      await storeSent(records, { ...message, outboxPlace: entry.place }, lacksInbox || duplicate);
+    });
   }
 
   async #upload(entry: SendEntry, signal: AbortSignal): Promise<Partial<Send>> {

@@ -9,6 +9,7 @@ import { FileList, isPicture } from "./files.tsx";
 import { IconButton, ICONS } from "./icons.tsx";
 import { suggest, useDraft, useMentionable, type Suggestion } from "./input.ts";
 import { applyEdit, parseInput, summarize } from "./markup.ts";
+import { isTooEarly, useSlowMode } from "./slow-mode.ts";
 
 /** The key code of keys that an input method handles. Safari ends the composition before its Enter. */
 const INPUT_METHOD_KEY_CODE = 229;
@@ -47,7 +48,7 @@ export function Composer(props: ComposerProps) {
 }
 
 function OpenComposer({ timeline, target, onTargetEnd, onSent, className = "", ref }: ComposerProps) {
-  const { texts } = useEnvironment();
+  const { texts, formats } = useEnvironment();
   const field = useRef<HTMLTextAreaElement>(null);
   const chooser = useRef<HTMLInputElement>(null);
   const nextCaret = useRef<number>(undefined);
@@ -67,7 +68,21 @@ function OpenComposer({ timeline, target, onTargetEnd, onSent, className = "", r
   const { start, suggestions } = suggest(text, caret, text === dismissedText ? [] : users);
   const suggestion = suggestions[active] ?? suggestions[0];
   const hasAttachments = editing ? editing.item.content?.attachments?.length : files.length;
-  const canSend = Boolean(text.trim() || hasAttachments);
+  const slowSeconds = useSlowMode(timeline, setError);
+  const mustWait = slowSeconds > 0 && !editing;
+  const canSend = Boolean(text.trim() || hasAttachments) && !mustWait;
+  /** The last text from this field, as it was typed, and the id of its item. */
+  const [lastSent, setLastSent] = useState<{ id: string; text: string }>();
+
+  // A text that came too early returns to the empty field. Else its item stays, with a button to retry.
+  useEffect(() => {
+    const item = timeline.items.findLast(({ id }) => id === lastSent?.id);
+    if (!lastSent || !item || !isTooEarly(item)) return;
+    setLastSent(undefined);
+    if (draft || item.content?.reply_to_seq) return;
+    setDraft(lastSent.text);
+    timeline.discard(item.id).catch(setError);
+  }, [timeline, lastSent, draft, setDraft]);
 
   function addFiles(added: Iterable<File>) {
     const copy = [...added];
@@ -131,7 +146,7 @@ function OpenComposer({ timeline, target, onTargetEnd, onSent, className = "", r
         await (isPicture(file) ? timeline.sendImage : timeline.sendFile)(file, { text: caption, replyTo });
         [unsentText, unsentFiles, replyTo] = [caption ? "" : unsentText, unsentFiles.slice(1), undefined];
       }
-      if (unsentText.trim()) await timeline.send(content, { replyTo });
+      if (unsentText.trim()) setLastSent({ id: await timeline.send(content, { replyTo }), text: unsentText });
     } catch (error) {
       setDraft(typed => unsentText + (typed ?? ""));
       addFiles(unsentFiles);
@@ -158,6 +173,11 @@ function OpenComposer({ timeline, target, onTargetEnd, onSent, className = "", r
       {error && (
         <p className="carillon-error" role="alert">
           {texts.error(error)}
+        </p>
+      )}
+      {mustWait && (
+        <p className="carillon-slow-mode" role="timer">
+          {texts.slowMode(formats.countdown(slowSeconds))}
         </p>
       )}
       {target && (

@@ -37,6 +37,9 @@ export function createFormats(locale: string | undefined) {
       const days = daysBetween(ms, Date.now());
       return days < 1 ? time(ms) : days < WEEK_DAYS ? weekday(ms) : shortDate(ms);
     },
+    /** "0:42", or "5:59:42". */
+    countdown: (seconds: number) =>
+      new Date(seconds * 1000).toISOString().replace(/^.*T(?:00:)?0?(.*)\..*/, "$1"),
     size(bytes: number) {
       const power = Math.min(Math.floor(Math.log10(Math.max(bytes, 1)) / 3), SIZE_UNITS.length - 1);
       const options = { style: "unit", unit: SIZE_UNITS[power], maximumFractionDigits: 1 } as const;

@@ -10,6 +10,7 @@ export const ICONS = {
   edit: "M4 20l1-5L16 4l4 4L9 19zM13 7l4 4",
   emoji: "M12 3a9 9 0 1 0 0 18 9 9 0 0 0 0-18M8.5 14.5q3.5 3 7 0M9 9.5v.5M15 9.5v.5",
   file: "M6 3h8l5 5v13H6zM13 3v6h6",
+  flag: "M5 21V4h13l-3 4.5 3 4.5H5",
   pin: "M8 4h8l-1 6 3 4H6l3-4zM12 14v7",
   read: "M2 13l4 4 9-10M11 16l1 1 9-10",
   reply: "M10 5l-6 6 6 6M4 11h9q7 0 7 8",

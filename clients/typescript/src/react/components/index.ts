@@ -7,5 +7,6 @@ export { Icon, IconButton } from "./icons.tsx";
 export { ConversationListView, type ConversationListViewProps } from "./list.tsx";
 export { safeLink } from "./markup.ts";
 export { PushBanner, type PushBannerProps } from "./push.tsx";
+export { ReportDialog, type ReportDialogProps } from "./report.tsx";
 export { ENGLISH, type Texts } from "./texts.ts";
 export { TimelineView, type TimelineHandle, type TimelineViewProps } from "./timeline.tsx";

@@ -6,7 +6,7 @@ import { useEnvironment } from "./context.tsx";
 import { EmojiButton } from "./emoji.tsx";
 import { Icon, IconButton, ICONS, Sign } from "./icons.tsx";
 import { summarize } from "./markup.ts";
-import { useSystemText } from "./system.ts";
+import { deletionText, useSystemText } from "./system.ts";
 import { StyledText } from "./text.tsx";
 
 /** What a user can do with a message. The object keeps its identity, so that messages render rarely. */
@@ -14,6 +14,8 @@ export interface MessageActions extends Pick<Timeline, "react" | "unreact" | "de
   jumpTo(seq: number): void;
   reply: ((item: TimelineItem) => void) | undefined;
   edit: ((item: TimelineItem) => void) | undefined;
+  /** Opens the dialog for a report. Unset if the cluster takes none. */
+  startReport: ((item: TimelineItem) => void) | undefined;
   /** Shows the error if the change fails. */
   report(change: Promise<unknown>): void;
 }
@@ -77,7 +79,9 @@ export const Message = memo(function Message(props: MessageProps) {
               />
             )}
             {content?.text && <StyledText content={content} />}
-            {item.kind === "deleted" && <span className="carillon-deleted">{texts.deleted}</span>}
+            {item.kind === "deleted" && (
+              <span className="carillon-deleted">{deletionText(item.deletion, texts)}</span>
+            )}
           </div>
           <span className="carillon-meta">
             {item.edited && content && <span>{texts.edited}</span>}
@@ -160,7 +164,7 @@ function Toolbar({ item, actions }: { item: TimelineItem; actions: MessageAction
   const { texts } = useEnvironment();
   const [confirming, setConfirming] = useState(false);
   const { seq, own } = item;
-  const { reply, edit, report } = actions;
+  const { reply, edit, startReport, report } = actions;
   if (seq === undefined) {
     return (
       <div className="carillon-actions">
@@ -183,6 +187,9 @@ function Toolbar({ item, actions }: { item: TimelineItem; actions: MessageAction
           label={confirming ? texts.cancel : texts.delete}
           onClick={() => setConfirming(!confirming)}
         />
+      )}
+      {!own && startReport && (
+        <IconButton path={ICONS.flag} label={texts.reportMessage} onClick={() => startReport(item)} />
       )}
       {confirming && (
         <button type="button" className="carillon-link-button" onClick={() => report(actions.delete(seq))}>

@@ -1,5 +1,5 @@
 // System messages and lists of users in words.
-import type { SystemMessage } from "../../contract.ts";
+import type { Deletion, SystemMessage } from "../../contract.ts";
 import { useNames } from "../views.ts";
 import { useEnvironment } from "./context.tsx";
 import type { Texts } from "./texts.ts";
@@ -23,8 +23,17 @@ export function useSystemText(system: SystemMessage | undefined, actorId: string
   const actor = useNameList(system && actorId ? [actorId] : []);
   const users = useNameList(userIds);
   const isOwnChange = userIds.length === 1 && userIds[0] === actorId;
-  return system ? describe(system, texts, actor, users, isOwnChange) : "";
+  if (!system) return "";
+  // A group that hides its members leaves out all ids.
+  const isAboutMembers = system.members_added ?? system.members_removed ?? system.muted;
+  if (isAboutMembers && !userIds.length) return texts.changed;
+  const moderates = system.members_removed ?? system.muted ?? system.role_changed ?? system.deleted;
+  return describe(system, texts, actor || (moderates ? texts.moderator : ""), users, isOwnChange);
 }
+
+/** Returns what stands for a deleted message. */
+export const deletionText = (deletion: Deletion | undefined, texts: Texts) =>
+  deletion?.reason === "MODERATOR" ? texts.deletedByModerator : texts.deleted;
 
 function affectedUsers(system: SystemMessage): string[] {
   const one = (system.role_changed ?? system.muted)?.member_id ?? system.support_changed?.agent_id;

@@ -16,6 +16,7 @@ export const ENGLISH = {
   others: (count: number) => (count === 1 ? "1 other" : `${count} others`),
 
   deleted: "Message deleted",
+  deletedByModerator: "Deleted by a moderator",
   edited: "edited",
   picture: "Picture",
   file: "File",
@@ -38,6 +39,22 @@ export const ENGLISH = {
   delete: "Delete",
   confirmDelete: "Delete for everyone",
 
+  reportMessage: "Report the message",
+  reportUser: "Report the user",
+  reportConversation: "Report the conversation",
+  reportReason: "What is wrong?",
+  reasonSpam: "Spam or fraud",
+  reasonHarassment: "Harassment or bullying",
+  reasonHate: "Hate speech",
+  reasonSexualContent: "Sexual content",
+  reasonViolence: "Violence, threats or self-harm",
+  reasonChildSafety: "A child is in danger",
+  reasonOther: "Something else",
+  reportComment: "Details (optional)",
+  sendReport: "Send the report",
+  reportSent: "The moderators have your report. The reported users do not learn of it.",
+  close: "Close",
+
   message: "Message",
   send: "Send",
   save: "Save",
@@ -49,6 +66,7 @@ export const ENGLISH = {
   replyingTo: (name: string) => `Reply to ${name}`,
   editing: "Edit message",
   members: "Members",
+  slowMode: (time: string) => `Slow mode: you can send again in ${time}`,
   /** A `CarillonError` has a `reason`, such as "OUTBOX_FULL". */
   error: (error: Error & { reason?: string }) => error.message,
   notLoaded: "The messages load when the connection is back.",
@@ -56,6 +74,8 @@ export const ENGLISH = {
   enableNotifications: "Turn on notifications",
   notNow: "Not now",
 
+  /** The actor of a change that a moderator of the cluster has made. */
+  moderator: "A moderator",
   created: (actor: string) => `${actor} created the group`,
   joined: (actor: string) => `${actor} joined`,
   added: (actor: string, users: string) => `${actor} added ${users}`,

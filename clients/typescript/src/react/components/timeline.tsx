@@ -1,11 +1,12 @@
 import { useImperativeHandle, useMemo, useState, type KeyboardEvent, type Ref } from "react";
 import type { TimelineItem } from "../../api.ts";
-import type { LiveTimeline } from "../views.ts";
+import { useStatus, type LiveTimeline } from "../views.ts";
 import { useEnvironment } from "./context.tsx";
 import { daysBetween } from "./formats.ts";
 import { IconButton, ICONS } from "./icons.tsx";
 import { summarize } from "./markup.ts";
 import { Message, SystemLine, type MessageActions } from "./message.tsx";
+import { ReportDialog } from "./report.tsx";
 import { useFirstUnread, useMarkRead, useScrolling } from "./scrolling.ts";
 import { useNameList } from "./system.ts";
 
@@ -38,7 +39,7 @@ export function TimelineView(props: TimelineViewProps) {
 }
 
 function OpenTimeline({ timeline, around, onReply, onEdit, className = "", ref }: TimelineViewProps) {
-  const { texts, formats } = useEnvironment();
+  const { chat, texts, formats } = useEnvironment();
   const { items, receipts, typing, loading, hasOlder } = timeline;
   const [changeError, setChangeError] = useState<Error>();
   const firstUnread = useFirstUnread(timeline);
@@ -47,15 +48,19 @@ function OpenTimeline({ timeline, around, onReply, onEdit, className = "", ref }
   useMarkRead(timeline, scrolling.seenSeq, setChangeError);
   useImperativeHandle(ref, () => ({ scrollTo }), [scrollTo]);
   const typingNames = useNameList(typing);
+  // The item as the user saw it: its sender may delete the message while the dialog is open.
+  const [reported, setReported] = useState<TimelineItem>();
+  const canReport = useStatus(chat).features.includes("moderation");
 
   const { react, unreact, delete: remove, retry, discard } = timeline;
   const actions = useMemo(
     (): MessageActions => ({
       ...{ react, unreact, delete: remove, retry, discard },
       ...{ jumpTo: scrollTo, reply: onReply, edit: onEdit },
+      startReport: canReport ? setReported : undefined,
       report: change => void change.then(() => setChangeError(undefined), setChangeError),
     }),
-    [react, unreact, remove, retry, discard, scrollTo, onReply, onEdit],
+    [react, unreact, remove, retry, discard, scrollTo, onReply, onEdit, canReport],
   );
 
   function renderItem(index: number) {
@@ -139,6 +144,12 @@ function OpenTimeline({ timeline, around, onReply, onEdit, className = "", ref }
         />
       )}
       <Announcement timeline={timeline} />
+      {reported && (
+        <ReportDialog
+          subject={{ conversationId: timeline.id, userId: reported.sender, messages: [reported] }}
+          onClose={() => setReported(undefined)}
+        />
+      )}
     </div>
   );
 }

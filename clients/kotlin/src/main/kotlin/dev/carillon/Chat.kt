@@ -81,6 +81,13 @@ class Chat private constructor(private val handle: ChatHandle, token: (suspend (
      */
     suspend fun download(url: String): File = File(checked { handle.download(url) })
 
+    /** Like [download], and copies the file into [directory] under a safe form of its name. */
+    suspend fun saveFile(media: Media, directory: File): File =
+        File(checked { handle.saveFile(media.url, media.name, directory.path) })
+
+    /** Reports messages, a user or a conversation to the moderators. It needs a network. */
+    suspend fun report(report: NewReport): Unit = checked { handle.report(report) }
+
     /**
      * Makes any unary call of the contract, such as `CreateConversation`, without the outbox. The
      * request and the response are in the JSON of the web port.

@@ -1,0 +1,77 @@
+//! The plain data of a report.
+
+use std::collections::BTreeMap;
+
+use carillon_sdk::{self as sdk, proto};
+
+use crate::error::{HandleError, Result};
+use crate::input::unsigned;
+
+/// Why a user reports something.
+#[derive(uniffi::Enum)]
+pub enum ReportReason {
+    /// Unwanted advertising, or fraud.
+    Spam,
+    /// Insults, bullying or stalking.
+    Harassment,
+    Hate,
+    SexualContent,
+    /// Violence, threats or self-harm.
+    Violence,
+    /// A child is in danger.
+    ChildSafety,
+    /// Any other reason, which the comment explains.
+    Other,
+}
+
+/// A reported message.
+#[derive(uniffi::Record)]
+pub struct ReportedMessage {
+    pub seq: i64,
+    /// The text that the user has seen. For an encrypted message, the decrypted text.
+    pub text: String,
+}
+
+/// A report of messages, a user or a conversation.
+#[derive(uniffi::Record)]
+pub struct NewReport {
+    pub reason: ReportReason,
+    /// The reported user. Empty only to report a conversation.
+    #[uniffi(default = "")]
+    pub user_id: String,
+    /// The conversation; `@bob` is the direct one with bob. Empty only to report a user.
+    #[uniffi(default = "")]
+    pub conversation_id: String,
+    /// At most 20 messages.
+    #[uniffi(default = [])]
+    pub messages: Vec<ReportedMessage>,
+    /// The user's explanation: at most 1,024 bytes.
+    #[uniffi(default = "")]
+    pub comment: String,
+}
+
+impl TryFrom<NewReport> for sdk::NewReport {
+    type Error = HandleError;
+
+    fn try_from(report: NewReport) -> Result<Self> {
+        let mut messages = BTreeMap::new();
+        for message in report.messages {
+            messages.insert(unsigned::<u64>("seq", message.seq)?, message.text);
+        }
+        Ok(Self {
+            reason: match report.reason {
+                ReportReason::Spam => proto::ReportReason::Spam,
+                ReportReason::Harassment => proto::ReportReason::Harassment,
+                ReportReason::Hate => proto::ReportReason::Hate,
+                ReportReason::SexualContent => proto::ReportReason::SexualContent,
+                ReportReason::Violence => proto::ReportReason::Violence,
+                ReportReason::ChildSafety => proto::ReportReason::ChildSafety,
+                ReportReason::Other => proto::ReportReason::Other,
+            },
+            user_id: report.user_id,
+            conversation_id: report.conversation_id,
+            messages,
+            comment: report.comment,
+        })
+    }
+}

@@ -1,0 +1,41 @@
+//! What a report says about its messages.
+
+use std::collections::BTreeMap;
+
+use carillon_proto::v1;
+
+use super::Engine;
+use super::timelines::check_seq;
+use crate::error::Result;
+use crate::store::Stored;
+
+/// The contract's limit for all unverified texts of a report.
+const UNVERIFIED_BYTES_MAX: usize = 16_384;
+
+impl Engine {
+    /// Returns the texts that the cluster may not have: those of encrypted, deleted and
+    /// disappearing messages. They are cut to the contract's limit.
+    pub(crate) fn unverified_texts(
+        &self,
+        id: &str,
+        messages: BTreeMap<u64, String>,
+    ) -> Result<Vec<v1::UnverifiedText>> {
+        let (mut texts, mut room_bytes) = (Vec::new(), UNVERIFIED_BYTES_MAX);
+        for (seq, mut text) in messages {
+            check_seq(seq)?;
+            if let Stored::Message(stored) = self.store.message(id, seq)?
+                && stored.expires_at_ms == 0
+                && stored.content().is_some_and(|content| content.text == text)
+            {
+                continue;
+            }
+            let end = (0..=room_bytes.min(text.len())).rfind(|at| text.is_char_boundary(*at));
+            text.truncate(end.unwrap_or(0));
+            room_bytes -= text.len();
+            if !text.is_empty() {
+                texts.push(v1::UnverifiedText { seq, text });
+            }
+        }
+        Ok(texts)
+    }
+}
