@@ -89,7 +89,8 @@ pub struct WebhookPosition {
     pub through: u64,
 }
 
-/// The maximum number of dead letters per slot. Newer ones evict the oldest.
+/// The maximum number of dead letters per slot. A new one evicts the oldest of the timeline with
+/// the most.
 pub const DEAD_LETTERS_MAX: usize = 64;
 
 /// The id of an event, which is an entry of a timeline. Its text form is

@@ -1,12 +1,15 @@
 //! Dead letters: webhook events that the application backend has rejected, until an operator
 //! removes them.
 //!
-//! Invariants: an event is stored at most once; a slot keeps its last [`DEAD_LETTERS_MAX`] events,
+//! Invariants: an event is stored at most once; a slot keeps up to [`DEAD_LETTERS_MAX`] events,
 //! in the order of their rejection.
+
+use std::cmp::Reverse;
 
 use super::{Apply, ApplyContext, SideEffect};
 use crate::command::ChangeDeadLetter;
 use crate::error::CommandError;
+use crate::ids::TimestampMs;
 use crate::keys::{ConversationKeys, SlotKeys, UserKeys};
 use crate::records::DeadLetterRecord;
 use crate::view::View;
@@ -28,16 +31,29 @@ impl Apply for ChangeDeadLetter {
         };
         // This leader's clock may be behind the previous leader's.
         let at = stored.last().map_or(cx.at, |(last, _)| cx.at.max(*last));
-        let key = keys.dead_letters().key((at, event));
+        let key = keys.dead_letters().key((at, event.clone()));
         cx.save(view, &key, &DeadLetterRecord { status });
-        let surplus = (stored.len() + 1).saturating_sub(DEAD_LETTERS_MAX);
-        for old in &stored[..surplus] {
-            view.delete(&keys.dead_letters().key(old));
+        let mut events = Vec::new();
+        while stored.len() >= DEAD_LETTERS_MAX {
+            let old = stored.remove(next_evicted(&stored, &event));
+            view.delete(&keys.dead_letters().key(&old));
+            events.push(old.1);
         }
-        let events: Vec<_> = stored.drain(..surplus).map(|(_, old)| old).collect();
         cx.side_effect = (!events.is_empty()).then_some(SideEffect::DeadLettersEvicted { events });
         Ok(())
     }
+}
+
+/// The index of the oldest event of the timeline with the most dead letters. So a sender who fills
+/// the list from one timeline evicts nothing of the others.
+fn next_evicted(stored: &[(TimestampMs, EventId)], new: &EventId) -> usize {
+    let count = |timeline: &TimelineId| {
+        let all = stored.iter().map(|(_, event)| event).chain([new]);
+        all.filter(|event| event.timeline == *timeline).count()
+    };
+    (0..stored.len())
+        .min_by_key(|index| Reverse(count(&stored[*index].1.timeline)))
+        .unwrap_or(0)
 }
 
 /// Whether the event is still unsent. Otherwise, this is a late command of an old leader: the event

@@ -140,6 +140,26 @@ fn oldest_dead_letters_are_evicted() {
 }
 
 #[test]
+fn dead_letters_of_one_timeline_do_not_evict_those_of_another() {
+    let slot = |group: &str| event(&format!("message_created/{group}/1")).slot();
+    let mut groups = (0..1_000_000).map(|number| format!("g{number}"));
+    let neighbour = groups.find(|group| slot(group) == slot("team"));
+    let neighbour = neighbour.expect("a group in the same slot");
+    let mut chat = chat_with_webhooks();
+    chat.create("team", "ann", &["bob"]);
+    chat.create(&neighbour, "eve", &["bob"]);
+    chat.store_dead_letter("message_created/team/1", 400);
+    for seq in 2..=DEAD_LETTERS_MAX + 3 {
+        chat.now.0 += 1;
+        chat.sent(&neighbour, "eve", &format!("m{seq}"));
+        chat.store_dead_letter(&format!("message_created/{neighbour}/{seq}"), 400);
+    }
+    let kept = chat.rejected();
+    assert_eq!(kept.len(), DEAD_LETTERS_MAX);
+    assert_eq!(kept[0].0, "message_created/team/1");
+}
+
+#[test]
 fn split_shards_keep_their_own_dead_letters() {
     let mut chat = chat_with_webhooks();
     let groups = ["team", "other"];

@@ -359,7 +359,7 @@ impl ShardObserver for Webhooks {
     fn on_dead_letters_dropped(&self, events: &[EventId]) {
         self.metrics.dropped.inc_by(events.len() as u64);
         for event in events {
-            tracing::warn!(%event, max = DEAD_LETTERS_MAX, "dead-letter list full: dropped the oldest event");
+            tracing::warn!(%event, max = DEAD_LETTERS_MAX, "dead-letter list full: dropped an old event");
         }
     }
 }
