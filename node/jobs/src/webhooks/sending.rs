@@ -47,6 +47,8 @@ impl Webhooks {
     pub(super) async fn run(self: Arc<Self>, worker: Arc<ShardWorker>) {
         tokio::spawn(self.clone().run_retries(worker.clone()));
         let mut failures = 0_u32;
+        // The number of events that the backend had accepted at the last failure.
+        let mut accepted_before = 0;
         while let Some(mut round) = self.read(&worker, None).await {
             self.set_suspects_aside(&worker, &mut round);
             let oldest_ms = round.origins.iter().map(|event| event.at_ms).min();
@@ -71,7 +73,14 @@ impl Webhooks {
                 }
             }
             worker.oldest_pending_ms.store(0, Ordering::Relaxed);
-            if failure.is_some() {
+            if let Some(status) = failure {
+                // Only an outage lengthens the pause. Otherwise a few senders could take turns,
+                // and delay all events of the shard by the longest one.
+                let accepted = self.metrics.accepted.get();
+                if accepted > accepted_before && status != TOO_MANY_REQUESTS {
+                    failures = 0;
+                }
+                accepted_before = accepted;
                 failures = failures.saturating_add(1);
                 worker.pause(back_off(failures)).await;
             } else if done > 0 {
