@@ -177,12 +177,13 @@ impl Audit {
             subject.targets.push(AuditTarget::Cluster);
         }
         let (limit, deadline) = match class {
-            Class::Frequent => (
+            // A viewer must not fill the disks with status calls whose reasons differ.
+            Class::Frequent | Class::Status => (
                 Limit::OfMethod(self.config.records_per_window_max),
                 deadline,
             ),
             Class::Repair => (Limit::None, deadline.min(Instant::now() + WRITE_TIMEOUT)),
-            Class::Strict | Class::Status => (Limit::None, deadline),
+            Class::Strict => (Limit::None, deadline),
         };
         // A change may have been undone since the last equal one. So the stored record counts each.
         let is_each_stored = class != Class::Frequent && is_change(method);

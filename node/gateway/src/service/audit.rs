@@ -73,8 +73,15 @@ async fn begin(
         let origin = Origin::of(Some(caller), &parts.headers, &parts.extensions);
         let timeout = parts.headers.get(TIMEOUT);
         let timeout = timeout.and_then(|timeout| parse_timeout(timeout.to_str().ok()?));
-        // A part of the caller's timeout is left for the error.
-        let wait = timeout.map_or(audit.call_timeout, |timeout| timeout - timeout / 10);
+        // A part of the caller's timeout is left for the error. A repair runs without its record,
+        // so it keeps most of the timeout.
+        let wait = timeout.map_or(audit.call_timeout, |timeout| {
+            if Class::of(method) == Class::Repair {
+                timeout / 4
+            } else {
+                timeout - timeout / 10
+            }
+        });
         let began = Instant::now();
         let deadline = began + wait.min(audit.call_timeout);
         let begun = audit.begin(caller, &origin, method, subject, deadline);
