@@ -373,8 +373,10 @@ async fn removed_member_gets_system_message_and_nothing_later() -> Result<()> {
         .into_inner();
     assert_eq!((rows.conversations.len(), rows.unread_total), (0, 0));
 
+    let outcome = add(&cast, &bob, &group, std::slice::from_ref(&carol)).await?;
+    rpc::assert_rejected(outcome, Code::PermissionDenied, "INSUFFICIENT_ROLE");
     // A user who is added again sees the timeline from the new system message on.
-    add(&cast, &bob, &group, std::slice::from_ref(&carol)).await??;
+    add(&cast, &alice, &group, std::slice::from_ref(&carol)).await??;
     let seen = cast.history(&carol, &group).await?;
     assert_eq!(seqs(&seen), [4]);
     assert_eq!(cast.inbox(&carol, 3).await?.len(), 3);
