@@ -120,8 +120,33 @@ fn media(kind: &str, media: Option<&v1::Media>) -> String {
     format!("[{kind} {url}]")
 }
 
+/// The actor of a change that the application's moderators can make, who are no user.
+fn actor_or_moderator(actor_id: &str) -> &str {
+    match actor_id {
+        "" => "a moderator",
+        user => user,
+    }
+}
+
+/// Describes a change whose users the group hides from the reader; `None` for any other.
+fn concealed(change: &Change) -> Option<&'static str> {
+    Some(match change {
+        Change::Created(change) if change.actor_id.is_empty() => "the group was created",
+        Change::MembersAdded(change) if change.member_ids.is_empty() => "members joined",
+        Change::MembersRemoved(change) if change.member_ids.is_empty() => "members left",
+        Change::Muted(change) if change.member_id.is_empty() => "the mute of a member changed",
+        Change::JoinRequested(change) if change.actor_id.is_empty() => "a user requests to join",
+        Change::MembersInvited(change) if change.user_ids.is_empty() => "users were invited",
+        Change::InvitationsEnded(change) if change.user_ids.is_empty() => "invitations ended",
+        _ => return None,
+    })
+}
+
 /// Describes a system message. The result is not yet [`printable`].
 fn change(system_message: &v1::SystemMessage) -> String {
+    if let Some(text) = system_message.change.as_ref().and_then(concealed) {
+        return text.to_owned();
+    }
     match &system_message.change {
         Some(Change::Created(created)) => {
             let others = others(&created.member_ids, &created.actor_id);
@@ -145,7 +170,7 @@ fn change(system_message: &v1::SystemMessage) -> String {
             } else {
                 format!(
                     "{} removed {}",
-                    removed.actor_id,
+                    actor_or_moderator(&removed.actor_id),
                     others(&removed.member_ids, "")
                 )
             };
@@ -161,7 +186,7 @@ fn change(system_message: &v1::SystemMessage) -> String {
         }
         Some(Change::RoleChanged(changed)) => format!(
             "{} made {} {}",
-            changed.actor_id,
+            actor_or_moderator(&changed.actor_id),
             changed.member_id,
             match changed.role() {
                 v1::MemberRole::Owner => "the owner",
@@ -170,14 +195,14 @@ fn change(system_message: &v1::SystemMessage) -> String {
             }
         ),
         Some(Change::Muted(muted)) => {
-            let (actor, member) = (&muted.actor_id, &muted.member_id);
+            let (actor, member) = (actor_or_moderator(&muted.actor_id), &muted.member_id);
             match muted.until_ms {
                 0 => format!("{actor} unmuted {member}"),
                 until_ms => format!("{actor} muted {member} until {}", format_time(until_ms)),
             }
         }
         Some(Change::Deleted(ended)) => {
-            format!("{} deleted the group", ended.actor_id)
+            format!("{} deleted the group", actor_or_moderator(&ended.actor_id))
         }
         Some(Change::MessageDeleted(change)) => match change.actor_id.as_str() {
             "" => format!("message {} has expired or was erased", change.seq),
@@ -201,6 +226,7 @@ fn change(system_message: &v1::SystemMessage) -> String {
             let actor = &ended.actor_id;
             match others(&ended.user_ids, &ended.actor_id).as_str() {
                 "" => format!("{actor} declined the invitation"),
+                users if actor.is_empty() => format!("the invitation of {users} ended"),
                 users => format!("{actor} withdrew the invitation of {users}"),
             }
         }
@@ -384,5 +410,16 @@ mod tests {
             until_ms: 0,
         }));
         assert_eq!(content(&muted), "* alice unmuted bob");
+        let removed = |member_ids| {
+            system_message(Change::MembersRemoved(v1::MembersRemoved {
+                member_ids,
+                ..Default::default()
+            }))
+        };
+        assert_eq!(
+            content(&removed(vec!["eve".into()])),
+            "* a moderator removed eve"
+        );
+        assert_eq!(content(&removed(Vec::new())), "* members left");
     }
 }
