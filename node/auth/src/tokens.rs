@@ -190,6 +190,25 @@ impl Claims {
             _ => None,
         }
     }
+
+    /// Whether the token is for one of the audiences.
+    fn is_for(&self, audiences: &[String]) -> bool {
+        let claim = |name: &str| self.others.get(name);
+        let is_ours = |value: &Value| {
+            audiences
+                .iter()
+                .any(|ours| value.as_str() == Some(ours.as_str()))
+        };
+        match claim("aud") {
+            Some(Value::Array(all)) => all.iter().any(is_ours),
+            Some(one) => is_ours(one),
+            // The access tokens of Amazon Cognito name only the app that has asked for them.
+            None => {
+                claim("token_use").and_then(Value::as_str) == Some("access")
+                    && claim("client_id").is_some_and(is_ours)
+            }
+        }
+    }
 }
 
 impl TokenKeys {
@@ -292,17 +311,17 @@ impl TokenKeys {
         // The code below checks the times, with the caller's clock and including `iat`.
         validation.validate_exp = false;
         validation.required_spec_claims.clear();
-        validation.validate_aud = !rules.audiences.is_empty();
-        if validation.validate_aud {
-            validation.set_audience(&rules.audiences);
-            validation.required_spec_claims.insert("aud".to_owned());
-        }
+        // It checks the audience, too, which is not always in `aud`.
+        validation.validate_aud = false;
         if let Some(issuer) = &rules.issuer {
             validation.set_issuer(&[issuer]);
             validation.required_spec_claims.insert("iss".to_owned());
         }
         let decoded = decode::<Claims>(token, &key.decoding, &validation);
         let claims = decoded.map_err(|error| token_error(&error))?.claims;
+        if !rules.audiences.is_empty() && !claims.is_for(&rules.audiences) {
+            return Err(TokenError::NotForUs);
+        }
         let (Some(user_id), Some(exp)) = (claims.user_id(&rules.user_claim), claims.exp) else {
             return Err(TokenError::Incomplete);
         };
@@ -342,8 +361,9 @@ impl NumericDate {
 
 impl Key {
     fn read(text: &Value, visibility: Visibility) -> Result<Self, String> {
+        let text = with_base64url(text.clone());
         // The parser's message could repeat a secret.
-        let jwk = Jwk::deserialize(text).map_err(|_| "it is not a JSON Web Key".to_owned())?;
+        let jwk = Jwk::deserialize(&text).map_err(|_| "it is not a JSON Web Key".to_owned())?;
         let (decoding, mut algorithms) = key_material(&jwk, visibility)?;
         if let Some(named) = jwk.common.key_algorithm {
             let suitable = |algorithm: &Algorithm| algorithms.contains(algorithm);
@@ -362,6 +382,20 @@ impl Key {
             thumbprint: KeyThumbprint::of(&all),
         })
     }
+}
+
+/// Rewrites the values of a key as base64url without padding. Some providers pad them, or use the
+/// standard alphabet.
+fn with_base64url(mut jwk: Value) -> Value {
+    for field in ["n", "e", "x", "y", "k"] {
+        if let Some(Value::String(text)) = jwk.get_mut(field) {
+            *text = text
+                .trim_end_matches('=')
+                .replace('+', "-")
+                .replace('/', "_");
+        }
+    }
+    jwk
 }
 
 /// Whether a key is not meant for signatures. The key sets of identity providers have such keys.
@@ -443,15 +477,14 @@ fn rsa_key(modulus: &[u8], exponent: &[u8]) -> Result<(DecodingKey, Vec<Algorith
 
 fn base64url_bytes(text: &str) -> Result<Vec<u8>, String> {
     let decoded = URL_SAFE_NO_PAD.decode(text);
-    decoded.map_err(|_| "its value is not base64url without padding".to_owned())
+    decoded.map_err(|_| "its value is not base64url".to_owned())
 }
 
 fn token_error(error: &jsonwebtoken::errors::Error) -> TokenError {
     use jsonwebtoken::errors::ErrorKind;
     match error.kind() {
         ErrorKind::InvalidSignature | ErrorKind::InvalidAlgorithm => TokenError::BadSignature,
-        ErrorKind::InvalidIssuer | ErrorKind::InvalidAudience => TokenError::NotForUs,
-        ErrorKind::MissingRequiredClaim(_) => TokenError::NotForUs,
+        ErrorKind::InvalidIssuer | ErrorKind::MissingRequiredClaim(_) => TokenError::NotForUs,
         _ => TokenError::Unreadable,
     }
 }

@@ -341,6 +341,36 @@ fn issuer_and_audience_must_match_when_configured() {
 }
 
 #[test]
+fn client_id_replaces_only_the_missing_audience_of_an_access_token() {
+    let signer = signer("HS256", "one");
+    let keys = keys(&[&signer]);
+    let strict = TokenRules {
+        audiences: vec!["chat".to_owned()],
+        ..rules()
+    };
+    for (mut claims, is_accepted) in [
+        (json!({"token_use": "access", "client_id": "chat"}), true),
+        (json!({"token_use": "access", "client_id": "mail"}), false),
+        (
+            json!({"token_use": "access", "client_id": "chat", "aud": "mail"}),
+            false,
+        ),
+        (json!({"token_use": "access"}), false),
+        (json!({"client_id": "chat"}), false),
+    ] {
+        claims["sub"] = json!("alice");
+        claims["exp"] = json!(NOW_S + 60);
+        let token = signer.token(&signer.header(), &claims);
+        let error = keys.check(&token, &strict, NOW_S).err();
+        assert_eq!(
+            error,
+            (!is_accepted).then_some(TokenError::NotForUs),
+            "{claims}"
+        );
+    }
+}
+
+#[test]
 fn token_with_unsupported_critical_header_is_rejected() {
     let signer = signer("HS256", "one");
     let mut header = signer.header();
@@ -376,6 +406,22 @@ fn rsa_modulus_may_have_a_sign_byte() {
     let token = signer.token(&signer.header(), &claims());
     let checked = keys(&[&signer]).check(&token, &rules(), NOW_S);
     checked.expect("the same key");
+}
+
+#[test]
+fn key_may_be_in_standard_base64_with_padding() {
+    use base64::engine::general_purpose::STANDARD;
+    for alg in ["RS256", "ES256", "EdDSA", "HS256"] {
+        let mut signer = signer(alg, "one");
+        for field in ["n", "e", "x", "y", "k"] {
+            if let Some(Value::String(text)) = signer.jwk.get_mut(field) {
+                *text = STANDARD.encode(base64url_bytes(text).expect("base64url"));
+            }
+        }
+        let token = signer.token(&signer.header(), &claims());
+        let checked = keys(&[&signer]).check(&token, &rules(), NOW_S);
+        assert!(checked.is_ok(), "{checked:?}: {}", signer.jwk);
+    }
 }
 
 #[test]
