@@ -11,6 +11,10 @@ use carillon_proto::v1;
 
 use crate::backend::{Call, MS_PER_SECOND};
 
+/// The earliest time of a revocation, in 1973. A smaller number is a time in seconds, like `iat`,
+/// and would revoke no token.
+const ISSUED_BEFORE_MS_MIN: i64 = 100_000_000_000;
+
 impl Call {
     pub(super) async fn revoke_tokens(
         &self,
@@ -42,12 +46,12 @@ fn issued_before(
     let latest_ms = latest_s.saturating_mul(MS_PER_SECOND);
     if requested_ms == 0 {
         Ok(TimestampMs(latest_ms))
-    } else if (1..=latest_ms).contains(&requested_ms) {
+    } else if (ISSUED_BEFORE_MS_MIN..=latest_ms).contains(&requested_ms) {
         Ok(TimestampMs(requested_ms))
     } else {
         let message = format!(
-            "issued_before_ms is {requested_ms}; give milliseconds since 1970, at most \
-             {latest_ms}, or 0 for all tokens"
+            "issued_before_ms is {requested_ms}; give milliseconds since 1970, not seconds, at \
+             most {latest_ms}, or 0 for all tokens"
         );
         Err(Failure::new(Reason::InvalidRequest, message))
     }
@@ -57,14 +61,27 @@ fn issued_before(
 mod tests {
     use super::*;
 
+    const BASE_MS: i64 = 2_000_000_000_000;
+
+    fn time(requested_ms: i64) -> Option<TimestampMs> {
+        issued_before(
+            requested_ms,
+            TimestampMs(BASE_MS + 500),
+            Duration::from_secs(30),
+        )
+        .ok()
+    }
+
     #[test]
     fn revocation_covers_tokens_of_a_signer_whose_clock_is_ahead() {
-        let time = |requested_ms| {
-            issued_before(requested_ms, TimestampMs(100_500), Duration::from_secs(30)).ok()
-        };
-        // At this time the cluster accepts an `iat` of up to 130.
-        assert_eq!(time(0), Some(TimestampMs(131_000)));
-        assert_eq!(time(100_400), Some(TimestampMs(100_400)));
-        assert_eq!((time(131_001), time(-1)), (None, None));
+        // At this time the cluster accepts an `iat` of up to 30 s after the base.
+        assert_eq!(time(0), Some(TimestampMs(BASE_MS + 31_000)));
+        assert_eq!(time(BASE_MS + 400), Some(TimestampMs(BASE_MS + 400)));
+        assert_eq!((time(BASE_MS + 31_001), time(-1)), (None, None));
+    }
+
+    #[test]
+    fn time_in_seconds_is_rejected() {
+        assert_eq!(time(BASE_MS / MS_PER_SECOND), None);
     }
 }
