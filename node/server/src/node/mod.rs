@@ -174,6 +174,7 @@ carillon_base::shareable! {
         identity,
         watermarks,
         security,
+        key_fetchers,
         local,
         links,
         calls,

@@ -103,6 +103,7 @@ fn unknown_conversation_returns_to_the_previous_one() {
         reason: "CONVERSATION_NOT_FOUND".into(),
         message: "no such conversation".into(),
         is_transient: false,
+        until_ms: None,
     };
     let effects = open(&mut model, "nowhere", Some(error));
     assert!(effects.contains(&Effect::Open(BOB.into())), "{effects:?}");
