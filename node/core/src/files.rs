@@ -193,7 +193,7 @@ pub enum FileChange {
         /// The name in the message. It becomes the file's, unless the file was used before.
         name: FileName,
     },
-    /// Checks a reference at once, because the holder's uses have changed.
+    /// Checks a reference at once, because the holder's uses have changed. Adds it if it is missing.
     #[codec(tag = 3)]
     Recheck(Holder),
     /// Stores the answer of a holder's shard.

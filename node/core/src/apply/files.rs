@@ -47,8 +47,11 @@ impl Apply for ChangeFile {
             FileChange::Create { .. } => return Ok(()),
             FileChange::Refer { holder, by, name } => file.refer(view, cx, &holder, &by, name)?,
             FileChange::Recheck(holder) => {
-                if let Some(reference) = file.reference_key(&holder).get(view) {
+                // The reference is missing if a recovery has lost it, or the send took very long.
+                let reference = file.reference_key(&holder).get(view).unwrap_or_default();
+                if file.record.is_stored() {
                     file.record.was_used = true;
+                    file.set_timer(view, cx, None);
                     let next = (reference.is_released, NextCheck::AfterMs(0));
                     file.set_reference(view, cx, &holder, Some(next));
                 }

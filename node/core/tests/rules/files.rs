@@ -259,6 +259,15 @@ fn message_that_is_stored_after_the_release_of_its_reference_keeps_the_file() {
 }
 
 #[test]
+fn message_whose_reference_was_lost_keeps_the_file() {
+    let mut chat = uploaded();
+    let seq = chat.store_file_message(PHOTO, DIRECT, "al", "m1");
+    chat.assert_file_stays(PHOTO);
+    chat.set_file_message(DIRECT, "al", seq, None);
+    chat.assert_file_goes(PHOTO);
+}
+
+#[test]
 fn deleted_group_releases_all_its_files() {
     let mut chat = uploaded();
     chat.create("team", "al", &["bo"]);
