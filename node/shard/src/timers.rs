@@ -14,7 +14,7 @@ use std::time::Duration;
 use carillon_base::grid;
 use carillon_core::command::{ChangeFile, ChangeSchedule, RoutedCommand, RunTimer, SendMessageRef};
 use carillon_core::consent::Who;
-use carillon_core::files::{FileChange, Holder, named_files};
+use carillon_core::files::{CONTENT_FILES_MAX, FileChange, Holder, named_files};
 use carillon_core::records::ScheduledRecord;
 use carillon_core::timers::{ScheduleChange, Timer};
 use carillon_core::users::Account;
@@ -242,7 +242,8 @@ impl Timers {
         let sent = match account.check(now()) {
             Err(error) => Err(error),
             Ok(()) => {
-                for (file, named) in named_files(&scheduled.content) {
+                let files = named_files(&scheduled.content).into_iter();
+                for (file, named) in files.take(CONTENT_FILES_MAX) {
                     let change = FileChange::Refer {
                         holder: Holder::Conversation(conversation.clone()),
                         by: user.clone(),

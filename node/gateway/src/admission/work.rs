@@ -67,6 +67,8 @@ pub(crate) const FILTERED_BYTES_FREE: usize = 2 << 10;
 pub(crate) const PUSH_TARGET_PRICE: Duration = Duration::from_millis(5);
 /// The price of a report, which copies up to 20 messages with their edits on all replicas.
 pub(crate) const REPORT_PRICE: Duration = Duration::from_millis(10);
+/// The price of each file of a message but the first: four commands on all replicas.
+const FILE_PRICE: Duration = Duration::from_millis(2);
 /// The price of opening a stream.
 pub(crate) const STREAM_PRICE: Duration = Duration::from_millis(2);
 /// The highest price of the time that one search takes, which may include an election.
@@ -150,6 +152,25 @@ impl Admission {
             && let Some(meter) = self.meter_of(caller, user)
         {
             meter.prepay(indexing_price(content))?;
+        }
+        Ok(())
+    }
+
+    /// Charges the files of a content to its sender, unless their messages have no limit.
+    ///
+    /// # Errors
+    /// The same as [`Meter::prepay`].
+    pub(crate) fn pay_files(
+        self: &Arc<Self>,
+        caller: &Caller,
+        user: &UserId,
+        files: usize,
+    ) -> Result<(), Failure> {
+        let (limits, user) = (&self.limits.rate_limits, user.as_bytes());
+        if limits.rate(RateLimitKey::Send, caller, user).is_some()
+            && let Some(meter) = self.meter_of(caller, user)
+        {
+            meter.prepay(price(FILE_PRICE, files.saturating_sub(1)))?;
         }
         Ok(())
     }

@@ -8,7 +8,7 @@
 //! | [`Draft`] | 1. the ids, the expiry and the time to send | all |
 //! | [`Intake::check`] | 2. the size and the form of the [`content`] | all |
 //! | | 3. the conversation: its rate limit, and no user writes to a broadcast | sent and scheduled messages |
-//! | [`Intake::review`] | 4. the price of indexing a long text | all but imports |
+//! | [`Intake::review`] | 4. the prices of indexing a long text, and of files | all but imports |
 //! | | 5. the [`filters`]; `check` already passes a short text without a match | all but imports and the backend's own messages |
 //! | | 6. the files are stored ([`media`]) | all |
 //! | | 7. the review webhook | as the filters |
@@ -52,6 +52,7 @@ use std::sync::Arc;
 use carillon_auth::caller::Caller;
 use carillon_base::error::Failure;
 use carillon_config::ReviewKind;
+use carillon_core::files::{CONTENT_FILES_MAX, named_files};
 use carillon_core::{CommandError, UserId};
 use carillon_services::media::{Files, Media};
 use carillon_webhooks::review::Review;
@@ -150,6 +151,11 @@ impl Intake {
         if self.may_have_price(&draft) {
             let Actor { caller, user } = draft.actor;
             self.admission.pay_indexing(caller, user, &draft.content)?;
+        }
+        if !P::IS_HISTORY && self.names_media(&draft.content) {
+            let Actor { caller, user } = draft.actor;
+            let files = named_files(&draft.content).len().min(CONTENT_FILES_MAX);
+            self.admission.pay_files(caller, user, files)?;
         }
         self.filter_draft(&mut draft).await?;
         let (holder, user) = (draft.holder(), draft.actor.user);
