@@ -70,7 +70,7 @@ impl fmt::Display for MediaId {
 /// The owner of records that refer to files.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub enum Holder {
-    /// A conversation, with its messages and its avatar.
+    /// A conversation, with its messages, their copies in reports, and its avatar.
     #[codec(tag = Holder::CONVERSATION)]
     Conversation(ConversationId),
     /// A user, with their scheduled messages and their avatar.
@@ -104,6 +104,8 @@ pub enum FileUse {
     Message(Seq),
     /// A scheduled message.
     Scheduled(ClientMessageId),
+    /// The copy of a message in the report with this number.
+    Reported(MessageId, Seq),
 }
 
 impl FileUse {
@@ -112,6 +114,7 @@ impl FileUse {
     pub(crate) const AVATAR: u8 = 1;
     pub(crate) const MESSAGE: u8 = 2;
     pub(crate) const SCHEDULED: u8 = 3;
+    pub(crate) const REPORTED: u8 = 4;
 }
 
 /// The description of a file.

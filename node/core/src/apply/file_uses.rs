@@ -3,12 +3,14 @@
 //! Invariant: the command that stores or deletes a record with a file also does so with its use.
 //! Uses stay in the state when their messages are offloaded.
 
+use std::collections::BTreeSet;
+
 use super::ApplyContext;
 use crate::files::{CONTENT_FILES_MAX, FileTimer, FileUse, Holder, MediaId, named_files};
-use crate::ids::{ClientMessageId, ConversationId, Seq, UserId};
+use crate::ids::{ClientMessageId, ConversationId, MessageId, Seq, UserId};
 use crate::keys::{ConversationKeys, SlotKeys};
 use crate::read::uses_file;
-use crate::records::MessageRecord;
+use crate::records::{MessageRecord, ReportedMessageRecord};
 use crate::settings::AvatarUrl;
 use crate::view::View;
 
@@ -76,6 +78,27 @@ pub(super) fn release_message(
     }
 }
 
+/// Stores or removes the uses of a report's copy, which holds its first [`CONTENT_FILES_MAX`] files.
+/// The oldest content comes first, so a copy with later edits holds all files of the earlier copy.
+pub(super) fn set_reported(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    conversation: &ConversationId,
+    (number, seq, copy): (MessageId, Seq, &ReportedMessageRecord),
+    is_used: bool,
+) {
+    let (holder, mut held) = (Holder::Conversation(conversation.clone()), BTreeSet::new());
+    let former = copy.edits.iter().map(|edit| &edit.content[..]);
+    for content in former.chain([&copy.message.content[..]]) {
+        for file in files_of(content) {
+            if held.len() < CONTENT_FILES_MAX && held.insert(file) {
+                let record = FileUse::Reported(number, seq);
+                set(view, cx, &holder, (file, record), is_used);
+            }
+        }
+    }
+}
+
 /// Stores or removes the uses of a scheduled message.
 pub(super) fn set_scheduled(
     view: &mut impl View,
@@ -105,12 +128,18 @@ pub(super) fn replace_avatar(
     }
 }
 
-/// Removes the uses of a group without members. A timer continues if there are many.
+/// Removes the uses of a group without members, except those of reports. A timer continues if
+/// there are many.
 pub(super) fn release_all(view: &mut impl View, cx: &mut ApplyContext<'_>, group: &ConversationId) {
     let holder = Holder::Conversation(group.clone());
     let uses = SlotKeys(holder.slot()).file_uses(&holder);
-    let uses = uses.all().ids(view, RELEASED_MAX);
-    if uses.len() == RELEASED_MAX {
+    let (uses, more) = uses
+        .all()
+        .page(view, RELEASED_MAX, |entry| match entry.id() {
+            (_, FileUse::Reported(..)) => None,
+            file_use => Some(file_use),
+        });
+    if more {
         let at = cx.at;
         cx.set_timer(view, at, &FileTimer::ReleaseAll(group.clone()).key(at));
     }

@@ -1,21 +1,21 @@
 //! Reports: their creation with copies of messages, their resolution, and their end.
 //!
 //! Invariants: a report is either open or resolved, and a resolved one has a timer; its first
-//! decision stays; each reporter counts once; a copied content stays until the report is deleted or
-//! its sender is erased; `senders` names the senders of all copies.
+//! decision stays; each reporter counts once; a copied content and its files stay until the report
+//! is deleted or its sender is erased; `senders` names the senders of all copies.
 
-use super::{Apply, ApplyContext, SideEffect, count, offloading, webhooks};
+use super::{Apply, ApplyContext, SideEffect, count, file_uses, offloading, webhooks};
 use crate::command::{CreateReport, EraseFromReport, ResolveReport};
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, SlotKeys};
 use crate::read::{self, Membership};
 use crate::records::{
-    MessageRecord, ReportRecord, ReportedMessageRecord, ReporterRecord, StatementRecord,
+    MessageRecord, ReportRecord, ReportedMessageRecord, ReporterRecord, Side, StatementRecord,
 };
 use crate::reports::{
-    ProfileCopy, REPORT_EDITS_BYTES_MAX, REPORT_MESSAGES_MAX, RESOLVED_RETENTION_MS, ReportId,
-    ReportState, ReportSubject, Reporter, Resolution, STATEMENTS_MAX,
+    ProfileCopy, REPORT_EDITS_BYTES_MAX, RESOLVED_RETENTION_MS, ReportId, ReportState,
+    ReportSubject, Reporter, Resolution, STATEMENTS_MAX,
 };
 use crate::timers::Timer;
 use crate::view::View;
@@ -109,6 +109,12 @@ fn reported_messages(
             Membership::Member(member) => Some(read::visible_from(view, conversation, &member)),
             Membership::NotAMember if reporter.received.is_some() => None,
             Membership::NotAMember => return Err(CommandError::NotAMember),
+            // An outsider must not learn whether two users have written to each other.
+            Membership::NoConversation
+                if conversation.is_direct() && Side::of(conversation, &reporter.user).is_none() =>
+            {
+                return Err(CommandError::NotAMember);
+            }
             Membership::NoConversation => return Err(CommandError::ConversationNotFound),
         },
     };
@@ -188,8 +194,23 @@ fn copy_messages(
         // The content of the known copy must be among the former contents of the new one.
         if known.is_none_or(|copy| count(edits.len()) > copy.message.changes().edits) {
             let key = SlotKeys(id.slot).reported_messages(id.number).key(seq);
-            cx.save(view, &key, &ReportedMessageRecord { message, edits });
+            let copy = ReportedMessageRecord { message, edits };
+            cx.save(view, &key, &copy);
+            file_uses::set_reported(view, cx, conversation, (id.number, seq, &copy), true);
         }
+    }
+}
+
+/// Deletes the copy of a message, and releases its files.
+fn delete_copy(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    (id, subject): (ReportId, &ReportSubject),
+    (seq, copy): (Seq, &ReportedMessageRecord),
+) {
+    view.delete(&SlotKeys(id.slot).reported_messages(id.number).key(seq));
+    if let Some(conversation) = subject.conversation() {
+        file_uses::set_reported(view, cx, conversation, (id.number, seq, copy), false);
     }
 }
 
@@ -255,7 +276,12 @@ impl Apply for ResolveReport {
 }
 
 /// Runs the timer of the time `at` that deletes a resolved report.
-pub(super) fn delete(view: &mut impl View, id: ReportId, at: TimestampMs) {
+pub(super) fn delete(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    id: ReportId,
+    at: TimestampMs,
+) {
     let (keys, number) = (SlotKeys(id.slot), id.number);
     let timer = keys.timers().key((at, Timer::DeleteReport(id)));
     if view.get(&timer).is_none() {
@@ -272,18 +298,14 @@ pub(super) fn delete(view: &mut impl View, id: ReportId, at: TimestampMs) {
         // The timer stays due, so it runs again.
         return;
     }
-    for seq in keys
-        .reported_messages(number)
-        .all()
-        .ids(view, REPORT_MESSAGES_MAX)
-    {
-        view.delete(&keys.reported_messages(number).key(seq));
-    }
     for statement in keys.statements(number).all().ids(view, STATEMENTS_MAX) {
         view.delete(&keys.statements(number).key(statement));
     }
     let key = keys.reports(ReportState::Resolved).key(number);
     if let Some(report) = key.get(view) {
+        for (seq, copy) in read::reported_messages(view, id) {
+            delete_copy(view, cx, (id, &report.subject), (seq, &copy));
+        }
         view.delete(&keys.reports_about(report.subject.fingerprint()).key(number));
     }
     view.delete(&key);
@@ -302,7 +324,7 @@ impl Apply for EraseFromReport {
         let mut erased = Vec::new();
         for (seq, copy) in read::reported_messages(view, id) {
             if copy.message.sender == user {
-                view.delete(&keys.reported_messages(id.number).key(seq));
+                delete_copy(view, cx, (id, &report.subject), (seq, &copy));
                 erased.push(seq);
             }
         }

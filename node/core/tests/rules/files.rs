@@ -2,20 +2,22 @@
 
 use bytes::Bytes;
 use carillon_core::command::{
-    ChangeAccount, ChangeFile, ChangeGroup, ChangeMessage, ChangeProfile, ChangeSchedule, RunTimer,
-    SendMessage,
+    ChangeAccount, ChangeFile, ChangeGroup, ChangeMessage, ChangeProfile, ChangeSchedule,
+    EraseFromReport, RunTimer, SendMessage,
 };
 use carillon_core::files::{
     FIRST_CHECK_MS, FileChange, FileInfo, FileName, FileTimer, Holder, MediaId, SECOND_PURGE_MS,
 };
 use carillon_core::keys::{FILE, FILE_USE, kind_of};
 use carillon_core::records::FileState;
+use carillon_core::reports::RESOLVED_RETENTION_MS;
 use carillon_core::settings::{AvatarUrl, GroupChange, SettingsChange};
 use carillon_core::timers::{Expiry, ScheduleChange, ScheduledMessage, Timer};
 use carillon_core::users::{AccountChange, ProfileChange};
 use carillon_core::*;
 
 use crate::chat::{Chat, conversation, hello, rejected, user};
+use crate::reports::{about_eve, only_open, report, resolve};
 
 const PHOTO: MediaId = MediaId(1);
 const DIRECT: &str = "direct:al,bo";
@@ -279,6 +281,35 @@ fn deleted_group_releases_all_its_files() {
         change: GroupChange::Delete,
     });
     chat.assert_file_goes(PHOTO);
+}
+
+#[test]
+fn report_keeps_the_file_when_its_message_and_its_group_are_deleted() {
+    for is_erased in [false, true] {
+        let mut chat = uploaded();
+        chat.create("team", "eve", &["bo"]);
+        let seq = chat.send_file(PHOTO, "team", "eve", "m1");
+        let reply = report(&mut chat, "bo", "r", about_eve("team", &[seq.0]));
+        assert_eq!(reply, Reply::Done);
+        chat.set_file_message("team", "eve", seq, None);
+        chat.apply(ChangeGroup {
+            conversation: conversation("team"),
+            actor: user("eve"),
+            change: GroupChange::Delete,
+        });
+        chat.assert_file_stays(PHOTO);
+        let (id, _) = only_open(&chat);
+        if is_erased {
+            chat.apply(EraseFromReport {
+                report: id,
+                user: user("eve"),
+            });
+        } else {
+            resolve(&mut chat, id, "mia");
+            chat.settle_files(RESOLVED_RETENTION_MS.unsigned_abs());
+        }
+        chat.assert_file_goes(PHOTO);
+    }
 }
 
 #[test]

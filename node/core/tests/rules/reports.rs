@@ -22,7 +22,7 @@ use crate::chat::{Chat, conversation, rejected, user};
 
 const DIRECT: &str = "direct:bob,eve";
 
-fn about_eve(of: &str, seqs: &[u64]) -> ReportSubject {
+pub(crate) fn about_eve(of: &str, seqs: &[u64]) -> ReportSubject {
     ReportSubject::Messages {
         conversation: conversation(of),
         user: user("eve"),
@@ -61,7 +61,7 @@ fn command(chat: &Chat, by: &str, id: &str, subject: ReportSubject) -> CreateRep
     }
 }
 
-fn report(chat: &mut Chat, by: &str, id: &str, subject: ReportSubject) -> Reply {
+pub(crate) fn report(chat: &mut Chat, by: &str, id: &str, subject: ReportSubject) -> Reply {
     let command = command(chat, by, id, subject);
     chat.apply(command).reply
 }
@@ -70,7 +70,7 @@ fn queue(chat: &Chat, state: ReportState) -> Vec<ReportId> {
     read::report_ids(&chat.view, SlotRange::ALL, state, MessageId(0), 100)
 }
 
-fn only_open(chat: &Chat) -> (ReportId, ReportRecord) {
+pub(crate) fn only_open(chat: &Chat) -> (ReportId, ReportRecord) {
     let ids = queue(chat, ReportState::Open);
     assert_eq!(ids.len(), 1, "{ids:?}");
     (
@@ -102,7 +102,7 @@ fn contents(chat: &Chat, id: ReportId) -> Vec<Bytes> {
     all
 }
 
-fn resolve(chat: &mut Chat, report: ReportId, moderator: &str) -> Reply {
+pub(crate) fn resolve(chat: &mut Chat, report: ReportId, moderator: &str) -> Reply {
     let decision = Box::new(ReportDecision {
         is_upheld: true,
         moderator: Text::cut(moderator),
@@ -207,6 +207,16 @@ fn user_reports_only_messages_that_they_received_or_may_read() {
     }
     assert!(stored(&chat).is_empty());
     assert_eq!(attempt(&mut chat, "bob", during), Reply::Done);
+}
+
+#[test]
+fn outsider_cannot_tell_whether_a_direct_conversation_exists() {
+    let mut chat = Chat::new();
+    chat.sent(DIRECT, "eve", "m");
+    for of in [DIRECT, "direct:al,eve"] {
+        let reply = report(&mut chat, "zed", "r", about_eve(of, &[1]));
+        assert_eq!(reply, rejected(CommandError::NotAMember), "{of}");
+    }
 }
 
 #[test]
