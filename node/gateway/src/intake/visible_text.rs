@@ -3,6 +3,8 @@
 //! A test fails when a request of `Chat` has a field of the type `string` or `bytes` that is neither
 //! in [`VISIBLE`] nor in the test's lists of other fields.
 
+use std::borrow::Cow;
+
 use carillon_base::error::Failure;
 use carillon_config::ReviewKind;
 use carillon_core::ConversationId;
@@ -135,11 +137,35 @@ fn visit_value(
         }
         // An app's own data counts if it is text, such as JSON.
         Value::Bytes(data) if row.is_some() => {
-            visit_text(row, std::str::from_utf8(data).unwrap_or_default(), visit)?;
+            let text = unescaped(std::str::from_utf8(data).unwrap_or_default());
+            visit_text(row, &text, visit)?;
         }
         _ => {}
     }
     Ok(())
+}
+
+/// Decodes the escapes of JSON, behind which a word would hide. Many encoders escape all but ASCII.
+fn unescaped(data: &str) -> Cow<'_, str> {
+    if !data.trim_start().starts_with(['{', '[', '"']) || !data.contains('\\') {
+        return Cow::Borrowed(data);
+    }
+    let (mut units, mut rest) = (Vec::<u16>::new(), data);
+    while let Some((before, escape)) = rest.split_once('\\') {
+        let digits = escape.strip_prefix('u').and_then(|after| after.get(..4));
+        let code = digits.and_then(|digits| u16::from_str_radix(digits, 16).ok());
+        let (unit, bytes) = match (code, escape.bytes().next()) {
+            (Some(unit), _) => (unit, "u0000".len()),
+            (None, Some(b'b')) => (u16::from(b'\x08'), 1),
+            (None, Some(b'f' | b'n' | b'r' | b't')) => (u16::from(b' '), 1),
+            (None, Some(byte @ (b'"' | b'/' | b'\\'))) => (u16::from(byte), 1),
+            (None, _) => (u16::from(b'\\'), 0),
+        };
+        units.extend(before.encode_utf16().chain([unit]));
+        rest = &escape[bytes..];
+    }
+    units.extend(rest.encode_utf16());
+    Cow::Owned(String::from_utf16_lossy(&units))
 }
 
 fn visit_text(

@@ -41,7 +41,8 @@ impl<'a> Folded<'a> {
         }
         let (mut text, mut pieces) = (String::with_capacity(source.len()), Vec::new());
         let mut piece = String::new();
-        let visible = decoded(source).filter(|(_, character)| !is_invisible(*character));
+        let visible =
+            decoded(source).filter(|(_, one)| !is_invisible(*one) && !is_decoration(*one));
         let mut visible = visible.peekable();
         while let Some((mut range, first)) = visible.next() {
             let at = text.len();
@@ -173,6 +174,14 @@ fn is_invisible(character: char) -> bool {
     let is_hidden =
         character.is_control() || (!character.is_ascii() && ignorable.contains(character));
     is_hidden && !is_blank(character)
+}
+
+/// The marks that strike through, underline or frame a letter. They leave its word readable.
+fn is_decoration(character: char) -> bool {
+    matches!(
+        character,
+        '\u{305}' | '\u{332}'..='\u{338}' | '\u{489}' | '\u{20DD}'..='\u{20E0}'
+    )
 }
 
 fn is_mark(character: char) -> bool {

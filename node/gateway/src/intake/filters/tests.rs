@@ -65,6 +65,8 @@ fn words_match_whole_or_in_scripts_without_spaces() {
         "a\u{1}ss",
         "you\u{3164}ass",
         "ass™",
+        "a\u{336}s\u{336}s\u{336}",
+        "ass\u{332}",
         "你ass吧",
         "ПРИВЕТ",
         "去赌博吧",

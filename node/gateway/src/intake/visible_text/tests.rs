@@ -179,3 +179,23 @@ fn texts_of_all_parts_are_listed_and_replaced() {
     assert_eq!(listed, expected);
     assert_eq!(message, content("new"));
 }
+
+#[test]
+fn escapes_in_custom_json_hide_no_text() {
+    for (data, expected) in [
+        (r#"{"a":"hi\nd\u0061rn"}"#, r#"{"a":"hi darn"}"#),
+        (r#"["\u8d4c\ud83d\ude00\/"]"#, r#"["赌😀/"]"#),
+        (r"[\\n \é \u000é \", r"[\n \é \u000é \"),
+        (r"no JSON: \new", r"no JSON: \new"),
+    ] {
+        let mut custom = DynamicMessage::new(descriptor("Custom"));
+        custom.set_field_by_name("data", Value::Bytes(data.into()));
+        let mut listed = Vec::new();
+        let visited = for_each_visible_text(&mut custom, &mut |VisibleText { text, .. }| {
+            listed.push(text.to_owned());
+            Ok(None)
+        });
+        assert_eq!(visited, Ok(()));
+        assert_eq!(listed, [expected]);
+    }
+}
