@@ -5,6 +5,7 @@
 use std::fmt::Write as _;
 
 use carillon_core::audit::{AUDIT_TEXT_BYTES_MAX, AuditTarget};
+use carillon_core::files::MediaId;
 use carillon_core::{ConversationId, NodeId, ShardId, UserId};
 use carillon_proto::methods::Method;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Value};
@@ -117,7 +118,7 @@ impl Subject {
             }
             // An invalid URL of an object store may have credentials.
             ("store", Value::String(url)) if url.contains(['@', '?']) => {}
-            (_, Value::String(text)) if is_admin || is_id(name) => {
+            (_, Value::String(text)) if is_admin || is_id(name) || is_file(name, text) => {
                 self.add_argument(format_args!("{name}={text}"));
             }
             (_, Value::EnumNumber(number)) => {
@@ -156,6 +157,11 @@ impl Subject {
 /// Whether a text field names something, and so has no content.
 fn is_id(field: &str) -> bool {
     matches!(field.rsplit('_').next(), Some("id" | "ids" | "moderator"))
+}
+
+/// Whether a text is the address of an uploaded file, which is its id.
+fn is_file(field: &str, text: &str) -> bool {
+    field == "urls" && MediaId::parse(text).is_some()
 }
 
 #[cfg(test)]
@@ -198,6 +204,17 @@ mod tests {
             of("admin.v1.Admin/SetNodeState", &lost),
             "node/3|state=NODE_STATE_LOST force=true|"
         );
+    }
+
+    #[test]
+    fn deletion_of_files_names_them() {
+        let file = MediaId(7).to_string();
+        let urls = vec![file.clone(), SECRET.into()];
+        let subject = of(
+            "v1.Moderation/DeleteMedia",
+            &v1::DeleteMediaRequest { urls },
+        );
+        assert_eq!(subject, format!("|urls={file}|"));
     }
 
     #[test]
