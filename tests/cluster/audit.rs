@@ -147,6 +147,7 @@ async fn calls_are_recorded_before_they_run_and_repairs_need_no_quorum() -> Resu
     let erase = EraseUserRequest {
         user_id: "alice".to_owned(),
         dry_run: true,
+        skip_compaction: false,
     };
     let erase = rpc::within(erase, Duration::from_secs(3));
     let erased = cluster.admin()?.erase_user(erase).await;

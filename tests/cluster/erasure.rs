@@ -2,6 +2,8 @@
 //! later backups, and nothing of other users. The erasure can be repeated if the node that runs it
 //! crashes.
 
+mod markers;
+
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
@@ -25,7 +27,7 @@ const PICTURE: &[u8] = b"a face";
 /// message.
 const NOTES: usize = 12;
 const NOTE_MESSAGES: u64 = 24;
-const CY_SAID: &str = "cy was here";
+const CY_SAID: &str = markers::MARKER;
 const BO_SAID: &str = "bo was here";
 
 async fn notes(cluster: &Cluster) -> Result<()> {
@@ -92,6 +94,7 @@ pub(super) async fn erase(
     let request = proto::EraseUserRequest {
         user_id: user.to_owned(),
         dry_run,
+        skip_compaction: false,
     };
     let mut progress = admin.erase_user(request).await?;
     let mut last = None;
@@ -173,6 +176,7 @@ async fn erase_user_deletes_all_messages() -> Result<()> {
     let request = proto::EraseUserRequest {
         user_id: "al".to_owned(),
         dry_run: false,
+        skip_compaction: false,
     };
     let mut progress = seeing_to_it.erase_user(request).await?;
     while let Some(now) = progress.next().await? {
@@ -267,13 +271,15 @@ async fn erase_user_deletes_their_reactions_and_invitations() -> Result<()> {
 
 /// The erased message shares a segment with messages of other users, which must stay.
 #[tokio::test(flavor = "multi_thread")]
-async fn erased_messages_leave_cold_tier_and_later_backups() -> Result<()> {
-    let cold = tempfile::tempdir()?;
+async fn erased_texts_leave_calls_disks_cold_tier_and_later_backups() -> Result<()> {
+    let (cold, media) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let mut options = tiers::options(&cold);
     // Only the erasure may rewrite a segment here, not its age. All groups share one segment.
     let config = options.extra_config.replace("compact_after = \"3s\"\n", "");
     let config = config.replace("scan_interval = \"1s\"", "scan_interval = \"5s\"");
-    options.extra_config = config + ORPHAN_TTL;
+    let config = config.replace("disk_cache_bytes = 0", "disk_cache_bytes = 10000000");
+    let files = format!("\n[media]\nstore = \"file://{}\"\n", media.path().display());
+    options.extra_config = config + ORPHAN_TTL + &files;
     let cluster = Cluster::start(ClusterOptions {
         shards: 1,
         ..options
@@ -287,9 +293,16 @@ async fn erased_messages_leave_cold_tier_and_later_backups() -> Result<()> {
         "Cy's message was not offloaded"
     );
     let admin = admin(&cluster)?;
+    markers::write_everything(&cluster).await?;
+    // The scan also fills the disk cache.
+    let written = erase(&admin, "cy", true).await?;
+    markers::check_calls(&cluster, true).await?;
+    let compressed = markers::check_disks_before(&cluster, &admin, media.path()).await?;
     let erased = erase(&admin, "cy", false).await?;
-    let found = (erased.messages, erased.segments_damaged);
-    ensure!(found == (1, 0), "{erased:?}");
+    let found = (erased.messages, erased.files, erased.segments_damaged);
+    ensure!(found == (written.messages, 1, 0), "{erased:?}");
+    markers::check_disks_after(&cluster, media.path(), &compressed)?;
+    markers::check_calls(&cluster, false).await?;
     let later = tempfile::tempdir()?;
     try_backup(&admin, &address(&later), "later").await?;
     ensure!(is_in(later.path(), BO_SAID)?, "the backup has no messages");

@@ -27,6 +27,7 @@ KEY_ID, SECRET_KEY, KMS_KEY = "carillon", "carillon-secret", "chat"
 SLOW_SECONDS_MAX = 60.0
 URL_TTL_SECONDS = 8
 OLD_MESSAGES = 500
+ERASED_MESSAGES = 100
 SENT_AT_MS = 1_600_000_000_000
 
 
@@ -92,7 +93,7 @@ def cluster(minio: Minio) -> Iterator[Cluster]:
         f'[media]\nstore = "s3://chat/media"\nurl_ttl = "{URL_TTL_SECONDS}s"\n'
         f'orphan_ttl = "{URL_TTL_SECONDS}s"\ntypes = ["image/png", "text/html"]\n'
         '[cold]\nstore = "s3://chat/old"\nscan_interval = "1s"\nhot_entries_min = 5\n'
-        'batch_linger = "0s"\n'
+        'batch_linger = "0s"\norphan_ttl = "8s"\n'
     )
     environment = {
         "AWS_REGION": "us-east-1",
@@ -218,3 +219,34 @@ def test_old_messages_and_backups_are_encrypted(caller, channels, minio):
     *_, last = admin_pb2_grpc.AdminStub(channels[0]).CreateBackup(request, timeout=SLOW_SECONDS_MAX)
     assert last.done.name == "first"
     assert {minio.encryption(key) for key in minio.keys("backups/")} == {("AES256", None)}
+
+
+def test_erasure_deletes_files_and_segments_from_the_bucket(caller, channels, minio):
+    ann, eve = caller("ann"), caller("eve")
+    of_ann, sent, unsent = upload(ann), upload(eve), upload(eve)
+    send(ann, of_ann)
+    send(eve, of_ann)
+    send(eve, sent)
+    before = set(minio.keys("old/segments/"))
+    messages = [
+        backend.ImportedMessage(
+            sender_id=eve.user, client_message_id=f"m{n}", content=text("old"), sent_at_ms=SENT_AT_MS
+        )
+        for n in range(ERASED_MESSAGES)
+    ]
+    request = backend.ImportMessagesRequest(
+        conversation_id=direct(ann.user, eve.user), first_seq=1, messages=messages
+    )
+    backend_pb2_grpc.BackendStub(channels[0]).ImportMessages(request, timeout=CALL_SECONDS_MAX)
+    # Segments are compressed, so the test follows their names.
+    segments = wait_until(lambda: set(minio.keys("old/segments/")) - before, SLOW_SECONDS_MAX)
+    stub = moderation_pb2_grpc.ModerationStub(channels[0])
+    links = stub.ReadMedia(moderation.ReadMediaRequest(urls=[sent]), timeout=CALL_SECONDS_MAX).urls
+    assert http("GET", links[0])[2] == FILE
+    request = admin.EraseUserRequest(user_id=eve.user)
+    *_, last = admin_pb2_grpc.AdminStub(channels[0]).EraseUser(request, timeout=2 * SLOW_SECONDS_MAX)
+    assert (last.done, last.messages, last.files) == (True, ERASED_MESSAGES + 2, 2)
+    for url in (sent, unsent):
+        assert not [key for key in minio.keys("media/") if url.removeprefix("media:") in key]
+    assert http("GET", signed(ann, of_ann))[2] == FILE
+    wait_until(lambda: not segments & set(minio.keys("old/segments/")), SLOW_SECONDS_MAX)

@@ -4,28 +4,35 @@
 //! There is no index of messages by sender, so each pass scans all messages of the cluster. Passes
 //! repeat until one finds no message of the user, which proves that none is left. Then the nodes
 //! compact the segments of the cold tier that still contain the user's messages, so that later
-//! backups do not have them. Has no state: a repeated call continues with what is left.
+//! backups do not have them. At last each node rewrites its own files. Has no state: a repeated call
+//! continues with what is left.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_base::error::{Failure, Reason};
-use carillon_core::command::{EraseConsentRecords, EraseFromReport, EraseMessage};
+use carillon_control::map::{MetaState, NodeState};
+use carillon_core::command::{EraseConsentRecords, EraseFromReport, EraseMessage, EraseTexts};
 use carillon_core::consent::RecordOwner;
 use carillon_core::files::MediaId;
+use carillon_core::ids::NodeId;
 use carillon_core::reports::ReportId;
 use carillon_core::{ConversationId, Seq, Slot, SlotRange, UserId};
 use carillon_gateway::{ACCOUNT_CACHE_TTL, Gateway};
 use carillon_proto::admin::{EraseUserRequest, EraseUserResponse};
 use carillon_proto::internal::{
-    self, MessageRef, MessagesBySenderQuery, RewriteSegmentsQuery, UploadsAnswer, UploadsQuery,
+    self, EraseFromDiskRequest, MessageRef, MessagesBySenderQuery, RewriteSegmentsQuery,
+    UploadsAnswer, UploadsQuery,
 };
+use carillon_routing::calls::PeerCalls;
+use carillon_routing::cluster::Cluster;
 use carillon_routing::router::Router;
+use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::AdminService;
 use crate::backups::Answers;
@@ -40,6 +47,8 @@ const SLOTS_CONCURRENT_MAX: usize = 4;
 const ERASED_CONCURRENT_MAX: usize = 16;
 /// Interval between two checks whether the segments are rewritten.
 const REWRITE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of attempts to reach a node, one after each [`REWRITE_CHECK_INTERVAL`].
+const NODE_ATTEMPTS_MAX: u32 = 10;
 /// Maximum number of passes. Nodes reject new messages of the user, so more passes mean an error.
 const PASSES_MAX: u32 = 8;
 /// Maximum number of answers queued for a slow client. Further progress reports are dropped.
@@ -48,8 +57,11 @@ const ANSWERS_AHEAD: usize = 16;
 struct Erasure {
     gateway: Arc<Gateway>,
     router: Arc<Router>,
+    cluster: Arc<Cluster>,
+    calls: Arc<PeerCalls>,
     user: UserId,
     is_dry: bool,
+    skips_compaction: bool,
 }
 
 /// What a pass found in a slot.
@@ -58,6 +70,13 @@ struct SlotResult {
     entries: u64,
     messages: u64,
     ranges_lost: u64,
+}
+
+/// The nodes that are not gone for good.
+fn nodes_with_disks(meta: &MetaState) -> Vec<NodeId> {
+    let is_gone = |node| meta.is_superseded(node) || meta.node_state(node) == Some(NodeState::Lost);
+    let nodes = meta.map.nodes.iter().map(|node| node.node_id);
+    nodes.filter(|node| !is_gone(*node)).collect()
 }
 
 impl AdminService {
@@ -70,8 +89,11 @@ impl AdminService {
         let erasure = Erasure {
             gateway: self.gateway.clone(),
             router: self.jobs.router.clone(),
+            cluster: self.jobs.cluster.clone(),
+            calls: self.jobs.calls.clone(),
             user: UserId::parse(request.user_id).map_err(Failure::from)?,
             is_dry: request.dry_run,
+            skips_compaction: request.skip_compaction,
         };
         let (answers, receiver) = mpsc::channel(ANSWERS_AHEAD);
         tokio::spawn(async move {
@@ -126,10 +148,15 @@ impl Erasure {
                     let shards = self.uploads().await?;
                     all.files = shards.iter().map(|shard| shard.count).sum();
                 } else {
-                    // A failure of one store must not keep the user's data in the other.
+                    // A node that was unreachable may have changed the user's own records.
+                    let (accounts, deadline) =
+                        (self.gateway.accounts(), Instant::now() + PAGE_LIMIT);
+                    accounts.erase_account(&self.user, deadline).await?;
+                    // A failure of one store must not keep the user's data in the others.
                     let deleted = self.delete_uploads(&mut all, answers).await;
-                    self.rewrite_segments(&mut all, answers).await?;
-                    deleted?;
+                    let rewritten = self.rewrite_segments(&mut all, answers).await;
+                    let compacted = self.erase_from_disks(&mut all, answers).await;
+                    deleted.and(rewritten).and(compacted)?;
                 }
                 all.done = true;
                 let (user, messages, files) = (&self.user, all.messages, all.files);
@@ -172,6 +199,65 @@ impl Erasure {
             let _ = answers.try_send(Ok(*all));
             if all.shards_rewriting == 0 {
                 return Ok(());
+            }
+            sleep(REWRITE_CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Lets all nodes rewrite their files. One that fails does not stop the others.
+    async fn erase_from_disks(
+        &self,
+        all: &mut EraseUserResponse,
+        answers: &mpsc::Sender<Result<EraseUserResponse, Status>>,
+    ) -> Result<(), Failure> {
+        let mut running = FuturesUnordered::new();
+        for node in nodes_with_disks(&self.cluster.meta()) {
+            running.push(self.erase_from_disk(node));
+        }
+        let mut result = Ok(());
+        loop {
+            all.nodes_compacting = running.len() as u32;
+            // If the client is slow, drop this progress report.
+            let _ = answers.try_send(Ok(*all));
+            match timeout(REWRITE_CHECK_INTERVAL, running.next()).await {
+                Ok(None) => return result,
+                Ok(Some(Ok(is_warm))) => all.nodes_with_warm_tier += u32::from(is_warm),
+                Ok(Some(Err(failure))) => result = Err(failure),
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// Returns whether the node has a warm tier.
+    async fn erase_from_disk(&self, node: NodeId) -> Result<bool, Failure> {
+        let failed = |reason: Reason, why: &str| {
+            let user = &self.user;
+            let message =
+                format!("the files of node {node} may still have data of user {user}: {why}");
+            Failure::new(reason, message)
+        };
+        let mut attempts = 0;
+        loop {
+            let client = self.calls.client(node);
+            let mut client =
+                client.map_err(|error| failed(Reason::NodeLost, &error.to_string()))?;
+            let request = EraseFromDiskRequest {
+                user_id: self.user.as_str().to_owned(),
+                skip_compaction: self.skips_compaction,
+            };
+            let status = match client.erase_from_disk(request).await {
+                Ok(answer) => return Ok(answer.into_inner().has_warm_tier),
+                Err(status) => status,
+            };
+            attempts += 1;
+            if status.code() == Code::Internal {
+                return Err(failed(Reason::NodeFailed, status.message()));
+            }
+            if attempts == NODE_ATTEMPTS_MAX {
+                return Err(failed(
+                    Reason::NodeUnreachable,
+                    "it does not answer; start or remove it",
+                ));
             }
             sleep(REWRITE_CHECK_INTERVAL).await;
         }
@@ -234,6 +320,10 @@ impl Erasure {
                 let erased = stream::iter(messages.map(|message| self.message(message, deadline)));
                 let erased = erased.buffer_unordered(ERASED_CONCURRENT_MAX);
                 erased.try_collect::<()>().await?;
+                let texts = page.texts.into_iter();
+                let erased = stream::iter(texts.map(|place| self.texts(place, deadline)));
+                let erased = erased.buffer_unordered(ERASED_CONCURRENT_MAX);
+                erased.try_collect::<()>().await?;
                 let has_reports = !page.report_ids.is_empty();
                 let reports = page.report_ids.into_iter();
                 let erased = stream::iter(reports.map(|report| self.report(report, deadline)));
@@ -281,6 +371,15 @@ impl Erasure {
         let command = EraseFromReport {
             report: report.ok_or_else(|| Failure::internal("a shard named an invalid report"))?,
             user: self.user.clone(),
+        };
+        self.gateway.execute(&command, deadline).await
+    }
+
+    async fn texts(&self, place: MessageRef, deadline: Instant) -> Result<(), Failure> {
+        let command = EraseTexts {
+            conversation: ConversationId::parse(place.conversation_id)?,
+            user: self.user.clone(),
+            seq: (place.seq > 0).then_some(Seq(place.seq)),
         };
         self.gateway.execute(&command, deadline).await
     }

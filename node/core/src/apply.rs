@@ -48,6 +48,7 @@ mod schedule;
 mod sending;
 mod shards;
 mod support;
+mod texts;
 mod timeline;
 mod timers;
 mod trimming;

@@ -36,8 +36,8 @@ pub use self::groups::{
     ModerateGroup, RejectJoinRequests, RemoveMembers, SetInviteCode,
 };
 pub use self::messages::{
-    AnnotateMessage, ChangeMessage, EraseMessage, HideMessages, ImportMessage, SendMessage,
-    UpdateReceipt,
+    AnnotateMessage, ChangeMessage, EraseMessage, EraseTexts, HideMessages, ImportMessage,
+    SendMessage, UpdateReceipt,
 };
 pub use self::moderation::{
     CreateReport, EraseFromReport, ModerateMessage, ResolveReport, SpendReportBudget,
@@ -222,6 +222,7 @@ commands! {
         5 ChangeGroup(conversation) -> GroupChanged;
         6 ChangeMessage(conversation) -> MessageChanged;
         7 EraseMessage(conversation) -> ();
+        99 EraseTexts(conversation) -> ();
         8 ChangeRelation(conversation) -> RelationChanged;
         9 UpdateContact(user) -> Box<ContactRecord>;
         10 UpdateDevice(user) -> (), IS_DEFERRABLE;

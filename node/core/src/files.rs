@@ -104,6 +104,8 @@ pub enum FileUse {
     Message(Seq),
     /// A scheduled message.
     Scheduled(ClientMessageId),
+    /// The copy of a message in the report with this number; with seq 0, that of the profile.
+    Report(MessageId, Seq),
 }
 
 impl FileUse {
@@ -112,6 +114,7 @@ impl FileUse {
     pub(crate) const AVATAR: u8 = 1;
     pub(crate) const MESSAGE: u8 = 2;
     pub(crate) const SCHEDULED: u8 = 3;
+    pub(crate) const REPORT: u8 = 4;
 }
 
 /// The description of a file.

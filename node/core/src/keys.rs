@@ -99,10 +99,13 @@ pub struct Kind<E> {
 /// searches all slots for them, and proposes a command for each find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SharedErasure {
-    /// The records stay, even if they name the user.
+    /// The records stay, even if they name the user. They must have no text that a user wrote.
     Keep,
-    /// [`crate::command::EraseMessage`] clears the user's messages and reactions from them.
+    /// [`crate::command::EraseMessage`] clears the user's messages and reactions from them, and
+    /// [`crate::command::EraseTexts`] the user's texts in system messages.
     WithMessages,
+    /// [`crate::command::EraseTexts`] clears the texts that the user has written from them.
+    WithTexts,
     /// [`crate::command::EraseConsentRecords`] removes the user from them.
     WithConsent,
     /// [`crate::command::EraseFromReport`] deletes what the user has written from them.

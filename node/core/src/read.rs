@@ -53,6 +53,7 @@ pub use self::conversation_rows::{
 pub use self::dead_letters::dead_letters;
 pub use self::devices::devices;
 pub use self::erasure::record_owners;
+pub(crate) use self::erasure::{author, commented_support, removal_of_texts};
 pub use self::feed::{FeedPage, FeedQuery, feed};
 pub use self::files::{file, upload_count, uploads, uses_file};
 pub use self::filters::filters;

@@ -36,9 +36,9 @@ pub use self::budget::{BudgetRecord, ContactedRecord, RecentGroup, UploadBudgetR
 pub use self::consent::{BlockedUsers, BlockerRecord};
 pub use self::contacts::{ContactRecord, Relation, Side};
 pub use self::conversation::{
-    ChangedMessage, ConversationHead, ConversationInfo, ConversationKind, DedupRecord, Deletion,
-    EDITS_MAX, EditRecord, Expires, LastMessage, MemberRecord, MembershipPeriod, MessageChanges,
-    MessageRecord, OutboxRecord, OwnerRecord, ReaderRecord,
+    AuthorRecord, ChangedMessage, ConversationHead, ConversationInfo, ConversationKind,
+    DedupRecord, Deletion, EDITS_MAX, EditRecord, Expires, LastMessage, MemberRecord,
+    MembershipPeriod, MessageChanges, MessageRecord, OutboxRecord, OwnerRecord, ReaderRecord,
 };
 pub use self::devices::DeviceRecord;
 pub use self::files::{FileRecord, FileState, ReferenceRecord};
@@ -87,6 +87,7 @@ macro_rules! records {
 records! {
     AnnotationRecord: "annotation";
     AuditRecord: "audit record";
+    AuthorRecord: "author";
     BlockedUsers: "blocked users";
     BlockerRecord: "blocker", plain: true;
     BudgetRecord: "budget of new contacts", plain: true;

@@ -9,6 +9,7 @@ use bytes::{Bytes, BytesMut};
 use carillon_codec::{Decode, Encode};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::files::{Holder, MediaId};
 use crate::ids::{ConversationId, MessageId, RequestId, SLOTS, Seq, Slot, TimestampMs, UserId};
 use crate::text::Text;
 
@@ -106,6 +107,16 @@ impl ReportSubject {
         }
     }
 
+    /// The holder of the files in its reports, which is in their slot.
+    pub fn holder(&self) -> Holder {
+        match self {
+            Self::User(user) => Holder::User(user.clone()),
+            Self::Conversation(conversation) | Self::Messages { conversation, .. } => {
+                Holder::Conversation(conversation.clone())
+            }
+        }
+    }
+
     /// The conversation, if it names one.
     pub fn conversation(&self) -> Option<&ConversationId> {
         match self {
@@ -192,6 +203,21 @@ pub struct ProfileCopy {
     pub changed_at: TimestampMs,
     /// The encoded protobuf `Profile`.
     pub encoded: Bytes,
+}
+
+/// The field of the protobuf `Profile` that names a file.
+#[derive(prost::Message)]
+struct ProfileFiles {
+    #[prost(string, tag = 3)]
+    avatar_url: String,
+}
+
+impl ProfileCopy {
+    /// The avatar, if it is an uploaded file.
+    pub fn avatar(&self) -> Option<MediaId> {
+        let files = <ProfileFiles as prost::Message>::decode(&self.encoded[..]).ok()?;
+        MediaId::parse(&files.avatar_url)
+    }
 }
 
 /// A moderator's decision on a report.

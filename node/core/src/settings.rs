@@ -162,6 +162,19 @@ pub struct Profile {
     pub attributes: Attributes,
 }
 
+/// A text of a group that a user has written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum GroupText {
+    /// The name.
+    Name,
+    /// The URL of the avatar.
+    AvatarUrl,
+    /// The announcement.
+    Announcement,
+    /// The attribute with this name.
+    Attribute(Text<ATTRIBUTE_NAME_BYTES_MAX>),
+}
+
 /// New settings of a group. Fields that are none stay unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
 pub struct SettingsChange {
@@ -241,6 +254,22 @@ impl SettingsChange {
                 .list_members_permission
                 .filter(|new| *new != rules.list_members_permission),
         }
+    }
+
+    /// The texts that the change sets, each with whether it becomes empty.
+    pub(crate) fn texts(&self) -> Vec<(GroupText, bool)> {
+        let (name, avatar) = (self.name.as_ref(), self.avatar_url.as_ref());
+        let announcement = self.announcement.as_ref();
+        let fields = [
+            name.map(|new| (GroupText::Name, new.as_str().is_empty())),
+            avatar.map(|new| (GroupText::AvatarUrl, new.is_empty())),
+            announcement.map(|new| (GroupText::Announcement, new.is_empty())),
+        ];
+        let mut texts: Vec<_> = fields.into_iter().flatten().collect();
+        for (name, value) in &self.attributes {
+            texts.push((GroupText::Attribute(name.clone()), value.is_empty()));
+        }
+        texts
     }
 
     /// Applies the change.

@@ -125,6 +125,36 @@ pub(crate) fn without_actor(content: &Bytes) -> Bytes {
     rebuilt.unwrap_or_else(|| content.clone())
 }
 
+/// The same system message without the texts that its actor has written; none if it has none.
+pub(crate) fn without_texts(content: &[u8]) -> Option<Bytes> {
+    let Parts { change, body, size } = Parts::of(content)?;
+    let cleared = match change {
+        CREATED | CONTACT_REQUESTED | JOIN_REQUESTED => {
+            let mut body = TextChange::decode(body).ok()?;
+            let text = std::mem::take(&mut body.text);
+            (!text.is_empty()).then(|| body.encode_to_vec())
+        }
+        UPDATED => {
+            let mut body = Updated::decode(body).ok()?;
+            let mut settings = GroupSettings::decode(&body.update[..]).ok()?;
+            let limits = GroupLimits::decode(&body.update[..]).ok()?;
+            let mut had_text = !std::mem::take(&mut settings.attributes).is_empty();
+            let texts = [
+                &mut settings.name,
+                &mut settings.avatar_url,
+                &mut settings.announcement,
+            ];
+            for text in texts.into_iter().flatten() {
+                had_text |= !std::mem::take(text).is_empty();
+            }
+            body.update = [settings.encode_to_vec(), limits.encode_to_vec()].concat();
+            had_text.then(|| body.encode_to_vec())
+        }
+        _ => None,
+    };
+    Some(with_size(&encoded_content(change, &cleared?), size))
+}
+
 /// Whether the content is a system message about trimmed entries.
 pub fn is_trimming(content: &[u8]) -> bool {
     Parts::of(content).is_some_and(|system_message| system_message.change == TRIMMED)

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use carillon_base::clock::now;
 use carillon_base::error::Failure;
-use carillon_core::command::{CreateReport, RoutedCommand};
+use carillon_core::command::{ChangeFile, CreateReport, RoutedCommand};
+use carillon_core::files::{FileChange, FileName};
 use carillon_core::reports::ProfileCopy;
 use carillon_core::{ConversationId, Slot, TimestampMs, UserId};
 use carillon_proto::{internal, v1};
@@ -86,6 +87,16 @@ impl Shards {
                     encoded: profile.encode_to_vec().into(),
                 })
             });
+            if let Some(file) = command.profile.as_deref().and_then(ProfileCopy::avatar) {
+                let change = FileChange::Refer {
+                    holder: command.subject.holder(),
+                    by: user.clone(),
+                    name: FileName::default(),
+                };
+                let refer = ChangeFile { file, change };
+                // A deleted avatar must not prevent the report.
+                let _ = self.router.command(&refer, deadline).await?;
+            }
         }
         self.execute(&command, deadline).await
     }

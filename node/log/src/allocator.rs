@@ -33,6 +33,10 @@ type PreparedSegment = Result<SegmentFile, LogError>;
 enum Command {
     Prepare(SegmentNumber, SyncSender<PreparedSegment>),
     Dispose(Arc<SegmentFile>),
+    /// Whether freed files are reused. False also deletes the spares.
+    Recycle(bool),
+    /// Reports that all earlier commands are done.
+    Confirm(SyncSender<()>),
 }
 
 /// Slows the filling of new files, unless the writer needs the file soon.
@@ -81,6 +85,7 @@ impl Allocator {
             dir: options.dir.clone(),
             segment_bytes: options.segment_bytes,
             spares_max: options.recycled_segments_max,
+            recycles: true,
             spares: Vec::new(),
         };
         let thread = std::thread::Builder::new()
@@ -166,6 +171,17 @@ impl Allocator {
         self.send(Command::Dispose(file))
     }
 
+    /// Allows or stops the reuse of files. A reused file keeps its old bytes until they are
+    /// overwritten.
+    pub(crate) fn set_recycling(&self, recycles: bool) -> Result<(), LogError> {
+        self.send(Command::Recycle(recycles))
+    }
+
+    /// Sends to `done` once all earlier commands are complete.
+    pub(crate) fn confirm(&self, done: SyncSender<()>) -> Result<(), LogError> {
+        self.send(Command::Confirm(done))
+    }
+
     /// Stops the thread after it has completed all queued commands.
     pub(crate) fn stop(&mut self) {
         self.commands = None;
@@ -191,6 +207,7 @@ struct Files {
     dir: PathBuf,
     segment_bytes: u64,
     spares_max: usize,
+    recycles: bool,
     spares: Vec<(File, PathBuf)>,
 }
 
@@ -208,12 +225,27 @@ impl Files {
                     Ok(())
                 }
                 Command::Dispose(file) => self.dispose(file),
+                Command::Recycle(recycles) => self.set_recycling(recycles),
+                Command::Confirm(done) => {
+                    _ = done.send(());
+                    Ok(())
+                }
             };
             if let Err(error) = done {
                 poison.set(&error);
                 return;
             }
         }
+    }
+
+    fn set_recycling(&mut self, recycles: bool) -> Result<(), LogError> {
+        self.recycles = recycles;
+        if !recycles {
+            for (_, path) in self.spares.drain(..) {
+                std::fs::remove_file(&path).map_err(LogError::io("delete", &path))?;
+            }
+        }
+        Ok(())
     }
 
     fn prepare(&mut self, number: SegmentNumber) -> PreparedSegment {
@@ -236,7 +268,7 @@ impl Files {
         failpoint::hit_io("log.delete_segment").map_err(LogError::io("dispose of", &path))?;
         let number = file.number();
         match Arc::try_unwrap(file) {
-            Ok(file) if self.spares.len() < self.spares_max => {
+            Ok(file) if self.recycles && self.spares.len() < self.spares_max => {
                 let (file, _) = file.into_parts();
                 let spare = segment::path(&self.dir, number, segment::SPARE_SUFFIX);
                 std::fs::rename(&path, &spare).map_err(LogError::io("rename", &path))?;

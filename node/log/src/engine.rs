@@ -15,7 +15,7 @@ use crate::group_log::GroupLog;
 use crate::index::WrittenState;
 use crate::options::LogOptions;
 use crate::poison::Poison;
-use crate::queue::{Operation, Queue, Request};
+use crate::queue::{Operation, Queue, Request, RewriteStep};
 use crate::scrub::LogScrub;
 use crate::segment::SegmentSet;
 use crate::shared::Shared;
@@ -48,6 +48,8 @@ struct Owner<E: LogEntry> {
     shared: Arc<Shared<E>>,
     options: LogOptions,
     writer: Mutex<Option<JoinHandle<()>>>,
+    /// Held during [`LogEngine::rewrite_all`].
+    rewriting: Mutex<()>,
 }
 
 impl<E: LogEntry> LogEngine<E> {
@@ -81,6 +83,7 @@ impl<E: LogEntry> LogEngine<E> {
                 shared,
                 options,
                 writer: Mutex::new(Some(writer)),
+                rewriting: Mutex::new(()),
             }),
         })
     }
@@ -136,6 +139,24 @@ impl<E: LogEntry> LogEngine<E> {
         receiver
             .recv()
             .unwrap_or_else(|_| Err(shared.closed_error()))
+    }
+
+    /// Moves all live entries to new files. Afterwards no file has an entry that was purged,
+    /// truncated or removed before the call. Blocks, while writes continue; must not be called from
+    /// a completion.
+    ///
+    /// # Errors
+    /// `Poisoned` or `Closed`.
+    pub fn rewrite_all(&self) -> Result<(), LogError> {
+        let shared = &self.owner.shared;
+        let _one_at_a_time = self.owner.rewriting.lock();
+        // The writer takes all earlier requests before the second step.
+        for step in [RewriteStep::Prepare, RewriteStep::Move] {
+            let (done, receiver) = std::sync::mpsc::sync_channel(1);
+            shared.queue.set_rewrite_step(step(done));
+            receiver.recv().map_err(|_| shared.closed_error())?;
+        }
+        Ok(())
     }
 
     /// The number of the last durable batch, counted from 1 over the life of the log. It includes

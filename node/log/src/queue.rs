@@ -7,6 +7,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, OnceLock};
 use std::thread::ThreadId;
 
@@ -66,7 +67,16 @@ impl<E> Request<E> {
 /// A committed value that is written with the next batch.
 pub(crate) type CommittedValue<E> = (Arc<Group<E>>, Bytes);
 
+/// A step of [`crate::LogEngine::rewrite_all`]. Its channel gets a value when it is done.
+pub(crate) enum RewriteStep {
+    /// Stops the reuse of files, and prepares the next segment in a new one.
+    Prepare(SyncSender<()>),
+    /// Starts that segment, moves the live entries there, and deletes all earlier segments.
+    Move(SyncSender<()>),
+}
+
 struct PendingRequests<E> {
+    rewrite_step: Option<RewriteStep>,
     requests: VecDeque<Request<E>>,
     committed: HashMap<GroupId, CommittedValue<E>>,
     writer_waiting: bool,
@@ -95,6 +105,7 @@ pub(crate) enum QueueState {
 impl<E> Queue<E> {
     pub(crate) fn new(bytes_max: u64) -> Self {
         let waiting = PendingRequests {
+            rewrite_step: None,
             requests: VecDeque::new(),
             committed: HashMap::new(),
             writer_waiting: false,
@@ -147,6 +158,20 @@ impl<E> Queue<E> {
         Ok(())
     }
 
+    /// Queues a step and wakes the writer. Drops it if the queue is closed.
+    pub(crate) fn set_rewrite_step(&self, step: RewriteStep) {
+        let mut waiting = self.waiting.lock();
+        if !waiting.closed {
+            waiting.rewrite_step = Some(step);
+        }
+        drop(waiting);
+        self.work.notify_one();
+    }
+
+    pub(crate) fn take_rewrite_step(&self) -> Option<RewriteStep> {
+        self.waiting.lock().rewrite_step.take()
+    }
+
     /// Stores a committed value for the next write and replaces an older value of the group. Does
     /// not wake the writer. Returns false if the queue is closed.
     pub(crate) fn set_committed(&self, id: GroupId, group: Arc<Group<E>>, value: Bytes) -> bool {
@@ -158,7 +183,8 @@ impl<E> Queue<E> {
     }
 
     /// Moves all waiting requests and committed values to the writer. With `wait`, returns only
-    /// when there are requests or the queue is closed. Committed values alone do not cause a write.
+    /// when there are requests or a rewrite step, or the queue is closed. Committed values alone do
+    /// not cause a write.
     pub(crate) fn dequeue(
         &self,
         requests: &mut VecDeque<Request<E>>,
@@ -166,7 +192,11 @@ impl<E> Queue<E> {
         wait: bool,
     ) -> QueueState {
         let mut waiting = self.waiting.lock();
-        while wait && waiting.requests.is_empty() && !waiting.closed {
+        while wait
+            && waiting.requests.is_empty()
+            && waiting.rewrite_step.is_none()
+            && !waiting.closed
+        {
             waiting.writer_waiting = true;
             self.work.wait(&mut waiting);
         }
@@ -195,6 +225,7 @@ impl<E> Queue<E> {
     pub(crate) fn close(&self) {
         let mut waiting = self.waiting.lock();
         waiting.closed = true;
+        waiting.rewrite_step = None;
         waiting.writer_waiting = false;
         drop(waiting);
         self.work.notify_all();

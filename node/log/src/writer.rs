@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, Release};
+use std::sync::mpsc::SyncSender;
 use std::time::Instant;
 
 use crate::allocator::Allocator;
@@ -16,7 +17,7 @@ use crate::format::{BatchBuffer, DATA_START, Position, Record, SegmentNumber, pu
 use crate::group::Group;
 use crate::index::LiveBytes;
 use crate::options::LogOptions;
-use crate::queue::{CommittedValue, Operation, QueueState, Request};
+use crate::queue::{CommittedValue, Operation, QueueState, Request, RewriteStep};
 use crate::recovery::{DirLock, RecoveredFiles};
 use crate::rewrite::{MovedEntry, Rewrite};
 use crate::segment::SegmentFile;
@@ -55,6 +56,8 @@ pub(crate) struct Writer<E: LogEntry> {
     live: LiveBytes,
     batch: BatchBuffer,
     rewrite: Option<Rewrite<E>>,
+    /// All segments before this one must be deleted, and then the channel gets a value.
+    rewrite_before: Option<(SegmentNumber, SyncSender<()>)>,
     options: LogOptions,
     /// Dropped last, after both threads have stopped using the files.
     _lock: DirLock,
@@ -101,6 +104,7 @@ impl<E: LogEntry> Writer<E> {
             live: files.live,
             batch: BatchBuffer::new(),
             rewrite: None,
+            rewrite_before: None,
             options: options.clone(),
             _lock: files.lock,
         };
@@ -165,8 +169,29 @@ impl<E: LogEntry> Writer<E> {
             if queue_state == QueueState::Closed {
                 return self.close(writing, committed);
             }
+            if let Some(step) = self.shared.queue.take_rewrite_step() {
+                self.run_rewrite_step(step)?;
+            }
             if self.rewrite.is_some() {
                 self.write(writing, Vec::new())?;
+            }
+        }
+    }
+
+    fn run_rewrite_step(&mut self, step: RewriteStep) -> Result<(), LogError> {
+        match step {
+            RewriteStep::Prepare(done) => {
+                self.allocator.set_recycling(false)?;
+                // The file that is prepared may be a reused one. The new one replaces it.
+                self.allocator.prepare(self.active.number().next())?;
+                self.hurried = false;
+                self.allocator.confirm(done)
+            }
+            RewriteStep::Move(done) => {
+                self.shared.counters.write_started();
+                self.rotate()?;
+                self.rewrite_before = Some((self.active.number(), done));
+                self.reclaim()
             }
         }
     }
@@ -447,6 +472,15 @@ impl<E: LogEntry> Writer<E> {
             self.shared.segments.remove(oldest.file.number());
             self.allocator.dispose(oldest.file)?;
         }
+        let first = self
+            .sealed
+            .front()
+            .map_or(&self.active, |oldest| &oldest.file)
+            .number();
+        if let Some((_, done)) = self.rewrite_before.take_if(|(end, _)| end.0 <= first.0) {
+            self.allocator.set_recycling(true)?;
+            self.allocator.confirm(done)?;
+        }
         if self.rewrite.is_none()
             && let Some(oldest) = self.sealed.front()
         {
@@ -457,7 +491,8 @@ impl<E: LogEntry> Writer<E> {
                 .map(|sealed| self.live.of(sealed.file.number()))
                 .sum();
             let dead = used.saturating_sub(live);
-            if dead > self.options.garbage_bytes_max && dead > live {
+            let is_wasteful = dead > self.options.garbage_bytes_max && dead > live;
+            if is_wasteful || self.rewrite_before.is_some() {
                 self.rewrite = Some(Rewrite::new(Arc::clone(&oldest.file), &self.groups));
             }
         }

@@ -6,7 +6,7 @@ use carillon_core::ids::{NodeId, ReplicaId, ShardId};
 use carillon_proto::admin::{
     ClockState, GetDrainRequest, GetDrainResponse, PlanPlacementRequest, PlanPlacementResponse,
 };
-use carillon_proto::internal::StatusResponse;
+use carillon_proto::internal::{EraseFromDiskRequest, EraseFromDiskResponse, StatusResponse};
 use carillon_proto::v1::User;
 use carillon_raft::LogEnd;
 use carillon_shard::Replica;
@@ -70,6 +70,15 @@ pub trait NodeControl: Send + Sync + 'static {
     /// # Errors
     /// When the flush or the purge fails.
     fn flush_and_purge<'a>(&'a self, replica: &'a Replica) -> BoxFuture<'a, anyhow::Result<u64>>;
+
+    /// Removes the bytes of an erased user from the files of this node.
+    ///
+    /// # Errors
+    /// When some file may still have them; the call may be repeated.
+    fn erase_from_disk(
+        &self,
+        request: EraseFromDiskRequest,
+    ) -> BoxFuture<'_, anyhow::Result<EraseFromDiskResponse>>;
 
     /// Applies the changed account of a user. After a ban or a deletion, it returns when the user's
     /// streams and calls on this node have ended.

@@ -22,13 +22,13 @@ use carillon_proto::internal::change_replicas_request::Change;
 use carillon_proto::internal::peer_server::Peer;
 use carillon_proto::internal::{
     BackupCommand, BackupEvent, ChangeReplicasRequest, ChangeReplicasResponse, ChecksumRequest,
-    ChecksumResponse, CopySourceFileRequest, CopySourceFileResponse, FlushRequest, FlushResponse,
-    GetActivityRequest, GetActivityResponse, GetLastLogPositionRequest, GetLastLogPositionResponse,
-    IdentifyRequest, IdentifyResponse, InstallSnapshotResponse, JoinRequest, JoinResponse,
-    KnownNode, MergeRequest, MergeResponse, Packet, RecoverMetaGroupRequest,
-    RecoverMetaGroupResponse, RestartRequest, RestartResponse, SnapshotChunk, SplitShardRequest,
-    SplitShardResponse, StatusRequest, StatusResponse, TransferLeaderRequest,
-    TransferLeaderResponse, UpdateAccountRequest, UpdateAccountResponse,
+    ChecksumResponse, CopySourceFileRequest, CopySourceFileResponse, EraseFromDiskRequest,
+    EraseFromDiskResponse, FlushRequest, FlushResponse, GetActivityRequest, GetActivityResponse,
+    GetLastLogPositionRequest, GetLastLogPositionResponse, IdentifyRequest, IdentifyResponse,
+    InstallSnapshotResponse, JoinRequest, JoinResponse, KnownNode, MergeRequest, MergeResponse,
+    Packet, RecoverMetaGroupRequest, RecoverMetaGroupResponse, RestartRequest, RestartResponse,
+    SnapshotChunk, SplitShardRequest, SplitShardResponse, StatusRequest, StatusResponse,
+    TransferLeaderRequest, TransferLeaderResponse, UpdateAccountRequest, UpdateAccountResponse,
 };
 use carillon_raft::{MembershipChange, TransferError};
 use carillon_routing::activity;
@@ -510,6 +510,16 @@ impl Peer for PeerService {
         let (_, request) = self.admitted(request)?;
         let sessions = &*self.peers.sessions;
         Ok(Response::new(activity::answer(sessions, &request)))
+    }
+
+    async fn erase_from_disk(
+        &self,
+        request: Request<EraseFromDiskRequest>,
+    ) -> Result<Response<EraseFromDiskResponse>, Status> {
+        let (_, request) = self.admitted(request)?;
+        let erased = self.node.erase_from_disk(request).await;
+        let erased = erased.map_err(|error| Status::internal(format!("{error:#}")))?;
+        Ok(Response::new(erased))
     }
 
     async fn flush(

@@ -2,16 +2,18 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use tantivy::indexer::LogMergePolicy;
+use tantivy::index::{SegmentId, SegmentMeta};
+use tantivy::indexer::{LogMergePolicy, NoMergePolicy};
 use tantivy::query::EmptyQuery;
 use tantivy::{IndexReader, IndexWriter, TantivyDocument};
 
 use crate::directory::{CloseGuard, InUseMarker};
 use crate::doc_ranges::{DocRangeQuery, DocSelector};
-use crate::fields::Fields;
+use crate::fields::{Fields, Tag};
 use crate::segment::{Segments, hash};
 use crate::{Document, SearchError, SlotRange};
 
@@ -22,6 +24,12 @@ const MERGED_MIN: usize = 8;
 const MERGED_MESSAGES_MAX: usize = 2_000_000;
 /// Fraction of removed messages above which a segment is rewritten.
 const REMOVED_MAX: f32 = 0.3;
+/// Interval between two checks whether earlier merges have released their files.
+const MERGE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Maximum number of these checks.
+const MERGE_CHECKS_MAX: usize = 3_000;
+/// Length of a segment's id, with which the names of its files begin.
+const SEGMENT_ID_CHARACTERS: usize = 32;
 
 /// Changes the index. Changes are visible to searches after [`Writer::commit`]. Dropping the writer
 /// discards uncommitted changes.
@@ -88,6 +96,70 @@ impl Writer {
     /// [`SearchError::Failed`].
     pub fn remove_slots(&mut self, slots: SlotRange) -> Result<(), SearchError> {
         self.remove_selected(DocSelector::Slots(slots))
+    }
+
+    /// Removes all messages of a sender.
+    pub fn remove_sender(&mut self, sender: &str) {
+        self.writer
+            .delete_term(self.fields.tag(Tag::Sender(sender)));
+    }
+
+    /// Commits like [`Writer::commit`], and rewrites all segments with removed messages, so that no
+    /// file has their words. Blocks until the old files are deleted.
+    ///
+    /// # Errors
+    /// [`SearchError`].
+    pub fn commit_and_compact(&mut self, watermark: &[u8]) -> Result<(), SearchError> {
+        // The commit would start merges of the same segments.
+        self.writer.set_merge_policy(Box::new(NoMergePolicy));
+        let compacted = self.commit(watermark).and_then(|()| self.compact());
+        configure(&self.writer)?;
+        compacted
+    }
+
+    fn compact(&mut self) -> Result<(), SearchError> {
+        for _ in 0..MERGE_CHECKS_MAX {
+            let (clean, dirty) = self.segment_ids()?;
+            let has_file_of_other_segment = |writer: &IndexWriter| {
+                let files = writer.index().directory().list_managed_files();
+                let mut names = files
+                    .iter()
+                    .filter_map(|file| file.to_str()?.split('.').next());
+                names.any(|name| {
+                    name.len() == SEGMENT_ID_CHARACTERS
+                        && clean.iter().all(|id| id.uuid_string() != name)
+                })
+            };
+            if dirty.is_empty() {
+                self.reload()?;
+                self.writer.garbage_collect_files().wait()?;
+                if !has_file_of_other_segment(&self.writer) {
+                    return Ok(());
+                }
+                std::thread::sleep(MERGE_CHECK_INTERVAL);
+            }
+            for id in dirty {
+                // This fails, too, if an earlier merge has replaced the segment meanwhile.
+                if let Err(error) = self.writer.merge(&[id]).wait()
+                    && self.segment_ids()?.1.contains(&id)
+                {
+                    return Err(error.into());
+                }
+            }
+        }
+        Err(std::io::Error::other("an earlier merge still uses its old files").into())
+    }
+
+    /// The committed segments without removed messages, and those with some.
+    fn segment_ids(&self) -> Result<(Vec<SegmentId>, Vec<SegmentId>), SearchError> {
+        let segments = self.writer.index().searchable_segment_metas()?;
+        let ids = |has_deletes: bool| {
+            let chosen = segments
+                .iter()
+                .filter(|one| one.has_deletes() == has_deletes);
+            chosen.map(SegmentMeta::id).collect::<Vec<_>>()
+        };
+        Ok((ids(false), ids(true)))
     }
 
     fn remove_messages(&mut self, mut seqs: HashMap<u64, Vec<u64>>) -> Result<(), SearchError> {
@@ -185,4 +257,43 @@ fn payload(watermark: &[u8]) -> String {
 /// Decodes the output of [`payload`]. Returns `None` if another format wrote it.
 pub(crate) fn watermark(payload: &str) -> Option<Vec<u8>> {
     STANDARD.decode(payload.strip_prefix(FORMAT)?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Document, Options, open};
+
+    #[test]
+    fn compaction_drops_the_words_of_a_removed_sender() -> Result<(), Box<dyn std::error::Error>> {
+        let directory = tempfile::tempdir()?;
+        let mut writer = open(directory.path(), &Options::default())?.writer;
+        let document = |seq: u64| Document {
+            slot: 0,
+            conversation: "team".to_owned(),
+            seq,
+            sender: if seq == 1 { "eve" } else { "bob" }.to_owned(),
+            sent_at_ms: 0,
+            text: if seq == 1 { "secret" } else { "hello" }.to_owned(),
+            file_names: Vec::new(),
+            has: Vec::new(),
+            attributes: Vec::new(),
+            is_withheld: false,
+        };
+        writer.put(&(1..=10).map(document).collect::<Vec<_>>())?;
+        writer.commit(b"one")?;
+        writer.remove_sender("eve");
+        writer.commit(b"two")?;
+        // It counts removed messages, too.
+        let count = |writer: &super::Writer, word: &str| {
+            writer.reader.searcher().doc_freq(&writer.fields.word(word))
+        };
+        assert_eq!(count(&writer, "secret")?, 1);
+        writer.commit_and_compact(b"three")?;
+        assert_eq!(
+            (count(&writer, "secret")?, count(&writer, "hello")?),
+            (0, 9)
+        );
+        assert_eq!(writer.watermark()?, Some(b"three".to_vec()));
+        Ok(())
+    }
 }

@@ -22,8 +22,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rocksdb::{
-    ColumnFamily, ColumnFamilyDescriptor, DB, DBRawIterator, FlushOptions,
-    IngestExternalFileOptions, ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteOptions,
+    BottommostLevelCompaction, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB,
+    DBRawIterator, FlushOptions, IngestExternalFileOptions, ReadOptions, SnapshotWithThreadMode,
+    WriteBatch, WriteOptions,
 };
 
 use crate::error::StoreError;
@@ -350,6 +351,23 @@ impl Engine {
     /// Rewrites all files into the lowest level. This frees the disk space of deleted data.
     pub(crate) fn compact(&self) {
         self.db.compact_range(None::<&[u8]>, None::<&[u8]>);
+    }
+
+    /// Rewrites each file with keys between these bounds. False if compactions are disabled.
+    pub(crate) fn rewrite(&self, from: Option<[u8; 2]>, to: Option<[u8; 2]>) -> bool {
+        let is_enabled = self.compacts.load(Ordering::Relaxed);
+        if is_enabled {
+            let mut options = CompactOptions::default();
+            options.set_exclusive_manual_compaction(false);
+            // A file of the lowest level has the old values that a snapshot needed.
+            options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+            self.db.compact_range_opt(from, to, &options);
+        }
+        is_enabled
+    }
+
+    pub(crate) fn sequence(&self) -> u64 {
+        self.db.latest_sequence_number()
     }
 
     fn meta_family(&self) -> &ColumnFamily {

@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use carillon_core::ids::{ShardId, SlotRange};
+use carillon_core::ids::{SLOTS, ShardId, SlotRange};
 use carillon_core::merge::MergeState;
 
 use crate::cache_budget::CacheBudget;
@@ -266,6 +266,34 @@ impl Store {
     /// operators and tests.
     pub fn compact(&self) {
         self.engine.compact();
+    }
+
+    /// The number of the last write to the engine.
+    #[must_use]
+    pub fn sequence(&self) -> u64 {
+        self.engine.sequence()
+    }
+
+    /// Whether an open snapshot is older than this [`Store::sequence`]. Compactions keep the values
+    /// that it sees.
+    #[must_use]
+    pub fn has_snapshot_before(&self, sequence: u64) -> bool {
+        (1..sequence).contains(&self.engine.property("rocksdb.oldest-snapshot-sequence"))
+    }
+
+    /// Rewrites the table files of the slots from `first` to before `end` without their deleted and
+    /// replaced values. Returns false if compactions are disabled. Blocks. The new files are on the
+    /// database's own disk, so do not use it with a warm tier.
+    ///
+    /// # Errors
+    /// [`StoreError::Poisoned`]: the process must stop.
+    pub fn rewrite(&self, first: u16, end: u16) -> Result<bool, StoreError> {
+        let from = (first > 0).then(|| first.to_be_bytes());
+        let to = (end < SLOTS).then(|| end.to_be_bytes());
+        let is_done = self.engine.rewrite(from, to);
+        // A compaction returns no error, but its failure also fails a flush.
+        self.engine.flush()?;
+        Ok(is_done)
     }
 
     /// Maximum number of bytes that one compaction writes before it deletes its input.

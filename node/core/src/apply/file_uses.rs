@@ -8,7 +8,8 @@ use crate::files::{CONTENT_FILES_MAX, FileTimer, FileUse, Holder, MediaId, named
 use crate::ids::{ClientMessageId, ConversationId, Seq, UserId};
 use crate::keys::{ConversationKeys, SlotKeys};
 use crate::read::uses_file;
-use crate::records::MessageRecord;
+use crate::records::{MessageRecord, ReportRecord, ReportedMessageRecord};
+use crate::reports::{ProfileCopy, ReportId};
 use crate::settings::AvatarUrl;
 use crate::view::View;
 
@@ -105,11 +106,50 @@ pub(super) fn replace_avatar(
     }
 }
 
-/// Removes the uses of a group without members. A timer continues if there are many.
+/// Stores or removes the uses of a message's copy in a report.
+pub(super) fn set_reported_message(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    (id, holder): (ReportId, &Holder),
+    (seq, copy): (Seq, &ReportedMessageRecord),
+    is_used: bool,
+) {
+    let former = copy.edits.iter().map(|edit| &edit.content);
+    for content in former.chain([&copy.message.content]) {
+        for file in files_of(content).filter(|_| copy.message.countable) {
+            set(
+                view,
+                cx,
+                holder,
+                (file, FileUse::Report(id.number, seq)),
+                is_used,
+            );
+        }
+    }
+}
+
+/// Stores or removes the use of the avatar in a report's copy of a profile.
+pub(super) fn set_reported_avatar(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    (id, report): (ReportId, &ReportRecord),
+    is_used: bool,
+) {
+    if let Some(file) = report.profile.as_ref().and_then(ProfileCopy::avatar) {
+        let record = FileUse::Report(id.number, Seq(0));
+        set(view, cx, &report.subject.holder(), (file, record), is_used);
+    }
+}
+
+/// Removes the uses of a group without members, except those of its reports. A timer continues if
+/// there are many.
 pub(super) fn release_all(view: &mut impl View, cx: &mut ApplyContext<'_>, group: &ConversationId) {
     let holder = Holder::Conversation(group.clone());
     let uses = SlotKeys(holder.slot()).file_uses(&holder);
-    let uses = uses.all().ids(view, RELEASED_MAX);
+    let uses = uses.all().select(view, RELEASED_MAX, |entry| {
+        let (file, record) = entry.id();
+        (!matches!(record, FileUse::Report(..))).then_some((file, record))
+    });
     if uses.len() == RELEASED_MAX {
         let at = cx.at;
         cx.set_timer(view, at, &FileTimer::ReleaseAll(group.clone()).key(at));

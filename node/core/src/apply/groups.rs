@@ -7,7 +7,9 @@ use super::invitations::{self, Invitees};
 use super::members::{distinct, remove_departed, within_limit};
 use super::open_group::{Author, OpenGroup, changed, save_role};
 use super::timeline::{NewEntry, append, current_member};
-use super::{Apply, ApplyContext, MEMBERS_CHANGED_MAX, count, file_uses, grants, large, retention};
+use super::{
+    Apply, ApplyContext, MEMBERS_CHANGED_MAX, count, file_uses, grants, large, retention, texts,
+};
 use crate::command::{ChangeGroup, CreateGroup};
 use crate::error::CommandError;
 use crate::files::Holder;
@@ -189,6 +191,7 @@ fn settings(
     file_uses::replace_avatar(view, cx, &holder, &old_avatar, &info.profile.avatar_url);
     let keys = ConversationKeys::new(&conversation);
     cx.save(view, &keys.info(), info);
+    texts::record_author(view, cx, (&keys, &*info), &actor, &change);
     if change.retention_days.is_some() || change.retention_entries.is_some() {
         retention::changed(view, cx, &keys, head);
     }

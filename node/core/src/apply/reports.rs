@@ -2,11 +2,12 @@
 //!
 //! Invariants: a report is either open or resolved, and a resolved one has a timer; its first
 //! decision stays; each reporter counts once; a copied content stays until the report is deleted or
-//! its sender is erased; `senders` names the senders of all copies.
+//! its sender is erased; `senders` names the senders of all copies; each copy holds its files.
 
-use super::{Apply, ApplyContext, SideEffect, count, offloading, webhooks};
+use super::{Apply, ApplyContext, SideEffect, count, file_uses, offloading, webhooks};
 use crate::command::{CreateReport, EraseFromReport, ResolveReport};
 use crate::error::CommandError;
+use crate::files::Holder;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, SlotKeys};
 use crate::read::{self, Membership};
@@ -14,8 +15,8 @@ use crate::records::{
     MessageRecord, ReportRecord, ReportedMessageRecord, ReporterRecord, StatementRecord,
 };
 use crate::reports::{
-    ProfileCopy, REPORT_EDITS_BYTES_MAX, REPORT_MESSAGES_MAX, RESOLVED_RETENTION_MS, ReportId,
-    ReportState, ReportSubject, Reporter, Resolution, STATEMENTS_MAX,
+    ProfileCopy, REPORT_EDITS_BYTES_MAX, RESOLVED_RETENTION_MS, ReportId, ReportState,
+    ReportSubject, Reporter, Resolution, STATEMENTS_MAX,
 };
 use crate::timers::Timer;
 use crate::view::View;
@@ -48,7 +49,9 @@ impl Apply for CreateReport {
                     profile,
                     resolution: None,
                 };
-                (begin(view, cx, &report.subject, self.has_webhook), report)
+                let id = begin(view, cx, &report.subject, self.has_webhook);
+                file_uses::set_reported_avatar(view, cx, (id, &report), true);
+                (id, report)
             }
         };
         for (_, message) in &messages {
@@ -188,7 +191,10 @@ fn copy_messages(
         // The content of the known copy must be among the former contents of the new one.
         if known.is_none_or(|copy| count(edits.len()) > copy.message.changes().edits) {
             let key = SlotKeys(id.slot).reported_messages(id.number).key(seq);
-            cx.save(view, &key, &ReportedMessageRecord { message, edits });
+            let copy = ReportedMessageRecord { message, edits };
+            let holder = Holder::Conversation(conversation.clone());
+            file_uses::set_reported_message(view, cx, (id, &holder), (seq, &copy), true);
+            cx.save(view, &key, &copy);
         }
     }
 }
@@ -255,7 +261,12 @@ impl Apply for ResolveReport {
 }
 
 /// Runs the timer of the time `at` that deletes a resolved report.
-pub(super) fn delete(view: &mut impl View, id: ReportId, at: TimestampMs) {
+pub(super) fn delete(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    id: ReportId,
+    at: TimestampMs,
+) {
     let (keys, number) = (SlotKeys(id.slot), id.number);
     let timer = keys.timers().key((at, Timer::DeleteReport(id)));
     if view.get(&timer).is_none() {
@@ -272,18 +283,17 @@ pub(super) fn delete(view: &mut impl View, id: ReportId, at: TimestampMs) {
         // The timer stays due, so it runs again.
         return;
     }
-    for seq in keys
-        .reported_messages(number)
-        .all()
-        .ids(view, REPORT_MESSAGES_MAX)
-    {
-        view.delete(&keys.reported_messages(number).key(seq));
-    }
     for statement in keys.statements(number).all().ids(view, STATEMENTS_MAX) {
         view.delete(&keys.statements(number).key(statement));
     }
     let key = keys.reports(ReportState::Resolved).key(number);
     if let Some(report) = key.get(view) {
+        let holder = report.subject.holder();
+        for (seq, copy) in read::reported_messages(view, id) {
+            file_uses::set_reported_message(view, cx, (id, &holder), (seq, &copy), false);
+            view.delete(&keys.reported_messages(number).key(seq));
+        }
+        file_uses::set_reported_avatar(view, cx, (id, &report), false);
         view.delete(&keys.reports_about(report.subject.fingerprint()).key(number));
     }
     view.delete(&key);
@@ -299,9 +309,10 @@ impl Apply for EraseFromReport {
             return Ok(());
         };
         let keys = SlotKeys(id.slot);
-        let mut erased = Vec::new();
+        let (holder, mut erased) = (report.subject.holder(), Vec::new());
         for (seq, copy) in read::reported_messages(view, id) {
             if copy.message.sender == user {
+                file_uses::set_reported_message(view, cx, (id, &holder), (seq, &copy), false);
                 view.delete(&keys.reported_messages(id.number).key(seq));
                 erased.push(seq);
             }
@@ -321,6 +332,7 @@ impl Apply for EraseFromReport {
         view.delete(&keys.reporters(id.number).key(&user));
         report.senders.retain(|sender| *sender != user);
         if report.subject.user() == Some(&user) {
+            file_uses::set_reported_avatar(view, cx, (id, &report), false);
             report.profile = None;
         }
         save(view, cx, id, &report);

@@ -8,7 +8,7 @@
 
 use super::members::{remove_departed, undelivered_periods};
 use super::timeline::{NewEntry, append, delivered_through};
-use super::{Apply, ApplyContext, EARLIER_PERIODS_MAX, jobs};
+use super::{Apply, ApplyContext, EARLIER_PERIODS_MAX, jobs, texts};
 use crate::command::ChangeSupport;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
@@ -103,6 +103,7 @@ pub(super) fn written(
     };
     let keys = ConversationKeys::new(conversation);
     if is_new {
+        texts::copy_author_of_name(view, cx, &team, &keys);
         let team = ConversationKeys::new(&team).info().get(view);
         let info = ConversationInfo {
             name: team.map(|team| team.name).unwrap_or_default(),

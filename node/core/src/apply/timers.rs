@@ -27,7 +27,7 @@ impl Apply for RunTimer {
             Timer::PurgeReactions(conversation, seq) => {
                 annotations::continue_purge(view, cx, &conversation, seq, at)
             }
-            Timer::DeleteReport(report) => reports::delete(view, report, at),
+            Timer::DeleteReport(report) => reports::delete(view, cx, report, at),
             Timer::File(timer) => files::run_timer(view, cx, at, timer),
             Timer::Send(user, id) => return Ok(schedule::begin(view, cx, &user, &id, at)),
             Timer::ExpireInbox(user, before) => expiry::expire(view, cx, &user, at, before),

@@ -73,6 +73,18 @@ pub struct EraseMessage {
     pub seq: Seq,
 }
 
+/// Clears what an erased user has written in a conversation outside of messages. Checks no
+/// permissions.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct EraseTexts {
+    /// The conversation.
+    pub conversation: ConversationId,
+    /// The user to erase.
+    pub user: UserId,
+    /// A system message; none: the conversation's name, profile and rating.
+    pub seq: Option<Seq>,
+}
+
 /// Adds or removes a reaction or a pin.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct AnnotateMessage {

@@ -2,16 +2,19 @@
 
 use bytes::Bytes;
 
-use super::{Key, KeyRange, Keys, Part, RawKey, SharedErasure, Table};
+use super::{Key, KeyRange, Keys, ParsePart, Part, RawKey, SharedErasure, Table};
 use crate::annotations::{Reaction, Revision};
 use crate::ids::{ClientMessageId, ConversationId, Seq, TimestampMs, UserId};
 use crate::records::{
-    AnnotationRecord, ConversationHead, ConversationInfo, DedupRecord, DepartureRecord, EditRecord,
-    InvitationRecord, InviteCodeRecord, JoinRecord, MemberRecord, MembersMarker,
-    MessageAnnotations, MessageRecord, OffloadedRangeRecord, OutboxRecord, OwnReactions,
-    OwnerRecord, ReaderRecord, Relation, RevisionRecord, SeqBlock, SupportRecord, WebhookRecord,
+    AnnotationRecord, AuthorRecord, ConversationHead, ConversationInfo, DedupRecord,
+    DepartureRecord, EditRecord, InvitationRecord, InviteCodeRecord, JoinRecord, MemberRecord,
+    MembersMarker, MessageAnnotations, MessageRecord, OffloadedRangeRecord, OutboxRecord,
+    OwnReactions, OwnerRecord, ReaderRecord, Relation, RevisionRecord, SeqBlock, SupportRecord,
+    WebhookRecord,
 };
+use crate::settings::GroupText;
 use crate::support::SupportState;
+use crate::text::Text;
 use crate::timers::Timer;
 
 /// The keys of one conversation.
@@ -21,7 +24,9 @@ crate::kinds! {
     ConversationKeys<'_>, erase: SharedErasure;
 
     /// The info.
-    CONVERSATION_INFO = 1: info() -> Key<ConversationInfo>, cached: true, erase: Keep;
+    CONVERSATION_INFO = 1: info() -> Key<ConversationInfo>, cached: true, erase: WithTexts;
+    /// The last author of each text of the info. Without a record it is the creator.
+    AUTHOR = 94: authors() -> Table<GroupText, AuthorRecord>, erase: WithTexts;
     /// The head.
     CONVERSATION_HEAD = 2: head() -> Key<ConversationHead>, cached: true, erase: Keep;
     /// The members.
@@ -59,7 +64,7 @@ crate::kinds! {
     /// The messages whose expiry starts when they are read.
     AWAITING_READER = 30: awaiting_readers() -> Table<Seq, ()>, erase: WithMessages;
     /// The state of a support conversation.
-    SUPPORT = 33: support() -> Key<SupportRecord>, erase: Keep;
+    SUPPORT = 33: support() -> Key<SupportRecord>, erase: WithTexts;
     /// A support team's customers in a state, by the time since when they are in it.
     QUEUED = 34: queue(state: SupportState) -> Table<(TimestampMs, UserId), ()>, erase: Keep;
     /// The ranges of messages in the cold tier, by their last message.
@@ -157,5 +162,31 @@ impl Part for SupportState {
 
     fn write(&self, key: &mut RawKey) {
         key.push(&[*self as u8]);
+    }
+}
+
+impl Part for GroupText {
+    fn write(&self, key: &mut RawKey) {
+        match self {
+            GroupText::Name => key.push(&[1]),
+            GroupText::AvatarUrl => key.push(&[2]),
+            GroupText::Announcement => key.push(&[3]),
+            GroupText::Attribute(name) => (4_u8, name.as_str().as_bytes()).write(key),
+        }
+    }
+}
+
+impl ParsePart for GroupText {
+    fn parse(bytes: &[u8]) -> Option<GroupText> {
+        match bytes {
+            [1] => Some(GroupText::Name),
+            [2] => Some(GroupText::AvatarUrl),
+            [3] => Some(GroupText::Announcement),
+            [4, name @ ..] => {
+                let name = Text::parse(Bytes::copy_from_slice(name));
+                name.ok().map(GroupText::Attribute)
+            }
+            _ => None,
+        }
     }
 }

@@ -38,6 +38,7 @@ impl Part for FileUse {
             FileUse::Avatar => (FileUse::AVATAR, ()).write(key),
             FileUse::Message(seq) => (FileUse::MESSAGE, seq).write(key),
             FileUse::Scheduled(id) => (FileUse::SCHEDULED, id).write(key),
+            FileUse::Report(number, seq) => (FileUse::REPORT, (number, seq)).write(key),
         }
     }
 }
@@ -49,6 +50,9 @@ impl ParsePart for FileUse {
             FileUse::AVATAR => rest.is_empty().then_some(FileUse::Avatar),
             FileUse::MESSAGE => ParsePart::parse(rest).map(FileUse::Message),
             FileUse::SCHEDULED => ParsePart::parse(rest).map(FileUse::Scheduled),
+            FileUse::REPORT => {
+                ParsePart::parse(rest).map(|(number, seq)| FileUse::Report(number, seq))
+            }
             _ => None,
         }
     }

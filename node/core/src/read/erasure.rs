@@ -1,8 +1,11 @@
-//! Finds the consent records that name an erased user.
+//! Finds the consent records that name an erased user, and their texts outside of timelines.
 
 use crate::consent::RecordOwner;
-use crate::ids::{ConversationId, Slot, UserId};
+use crate::ids::{ConversationId, ConversationName, Slot, UserId};
 use crate::keys::{ConversationKeys, UserKeys};
+use crate::records::{ConversationInfo, SupportRecord};
+use crate::settings::{GroupText, SettingsChange};
+use crate::text::Text;
 use crate::view::ReadView;
 
 /// Finds the owners of at most `limit` consent records in a slot that name `user`. There is no
@@ -36,4 +39,66 @@ pub fn record_owners(
     let blockers = UserKeys::in_slot(slot, UserKeys::blockers).all();
     owners.extend(blockers.select(view, limit - owners.len(), |entry| of_user(entry.id())));
     owners
+}
+
+/// The user who has last written a text of a conversation.
+pub(crate) fn author(
+    view: &impl ReadView,
+    keys: &ConversationKeys<'_>,
+    info: &ConversationInfo,
+    text: &GroupText,
+) -> Option<UserId> {
+    let stored = keys.authors().get(view, text).map(|author| author.user);
+    stored.or_else(|| info.creator.clone())
+}
+
+/// The change that removes the texts of `user` from a conversation's info; none if it has none.
+pub(crate) fn removal_of_texts(
+    view: &impl ReadView,
+    keys: &ConversationKeys<'_>,
+    info: &ConversationInfo,
+    user: &UserId,
+) -> Option<SettingsChange> {
+    let is_theirs = |text: GroupText, value: &str| {
+        !value.is_empty() && author(view, keys, info, &text).as_ref() == Some(user)
+    };
+    let profile = &info.profile;
+    let mut change = SettingsChange {
+        name: is_theirs(GroupText::Name, info.name.as_str()).then(ConversationName::default),
+        avatar_url: is_theirs(GroupText::AvatarUrl, profile.avatar_url.as_str())
+            .then(Text::default),
+        announcement: is_theirs(GroupText::Announcement, profile.announcement.as_str())
+            .then(Text::default),
+        ..SettingsChange::default()
+    };
+    for (name, value) in &profile.attributes {
+        if is_theirs(GroupText::Attribute(name.clone()), value.as_str()) {
+            change.attributes.insert(name.clone(), Text::default());
+        }
+    }
+    (change != SettingsChange::default()).then_some(change)
+}
+
+/// The record of a support conversation whose rating has a comment by `user`.
+pub(crate) fn commented_support(
+    view: &impl ReadView,
+    conversation: &ConversationId,
+    user: &UserId,
+) -> Option<SupportRecord> {
+    let (_, customer) = conversation.support_pair()?;
+    let record = ConversationKeys::new(conversation).support().get(view)?;
+    let has_comment = !record.rating.as_ref()?.comment.is_empty();
+    (customer == *user && has_comment).then_some(record)
+}
+
+/// Whether the info or the rating of a conversation has a text of `user`.
+pub(super) fn has_texts(
+    view: &impl ReadView,
+    conversation: &ConversationId,
+    user: &UserId,
+) -> bool {
+    let keys = ConversationKeys::new(conversation);
+    let info = keys.info().get(view);
+    info.is_some_and(|info| removal_of_texts(view, &keys, &info, user).is_some())
+        || commented_support(view, conversation, user).is_some()
 }

@@ -66,14 +66,21 @@ pub fn reports_with(
         let mut reports = Vec::new();
         keys.reports(state).all().for_each(view, |entry| {
             let report = entry.record();
-            let has_profile = report.profile.is_some() && report.subject.user() == Some(user);
-            reports.push((entry.id(), has_profile || report.senders.contains(user)));
+            let is_subject = report.subject.user() == Some(user);
+            let has_profile = report.profile.is_some() && is_subject;
+            let has_copies = has_profile || report.senders.contains(user);
+            reports.push((entry.id(), is_subject, has_copies));
         });
-        for (number, has_copies) in reports {
+        for (number, is_subject, has_copies) in reports {
             if found.len() == limit {
                 return found;
             }
-            if has_copies || keys.reporters(number).get(view, user).is_some() {
+            // The statement of a filter quotes the reported user.
+            let is_quoted = is_subject && {
+                let stated = statements(view, ReportId { number, slot });
+                stated.iter().any(|(_, stored)| stored.reporter.is_none())
+            };
+            if has_copies || is_quoted || keys.reporters(number).get(view, user).is_some() {
                 found.push(ReportId { number, slot });
             }
         }

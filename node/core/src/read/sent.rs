@@ -1,13 +1,15 @@
-//! Finds all messages and reactions of a user by reading every message, so no index is needed.
+//! Finds all messages, reactions and texts of a user by reading every message, without an index.
 
 use std::ops::ControlFlow;
 
+use super::erasure::has_texts;
 use super::offloading::conversations;
 use super::{annotations, own_reactions};
 use crate::annotations::Revision;
 use crate::ids::{ConversationId, Seq, Slot, SlotRange, UserId};
 use crate::keys::ConversationKeys;
 use crate::records::MessageRecord;
+use crate::system_message::without_texts;
 use crate::view::ReadView;
 
 /// The maximum number of conversations that one page reads.
@@ -24,6 +26,9 @@ pub struct MessagesBySenderPage {
     pub messages: Vec<(ConversationId, Seq, MessageRecord)>,
     /// The other messages to which the sender has reacted.
     pub reacted: Vec<(ConversationId, Seq)>,
+    /// The system messages with a text of the sender, and without a seq the conversations whose info
+    /// or rating has one.
+    pub texts: Vec<(ConversationId, Option<Seq>)>,
     /// The number of entries that were read.
     pub entries: u64,
     /// The start of the next page; none at the end.
@@ -55,6 +60,9 @@ pub fn messages_by_sender(
         let may_have = pair.is_none_or(|(one, other)| one == *sender || other == *sender);
         let keys = ConversationKeys::new(&conversation);
         let head = keys.head().get(view).unwrap_or_default();
+        if may_have && next == Seq(1) && has_texts(view, &conversation, sender) {
+            page.texts.push((conversation.clone(), None));
+        }
         if may_have && next <= head.last_seq {
             let range = keys.messages().between(next, head.last_seq);
             let mut is_full = false;
@@ -72,6 +80,8 @@ pub fn messages_by_sender(
                     let message = entry.record();
                     if message.countable && message.changes().deleted.is_none() {
                         page.messages.push((conversation.clone(), seq, message));
+                    } else if !message.countable && without_texts(&message.content).is_some() {
+                        page.texts.push((conversation.clone(), Some(seq)));
                     }
                 } else if head.revision > Revision(0)
                     && annotations(view, &conversation, seq).is_some()

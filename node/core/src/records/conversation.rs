@@ -356,6 +356,13 @@ pub struct OwnerRecord {
     pub user: UserId,
 }
 
+/// The user who has last written a text of a group, so that their erasure finds it.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct AuthorRecord {
+    /// The user.
+    pub user: UserId,
+}
+
 /// One entry of a conversation's timeline.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct MessageRecord {

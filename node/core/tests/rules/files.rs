@@ -2,15 +2,20 @@
 
 use bytes::Bytes;
 use carillon_core::command::{
-    ChangeAccount, ChangeFile, ChangeGroup, ChangeMessage, ChangeProfile, ChangeSchedule, RunTimer,
-    SendMessage,
+    ChangeAccount, ChangeFile, ChangeGroup, ChangeMessage, ChangeProfile, ChangeSchedule,
+    CreateReport, EraseFromReport, ResolveReport, RunTimer, SendMessage,
 };
 use carillon_core::files::{
     FIRST_CHECK_MS, FileChange, FileInfo, FileName, FileTimer, Holder, MediaId, SECOND_PURGE_MS,
 };
 use carillon_core::keys::{FILE, FILE_USE, kind_of};
 use carillon_core::records::FileState;
+use carillon_core::reports::{
+    ProfileCopy, RESOLVED_RETENTION_MS, ReportDecision, ReportReason, ReportState, ReportSubject,
+    Statement,
+};
 use carillon_core::settings::{AvatarUrl, GroupChange, SettingsChange};
+use carillon_core::text::Text;
 use carillon_core::timers::{Expiry, ScheduleChange, ScheduledMessage, Timer};
 use carillon_core::users::{AccountChange, ProfileChange};
 use carillon_core::*;
@@ -295,6 +300,93 @@ fn retention_releases_files() {
     chat.assert_file_stays(PHOTO);
     chat.settle_files(2 * DAY_MS);
     chat.assert_file_goes(PHOTO);
+}
+
+#[test]
+fn retention_releases_files_of_offloaded_messages() {
+    let mut chat = uploaded();
+    chat.create("team", "al", &["bo"]);
+    let seq = chat.send_file(PHOTO, "team", "al", "m1");
+    chat.write("team", 20);
+    chat.settle_files(8 * DAY_MS);
+    let range = chat.next_offloadable("team", 0).expect("old messages");
+    assert!(chat.offload("team", &range, 1) && chat.is_cold("team", seq.0));
+    let retention = SettingsChange {
+        retention_days: Some(1),
+        ..SettingsChange::default()
+    };
+    chat.assert_file_stays(PHOTO);
+    chat.change_settings("team", retention);
+    chat.deliver_all("team");
+    chat.now = TimestampMs(chat.now.0 + 2 * DAY_MS as i64);
+    let mut steps = chat.file_steps().into_iter();
+    let needs_range = steps.any(|step| {
+        matches!(
+            chat.apply(step).reply,
+            Reply::Rejected(CommandError::Offloaded { .. })
+        )
+    });
+    assert!(needs_range && chat.file_is_readable(PHOTO));
+    chat.come_back("team", range.last, &range);
+    chat.assert_file_goes(PHOTO);
+}
+
+#[test]
+fn report_keeps_its_files_until_it_is_deleted_or_their_sender_is_erased() {
+    for is_erased in [false, true] {
+        let (mut chat, avatar) = (uploaded(), MediaId(2));
+        chat.upload_file(avatar);
+        chat.create("team", "al", &["bo"]);
+        let seq = chat.send_file(PHOTO, "team", "bo", "m1");
+        chat.set_file_message("team", "bo", seq, Some(Bytes::from_static(b"text")));
+        chat.refer_to_file(avatar, in_conversation("team"), "bo");
+        let avatar_field: &[u8] = b"\x1a\x26";
+        chat.apply(CreateReport {
+            subject: Box::new(ReportSubject::Messages {
+                conversation: conversation("team"),
+                user: user("bo"),
+                seqs: vec![seq],
+            }),
+            reporter: None,
+            statement: Box::new(Statement {
+                reason: ReportReason::Filter,
+                comment: Text::default(),
+                unverified_texts: Vec::new(),
+            }),
+            profile: Some(Box::new(ProfileCopy {
+                changed_at: TimestampMs(1),
+                encoded: [avatar_field, avatar.to_string().as_bytes()]
+                    .concat()
+                    .into(),
+            })),
+            has_webhook: false,
+        });
+        chat.set_file_message("team", "bo", seq, None);
+        chat.apply(ChangeGroup {
+            conversation: conversation("team"),
+            actor: user("al"),
+            change: GroupChange::Delete,
+        });
+        chat.assert_file_stays(PHOTO);
+        chat.assert_file_stays(avatar);
+        let open = ReportState::Open;
+        let report = read::report_ids(&chat.view, SlotRange::ALL, open, MessageId(0), 1)[0];
+        if is_erased {
+            let user = user("bo");
+            chat.apply(EraseFromReport { report, user });
+        } else {
+            let decision = Box::new(ReportDecision {
+                is_upheld: true,
+                moderator: Text::default(),
+                comment: Text::default(),
+                api_key_name: Text::default(),
+            });
+            chat.apply(ResolveReport { report, decision });
+            chat.assert_file_stays(PHOTO);
+            chat.now = TimestampMs(chat.now.0 + RESOLVED_RETENTION_MS);
+        }
+        chat.assert_file_goes(PHOTO);
+    }
 }
 
 #[test]

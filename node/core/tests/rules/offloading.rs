@@ -38,14 +38,14 @@ fn location(segment: u128) -> SegmentLocation {
 }
 
 impl Chat {
-    fn write(&mut self, to: &str, count: u64) {
+    pub fn write(&mut self, to: &str, count: u64) {
         for message in 0..count {
             self.sent(to, "al", &format!("{count}.{message}"));
         }
         self.deliver_all(to);
     }
 
-    fn next_offloadable(&self, of: &str, after: u64) -> Option<MessageRange> {
+    pub fn next_offloadable(&self, of: &str, after: u64) -> Option<MessageRange> {
         let which = OffloadCriteria {
             before: TimestampMs(self.now.0 + 1),
             hot_entries_min: KEPT,
@@ -54,7 +54,7 @@ impl Chat {
         read::next_offloadable(&self.view, &conversation(of), Seq(after), &which)
     }
 
-    fn offload(&mut self, of: &str, message_range: &MessageRange, segment: u128) -> bool {
+    pub fn offload(&mut self, of: &str, message_range: &MessageRange, segment: u128) -> bool {
         self.apply(Offload {
             conversation: conversation(of),
             first: message_range.first,
@@ -65,7 +65,7 @@ impl Chat {
         self.is_cold(of, message_range.first.0)
     }
 
-    fn is_cold(&self, of: &str, seq: u64) -> bool {
+    pub fn is_cold(&self, of: &str, seq: u64) -> bool {
         read::offloaded_range_at(&self.view, &conversation(of), Seq(seq)).is_some()
     }
 
@@ -85,7 +85,7 @@ impl Chat {
         rehydrated
     }
 
-    fn come_back(&mut self, of: &str, last: Seq, message_range: &MessageRange) {
+    pub fn come_back(&mut self, of: &str, last: Seq, message_range: &MessageRange) {
         self.apply(Rehydrate {
             conversation: conversation(of),
             last,

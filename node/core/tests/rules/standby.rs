@@ -202,6 +202,13 @@ fn promoted_standby_has_the_bytes_of_its_source() {
         RoleProgress::Outdated
     );
     assert_eq!(standby.send(&left, "al", "m5"), Reply::ReadOnly);
+    // An object is deleted only after its record says so.
+    let (file, change) = (
+        carillon_core::files::MediaId(1),
+        carillon_core::files::FileChange::Delete,
+    );
+    let deletion = carillon_core::command::ChangeFile { file, change };
+    assert_eq!(standby.apply(deletion).reply, Reply::ReadOnly);
     assert!(standby.view == state);
     complete(&mut standby, 5, first_stage);
     complete(&mut standby, 6, source.replay());

@@ -95,6 +95,11 @@ fn message_commands() -> Vec<Command> {
             sender: id("ann"),
             seq: Seq(300),
         }),
+        Command::from(EraseTexts {
+            conversation: id("team"),
+            user: id("ann"),
+            seq: Some(Seq(300)),
+        }),
         Command::from(AnnotateMessage {
             conversation: id("team"),
             actor: id("ann"),

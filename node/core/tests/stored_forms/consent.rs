@@ -3,7 +3,7 @@
 use carillon_core::consent::{InvitationChange, RecordOwner, Who};
 use carillon_core::ids::{Seq, TimestampMs};
 use carillon_core::records::{
-    BlockedUsers, BudgetRecord, ContactedRecord, ConversationRow, DepartureRecord,
+    AuthorRecord, BlockedUsers, BudgetRecord, ContactedRecord, ConversationRow, DepartureRecord,
     InvitationRecord, InviteCodeRecord, Offer, OwnerRecord, RecentGroup, RecentInviter,
     UploadBudgetRecord,
 };
@@ -30,6 +30,7 @@ pub fn add(forms: &mut Forms) {
         code: text("code"),
         creator: id("ann"),
     });
+    forms.add(&AuthorRecord { user: id("ann") });
     forms.add(&OwnerRecord { user: id("ann") });
     forms.add(&DepartureRecord {
         has_left: true,

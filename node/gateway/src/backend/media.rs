@@ -1,4 +1,4 @@
-//! `Moderation.DeleteMedia`.
+//! `Moderation.ReadMedia` and `Moderation.DeleteMedia`.
 
 use carillon_proto::v1;
 
@@ -7,6 +7,20 @@ use crate::intake::media::parse_urls;
 use carillon_base::error::Failure;
 
 impl Call {
+    pub(super) async fn read_media(
+        &self,
+        request: v1::ReadMediaRequest,
+    ) -> Result<v1::ReadMediaResponse, Failure> {
+        let (urls, expires_at_ms) = self
+            .gateway
+            .download_urls(&request.urls, self.deadline)
+            .await?;
+        Ok(v1::ReadMediaResponse {
+            urls,
+            expires_at_ms,
+        })
+    }
+
     pub(super) async fn delete_media(
         &self,
         request: v1::DeleteMediaRequest,

@@ -3,7 +3,9 @@
 use carillon_core::command::SpendUploadBudget;
 use carillon_core::records::FileRecord;
 use carillon_proto::v1;
+use tokio::time::Instant;
 
+use crate::Gateway;
 use crate::intake::media::parse_urls;
 use crate::unary::Call;
 use carillon_base::error::Failure;
@@ -41,17 +43,32 @@ impl Call {
         self,
         request: v1::GetMediaUrlsRequest,
     ) -> Result<v1::GetMediaUrlsResponse, Failure> {
-        let ids = parse_urls(&request.urls)?;
-        let media = self.gateway.intake.media()?;
-        let records = self.gateway.files().records(&ids, self.deadline).await?;
+        let (urls, expires_at_ms) = self
+            .gateway
+            .download_urls(&request.urls, self.deadline)
+            .await?;
+        Ok(v1::GetMediaUrlsResponse {
+            urls,
+            expires_at_ms,
+        })
+    }
+}
+
+impl Gateway {
+    /// Signs a URL for each address of a file. Also returns when they expire.
+    pub(crate) async fn download_urls(
+        &self,
+        addresses: &[String],
+        deadline: Instant,
+    ) -> Result<(Vec<String>, i64), Failure> {
+        let ids = parse_urls(addresses)?;
+        let media = self.intake.media()?;
+        let records = self.files().records(&ids, deadline).await?;
         let (mut urls, expires_at_ms) = (Vec::new(), media.expires_at_ms());
         for (id, record) in ids.into_iter().zip(records) {
             let info = record.as_ref().and_then(FileRecord::readable);
             urls.push(String::from(media.download_url(id, info).await?));
         }
-        Ok(v1::GetMediaUrlsResponse {
-            urls,
-            expires_at_ms,
-        })
+        Ok((urls, expires_at_ms))
     }
 }

@@ -188,3 +188,34 @@ fn reads_are_correct_during_rewriting_and_recycling() {
     });
     assert!(engine.stats().rewritten_bytes > 0);
 }
+
+#[test]
+fn rewrite_leaves_no_purged_entry_in_any_file() {
+    const SECRET: &[u8] = b"what an erased user wrote";
+    let dir = scratch_dir();
+    let has_secret = || {
+        let files = std::fs::read_dir(dir.path()).unwrap();
+        // The file thread may rename a file meanwhile.
+        let mut contents = files.filter_map(|file| std::fs::read(file.unwrap().path()).ok());
+        contents.any(|bytes| bytes.windows(SECRET.len()).any(|part| part == SECRET))
+    };
+    let engine = open(small_options(dir.path()));
+    append(&engine.group(GroupId(1)), vec![TestEntry::new(0, 1, 1000)]);
+    let log = engine.group(GroupId(2));
+    // Enough to fill the spare files, too.
+    for index in 0..200 {
+        let (term, data) = (1, Bytes::from(SECRET.repeat(120)));
+        append(&log, vec![TestEntry { index, term, data }]);
+        log.purge(index, Bytes::from_static(b"id")).unwrap();
+    }
+    append(&log, vec![TestEntry::new(200, 1, 1000)]);
+    let expected = [view(&engine, 1), view(&engine, 2)];
+    assert!(has_secret());
+    engine.rewrite_all().unwrap();
+    assert!(!has_secret());
+    engine.shutdown().unwrap();
+    assert!(engine.rewrite_all().is_err());
+    drop((log, engine));
+    let engine = open(small_options(dir.path()));
+    assert_eq!([view(&engine, 1), view(&engine, 2)], expected);
+}

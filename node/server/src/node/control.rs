@@ -10,7 +10,7 @@ use carillon_peer::NodeControl;
 use carillon_proto::admin::{
     GetDrainRequest, GetDrainResponse, PlanPlacementRequest, PlanPlacementResponse,
 };
-use carillon_proto::internal::StatusResponse;
+use carillon_proto::internal::{EraseFromDiskRequest, EraseFromDiskResponse, StatusResponse};
 use carillon_proto::v1::User;
 use carillon_raft::{LogEnd, Retention};
 use carillon_shard::Replica;
@@ -98,6 +98,13 @@ impl NodeControl for Node {
             let position = replica.group().flush_and_purge(Retention::NONE).await?;
             Ok(position.map_or(0, |position| position.index))
         })
+    }
+
+    fn erase_from_disk(
+        &self,
+        request: EraseFromDiskRequest,
+    ) -> BoxFuture<'_, anyhow::Result<EraseFromDiskResponse>> {
+        Box::pin(Node::erase_from_disk(self, request))
     }
 
     fn update_account(&self, account: User) -> BoxFuture<'_, Result<(), Failure>> {

@@ -16,6 +16,7 @@ mod controller;
 mod data;
 mod disk_pressure;
 mod drain_clients;
+mod erasure;
 mod findings;
 mod http;
 mod joint_config;

@@ -103,6 +103,18 @@ impl DiskBlockCache {
         });
     }
 
+    /// Deletes all blocks. Blocks the thread.
+    pub fn clear(&self) -> io::Result<()> {
+        self.files.clear();
+        for file in std::fs::read_dir(&self.directory)? {
+            match std::fs::remove_file(file?.path()) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
     /// Removes damaged blocks.
     pub fn remove(&self, key: &BlocksKey) {
         self.files.remove(key);

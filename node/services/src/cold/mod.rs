@@ -230,6 +230,16 @@ impl ColdTier {
         }))
     }
 
+    /// Empties the disk cache, which may have blocks with erased messages. Blocks the thread.
+    ///
+    /// # Errors
+    /// When a file cannot be deleted.
+    pub fn clear_disk_cache(&self) -> std::io::Result<()> {
+        self.disk_cache
+            .as_ref()
+            .map_or(Ok(()), |cache| cache.clear())
+    }
+
     /// The directory of this cluster's segments.
     fn folder(&self) -> Result<Path, ColdError> {
         let cluster = self.identity.cluster_id().ok_or(ColdError::NoCluster)?;

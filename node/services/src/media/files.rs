@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::QUERIES_CONCURRENT_MAX;
+use carillon_control::map::MetaState;
 use carillon_core::command::{ChangeFile, RunTimer};
 use carillon_core::files::{FileChange, FileInfo, FileName, FileTimer, Holder, MediaId};
 use carillon_core::records::{FileRecord, FileState, Record as _};
@@ -57,6 +58,11 @@ pub struct Files {
 
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// See [`Files::owns_store`]. `is_told` is `media.delete_restored_files`.
+fn owns_store(meta: &MetaState, is_told: bool) -> bool {
+    !meta.is_read_only() && (meta.restored_from.is_none() || meta.promotion.is_some() || is_told)
 }
 
 fn shard_deadline() -> Instant {
@@ -180,10 +186,8 @@ impl Files {
     /// Whether no other cluster needs objects in the store. A restored cluster may share it with
     /// its source. A promoted standby has replaced its source.
     pub fn owns_store(&self) -> bool {
-        let meta = self.cluster.meta();
         let is_told = (self.media.as_ref()).is_some_and(|media| media.config.delete_restored_files);
-        !meta.is_read_only()
-            && (meta.restored_from.is_none() || meta.promotion.is_some() || is_told)
+        owns_store(&self.cluster.meta(), is_told)
     }
 
     /// Runs a due timer in a task of its own, so that a slow store delays no other timer. Does
@@ -292,5 +296,32 @@ impl Purge {
                        which this one was restored, or a node has no [media]; once the source no \
                        longer uses the store, set media.delete_restored_files and try again";
         Err(Failure::new(Reason::MediaNotConfigured, message))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use carillon_control::map::{Promotion, RestoredFrom};
+
+    use super::*;
+
+    #[test]
+    fn restored_cluster_deletes_files_of_its_source_only_if_told_or_promoted() {
+        let mut meta = MetaState::default();
+        assert!(owns_store(&meta, false));
+        meta.restored_from = Some(RestoredFrom {
+            store: "s3://chat".to_owned(),
+            backup: "source/first".to_owned(),
+            is_standby: false,
+        });
+        assert!(!owns_store(&meta, false));
+        assert!(owns_store(&meta, true));
+        meta.promotion = Some(Promotion {
+            source_cluster_id: "source".to_owned(),
+            replayed_through: TimestampMs(1),
+            history_generation: None,
+            rewound_at: TimestampMs(0),
+        });
+        assert!(owns_store(&meta, false));
     }
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use carillon_core::{ConversationId, Seq};
 use parking_lot::{Condvar, Mutex};
+use tokio::sync::oneshot;
 
 /// Maximum number of recorded conversations. Beyond it, the indexer reads all conversations.
 const PENDING_MAX: usize = 100_000;
@@ -12,8 +13,18 @@ const PENDING_MAX: usize = 100_000;
 /// Each conversation with its first new entry.
 pub(super) type Conversations = HashMap<ConversationId, Seq>;
 
+/// A request to remove all messages of a sender from the index.
+#[derive(Debug)]
+pub(super) struct SenderErasure {
+    pub sender: String,
+    /// Their words must also leave the files.
+    pub compacts: bool,
+    pub done: oneshot::Sender<anyhow::Result<()>>,
+}
+
 #[derive(Debug, Default)]
 struct PendingChanges {
+    erasures: Vec<SenderErasure>,
     conversations: Conversations,
     /// More conversations have changed than those recorded.
     is_overfull: bool,
@@ -64,6 +75,18 @@ impl Changes {
         self.changed.notify_one();
     }
 
+    pub(super) fn request_erasure(&self, erasure: SenderErasure) {
+        let mut pending = self.pending.lock();
+        pending.erasures.retain(|other| !other.done.is_closed());
+        pending.erasures.push(erasure);
+        drop(pending);
+        self.changed.notify_one();
+    }
+
+    pub(super) fn take_erasures(&self) -> Vec<SenderErasure> {
+        std::mem::take(&mut self.pending.lock().erasures)
+    }
+
     /// Begins a pass of the indexer. A pass without recorded changes counts as lag, too: it may
     /// read a whole shard.
     pub(super) fn take(&self) -> ChangeSet {
@@ -95,7 +118,9 @@ impl Changes {
         let began = Instant::now();
         let mut pending = self.pending.lock();
         loop {
-            let has_changed = !pending.conversations.is_empty() || pending.is_overfull;
+            let has_changed = !pending.conversations.is_empty()
+                || pending.is_overfull
+                || !pending.erasures.is_empty();
             let until = began + if has_changed { pace } else { idle };
             if pending.ends || Instant::now() >= until {
                 return !pending.ends;

@@ -28,7 +28,7 @@ use tokio::sync::watch;
 
 use crate::cold::ColdTier;
 use crate::search::backlog::{Backlog, DeferredMessage};
-use crate::search::changes::{ChangeSet, Conversations};
+use crate::search::changes::{ChangeSet, Conversations, SenderErasure};
 use crate::search::document::{Entry, entry};
 use crate::search::watermark::IndexWatermark;
 use crate::search::{Changes, Metrics, ShardReaders};
@@ -176,7 +176,10 @@ impl Indexer {
 
     fn run(mut self, runtime: &Handle) {
         loop {
-            let idle = match self.pass(runtime) {
+            // Take them first, so that the pass reads a state in which the senders are erased.
+            let erasures = self.sources.changes.take_erasures();
+            let passed = self.pass(runtime);
+            let idle = match passed.and_then(|()| self.erase(erasures)) {
                 Ok(()) if self.backlog.waits_since().is_some() => Duration::ZERO,
                 Ok(()) => CHECK_INTERVAL,
                 Err(error) => {
@@ -194,6 +197,31 @@ impl Indexer {
         if let Err(error) = self.writer.close() {
             tracing::warn!(%error, "cannot close search index");
         }
+    }
+
+    /// Removes senders. That includes their trimmed messages and those of deleted groups, which no
+    /// entry names. Call it only after a complete pass.
+    fn erase(&mut self, erasures: Vec<SenderErasure>) -> anyhow::Result<()> {
+        if erasures.is_empty() {
+            return Ok(());
+        }
+        for erasure in &erasures {
+            self.writer.remove_sender(&erasure.sender);
+        }
+        let watermark = self.watermark.encode();
+        let done = if erasures.iter().any(|erasure| erasure.compacts) {
+            self.writer.commit_and_compact(&watermark)
+        } else {
+            self.writer.commit(&watermark)
+        };
+        for erasure in erasures {
+            let result = done.as_ref().copied();
+            // The caller may have left.
+            _ = erasure
+                .done
+                .send(result.map_err(|error| anyhow::anyhow!("{error}")));
+        }
+        Ok(done?)
     }
 
     /// Returns to the last commit. The pass then reads the messages since then again.

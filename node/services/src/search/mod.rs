@@ -31,10 +31,11 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use crate::cold::ColdTier;
 pub use crate::search::changes::Changes;
+use crate::search::changes::SenderErasure;
 pub use crate::search::document::text_of;
 pub use crate::search::names::{NameQuery, check_name_query};
 use crate::search::places::Places;
@@ -202,6 +203,33 @@ impl Search {
         };
         let result = tokio::task::spawn_blocking(search).await;
         result.unwrap_or_else(|error| Err(std::io::Error::other(error).into()))
+    }
+
+    /// Removes all messages of an erased user from the index, and with `compacts` their words from
+    /// its files. New messages wait for the index meanwhile.
+    ///
+    /// # Errors
+    /// If the index cannot be updated.
+    pub async fn erase_sender(&self, sender: &str, compacts: bool) -> anyhow::Result<()> {
+        let (done, result) = oneshot::channel();
+        self.changes.request_erasure(SenderErasure {
+            sender: sender.to_owned(),
+            compacts,
+            done,
+        });
+        let mut closed = self.closed.clone();
+        let closes = async move {
+            let _ = closed.wait_for(|closed| *closed).await;
+        };
+        let result = tokio::select! {
+            result = result => result.ok(),
+            () = closes => None,
+        };
+        result.unwrap_or_else(|| {
+            Err(anyhow::anyhow!(
+                "the indexer has failed; see the node's log"
+            ))
+        })
     }
 
     /// Closes the index cleanly, so that the next start need not check it.

@@ -51,6 +51,14 @@ impl Answerable for internal::MessagesBySenderQuery {
                     seq: seq.0,
                 })
                 .collect(),
+            texts: page
+                .texts
+                .iter()
+                .map(|(conversation, seq)| internal::MessageRef {
+                    conversation_id: conversation.as_str().to_owned(),
+                    seq: seq.map_or(0, Seq::get),
+                })
+                .collect(),
             record_owners: owners.iter().map(record_owner).collect(),
             entries: page.entries,
             report_ids: reports.iter().map(ToString::to_string).collect(),

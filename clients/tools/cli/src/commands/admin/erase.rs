@@ -1,5 +1,4 @@
-//! `carillon admin erase-user`: erases a user after a confirmation, and verifies that no data
-//! remains.
+//! `carillon admin erase-user`: erases a user after a confirmation, and says what remains.
 
 use anyhow::Context;
 use carillon_client::AdminClient;
@@ -20,6 +19,9 @@ pub struct EraseArguments {
     /// Show what would be done, but change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Do not rewrite the files of the nodes; use it for all but the last of many users
+    #[arg(long)]
+    skip_compaction: bool,
     /// Confirm without a prompt: the user ID again
     #[arg(long, value_name = "USER")]
     confirm: Option<String>,
@@ -33,6 +35,7 @@ pub async fn run(
     let EraseArguments {
         user,
         dry_run,
+        skip_compaction,
         confirm,
     } = arguments;
     if !dry_run {
@@ -52,6 +55,7 @@ pub async fn run(
     let request = proto::EraseUserRequest {
         user_id: user.clone(),
         dry_run,
+        skip_compaction,
     };
     let doing = || {
         format!(
@@ -69,6 +73,13 @@ pub async fn run(
             let shards = now.shards_rewriting;
             bar.set_message(format!(
                 "rewriting cold-tier files: {shards} shards remaining"
+            ));
+            continue;
+        }
+        if now.nodes_compacting > 0 {
+            let nodes = now.nodes_compacting;
+            bar.set_message(format!(
+                "rewriting the files of the nodes: {nodes} remaining"
             ));
             continue;
         }
@@ -94,8 +105,27 @@ pub async fn run(
     }
     output::line(&format!(
         "erased {messages} messages and {files} files of {user}; a second scan of all {entries} \
-         entries found no remaining data"
+         entries found no further message"
     ))?;
+    report_remains(&last, skip_compaction)
+}
+
+fn report_remains(last: &proto::EraseUserResponse, skip_compaction: bool) -> anyhow::Result<()> {
+    output::line(
+        "these remain: IDs, audit records, and what others wrote or forwarded; old cold-tier \
+         segments are deleted after cold.orphan_ttl",
+    )?;
+    if skip_compaction {
+        output::line(
+            "the files of the nodes have the deleted bytes until you erase a user without \
+             --skip-compaction",
+        )?;
+    } else if last.nodes_with_warm_tier > 0 {
+        output::line(
+            "nodes with store.warm_dir have the deleted bytes until their periodic compactions \
+             have rewritten all table files",
+        )?;
+    }
     if last.segments_damaged > 0 || last.ranges_lost > 0 {
         output::line(
             "lost cold-tier segments may still have data of the user; repair or abandon them as \

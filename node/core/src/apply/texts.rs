@@ -1,0 +1,113 @@
+//! The texts that users write outside of messages: their authors, and their erasure.
+//!
+//! Invariants: only a text that is not empty has an author record; after [`EraseTexts`],
+//! [`read::messages_by_sender`] no longer finds its texts, so that the erasure ends.
+
+use super::timeline::{NewEntry, append};
+use super::{Apply, ApplyContext, file_uses, offloading};
+use crate::command::EraseTexts;
+use crate::error::CommandError;
+use crate::files::Holder;
+use crate::ids::{ConversationId, UserId};
+use crate::keys::ConversationKeys;
+use crate::records::{AuthorRecord, ConversationInfo};
+use crate::settings::{GroupText, SettingsChange};
+use crate::text::Text;
+use crate::view::View;
+use crate::{read, system_message};
+
+/// Records `actor` as the author of the texts of a change.
+pub(super) fn record_author(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    (keys, info): (&ConversationKeys<'_>, &ConversationInfo),
+    actor: &UserId,
+    change: &SettingsChange,
+) {
+    for (text, is_empty) in change.texts() {
+        let key = keys.authors().key(text);
+        if !is_empty && info.creator.as_ref() != Some(actor) {
+            let user = actor.clone();
+            cx.save(view, &key, &AuthorRecord { user });
+        } else if view.get(&key).is_some() {
+            view.delete(&key);
+        }
+    }
+}
+
+/// Gives the name of a new support conversation the author of its team's name, of which it is a
+/// copy.
+pub(super) fn copy_author_of_name(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    team: &ConversationId,
+    keys: &ConversationKeys<'_>,
+) {
+    let team = ConversationKeys::new(team);
+    let info = team.info().get(view);
+    let info = info.filter(|info| !info.name.as_str().is_empty());
+    let author = info.and_then(|info| read::author(view, &team, &info, &GroupText::Name));
+    if let Some(user) = author {
+        let key = keys.authors().key(GroupText::Name);
+        cx.save(view, &key, &AuthorRecord { user });
+    }
+}
+
+impl Apply for EraseTexts {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let (conversation, user) = (&self.conversation, &self.user);
+        let keys = ConversationKeys::new(conversation);
+        let Some(seq) = self.seq else {
+            if let Some(mut support) = read::commented_support(view, conversation, user) {
+                if let Some(rating) = &mut support.rating {
+                    rating.comment = Text::default();
+                }
+                cx.save(view, &keys.support(), &support);
+            }
+            erase_from_info(view, cx, conversation, user);
+            return Ok(());
+        };
+        offloading::check_not_offloaded(view, &keys, seq)?;
+        let key = keys.messages().key(seq);
+        if let Some(mut message) = key.get(view)
+            && !message.countable
+            && message.sender == *user
+            && let Some(content) = system_message::without_texts(&message.content)
+        {
+            message.content = content;
+            cx.save(view, &key, &message);
+        }
+        Ok(())
+    }
+}
+
+fn erase_from_info(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    conversation: &ConversationId,
+    user: &UserId,
+) {
+    let keys = ConversationKeys::new(conversation);
+    let (Some(mut info), Some(mut head)) = (keys.info().get(view), keys.head().get(view)) else {
+        return;
+    };
+    let Some(mut change) = read::removal_of_texts(view, &keys, &info, user) else {
+        return;
+    };
+    let old_avatar = info.profile.avatar_url.clone();
+    change.apply_to(&mut info.name, &mut info.profile, &mut head.rules);
+    record_author(view, cx, (&keys, &info), user, &change);
+    let holder = Holder::Conversation(conversation.clone());
+    file_uses::replace_avatar(view, cx, &holder, &old_avatar, &info.profile.avatar_url);
+    cx.save(view, &keys.info(), &info);
+    // No entry may follow a group's deletion.
+    if conversation.is_group() && head.member_count > 0 {
+        // The names of the attributes are texts of the user, too.
+        change.attributes.clear();
+        let entry =
+            NewEntry::system_message(user.clone(), |user| system_message::updated(user, &change));
+        let message = append(view, cx, &keys, &mut head, entry);
+        cx.save(view, &keys.head(), &head);
+        cx.report_stored(conversation.clone(), head.last_seq, message);
+    }
+}
