@@ -7,10 +7,11 @@ use std::collections::BTreeSet;
 
 use super::ApplyContext;
 use crate::files::{CONTENT_FILES_MAX, FileTimer, FileUse, Holder, MediaId, named_files};
-use crate::ids::{ClientMessageId, ConversationId, MessageId, Seq, UserId};
+use crate::ids::{ClientMessageId, ConversationId, Seq, UserId};
 use crate::keys::{ConversationKeys, SlotKeys};
 use crate::read::uses_file;
-use crate::records::{MessageRecord, ReportedMessageRecord};
+use crate::records::{MessageRecord, ReportRecord, ReportedMessageRecord};
+use crate::reports::{ProfileCopy, ReportId};
 use crate::settings::AvatarUrl;
 use crate::view::View;
 
@@ -78,27 +79,6 @@ pub(super) fn release_message(
     }
 }
 
-/// Stores or removes the uses of a report's copy, which holds its first [`CONTENT_FILES_MAX`] files.
-/// The oldest content comes first, so a copy with later edits holds all files of the earlier copy.
-pub(super) fn set_reported(
-    view: &mut impl View,
-    cx: &mut ApplyContext<'_>,
-    conversation: &ConversationId,
-    (number, seq, copy): (MessageId, Seq, &ReportedMessageRecord),
-    is_used: bool,
-) {
-    let (holder, mut held) = (Holder::Conversation(conversation.clone()), BTreeSet::new());
-    let former = copy.edits.iter().map(|edit| &edit.content[..]);
-    for content in former.chain([&copy.message.content[..]]) {
-        for file in files_of(content) {
-            if held.len() < CONTENT_FILES_MAX && held.insert(file) {
-                let record = FileUse::Reported(number, seq);
-                set(view, cx, &holder, (file, record), is_used);
-            }
-        }
-    }
-}
-
 /// Stores or removes the uses of a scheduled message.
 pub(super) fn set_scheduled(
     view: &mut impl View,
@@ -128,18 +108,50 @@ pub(super) fn replace_avatar(
     }
 }
 
-/// Removes the uses of a group without members, except those of reports. A timer continues if
+/// Stores or removes the uses of a message's copy in a report: its first [`CONTENT_FILES_MAX`] files.
+/// The oldest content comes first, so a copy with later edits holds all files of the earlier copy.
+pub(super) fn set_reported_message(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    (id, holder): (ReportId, &Holder),
+    (seq, copy): (Seq, &ReportedMessageRecord),
+    is_used: bool,
+) {
+    let mut held = BTreeSet::new();
+    let former = copy.edits.iter().map(|edit| &edit.content);
+    for content in former.chain([&copy.message.content]) {
+        for file in files_of(content).filter(|_| copy.message.countable) {
+            if held.len() < CONTENT_FILES_MAX && held.insert(file) {
+                let record = FileUse::Report(id.number, seq);
+                set(view, cx, holder, (file, record), is_used);
+            }
+        }
+    }
+}
+
+/// Stores or removes the use of the avatar in a report's copy of a profile.
+pub(super) fn set_reported_avatar(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    (id, report): (ReportId, &ReportRecord),
+    is_used: bool,
+) {
+    if let Some(file) = report.profile.as_ref().and_then(ProfileCopy::avatar) {
+        let record = FileUse::Report(id.number, Seq(0));
+        set(view, cx, &report.subject.holder(), (file, record), is_used);
+    }
+}
+
+/// Removes the uses of a group without members, except those of its reports. A timer continues if
 /// there are many.
 pub(super) fn release_all(view: &mut impl View, cx: &mut ApplyContext<'_>, group: &ConversationId) {
     let holder = Holder::Conversation(group.clone());
     let uses = SlotKeys(holder.slot()).file_uses(&holder);
-    let (uses, more) = uses
-        .all()
-        .page(view, RELEASED_MAX, |entry| match entry.id() {
-            (_, FileUse::Reported(..)) => None,
-            file_use => Some(file_use),
-        });
-    if more {
+    let uses = uses.all().select(view, RELEASED_MAX, |entry| {
+        let (file, record) = entry.id();
+        (!matches!(record, FileUse::Report(..))).then_some((file, record))
+    });
+    if uses.len() == RELEASED_MAX {
         let at = cx.at;
         cx.set_timer(view, at, &FileTimer::ReleaseAll(group.clone()).key(at));
     }

@@ -1,12 +1,13 @@
 //! Reports: their creation with copies of messages, their resolution, and their end.
 //!
 //! Invariants: a report is either open or resolved, and a resolved one has a timer; its first
-//! decision stays; each reporter counts once; a copied content and its files stay until the report
-//! is deleted or its sender is erased; `senders` names the senders of all copies.
+//! decision stays; each reporter counts once; a copied content stays until the report is deleted or
+//! its sender is erased; `senders` names the senders of all copies; each copy holds its files.
 
 use super::{Apply, ApplyContext, SideEffect, count, file_uses, offloading, webhooks};
 use crate::command::{CreateReport, EraseFromReport, ResolveReport};
 use crate::error::CommandError;
+use crate::files::Holder;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, SlotKeys};
 use crate::read::{self, Membership};
@@ -48,7 +49,9 @@ impl Apply for CreateReport {
                     profile,
                     resolution: None,
                 };
-                (begin(view, cx, &report.subject, self.has_webhook), report)
+                let id = begin(view, cx, &report.subject, self.has_webhook);
+                file_uses::set_reported_avatar(view, cx, (id, &report), true);
+                (id, report)
             }
         };
         for (_, message) in &messages {
@@ -195,22 +198,10 @@ fn copy_messages(
         if known.is_none_or(|copy| count(edits.len()) > copy.message.changes().edits) {
             let key = SlotKeys(id.slot).reported_messages(id.number).key(seq);
             let copy = ReportedMessageRecord { message, edits };
+            let holder = Holder::Conversation(conversation.clone());
+            file_uses::set_reported_message(view, cx, (id, &holder), (seq, &copy), true);
             cx.save(view, &key, &copy);
-            file_uses::set_reported(view, cx, conversation, (id.number, seq, &copy), true);
         }
-    }
-}
-
-/// Deletes the copy of a message, and releases its files.
-fn delete_copy(
-    view: &mut impl View,
-    cx: &mut ApplyContext<'_>,
-    (id, subject): (ReportId, &ReportSubject),
-    (seq, copy): (Seq, &ReportedMessageRecord),
-) {
-    view.delete(&SlotKeys(id.slot).reported_messages(id.number).key(seq));
-    if let Some(conversation) = subject.conversation() {
-        file_uses::set_reported(view, cx, conversation, (id.number, seq, copy), false);
     }
 }
 
@@ -303,9 +294,12 @@ pub(super) fn delete(
     }
     let key = keys.reports(ReportState::Resolved).key(number);
     if let Some(report) = key.get(view) {
+        let holder = report.subject.holder();
         for (seq, copy) in read::reported_messages(view, id) {
-            delete_copy(view, cx, (id, &report.subject), (seq, &copy));
+            file_uses::set_reported_message(view, cx, (id, &holder), (seq, &copy), false);
+            view.delete(&keys.reported_messages(number).key(seq));
         }
+        file_uses::set_reported_avatar(view, cx, (id, &report), false);
         view.delete(&keys.reports_about(report.subject.fingerprint()).key(number));
     }
     view.delete(&key);
@@ -321,10 +315,11 @@ impl Apply for EraseFromReport {
             return Ok(());
         };
         let keys = SlotKeys(id.slot);
-        let mut erased = Vec::new();
+        let (holder, mut erased) = (report.subject.holder(), Vec::new());
         for (seq, copy) in read::reported_messages(view, id) {
             if copy.message.sender == user {
-                delete_copy(view, cx, (id, &report.subject), (seq, &copy));
+                file_uses::set_reported_message(view, cx, (id, &holder), (seq, &copy), false);
+                view.delete(&keys.reported_messages(id.number).key(seq));
                 erased.push(seq);
             }
         }
@@ -343,6 +338,7 @@ impl Apply for EraseFromReport {
         view.delete(&keys.reporters(id.number).key(&user));
         report.senders.retain(|sender| *sender != user);
         if report.subject.user() == Some(&user) {
+            file_uses::set_reported_avatar(view, cx, (id, &report), false);
             report.profile = None;
         }
         save(view, cx, id, &report);

@@ -22,7 +22,7 @@ use crate::chat::{Chat, conversation, rejected, user};
 
 const DIRECT: &str = "direct:bob,eve";
 
-pub(crate) fn about_eve(of: &str, seqs: &[u64]) -> ReportSubject {
+fn about_eve(of: &str, seqs: &[u64]) -> ReportSubject {
     ReportSubject::Messages {
         conversation: conversation(of),
         user: user("eve"),
@@ -61,7 +61,7 @@ fn command(chat: &Chat, by: &str, id: &str, subject: ReportSubject) -> CreateRep
     }
 }
 
-pub(crate) fn report(chat: &mut Chat, by: &str, id: &str, subject: ReportSubject) -> Reply {
+fn report(chat: &mut Chat, by: &str, id: &str, subject: ReportSubject) -> Reply {
     let command = command(chat, by, id, subject);
     chat.apply(command).reply
 }
@@ -70,7 +70,7 @@ fn queue(chat: &Chat, state: ReportState) -> Vec<ReportId> {
     read::report_ids(&chat.view, SlotRange::ALL, state, MessageId(0), 100)
 }
 
-pub(crate) fn only_open(chat: &Chat) -> (ReportId, ReportRecord) {
+fn only_open(chat: &Chat) -> (ReportId, ReportRecord) {
     let ids = queue(chat, ReportState::Open);
     assert_eq!(ids.len(), 1, "{ids:?}");
     (
@@ -102,7 +102,7 @@ fn contents(chat: &Chat, id: ReportId) -> Vec<Bytes> {
     all
 }
 
-pub(crate) fn resolve(chat: &mut Chat, report: ReportId, moderator: &str) -> Reply {
+fn resolve(chat: &mut Chat, report: ReportId, moderator: &str) -> Reply {
     let decision = Box::new(ReportDecision {
         is_upheld: true,
         moderator: Text::cut(moderator),
