@@ -28,7 +28,7 @@ const IGNORED: [&str; 5] = [
 pub(crate) struct Subject {
     /// Without duplicates; empty if the request names none.
     pub targets: Vec<AuditTarget>,
-    /// The ids, numbers and options of a change.
+    /// The ids, numbers and options of a change, or the files that a moderator reads.
     pub arguments: String,
     /// The request's field `reason`.
     pub reason: String,
@@ -42,7 +42,7 @@ impl Subject {
         if let Ok(request) = DynamicMessage::decode(method.descriptor().input(), encoded) {
             subject.add_message(&request, service(method) == "Admin");
         }
-        if !is_change(method) {
+        if !is_change(method) && method.name() != "ReadMedia" {
             // A reader that moves through a list must not get a record for each page.
             subject.arguments.clear();
         }
@@ -207,14 +207,14 @@ mod tests {
     }
 
     #[test]
-    fn deletion_of_files_names_them() {
+    fn read_and_deletion_of_files_name_them() {
         let file = MediaId(7).to_string();
         let urls = vec![file.clone(), SECRET.into()];
-        let subject = of(
-            "v1.Moderation/DeleteMedia",
-            &v1::DeleteMediaRequest { urls },
-        );
-        assert_eq!(subject, format!("|urls={file}|"));
+        let read = v1::ReadMediaRequest { urls: urls.clone() };
+        let deletion = v1::DeleteMediaRequest { urls };
+        let expected = format!("|urls={file}|");
+        assert_eq!(of("v1.Moderation/ReadMedia", &read), expected);
+        assert_eq!(of("v1.Moderation/DeleteMedia", &deletion), expected);
     }
 
     #[test]

@@ -23,7 +23,7 @@ pub enum ModerationCommand {
     /// Read and delete messages of any conversation
     #[command(subcommand)]
     Messages(messages::MessagesCommand),
-    /// Delete uploaded files
+    /// Read and delete uploaded files
     #[command(subcommand)]
     Media(MediaCommand),
     /// Moderate any group, channel, room or support team
@@ -36,6 +36,12 @@ pub enum ModerationCommand {
 
 #[derive(Debug, Subcommand)]
 pub enum MediaCommand {
+    /// Print a download URL for each file
+    Read {
+        /// URLs of the files, media:…, at most 100
+        #[arg(required = true, value_name = "URL")]
+        urls: Vec<String>,
+    },
     /// Delete files permanently, for all their messages
     Delete {
         /// URLs of the files, media:…, at most 100
@@ -54,6 +60,11 @@ pub async fn run(
         ModerationCommand::Reports(command) => reports::run(command, &server, output).await,
         ModerationCommand::Messages(command) => {
             messages::run(command, &server, cluster.reason.as_deref(), output).await
+        }
+        ModerationCommand::Media(MediaCommand::Read { urls }) => {
+            let read = server.call(v1::ReadMediaRequest { urls }).await;
+            let read = read.context("cannot get the download URLs")?;
+            output::result(output, &read.urls.join("\n"), &to_value(&read))
         }
         ModerationCommand::Media(MediaCommand::Delete { urls }) => {
             let given = urls.len();
