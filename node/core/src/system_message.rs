@@ -155,6 +155,13 @@ pub(crate) fn without_texts(content: &[u8]) -> Option<Bytes> {
     Some(with_size(&encoded_content(change, &cleared?), size))
 }
 
+/// The same contact request or join request without its text; none for other system messages.
+pub fn without_request_text(content: &Bytes) -> Option<Bytes> {
+    let change = Parts::of(content)?.change;
+    matches!(change, CONTACT_REQUESTED | JOIN_REQUESTED)
+        .then(|| without_texts(content).unwrap_or_else(|| content.clone()))
+}
+
 /// Whether the content is a system message about trimmed entries.
 pub fn is_trimming(content: &[u8]) -> bool {
     Parts::of(content).is_some_and(|system_message| system_message.change == TRIMMED)

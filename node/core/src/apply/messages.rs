@@ -5,7 +5,7 @@
 //! previews and unread counts. A change that has no effect does neither.
 //!
 //! Invariants: a message has as many former contents as edits, and none once it is deleted; a
-//! deleted message has no reactions and no pin; system messages never change.
+//! deleted message has no reactions and no pin; system messages only lose their texts.
 
 use bytes::Bytes;
 
@@ -13,7 +13,7 @@ use super::contacts::is_change_shadow_blocked;
 use super::group_rules::has_forbidden_mention;
 use super::revisions::{annotations_of, next_revision, revise_record};
 use super::timeline::{NewEntry, append, classify, current_member, may_write, visible_message};
-use super::{Apply, ApplyContext, annotations, file_uses, jobs, large, offloading, support};
+use super::{Apply, ApplyContext, annotations, file_uses, jobs, large, offloading, support, texts};
 use crate::command::{ChangeMessage, EraseMessage, ModerateMessage};
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
@@ -179,8 +179,9 @@ impl Apply for ModerateMessage {
         }
         offloading::check_not_offloaded(view, &keys, seq)?;
         let message = keys.messages().get(view, seq);
-        if !message.is_some_and(|message| message.countable) {
-            return Err(CommandError::MessageNotFound);
+        let message = message.ok_or(CommandError::MessageNotFound)?;
+        if !message.countable {
+            return texts::clear_request(view, cx, &keys, (seq, message));
         }
         remove_content(view, cx, conversation, seq, &|_| true, true);
         Ok(())

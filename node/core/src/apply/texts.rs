@@ -8,9 +8,9 @@ use super::{Apply, ApplyContext, file_uses, offloading};
 use crate::command::EraseTexts;
 use crate::error::CommandError;
 use crate::files::Holder;
-use crate::ids::{ConversationId, UserId};
+use crate::ids::{ConversationId, Seq, UserId};
 use crate::keys::ConversationKeys;
-use crate::records::{AuthorRecord, ConversationInfo};
+use crate::records::{AuthorRecord, ConversationInfo, MessageRecord};
 use crate::settings::{GroupText, SettingsChange};
 use crate::text::Text;
 use crate::view::View;
@@ -79,6 +79,25 @@ impl Apply for EraseTexts {
         }
         Ok(())
     }
+}
+
+/// Clears the text of a contact request or a join request for a moderator.
+pub(super) fn clear_request(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    (seq, mut message): (Seq, MessageRecord),
+) -> Result<(), CommandError> {
+    let content = system_message::without_request_text(&message.content);
+    message.content = content.ok_or(CommandError::MessageNotFound)?;
+    cx.save(view, &keys.messages().key(seq), &message);
+    // The list of join requests has a copy of the text, unless a later request has replaced it.
+    let key = keys.join_requests().key(&message.sender);
+    if let Some(mut request) = key.get(view).filter(|request| request.at <= message.at) {
+        request.request_message = Text::default();
+        cx.save(view, &key, &request);
+    }
+    Ok(())
 }
 
 fn erase_from_info(

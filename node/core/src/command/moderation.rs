@@ -51,7 +51,8 @@ pub struct EraseFromReport {
     pub user: UserId,
 }
 
-/// Deletes a message of any age, or a user's reactions to it. Checks no permissions.
+/// Deletes a message of any age, or a user's reactions to it. A contact request or a join request
+/// loses its text. Checks no permissions.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct ModerateMessage {
     /// The conversation of the message.

@@ -1,8 +1,9 @@
 //! What moderators read: pages of any timeline, and what a user has written since some time.
 //!
 //! No index by sender exists. A user can have written only in conversations of which they have a
-//! row, in rooms and broadcasts, and in conversations with undelivered entries. Read the rows last:
-//! a conversation whose entries were delivered meanwhile has its row by then.
+//! row, in rooms and broadcasts, in groups that have their join request, and in conversations with
+//! undelivered entries. Read the rows last: a conversation whose entries were delivered meanwhile
+//! has its row by then.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -15,6 +16,7 @@ use crate::ids::{ConversationId, Seq, SlotRange, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, UserKeys};
 use crate::records::{MemberRecord, MessageRecord};
 use crate::settings::Role;
+use crate::system_message::without_request_text;
 use crate::view::ReadView;
 
 /// The maximum number of conversations that one page reads.
@@ -68,12 +70,19 @@ pub fn conversations_without_row(
     let mut conversations = Vec::new();
     for (conversation, head) in all {
         let pair = conversation.direct_pair();
+        let is_group = conversation.is_group();
         let may_write = pair.is_none_or(|(one, other)| one == *user || other == *user);
         // Reactions do not move `last_at`.
         let is_active = head.last_at >= since || head.revision > Revision(0);
+        let has_join_request = || {
+            let keys = ConversationKeys::new(&conversation);
+            is_group && keys.join_requests().get(view, user).is_some()
+        };
         if may_write
             && is_active
-            && (head.is_open() || outbox_marker(view, &conversation).is_some())
+            && (head.is_open()
+                || outbox_marker(view, &conversation).is_some()
+                || has_join_request())
         {
             conversations.push(conversation);
         }
@@ -99,7 +108,8 @@ pub fn conversations_with_row(
 }
 
 /// Scans a timeline backward from before `before`, for the messages that a user has sent or edited
-/// since a time and that have content. Also returns the start of the next page; 0 at the end.
+/// since a time and that have content, and for their requests with a text. Also returns the start of
+/// the next page; 0 at the end.
 pub fn sent_since(
     view: &impl ReadView,
     conversation: &ConversationId,
@@ -116,6 +126,9 @@ pub fn sent_since(
     }
     let is_theirs = |record: &MessageRecord| {
         record.sender == *user && record.countable && record.changes().deleted.is_none()
+    };
+    let has_request_text = |record: MessageRecord| {
+        without_request_text(&record.content).is_some_and(|cleared| cleared != record.content)
     };
     let (mut changed, mut entries, mut bytes) = (Vec::new(), 0, 0);
     keys.messages()
@@ -135,7 +148,8 @@ pub fn sent_since(
             }
             entries += 1;
             bytes += entry.value.len();
-            if is_theirs(&record) {
+            let is_their_system_message = record.sender == *user && !record.countable;
+            if is_theirs(&record) || (is_their_system_message && has_request_text(entry.record())) {
                 found.insert(seq);
             } else if record.sender == *user {
                 changed.extend(record.changed.map(|change| change.seq));

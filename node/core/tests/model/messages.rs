@@ -5,6 +5,7 @@ use carillon_core::annotations::Revision;
 use carillon_core::command::{ChangeMessage, EraseMessage, ModerateMessage};
 use carillon_core::records::EDITS_MAX;
 use carillon_core::reply::MessageChanged;
+use carillon_core::system_message::without_request_text;
 use carillon_core::{CommandError, ConversationId, Effects, Reply, Seq, UserId};
 
 use crate::driver::Driver;
@@ -113,6 +114,10 @@ impl Driver {
         if is_stored && timeline.entry(seq).client_message_id.is_some() {
             assert_eq!(effects.reply, Reply::Done);
             self.expect_content_removed(&effects, &of, seq);
+        } else if is_stored && timeline.entry(seq).contact_link == Some(false) {
+            assert_eq!(effects.reply, Reply::Done);
+            let entry = self.chat.conversation_mut(&of).entry_mut(seq);
+            entry.content = entry.content.as_ref().and_then(without_request_text);
         } else {
             assert_eq!(
                 effects.reply,

@@ -3,7 +3,12 @@
 use std::collections::BTreeSet;
 
 use carillon_core::annotations::{Annotation, Reaction};
-use carillon_core::command::{AnnotateMessage, ChangeMessage, ModerateMessage};
+use carillon_core::command::{
+    AnnotateMessage, ChangeMessage, ChangeRelation, JoinGroup, ModerateMessage,
+};
+use carillon_core::contacts::RelationChange;
+use carillon_core::settings::{JoinRule, SettingsChange};
+use carillon_core::text::Text;
 use carillon_core::{Reply, Seq, SlotRange, read};
 
 use crate::chat::{Chat, conversation, user};
@@ -87,4 +92,53 @@ fn conversation_is_found_before_its_delivery_and_after_sender_left() {
     assert_eq!(lists(&chat), (vec![team.clone()], vec![]));
     chat.deliver_all("team");
     assert_eq!(lists(&chat), (vec![], vec![team]));
+}
+
+#[test]
+fn moderator_finds_and_clears_the_texts_of_requests() {
+    let mut chat = Chat::new();
+    let (team, direct) = (conversation("team"), conversation("direct:al,eve"));
+    let eve = user("eve");
+    let sender = (&eve, chat.now);
+    chat.create("team", "al", &["bo"]);
+    let on_request = SettingsChange {
+        join_rule: Some(JoinRule::OnRequest),
+        ..SettingsChange::default()
+    };
+    chat.change_settings("team", on_request);
+    chat.apply(JoinGroup {
+        conversation: team.clone(),
+        user: eve.clone(),
+        message: Text::cut("an insult"),
+        invite_code: Text::default(),
+    });
+    chat.deliver_all("team");
+    chat.apply(ChangeRelation {
+        conversation: direct.clone(),
+        actor: eve.clone(),
+        change: RelationChange::Request(Text::cut("an insult")),
+    });
+    let listed = read::conversations_without_row(&chat.view, SlotRange::ALL, sender, None);
+    assert!(listed.conversations.contains(&team), "{listed:?}");
+    for of in [team, direct] {
+        let (found, _) = read::sent_since(&chat.view, &of, sender, NEWEST);
+        assert_eq!(found.len(), 1, "{of:?}");
+        // A repeated call succeeds, too.
+        for &seq in found.iter().chain(&found) {
+            let deletion = ModerateMessage {
+                conversation: of.clone(),
+                seq,
+                reactor: None,
+            };
+            assert_eq!(chat.apply(deletion).reply, Reply::Done);
+        }
+        let (left, _) = read::sent_since(&chat.view, &of, sender, NEWEST);
+        assert!(left.is_empty(), "{of:?}");
+    }
+    for (key, value) in chat.view.iter() {
+        assert!(
+            !String::from_utf8_lossy(value).contains("insult"),
+            "{key:?}"
+        );
+    }
 }
