@@ -12,7 +12,7 @@ use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, SlotKeys};
 use crate::read::{self, Membership};
 use crate::records::{
-    MessageRecord, ReportRecord, ReportedMessageRecord, ReporterRecord, Side, StatementRecord,
+    MessageRecord, ReportRecord, ReportedMessageRecord, ReporterRecord, StatementRecord,
 };
 use crate::reports::{
     ProfileCopy, REPORT_EDITS_BYTES_MAX, RESOLVED_RETENTION_MS, ReportId, ReportState,
@@ -112,12 +112,6 @@ fn reported_messages(
             Membership::Member(member) => Some(read::visible_from(view, conversation, &member)),
             Membership::NotAMember if reporter.received.is_some() => None,
             Membership::NotAMember => return Err(CommandError::NotAMember),
-            // An outsider must not learn whether two users have written to each other.
-            Membership::NoConversation
-                if conversation.is_direct() && Side::of(conversation, &reporter.user).is_none() =>
-            {
-                return Err(CommandError::NotAMember);
-            }
             Membership::NoConversation => return Err(CommandError::ConversationNotFound),
         },
     };

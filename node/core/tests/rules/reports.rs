@@ -210,16 +210,6 @@ fn user_reports_only_messages_that_they_received_or_may_read() {
 }
 
 #[test]
-fn outsider_cannot_tell_whether_a_direct_conversation_exists() {
-    let mut chat = Chat::new();
-    chat.sent(DIRECT, "eve", "m");
-    for of in [DIRECT, "direct:al,eve"] {
-        let reply = report(&mut chat, "zed", "r", about_eve(of, &[1]));
-        assert_eq!(reply, rejected(CommandError::NotAMember), "{of}");
-    }
-}
-
-#[test]
 fn changed_profile_gets_its_own_report() {
     let mut chat = Chat::new();
     for (by, changed_at) in [("al", 1), ("bob", 1), ("cy", 2)] {
