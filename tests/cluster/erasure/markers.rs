@@ -21,6 +21,8 @@ use crate::tiers::api;
 /// No part of it occurs in other data, so LZ4 keeps its first occurrence in a block.
 pub(super) const MARKER: &str = "qzxjvkwqpzjxvqkz";
 const DIRECT: &str = "direct:bo,cy";
+/// The message that Cy edits in [`DIRECT`] has at most this seq.
+const EDITED_SEQ_MAX: u64 = 4;
 const SUPPORT: &str = "support:desk,cy";
 /// Time limit of a step that waits for a delivery or for the search index.
 const STEP_LIMIT: Duration = Duration::from_secs(20);
@@ -230,6 +232,8 @@ async fn write_groups(cluster: &Cluster, marked: &mut Marked) -> Result<()> {
     call!(cy, UpdateConversationRequest, {"conversation_id": "of-bo", "update": {
         "name": said, "avatar_url": link(), "announcement": said, "attributes": {MARKER: said},
     }}, marked);
+    let pinned = cy.send("of-bo", text(said.clone())).await?.seq;
+    call!(bo, PinMessageRequest, {"conversation_id": "of-bo", "seq": pinned});
     call!(bo, CreateConversationRequest, {
         "conversation_id": "club", "name": "Club", "request_id": "r",
         "update": {"join_rule": "JOIN_RULE_ON_REQUEST"},
@@ -299,7 +303,35 @@ async fn answers(cluster: &Cluster) -> Result<Vec<String>> {
     read!(backend, SearchUsersRequest, {"query": "secret"});
     read!(backend, SearchGroupsRequest, {"query": "secret"});
     read!(backend, ListReportsRequest, {});
+    read!(bo, ListFeedRequest, {"with_inbox": true, "page_size": 500});
+    read!(bo, ListPinsRequest, {"conversation_id": "of-bo"});
+    all.push(format!("{:?}", inbox(cluster).await?));
+    // The call fails for system messages, and may fail for deleted messages.
+    let mut edits = Vec::new();
+    for seq in 1..=EDITED_SEQ_MAX {
+        let request = v1::ListEditsRequest {
+            conversation_id: DIRECT.to_owned(),
+            seq,
+        };
+        edits.push(bo.call(request).await);
+    }
+    all.push(format!("{edits:?}"));
     Ok(all)
+}
+
+/// All entries of Bo's inbox.
+async fn inbox(cluster: &Cluster) -> Result<Vec<v1::InboxEntry>> {
+    let bo = api(cluster, "bo")?;
+    let (mut entries, mut cursor) = (Vec::new(), 0_u64);
+    loop {
+        let page = call!(bo, SyncRequest, {"inbox_cursor": cursor, "page_size": 500});
+        entries.extend(page.entries);
+        if page.inbox_cursor >= page.inbox_head {
+            return Ok(entries);
+        }
+        ensure!(page.inbox_cursor > cursor, "Sync stays at {cursor}");
+        cursor = page.inbox_cursor;
+    }
 }
 
 /// Checks that all answers have the marker, or that none has.
