@@ -21,8 +21,12 @@ impl Group {
         let (committed, known) = {
             let metrics = self.inner.raft.metrics();
             let metrics = metrics.borrow_watched();
-            let leader = metrics.current_leader.unwrap_or(u64::MAX);
-            (metrics.local_committed, (metrics.current_term, leader))
+            // A replica that has just voted knows no leader yet. The vote in the metrics is the one
+            // on disk, which may be older.
+            let leader = (metrics.current_term, metrics.current_leader.unwrap_or(0));
+            let voted = metrics.vote.leader_id;
+            let known = leader.max((voted.term, voted.node_id));
+            (metrics.local_committed, known)
         };
         // A replaced leader may well have entries that were never committed.
         let is_current = (vote.leader_id.term, vote.leader_id.node_id) >= known;
