@@ -290,7 +290,12 @@ async fn restore_into_different_cluster_size() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn incremental_backup_survives_deletion_of_earlier_backup() -> Result<()> {
     let (store, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    let cluster = Cluster::start(tiers::options(&cold)).await?;
+    // Each backup adds an audit record to the first shard, so that one must have no messages.
+    let options = ClusterOptions {
+        shards: 16,
+        ..tiers::options(&cold)
+    };
+    let cluster = Cluster::start(options).await?;
     tiers::import(&cluster).await?;
     wait_offloaded(&cluster).await?;
     let admin = admin(&cluster)?;
