@@ -223,6 +223,12 @@ fn classify(response: &Response) -> SendResult {
             Cause::Target,
             "the address is not of an Android app; use APNs or Web Push for this device",
         ),
+        // One device has a quota, too, and its user can exceed it.
+        (429, "QUOTA_EXCEEDED") => (
+            Unavailable,
+            Cause::Target,
+            "this device or the project gets too many notifications; the node retries for 24 hours",
+        ),
         (400, _) => (
             Rejected,
             Cause::Target,
@@ -262,7 +268,7 @@ mod tests {
             (401, Some("THIRD_PARTY_AUTH_ERROR"), Rejected, Cause::Target),
             (401, None, Rejected, Cause::Key),
             (400, Some("INVALID_ARGUMENT"), Rejected, Cause::Target),
-            (429, Some("QUOTA_EXCEEDED"), Unavailable, Cause::Upstream),
+            (429, Some("QUOTA_EXCEEDED"), Unavailable, Cause::Target),
         ] {
             let response = Response {
                 status,

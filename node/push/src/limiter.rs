@@ -21,6 +21,8 @@ const USER_REQUESTS_MAX: usize = 8;
 /// one.
 const WINDOW_MIN: usize = 16;
 const WINDOW_MAX: usize = 256;
+/// The least window of the webhook. It is larger, because users may make their requests hang.
+const WEBHOOK_WINDOW_MIN: usize = 64;
 /// Maximum number of requests in flight to all hosts of Web Push. Each may need a connection.
 const WEB_REQUESTS_MAX: usize = 512;
 /// The part of these that only hosts which have responded may use.
@@ -71,6 +73,8 @@ pub struct Limiter<L> {
     /// The device of each request in flight, by user.
     users: HashMap<String, Vec<String>>,
     web_in_flight: usize,
+    /// The number of requests in flight to the webhook, by user.
+    webhook_users: HashMap<String, usize>,
 }
 
 struct UpstreamState<L> {
@@ -89,12 +93,21 @@ fn is_web(upstream: &Upstream) -> bool {
     matches!(upstream, Upstream::WebPush(_))
 }
 
+fn window_min(upstream: &Upstream) -> usize {
+    if *upstream == Upstream::Webhook {
+        WEBHOOK_WINDOW_MIN
+    } else {
+        WINDOW_MIN
+    }
+}
+
 impl<L> Default for Limiter<L> {
     fn default() -> Self {
         Self {
             upstreams: HashMap::new(),
             users: HashMap::new(),
             web_in_flight: 0,
+            webhook_users: HashMap::new(),
         }
     }
 }
@@ -108,7 +121,8 @@ impl<L: Clone> Limiter<L> {
         {
             return Err(Wait::UpstreamDown(until));
         }
-        let (in_flight, window, has_responded) = state.map_or((0, WINDOW_MIN, false), |state| {
+        let unused = (0, window_min(&ticket.upstream), false);
+        let (in_flight, window, has_responded) = state.map_or(unused, |state| {
             (state.in_flight, state.window, state.has_responded)
         });
         // A post to many users leaves room for the notifications that go first.
@@ -127,6 +141,13 @@ impl<L: Clone> Limiter<L> {
         if in_flight >= window || (is_web(&ticket.upstream) && in_flight >= free) {
             return Err(Wait::UpstreamBusy);
         }
+        // Requests beyond each user's first share a quarter, so a few users cannot fill the window.
+        if ticket.upstream == Upstream::Webhook
+            && self.webhook_users.contains_key(&ticket.user_id)
+            && in_flight.saturating_sub(self.webhook_users.len()) >= window / 4
+        {
+            return Err(Wait::TargetBusy);
+        }
         if let Some(devices) = self.users.get(&ticket.user_id) {
             let of_target = devices.iter().filter(|id| **id == ticket.device_id).count();
             if devices.len() >= USER_REQUESTS_MAX || of_target >= TARGET_REQUESTS_MAX {
@@ -143,7 +164,7 @@ impl<L: Clone> Limiter<L> {
         let state = entry.or_insert_with(|| UpstreamState {
             link: new_link(),
             in_flight: 0,
-            window: WINDOW_MIN,
+            window: window_min(&ticket.upstream),
             has_responded: false,
             used_at: now,
             failed: FailedUsers::default(),
@@ -151,13 +172,19 @@ impl<L: Clone> Limiter<L> {
         });
         // Its connections are closed, and each request of a large window would open one.
         if now.saturating_duration_since(state.used_at) >= IDLE_TIMEOUT {
-            state.window = WINDOW_MIN;
+            state.window = window_min(&ticket.upstream);
         }
         state.used_at = now;
         state.in_flight += 1;
         self.web_in_flight += usize::from(is_web(&ticket.upstream));
         let devices = self.users.entry(ticket.user_id.clone()).or_default();
         devices.push(ticket.device_id.clone());
+        if ticket.upstream == Upstream::Webhook {
+            *self
+                .webhook_users
+                .entry(ticket.user_id.clone())
+                .or_default() += 1;
+        }
         state.link.clone()
     }
 
@@ -170,6 +197,14 @@ impl<L: Clone> Limiter<L> {
             }
             if devices.is_empty() {
                 self.users.remove(&ticket.user_id);
+            }
+        }
+        if ticket.upstream == Upstream::Webhook
+            && let Some(requests) = self.webhook_users.get_mut(&ticket.user_id)
+        {
+            *requests -= 1;
+            if *requests == 0 {
+                self.webhook_users.remove(&ticket.user_id);
             }
         }
         if let Some(state) = self.upstreams.get_mut(&ticket.upstream) {
@@ -228,7 +263,7 @@ impl<L> UpstreamState<L> {
                     let length = doubled.max(retry_after.unwrap_or_default());
                     let length = length.min(BACK_OFF_MAX);
                     self.back_off = Some((now + length, length));
-                    self.window = WINDOW_MIN;
+                    self.window = window_min(&ticket.upstream);
                     self.has_responded = false;
                 }
             }
@@ -309,6 +344,26 @@ mod tests {
         }
         assert_eq!(limiter.outages(now), [Upstream::Webhook]);
         assert!(limiter.outages(now + BACK_OFF_MAX + OUTAGE_TTL).is_empty());
+    }
+
+    #[test]
+    fn users_with_hanging_requests_leave_the_webhook_to_others() {
+        let (mut limiter, now) = (Limiter::default(), Instant::now());
+        let webhook = |device: usize, user: usize| Ticket {
+            upstream: Upstream::Webhook,
+            ..ticket(device, user, now)
+        };
+        // 30 users with 10 devices each.
+        let tickets = (0..300_usize).map(|number| webhook(number % 10, number / 10));
+        let begun: Vec<_> = tickets
+            .filter(|ticket| begin(&mut limiter, ticket).is_ok())
+            .collect();
+        assert_eq!(begun.len(), 30 + WEBHOOK_WINDOW_MIN / 4);
+        assert_eq!(limiter.check(&webhook(0, 30)), Ok(()));
+        for ticket in &begun {
+            limiter.end(ticket, Health::Unknown, now);
+        }
+        assert!(limiter.webhook_users.is_empty());
     }
 
     #[test]

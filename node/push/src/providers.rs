@@ -28,6 +28,7 @@ use crate::outcome::{self, Cause, SendError, SendResult};
 use crate::payload::Payload;
 use crate::target::{self, TargetError, Upstream};
 use crate::web::WebPush;
+use crate::webhook::Prober;
 use crate::{address, webhook};
 
 /// Interval between checks of the key files.
@@ -40,6 +41,7 @@ pub struct Providers {
     fcm: BTreeMap<String, Fcm>,
     web: Option<WebPush>,
     webhook: Option<WebhookClient>,
+    prober: Option<Prober>,
     allowed: AllowedHosts,
     clients: Clients,
     limiter: Mutex<Limiter<Arc<Link>>>,
@@ -62,9 +64,12 @@ impl Providers {
         webhooks: Option<&WebhooksConfig>,
     ) -> anyhow::Result<Arc<Self>> {
         let event = WebhookEventKind::NotificationCreated;
-        let webhook = webhooks
-            .filter(|hooks| hooks.events.contains(&event))
-            .map(|hooks| WebhookClient::new(&hooks.url, &hooks.secret_file, hooks.timeout));
+        let webhooks = webhooks.filter(|hooks| hooks.events.contains(&event));
+        let client = || {
+            webhooks
+                .map(|hooks| WebhookClient::new(&hooks.url, &hooks.secret_file, hooks.timeout))
+                .transpose()
+        };
         let (mut apns, mut fcm) = (BTreeMap::new(), BTreeMap::new());
         for app in &config.apps {
             if let Some(config) = &app.apns {
@@ -79,7 +84,8 @@ impl Providers {
             apns,
             fcm,
             web: config.web.as_ref().map(WebPush::load),
-            webhook: webhook.transpose()?,
+            webhook: client()?,
+            prober: client()?.map(Prober::new),
             clients: Clients::new(config.ca_file.as_deref(), allowed.clone())?,
             allowed,
             limiter: Mutex::default(),
@@ -276,6 +282,14 @@ impl Permit {
             Err(error) if error.status == 0 => Health::Unknown,
             _ => Health::Responded,
         };
+        // A user's token or text can make the backend fail. So only a failed probe counts.
+        if matches!(self.health, Health::Failed(_))
+            && self.ticket.upstream == Upstream::Webhook
+            && let Some(prober) = &self.providers.prober
+            && !prober.is_down().await
+        {
+            self.health = Health::Responded;
+        }
         outcome::result(sent, at)
     }
 

@@ -1,16 +1,61 @@
 //! The transport for all other providers: the webhook event `notification_created`.
 
+use std::time::Duration;
+
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bytes::Bytes;
+use carillon_base::clock;
 use carillon_proto::v1::{self, push_result::Outcome};
 use carillon_webhooks::client::{PostOutcome, WebhookClient, outcome_of};
 use carillon_webhooks::events;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 use crate::client::unreachable;
 use crate::outcome::{Cause, Response, SendResult};
 
 const PROVIDER: &str = "the application backend";
+/// The body of a probe. The encoder would omit the empty list, which backends expect.
+const PROBE: &[u8] = br#"{"events":[]}"#;
+/// Time for which the result of a probe is used.
+const PROBE_TTL: Duration = Duration::from_secs(1);
+
+/// Finds out whether the backend is down, with a request that no user can influence.
+pub struct Prober {
+    /// It serves no other requests, because they could break its connections.
+    client: WebhookClient,
+    /// When the last probe has ended, and whether it has failed. A running probe holds the lock.
+    last: Mutex<Option<(Instant, bool)>>,
+}
+
+impl Prober {
+    pub fn new(client: WebhookClient) -> Self {
+        Self {
+            client,
+            last: Mutex::new(None),
+        }
+    }
+
+    /// Whether the backend fails a request without events. Concurrent callers share one probe.
+    pub async fn is_down(&self) -> bool {
+        let mut last = self.last.lock().await;
+        if let Some((ended_at, is_down)) = *last
+            && ended_at.elapsed() < PROBE_TTL
+        {
+            return is_down;
+        }
+        let (id, body) = (
+            format!("probe-{}", clock::now().0),
+            Bytes::from_static(PROBE),
+        );
+        let outcome = self.client.post_body(&id, &body).await.map(outcome_of);
+        let is_down = matches!(outcome, Err(_) | Ok(PostOutcome::Retry(..)));
+        *last = Some((Instant::now(), is_down));
+        is_down
+    }
+}
 
 /// Posts one event. The status means the same as for other events.
 pub async fn send(client: &WebhookClient, event: v1::WebhookEvent) -> SendResult {
@@ -53,8 +98,6 @@ fn cause_for_users(error: &anyhow::Error) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[tokio::test]

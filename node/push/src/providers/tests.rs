@@ -33,7 +33,11 @@ fn request(transport: Transport) -> v1::SetPushTargetRequest {
 }
 
 fn web_target(providers: &Providers, url: String) -> PushTargetRecord {
-    let destination = providers.validate(&request(Transport::WebPushUrl(url)));
+    target_of(providers, Transport::WebPushUrl(url))
+}
+
+fn target_of(providers: &Providers, transport: Transport) -> PushTargetRecord {
+    let destination = providers.validate(&request(transport));
     PushTargetRecord {
         registration: MessageId::default(),
         is_confirmed: true,
@@ -171,4 +175,36 @@ async fn name_of_a_private_address_gets_no_connection() {
     assert!(message.contains("allowed_private_hosts"), "{result:?}");
     let numeric = request(Transport::WebPushUrl("https://0x7f000001:1/a".to_owned()));
     assert!(providers.validate(&numeric).is_err());
+}
+
+#[tokio::test]
+async fn only_a_failed_probe_pauses_the_webhook() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(file.path(), "a".repeat(32)).expect("written");
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let port = listener.local_addr().expect("an address").port();
+    // The backend fails on each event. The path has its status for a probe.
+    let router: Router = Router::new().fallback(|uri: http::Uri, body: String| async move {
+        let is_probe = body == r#"{"events":[]}"#;
+        let status = if is_probe { &uri.path()[1..] } else { "500" };
+        status.parse::<StatusCode>().expect("a status")
+    });
+    tokio::spawn(async move { axum::serve(listener, router).await });
+    for (probe_status, is_paused) in [(200, false), (400, false), (503, true)] {
+        let text = format!(
+            "url = 'http://127.0.0.1:{port}/{probe_status}'\nsecret_file = '{}'\n\
+             events = ['notification_created']",
+            file.path().display()
+        );
+        let webhooks: WebhooksConfig = toml::from_str(&text).expect("the section");
+        let config: PushConfig = toml::from_str("").expect("the section");
+        let providers = Providers::load(&config, Some(&webhooks)).expect("providers");
+        let target = target_of(&providers, Transport::WebhookToken("bad".to_owned()));
+        for user_id in ["eve", "mal", "trudy"] {
+            let result = send(&providers, user_id, &target).await;
+            assert_eq!(result.status, 500, "{result:?}");
+        }
+        let wait = reserve(&providers, "ann", &target).err();
+        assert_eq!(wait.is_some(), is_paused, "{probe_status}: {wait:?}");
+    }
 }
