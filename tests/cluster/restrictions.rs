@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use carillon_auth::keys::{Restrictions, Scope, make};
-use carillon_client::{Api, BackendClient, Client, ClientError, Range, text};
-use carillon_proto::admin::ProblemKind;
+use carillon_client::{AdminClient, Api, BackendClient, Client, ClientError, Range, text};
+use carillon_proto::admin::{ListAuditRecordsRequest, ProblemKind};
 use carillon_proto::v1;
+use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterCredentials, ClusterOptions, since_epoch};
 use serde_json::json;
 use tokio::time::timeout;
@@ -107,7 +108,31 @@ async fn backend_restricts_tokens_api_keys_and_profiles() -> Result<()> {
     assert_eq!(ended, "CREDENTIAL_INVALID");
     let late = setup.api("cy", &brief)?.get_profiles(&["bob"]).await;
     assert_eq!(reason(late), "CREDENTIAL_INVALID");
-    Ok(())
+    check_limit_of_denials(&setup, &of_bot).await
+}
+
+/// Beyond 100 records, the denied calls of a bound key share one.
+async fn check_limit_of_denials(setup: &Setup, of_bot: &str) -> Result<()> {
+    let secured = &setup.secured;
+    let first = vec![setup.cluster.node(1).addresses().client.clone()];
+    let backend = BackendClient::new(&first, secured.anonymous().token(of_bot))?;
+    for number in 0..=100 {
+        let banned = backend.ban_user(&format!("u{number}"), None, "").await;
+        assert_eq!(reason(banned), "NOT_ALLOWED");
+    }
+    let olga = secured.with(&secured.ca().issue("admin", "olga")?);
+    let admin = AdminClient::with_credentials(&first, "", olga)?;
+    eventually(NOTICED_WITHIN, async || {
+        let request = ListAuditRecordsRequest {
+            target: "many".to_owned(),
+            ..Default::default()
+        };
+        let records = admin.list_audit_records(request).await?.records;
+        let is_limited = records.iter().any(|one| one.actor == "api-key/of-bot");
+        ensure!(is_limited, "{records:?}");
+        Ok(())
+    })
+    .await
 }
 
 async fn check_revocation(setup: &Setup, backend: &BackendClient) -> Result<()> {

@@ -6,11 +6,13 @@
 //! Has no state.
 
 use std::any::Any;
+use std::borrow::Cow;
 
 use carillon_auth::caller::{AuthorizationError, Caller};
 use carillon_auth::keys::ApiKey;
 use carillon_base::error::Failure;
 use carillon_base::security::denied;
+use carillon_proto::methods::Method;
 use carillon_proto::requests::ClientRequest;
 use carillon_proto::v1;
 use prost::Name;
@@ -34,19 +36,44 @@ pub(crate) fn check_chat_call<R: ClientRequest + Name>(
     caller.may_use_conversation(id).map_err(|why| denied(&why))
 }
 
+/// A request of `Backend` or `Moderation`.
+#[derive(Clone, Copy)]
+pub(crate) enum BackendRequest<'a> {
+    /// As the audit log reads it, before the call is recorded.
+    Encoded(&'a Method, &'a [u8]),
+    /// As the service runs it.
+    Decoded(&'a dyn Any),
+}
+
+impl<'a> BackendRequest<'a> {
+    /// The request, if it is a valid `R`.
+    fn get<R: Name + Default + Clone + 'static>(self) -> Option<Cow<'a, R>> {
+        match self {
+            Self::Encoded(method, encoded) if method.descriptor().input().name() == R::NAME => {
+                <R as prost::Message>::decode(encoded).ok().map(Cow::Owned)
+            }
+            Self::Encoded(..) => None,
+            Self::Decoded(request) => request.downcast_ref::<R>().map(Cow::Borrowed),
+        }
+    }
+}
+
 /// Checks a call that acts as no user: one of `Backend` or `Moderation`. No membership limits such a
 /// call, so the key must name its users or its conversation.
-pub(crate) fn check_backend_call(caller: &Caller, request: &dyn Any) -> Result<(), Failure> {
+pub(crate) fn check_backend_call(
+    caller: &Caller,
+    request: BackendRequest<'_>,
+) -> Result<(), Failure> {
     match caller.bound_key() {
         Some(key) => names_subjects(key, request).map_err(|why| denied(&why)),
         None => Ok(()),
     }
 }
 
-fn names_subjects(key: &ApiKey, request: &dyn Any) -> Result<(), AuthorizationError> {
+fn names_subjects(key: &ApiKey, request: BackendRequest<'_>) -> Result<(), AuthorizationError> {
     macro_rules! check {
         ($($name:ident: $($kind:ident)|+ => $check:expr;)+) => {
-            $($(if let Some($name) = request.downcast_ref::<v1::$kind>() {
+            $($(if let Some($name) = request.get::<v1::$kind>() {
                 return $check;
             })+)+
         };

@@ -258,9 +258,27 @@ impl Audit {
         user: Option<UserId>,
         failure: &Failure,
     ) {
+        let targets = user.into_iter().map(AuditTarget::User).collect();
+        self.deny_targets(caller, origin, method, targets, failure);
+    }
+
+    /// Records a denial for each target of a request.
+    pub(crate) fn deny_targets(
+        &self,
+        caller: &Caller,
+        origin: &Origin,
+        method: &Method,
+        mut targets: Vec<AuditTarget>,
+        failure: &Failure,
+    ) {
+        if targets.is_empty() {
+            targets.push(AuditTarget::Cluster);
+        }
         let mut call = origin.call(Some(caller), method);
-        call.target = user.map_or(AuditTarget::Cluster, AuditTarget::User);
-        self.reject(call, failure);
+        for target in targets {
+            call.target = target;
+            self.reject(call.clone(), failure);
+        }
     }
 
     fn reject(&self, call: AuditedCall, failure: &Failure) {

@@ -41,7 +41,7 @@ use tonic::server::NamedService;
 use tower_service::Service;
 
 use crate::accounts::{check_count, parse_users, profile_change};
-use crate::admission::bound_keys;
+use crate::admission::bound_keys::{self, BackendRequest};
 pub use crate::backend::moderation::ModerationService;
 use crate::service::{counted, timeout};
 use crate::unary::deadline;
@@ -140,7 +140,7 @@ impl Users {
             by: by.ok_or_else(|| Failure::internal("the call was not authenticated"))?,
             deadline: deadline(request.metadata(), self.gateway.limits.op_timeout).0,
         };
-        bound_keys::check_backend_call(&call.by, request.get_ref())?;
+        bound_keys::check_backend_call(&call.by, BackendRequest::Decoded(request.get_ref()))?;
         Ok((call, request.into_inner()))
     }
 

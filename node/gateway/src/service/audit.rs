@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
+use crate::admission::bound_keys::{BackendRequest, check_backend_call};
 use crate::audit::{Audit, Class, OK, Origin, RecordedCall, Subject, named_user};
 use crate::intake::request_size::{count_fields, read_body};
 use crate::unary::parse_timeout;
@@ -71,6 +72,15 @@ async fn begin(
         let caller = parts.extensions.get::<Caller>();
         let caller = caller.ok_or_else(|| Failure::internal("the call was not authenticated"))?;
         let origin = Origin::of(Some(caller), &parts.headers, &parts.extensions);
+        // A denial counts against the limit of denials, so it must not get the record of a call.
+        let encoded = body.get(GRPC_PREFIX_BYTES..).unwrap_or_default();
+        if !is_chat(method)
+            && let Err(failure) =
+                check_backend_call(caller, BackendRequest::Encoded(method, encoded))
+        {
+            audit.deny_targets(caller, &origin, method, subject.targets, &failure);
+            return Err(failure.into_status());
+        }
         let timeout = parts.headers.get(TIMEOUT);
         let timeout = timeout.and_then(|timeout| parse_timeout(timeout.to_str().ok()?));
         // A part of the caller's timeout is left for the error. A repair runs without its record,
@@ -105,11 +115,15 @@ fn shorten_timeout(parts: &mut Parts, timeout: Duration, waited: Duration) {
     }
 }
 
+fn is_chat(method: &Method) -> bool {
+    method.descriptor().parent_service().full_name() == chat_server::SERVICE_NAME
+}
+
 /// What a request is about. `None` for a call of `Chat` without a user: it is rejected, or is
 /// `GetServerInfo`.
 fn subject(method: &Method, parts: &Parts, body: &[u8]) -> Result<Option<Subject>, Failure> {
     let encoded = body.get(GRPC_PREFIX_BYTES..).unwrap_or_default();
-    if method.descriptor().parent_service().full_name() != chat_server::SERVICE_NAME {
+    if !is_chat(method) {
         return Ok(Some(match Class::of(method) {
             Class::Status => Subject::default(),
             Class::Strict | Class::Frequent | Class::Repair => Subject::of(method, encoded),
