@@ -81,6 +81,10 @@ impl Subject {
         for (field, value) in message.fields() {
             match value {
                 _ if IGNORED.contains(&field.name()) => {}
+                // The patterns of filters are content.
+                Value::List(items) if matches!(field.name(), "filters" | "deleted_filters") => {
+                    self.add_argument(format_args!("{}={}", field.name(), items.len()));
+                }
                 Value::List(items) => {
                     for item in items {
                         self.add_value(&field, item, is_admin);
@@ -203,6 +207,23 @@ mod tests {
         assert_eq!(
             of("admin.v1.Admin/SetNodeState", &lost),
             "node/3|state=NODE_STATE_LOST force=true|"
+        );
+    }
+
+    #[test]
+    fn update_of_filters_has_their_numbers_and_no_words() {
+        let filter = v1::Filter {
+            pattern: Some(v1::filter::Pattern::Word(SECRET.into())),
+            ..Default::default()
+        };
+        let update = v1::UpdateFiltersRequest {
+            filters: vec![filter.clone(), filter.clone()],
+            deleted_filters: vec![filter],
+            replace_all: true,
+        };
+        assert_eq!(
+            of("v1.Moderation/UpdateFilters", &update),
+            "|filters=2 deleted_filters=1 replace_all=true|"
         );
     }
 
