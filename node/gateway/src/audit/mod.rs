@@ -176,14 +176,11 @@ impl Audit {
         if subject.targets.is_empty() {
             subject.targets.push(AuditTarget::Cluster);
         }
-        let (limit, deadline) = match class {
-            // A viewer must not fill the disks with status calls whose reasons differ.
-            Class::Frequent | Class::Status => (
-                Limit::OfMethod(self.config.records_per_window_max),
-                deadline,
-            ),
-            Class::Repair => (Limit::None, deadline.min(Instant::now() + WRITE_TIMEOUT)),
-            Class::Strict => (Limit::None, deadline),
+        let limit = Limit::of_class(class, self.config.records_per_window_max);
+        let deadline = if class == Class::Repair {
+            deadline.min(Instant::now() + WRITE_TIMEOUT)
+        } else {
+            deadline
         };
         // A change may have been undone since the last equal one. So the stored record counts each.
         let is_each_stored = class != Class::Frequent && is_change(method);

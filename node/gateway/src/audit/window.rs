@@ -13,6 +13,8 @@ use carillon_proto::json::JAVASCRIPT_INTEGER_MAX;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::audit::classes::Class;
+
 /// Maximum number of records that count calls. With more, all are closed before the window ends.
 const OPEN_MAX: usize = 10_000;
 /// Maximum number of closed records that wait to be stored for the last time.
@@ -38,6 +40,15 @@ pub(super) enum Limit {
 }
 
 impl Limit {
+    /// The limit for the authorized calls of a class.
+    pub fn of_class(class: Class, records_max: u32) -> Self {
+        match class {
+            // A viewer must not fill the disks with status calls whose reasons differ.
+            Class::Frequent | Class::Status => Limit::OfMethod(records_max),
+            Class::Strict | Class::Repair => Limit::None,
+        }
+    }
+
     /// The number of records, and the call that stands for all further ones.
     fn of(self, call: &AuditedCall) -> Option<(u32, AuditedCall)> {
         let (max, actor, method) = match self {
@@ -362,6 +373,16 @@ mod tests {
         let of_user = |number: usize| call(&format!("user/u{number}"), 0);
         let (records, _) = hour(Limit::OfRejections, of_user);
         assert_eq!(records.len(), REJECTIONS_MAX as usize + 1);
+    }
+
+    #[test]
+    fn status_calls_whose_reasons_differ_are_limited() {
+        let with_reason = |number: usize| AuditedCall {
+            reason: AuditText::cut(&number.to_string()),
+            ..call("viewer/vera", 0)
+        };
+        let (records, _) = hour(Limit::of_class(Class::Status, 5), with_reason);
+        assert_eq!(records.len(), 6);
     }
 
     #[test]

@@ -42,13 +42,33 @@ struct Sent {
     failure: Option<u16>,
 }
 
+/// The failures of shared requests in a row.
+#[derive(Default)]
+struct Outage {
+    failures: u32,
+    /// The number of events that the backend had accepted at the last failure.
+    accepted_before: u64,
+}
+
+impl Outage {
+    /// Counts a failure, and returns the number that decides the pause.
+    fn add_failure(&mut self, status: u16, accepted: u64) -> u32 {
+        // Only an outage lengthens the pause. Otherwise a few senders could take turns, and delay
+        // all events of the shard by the longest one.
+        if accepted > self.accepted_before && status != TOO_MANY_REQUESTS {
+            self.failures = 0;
+        }
+        self.accepted_before = accepted;
+        self.failures = self.failures.saturating_add(1);
+        self.failures
+    }
+}
+
 impl Webhooks {
     /// Sends the events of a shard while this node leads it.
     pub(super) async fn run(self: Arc<Self>, worker: Arc<ShardWorker>) {
         tokio::spawn(self.clone().run_retries(worker.clone()));
-        let mut failures = 0_u32;
-        // The number of events that the backend had accepted at the last failure.
-        let mut accepted_before = 0;
+        let mut outage = Outage::default();
         while let Some(mut round) = self.read(&worker, None).await {
             self.set_suspects_aside(&worker, &mut round);
             let oldest_ms = round.origins.iter().map(|event| event.at_ms).min();
@@ -74,17 +94,10 @@ impl Webhooks {
             }
             worker.oldest_pending_ms.store(0, Ordering::Relaxed);
             if let Some(status) = failure {
-                // Only an outage lengthens the pause. Otherwise a few senders could take turns,
-                // and delay all events of the shard by the longest one.
-                let accepted = self.metrics.accepted.get();
-                if accepted > accepted_before && status != TOO_MANY_REQUESTS {
-                    failures = 0;
-                }
-                accepted_before = accepted;
-                failures = failures.saturating_add(1);
+                let failures = outage.add_failure(status, self.metrics.accepted.get());
                 worker.pause(back_off(failures)).await;
             } else if done > 0 {
-                failures = 0;
+                outage.failures = 0;
             }
             let next_at = {
                 let mut pending = worker.pending.lock();
@@ -269,4 +282,17 @@ fn back_off(failures: u32) -> Duration {
     doubled
         .min(RETRY_MAX)
         .mul_f64(rand::rng().random_range(0.5..1.0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pause_grows_only_while_the_backend_accepts_nothing_or_asks_for_it() {
+        let mut outage = Outage::default();
+        let failures = [(500, 7), (0, 7), (500, 7), (500, 8), (500, 9), (429, 10)]
+            .map(|(status, accepted)| outage.add_failure(status, accepted));
+        assert_eq!(failures, [1, 2, 3, 1, 1, 2]);
+    }
 }
