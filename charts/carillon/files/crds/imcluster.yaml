@@ -93,7 +93,7 @@ spec:
                     - name
                     type: object
                   audience:
-                    description: 'Required audience of tokens. If unset: any.'
+                    description: 'Required audience of the tokens of jwks. If unset: any.'
                     maxLength: 255
                     minLength: 1
                     nullable: true
@@ -105,11 +105,110 @@ spec:
                     pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
                     type: string
                   issuer:
-                    description: 'Required issuer of tokens. If unset: any.'
+                    description: 'Required issuer of the tokens of jwks. If unset: any.'
                     maxLength: 255
                     minLength: 1
                     nullable: true
                     type: string
+                  issuers:
+                    description: |-
+                      Identity providers, and other issuers of client tokens. A change restarts the nodes one by
+                      one.
+                    items:
+                      description: |-
+                        An issuer of client tokens. Without jwks and jwksUrl, the nodes find its keys by OpenID Connect
+                        Discovery.
+                      properties:
+                        audiences:
+                          description: The aud of its tokens must contain one of these.
+                          items:
+                            maxLength: 255
+                            minLength: 1
+                            type: string
+                          maxItems: 16
+                          minItems: 1
+                          type: array
+                        ca:
+                          description: Certificates of private CAs (PEM) that the nodes trust for it, besides the public ones.
+                          nullable: true
+                          properties:
+                            key:
+                              description: Key within the Secret.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                            name:
+                              description: Name of the Secret.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - key
+                          - name
+                          type: object
+                        issuer:
+                          description: The iss of its tokens, such as the URL of a realm in Keycloak.
+                          maxLength: 255
+                          minLength: 1
+                          type: string
+                        jwks:
+                          description: JWKS document with its keys.
+                          nullable: true
+                          properties:
+                            key:
+                              description: Key within the Secret.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                            name:
+                              description: Name of the Secret.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - key
+                          - name
+                          type: object
+                        jwksUrl:
+                          description: URL of its keys.
+                          maxLength: 2048
+                          nullable: true
+                          pattern: ^https://[^\s]+$
+                          type: string
+                        refreshInterval:
+                          description: 'Interval at which the nodes fetch its keys, from 5s to 24h. If unset: the node''s default.'
+                          maxLength: 24
+                          nullable: true
+                          pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
+                          type: string
+                        userClaim:
+                          description: 'Claim that names the user. If unset: sub.'
+                          maxLength: 255
+                          minLength: 1
+                          nullable: true
+                          type: string
+                        userPrefix:
+                          description: |-
+                            Text before the IDs of its users: a name and a colon, or empty. Issuers with the same prefix
+                            share their users. After a change, its users have new accounts.
+                          maxLength: 32
+                          nullable: true
+                          pattern: ^([A-Za-z0-9._-]+:)?$
+                          type: string
+                      required:
+                      - audiences
+                      - issuer
+                      type: object
+                      x-kubernetes-validations:
+                      - message: 'spec.auth.issuers: discovery needs an issuer with https://; or set jwksUrl or jwks'
+                        rule: has(self.jwks) || has(self.jwksUrl) || self.issuer.startsWith('https://')
+                      - message: 'spec.auth.issuers: jwks cannot be used with jwksUrl, ca or refreshInterval'
+                        rule: '!has(self.jwks) || (!has(self.jwksUrl) && !has(self.ca) && !has(self.refreshInterval))'
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - issuer
+                    x-kubernetes-list-type: map
                   jwks:
                     description: JWKS document with the keys that sign client tokens (JWT).
                     nullable: true
@@ -129,15 +228,17 @@ spec:
                     - name
                     type: object
                   userClaim:
-                    description: 'Claim of tokens that names the user. If unset: sub.'
+                    description: 'Claim that names the user in the tokens of jwks. If unset: sub.'
                     maxLength: 255
                     minLength: 1
                     nullable: true
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: spec.auth needs jwks, apiKeys, or both
-                  rule: has(self.jwks) || has(self.apiKeys)
+                - message: spec.auth needs jwks, issuers or apiKeys
+                  rule: has(self.jwks) || has(self.apiKeys) || (has(self.issuers) && size(self.issuers) > 0)
+                - message: 'spec.auth.issuers: each needs a userPrefix if there are several, or spec.auth.jwks; an empty one shares the users without a prefix'
+                  rule: '!has(self.issuers) || (size(self.issuers) == 1 && !has(self.jwks)) || self.issuers.all(one, has(one.userPrefix))'
                 - message: 'spec.auth.issuer and spec.auth.audience need spec.auth.jwks: they restrict tokens'
                   rule: has(self.jwks) || (!has(self.issuer) && !has(self.audience))
               backups:
@@ -162,6 +263,30 @@ spec:
                     - key
                     - name
                     type: object
+                  encryption:
+                    description: |-
+                      Server-side encryption of backups and the log archive in s3:// stores. If unset: that of
+                      spec.cold.
+                    nullable: true
+                    properties:
+                      kmsKeyId:
+                        description: 'With mode KMS: the ID, alias or ARN of the key. If unset: the default key of the store.'
+                        maxLength: 2048
+                        nullable: true
+                        pattern: ^[!-~]+$
+                        type: string
+                      mode:
+                        description: 'S3: the store manages the keys (SSE-S3). KMS: a key management service does (SSE-KMS).'
+                        enum:
+                        - S3
+                        - KMS
+                        type: string
+                    required:
+                    - mode
+                    type: object
+                    x-kubernetes-validations:
+                    - message: encryption.kmsKeyId requires encryption.mode KMS
+                      rule: '!has(self.kmsKeyId) || self.mode == ''KMS'''
                   endpoint:
                     description: URL of an S3-compatible store.
                     maxLength: 2048
@@ -242,6 +367,28 @@ spec:
                     - key
                     - name
                     type: object
+                  encryption:
+                    description: Server-side encryption of the segments. Only for s3:// stores.
+                    nullable: true
+                    properties:
+                      kmsKeyId:
+                        description: 'With mode KMS: the ID, alias or ARN of the key. If unset: the default key of the store.'
+                        maxLength: 2048
+                        nullable: true
+                        pattern: ^[!-~]+$
+                        type: string
+                      mode:
+                        description: 'S3: the store manages the keys (SSE-S3). KMS: a key management service does (SSE-KMS).'
+                        enum:
+                        - S3
+                        - KMS
+                        type: string
+                    required:
+                    - mode
+                    type: object
+                    x-kubernetes-validations:
+                    - message: encryption.kmsKeyId requires encryption.mode KMS
+                      rule: '!has(self.kmsKeyId) || self.mode == ''KMS'''
                   endpoint:
                     description: 'URL of an S3-compatible store. If unset: Amazon S3.'
                     maxLength: 2048
@@ -371,12 +518,19 @@ spec:
                 required:
                 - store
                 type: object
+                x-kubernetes-validations:
+                - message: spec.cold.encryption requires an s3:// store; set the key of other stores on their bucket
+                  rule: '!has(self.encryption) || self.store.startsWith(''s3://'')'
               config:
                 default: {}
                 description: |-
                   Additional settings of the nodes, by section, as in docs/reference/configuration.md. A change restarts
                   the nodes one by one. If a node rejects the settings, the rollout stops.
                 properties:
+                  audit:
+                    description: 'Section [audit]: the audit log, for example retention: 90d.'
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
                   clients:
                     description: 'Section [clients]: client connections and limits.'
                     type: object
@@ -524,6 +678,36 @@ spec:
                     - key
                     - name
                     type: object
+                  deleteRestoredFiles:
+                    description: |-
+                      In a restored cluster: also delete the files that were uploaded to its source. Set it only
+                      if the source no longer uses this bucket and prefix.
+                    nullable: true
+                    type: boolean
+                  encryption:
+                    description: |-
+                      Server-side encryption of the files. Browsers then send its headers, which the CORS rule of
+                      the bucket must allow.
+                    nullable: true
+                    properties:
+                      kmsKeyId:
+                        description: 'With mode KMS: the ID, alias or ARN of the key. If unset: the default key of the store.'
+                        maxLength: 2048
+                        nullable: true
+                        pattern: ^[!-~]+$
+                        type: string
+                      mode:
+                        description: 'S3: the store manages the keys (SSE-S3). KMS: a key management service does (SSE-KMS).'
+                        enum:
+                        - S3
+                        - KMS
+                        type: string
+                    required:
+                    - mode
+                    type: object
+                    x-kubernetes-validations:
+                    - message: encryption.kmsKeyId requires encryption.mode KMS
+                      rule: '!has(self.kmsKeyId) || self.mode == ''KMS'''
                   endpoint:
                     description: 'URL of an S3-compatible store. Clients must be able to reach it, too. If unset: Amazon S3.'
                     maxLength: 2048
@@ -1849,7 +2033,7 @@ spec:
                       no device of a user has received. MessageRead: read positions. PresenceChanged: devices that
                       connect and disconnect. MessageAnnotated: reactions and pins. The last three are sent
                       at most once. NotificationCreated: notifications that your backend passes to a provider; it
-                      needs spec.push.
+                      needs spec.push. ReportCreated: new reports in the moderators' queue.
                     items:
                       enum:
                       - MessageCreated
@@ -1858,8 +2042,9 @@ spec:
                       - PresenceChanged
                       - MessageAnnotated
                       - NotificationCreated
+                      - ReportCreated
                       type: string
-                    maxItems: 6
+                    maxItems: 7
                     type: array
                   review:
                     description: Review of users' messages before they are accepted. If unset, there is no review.
@@ -1873,6 +2058,25 @@ spec:
                         - null
                         nullable: true
                         type: string
+                      kinds:
+                        description: |-
+                          Texts to review. Message: sent, scheduled and edited messages. Profile and Conversation:
+                          names, avatars, attributes, statuses and announcements. ContactRequest, JoinRequest and
+                          SupportRating: their texts. Reaction: reactions. If unset: Message.
+                        items:
+                          enum:
+                          - Message
+                          - Profile
+                          - Conversation
+                          - ContactRequest
+                          - JoinRequest
+                          - Reaction
+                          - SupportRating
+                          type: string
+                        maxItems: 8
+                        minItems: 1
+                        nullable: true
+                        type: array
                       timeout:
                         description: 'Timeout of a review. If unset: the node''s default.'
                         maxLength: 24

@@ -41,9 +41,15 @@ type User struct {
 	//	*User_DeletedAtMs
 	Restriction isUser_Restriction `protobuf_oneof:"restriction"`
 	// The backend's tags for the user.
-	Tags          []string `protobuf:"bytes,4,rep,name=tags,proto3" json:"tags,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Tags []string `protobuf:"bytes,4,rep,name=tags,proto3" json:"tags,omitempty"`
+	// The fields of the profile that this user cannot change, as in LockedFields. The configuration
+	// may lock further ones.
+	LockedFields []string `protobuf:"bytes,5,rep,name=locked_fields,json=lockedFields,proto3" json:"locked_fields,omitempty"`
+	// Tokens that were issued before this time are revoked, milliseconds since the Unix epoch; 0: none
+	// is.
+	TokensRevokedBeforeMs int64 `protobuf:"varint,6,opt,name=tokens_revoked_before_ms,json=tokensRevokedBeforeMs,proto3" json:"tokens_revoked_before_ms,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *User) Reset() {
@@ -113,6 +119,20 @@ func (x *User) GetTags() []string {
 		return x.Tags
 	}
 	return nil
+}
+
+func (x *User) GetLockedFields() []string {
+	if x != nil {
+		return x.LockedFields
+	}
+	return nil
+}
+
+func (x *User) GetTokensRevokedBeforeMs() int64 {
+	if x != nil {
+		return x.TokensRevokedBeforeMs
+	}
+	return 0
 }
 
 type isUser_Restriction interface {
@@ -242,7 +262,10 @@ type UserUpdate struct {
 	// The new tags; replaces the previous ones. Left out: unchanged. At most 20 tags
 	// (INVALID_ARGUMENT, reason TOO_LARGE, limit user_tags_max), with the characters of ids. Messages
 	// to broadcast:<tag> reach the user from the next connection on.
-	Tags          *UserTags `protobuf:"bytes,3,opt,name=tags,proto3" json:"tags,omitempty"`
+	Tags *UserTags `protobuf:"bytes,3,opt,name=tags,proto3" json:"tags,omitempty"`
+	// The fields of the profile that the user cannot change; replaces the previous ones. Left out:
+	// unchanged. Locks do not apply to UpdateUsers.
+	LockedFields  *LockedFields `protobuf:"bytes,4,opt,name=locked_fields,json=lockedFields,proto3" json:"locked_fields,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -298,6 +321,60 @@ func (x *UserUpdate) GetTags() *UserTags {
 	return nil
 }
 
+func (x *UserUpdate) GetLockedFields() *LockedFields {
+	if x != nil {
+		return x.LockedFields
+	}
+	return nil
+}
+
+type LockedFields struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Each is `name`, `avatar_url`, `status`, `attributes` for all attributes, or `attributes.NAME` for
+	// one (INVALID_ARGUMENT, reason INVALID_REQUEST). At most 100 (INVALID_ARGUMENT, reason TOO_LARGE,
+	// limit locked_fields_max); may be empty.
+	Fields        []string `protobuf:"bytes,1,rep,name=fields,proto3" json:"fields,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockedFields) Reset() {
+	*x = LockedFields{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockedFields) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockedFields) ProtoMessage() {}
+
+func (x *LockedFields) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockedFields.ProtoReflect.Descriptor instead.
+func (*LockedFields) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *LockedFields) GetFields() []string {
+	if x != nil {
+		return x.Fields
+	}
+	return nil
+}
+
 type UserTags struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The tags, without duplicates; may be empty.
@@ -308,7 +385,7 @@ type UserTags struct {
 
 func (x *UserTags) Reset() {
 	*x = UserTags{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[4]
+	mi := &file_carillon_v1_backend_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -320,7 +397,7 @@ func (x *UserTags) String() string {
 func (*UserTags) ProtoMessage() {}
 
 func (x *UserTags) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[4]
+	mi := &file_carillon_v1_backend_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -333,7 +410,7 @@ func (x *UserTags) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserTags.ProtoReflect.Descriptor instead.
 func (*UserTags) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{4}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *UserTags) GetTags() []string {
@@ -353,7 +430,7 @@ type UpdateUsersResponse struct {
 
 func (x *UpdateUsersResponse) Reset() {
 	*x = UpdateUsersResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[5]
+	mi := &file_carillon_v1_backend_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -365,7 +442,7 @@ func (x *UpdateUsersResponse) String() string {
 func (*UpdateUsersResponse) ProtoMessage() {}
 
 func (x *UpdateUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[5]
+	mi := &file_carillon_v1_backend_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -378,7 +455,7 @@ func (x *UpdateUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateUsersResponse.ProtoReflect.Descriptor instead.
 func (*UpdateUsersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{5}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *UpdateUsersResponse) GetUsers() []*User {
@@ -398,7 +475,7 @@ type GetUsersRequest struct {
 
 func (x *GetUsersRequest) Reset() {
 	*x = GetUsersRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[6]
+	mi := &file_carillon_v1_backend_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -410,7 +487,7 @@ func (x *GetUsersRequest) String() string {
 func (*GetUsersRequest) ProtoMessage() {}
 
 func (x *GetUsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[6]
+	mi := &file_carillon_v1_backend_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -423,7 +500,7 @@ func (x *GetUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsersRequest.ProtoReflect.Descriptor instead.
 func (*GetUsersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{6}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GetUsersRequest) GetUserIds() []string {
@@ -443,7 +520,7 @@ type GetUsersResponse struct {
 
 func (x *GetUsersResponse) Reset() {
 	*x = GetUsersResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[7]
+	mi := &file_carillon_v1_backend_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -455,7 +532,7 @@ func (x *GetUsersResponse) String() string {
 func (*GetUsersResponse) ProtoMessage() {}
 
 func (x *GetUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[7]
+	mi := &file_carillon_v1_backend_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -468,7 +545,7 @@ func (x *GetUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetUsersResponse.ProtoReflect.Descriptor instead.
 func (*GetUsersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{7}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GetUsersResponse) GetUsers() []*User {
@@ -495,7 +572,7 @@ type SearchUsersRequest struct {
 
 func (x *SearchUsersRequest) Reset() {
 	*x = SearchUsersRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[8]
+	mi := &file_carillon_v1_backend_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -507,7 +584,7 @@ func (x *SearchUsersRequest) String() string {
 func (*SearchUsersRequest) ProtoMessage() {}
 
 func (x *SearchUsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[8]
+	mi := &file_carillon_v1_backend_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -520,7 +597,7 @@ func (x *SearchUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchUsersRequest.ProtoReflect.Descriptor instead.
 func (*SearchUsersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{8}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SearchUsersRequest) GetQuery() string {
@@ -556,7 +633,7 @@ type SearchUsersResponse struct {
 
 func (x *SearchUsersResponse) Reset() {
 	*x = SearchUsersResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[9]
+	mi := &file_carillon_v1_backend_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -568,7 +645,7 @@ func (x *SearchUsersResponse) String() string {
 func (*SearchUsersResponse) ProtoMessage() {}
 
 func (x *SearchUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[9]
+	mi := &file_carillon_v1_backend_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -581,7 +658,7 @@ func (x *SearchUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchUsersResponse.ProtoReflect.Descriptor instead.
 func (*SearchUsersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{9}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SearchUsersResponse) GetUsers() []*User {
@@ -612,7 +689,7 @@ type SearchGroupsRequest struct {
 
 func (x *SearchGroupsRequest) Reset() {
 	*x = SearchGroupsRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[10]
+	mi := &file_carillon_v1_backend_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -624,7 +701,7 @@ func (x *SearchGroupsRequest) String() string {
 func (*SearchGroupsRequest) ProtoMessage() {}
 
 func (x *SearchGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[10]
+	mi := &file_carillon_v1_backend_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -637,7 +714,7 @@ func (x *SearchGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchGroupsRequest.ProtoReflect.Descriptor instead.
 func (*SearchGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{10}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SearchGroupsRequest) GetQuery() string {
@@ -673,7 +750,7 @@ type SearchGroupsResponse struct {
 
 func (x *SearchGroupsResponse) Reset() {
 	*x = SearchGroupsResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[11]
+	mi := &file_carillon_v1_backend_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -685,7 +762,7 @@ func (x *SearchGroupsResponse) String() string {
 func (*SearchGroupsResponse) ProtoMessage() {}
 
 func (x *SearchGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[11]
+	mi := &file_carillon_v1_backend_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -698,7 +775,7 @@ func (x *SearchGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchGroupsResponse.ProtoReflect.Descriptor instead.
 func (*SearchGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{11}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SearchGroupsResponse) GetGroups() []*Conversation {
@@ -731,7 +808,7 @@ type BanUserRequest struct {
 
 func (x *BanUserRequest) Reset() {
 	*x = BanUserRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[12]
+	mi := &file_carillon_v1_backend_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -743,7 +820,7 @@ func (x *BanUserRequest) String() string {
 func (*BanUserRequest) ProtoMessage() {}
 
 func (x *BanUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[12]
+	mi := &file_carillon_v1_backend_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -756,7 +833,7 @@ func (x *BanUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BanUserRequest.ProtoReflect.Descriptor instead.
 func (*BanUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{12}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *BanUserRequest) GetUserId() string {
@@ -790,7 +867,7 @@ type BanUserResponse struct {
 
 func (x *BanUserResponse) Reset() {
 	*x = BanUserResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[13]
+	mi := &file_carillon_v1_backend_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -802,7 +879,7 @@ func (x *BanUserResponse) String() string {
 func (*BanUserResponse) ProtoMessage() {}
 
 func (x *BanUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[13]
+	mi := &file_carillon_v1_backend_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -815,7 +892,7 @@ func (x *BanUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BanUserResponse.ProtoReflect.Descriptor instead.
 func (*BanUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{13}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *BanUserResponse) GetUser() *User {
@@ -835,7 +912,7 @@ type ReactivateUserRequest struct {
 
 func (x *ReactivateUserRequest) Reset() {
 	*x = ReactivateUserRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[14]
+	mi := &file_carillon_v1_backend_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -847,7 +924,7 @@ func (x *ReactivateUserRequest) String() string {
 func (*ReactivateUserRequest) ProtoMessage() {}
 
 func (x *ReactivateUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[14]
+	mi := &file_carillon_v1_backend_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -860,7 +937,7 @@ func (x *ReactivateUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReactivateUserRequest.ProtoReflect.Descriptor instead.
 func (*ReactivateUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{14}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReactivateUserRequest) GetUserId() string {
@@ -880,7 +957,7 @@ type ReactivateUserResponse struct {
 
 func (x *ReactivateUserResponse) Reset() {
 	*x = ReactivateUserResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[15]
+	mi := &file_carillon_v1_backend_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -892,7 +969,7 @@ func (x *ReactivateUserResponse) String() string {
 func (*ReactivateUserResponse) ProtoMessage() {}
 
 func (x *ReactivateUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[15]
+	mi := &file_carillon_v1_backend_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -905,7 +982,7 @@ func (x *ReactivateUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReactivateUserResponse.ProtoReflect.Descriptor instead.
 func (*ReactivateUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{15}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReactivateUserResponse) GetUser() *User {
@@ -925,7 +1002,7 @@ type DeleteUserRequest struct {
 
 func (x *DeleteUserRequest) Reset() {
 	*x = DeleteUserRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[16]
+	mi := &file_carillon_v1_backend_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -937,7 +1014,7 @@ func (x *DeleteUserRequest) String() string {
 func (*DeleteUserRequest) ProtoMessage() {}
 
 func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[16]
+	mi := &file_carillon_v1_backend_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -950,7 +1027,7 @@ func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{16}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DeleteUserRequest) GetUserId() string {
@@ -970,7 +1047,7 @@ type DeleteUserResponse struct {
 
 func (x *DeleteUserResponse) Reset() {
 	*x = DeleteUserResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[17]
+	mi := &file_carillon_v1_backend_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -982,7 +1059,7 @@ func (x *DeleteUserResponse) String() string {
 func (*DeleteUserResponse) ProtoMessage() {}
 
 func (x *DeleteUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[17]
+	mi := &file_carillon_v1_backend_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -995,7 +1072,7 @@ func (x *DeleteUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserResponse.ProtoReflect.Descriptor instead.
 func (*DeleteUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{17}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DeleteUserResponse) GetUser() *User {
@@ -1015,7 +1092,7 @@ type SignOutUserRequest struct {
 
 func (x *SignOutUserRequest) Reset() {
 	*x = SignOutUserRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[18]
+	mi := &file_carillon_v1_backend_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1027,7 +1104,7 @@ func (x *SignOutUserRequest) String() string {
 func (*SignOutUserRequest) ProtoMessage() {}
 
 func (x *SignOutUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[18]
+	mi := &file_carillon_v1_backend_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1040,7 +1117,7 @@ func (x *SignOutUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignOutUserRequest.ProtoReflect.Descriptor instead.
 func (*SignOutUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{18}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SignOutUserRequest) GetUserId() string {
@@ -1058,7 +1135,7 @@ type SignOutUserResponse struct {
 
 func (x *SignOutUserResponse) Reset() {
 	*x = SignOutUserResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[19]
+	mi := &file_carillon_v1_backend_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1070,7 +1147,7 @@ func (x *SignOutUserResponse) String() string {
 func (*SignOutUserResponse) ProtoMessage() {}
 
 func (x *SignOutUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[19]
+	mi := &file_carillon_v1_backend_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1083,7 +1160,109 @@ func (x *SignOutUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignOutUserResponse.ProtoReflect.Descriptor instead.
 func (*SignOutUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{19}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{20}
+}
+
+type RevokeTokensRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The user.
+	UserId string `protobuf:"bytes,1,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
+	// Revokes the tokens whose `iat` is before this time, milliseconds since the Unix epoch. Take it
+	// from the clock that signs the tokens. 0: the latest possible time, which is the end of this
+	// second plus `auth.clock_skew`; so tokens of the next seconds are revoked, too. A later time, or
+	// one in seconds, is rejected (INVALID_ARGUMENT, reason INVALID_REQUEST).
+	IssuedBeforeMs int64 `protobuf:"varint,2,opt,name=issued_before_ms,json=issuedBeforeMs,proto3" json:"issued_before_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *RevokeTokensRequest) Reset() {
+	*x = RevokeTokensRequest{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevokeTokensRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevokeTokensRequest) ProtoMessage() {}
+
+func (x *RevokeTokensRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevokeTokensRequest.ProtoReflect.Descriptor instead.
+func (*RevokeTokensRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *RevokeTokensRequest) GetUserId() string {
+	if x != nil {
+		return x.UserId
+	}
+	return ""
+}
+
+func (x *RevokeTokensRequest) GetIssuedBeforeMs() int64 {
+	if x != nil {
+		return x.IssuedBeforeMs
+	}
+	return 0
+}
+
+type RevokeTokensResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The user after the call.
+	User          *User `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevokeTokensResponse) Reset() {
+	*x = RevokeTokensResponse{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevokeTokensResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevokeTokensResponse) ProtoMessage() {}
+
+func (x *RevokeTokensResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevokeTokensResponse.ProtoReflect.Descriptor instead.
+func (*RevokeTokensResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *RevokeTokensResponse) GetUser() *User {
+	if x != nil {
+		return x.User
+	}
+	return nil
 }
 
 type ImportMessagesRequest struct {
@@ -1105,7 +1284,7 @@ type ImportMessagesRequest struct {
 
 func (x *ImportMessagesRequest) Reset() {
 	*x = ImportMessagesRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[20]
+	mi := &file_carillon_v1_backend_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1117,7 +1296,7 @@ func (x *ImportMessagesRequest) String() string {
 func (*ImportMessagesRequest) ProtoMessage() {}
 
 func (x *ImportMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[20]
+	mi := &file_carillon_v1_backend_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1130,7 +1309,7 @@ func (x *ImportMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportMessagesRequest.ProtoReflect.Descriptor instead.
 func (*ImportMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{20}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ImportMessagesRequest) GetConversationId() string {
@@ -1170,7 +1349,7 @@ type ImportedMessage struct {
 
 func (x *ImportedMessage) Reset() {
 	*x = ImportedMessage{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[21]
+	mi := &file_carillon_v1_backend_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1182,7 +1361,7 @@ func (x *ImportedMessage) String() string {
 func (*ImportedMessage) ProtoMessage() {}
 
 func (x *ImportedMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[21]
+	mi := &file_carillon_v1_backend_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1195,7 +1374,7 @@ func (x *ImportedMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportedMessage.ProtoReflect.Descriptor instead.
 func (*ImportedMessage) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{21}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ImportedMessage) GetSenderId() string {
@@ -1236,7 +1415,7 @@ type ImportMessagesResponse struct {
 
 func (x *ImportMessagesResponse) Reset() {
 	*x = ImportMessagesResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[22]
+	mi := &file_carillon_v1_backend_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1248,7 +1427,7 @@ func (x *ImportMessagesResponse) String() string {
 func (*ImportMessagesResponse) ProtoMessage() {}
 
 func (x *ImportMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[22]
+	mi := &file_carillon_v1_backend_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1261,7 +1440,7 @@ func (x *ImportMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportMessagesResponse.ProtoReflect.Descriptor instead.
 func (*ImportMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{22}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ImportMessagesResponse) GetLastSeq() uint64 {
@@ -1284,7 +1463,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[23]
+	mi := &file_carillon_v1_backend_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1296,7 +1475,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[23]
+	mi := &file_carillon_v1_backend_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1309,7 +1488,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{23}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListDeadLettersRequest) GetPageSize() uint32 {
@@ -1338,7 +1517,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[24]
+	mi := &file_carillon_v1_backend_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1350,7 +1529,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[24]
+	mi := &file_carillon_v1_backend_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1363,7 +1542,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{24}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListDeadLettersResponse) GetEvents() []*DeadLetter {
@@ -1386,7 +1565,8 @@ type DeadLetter struct {
 	// message is in its present form, and has no `content` if it was deleted. `mentions_user`, `badge`
 	// and `quiet` of `message_missed` are left out.
 	Event *WebhookEvent `protobuf:"bytes,1,opt,name=event,proto3" json:"event,omitempty"`
-	// The HTTP status that the application backend answered, or 0 if the event has no JSON form.
+	// The HTTP status that the application backend answered; 0 if it did not, or if the event has no
+	// JSON form.
 	Status uint32 `protobuf:"varint,2,opt,name=status,proto3" json:"status,omitempty"`
 	// When it was rejected, milliseconds since the Unix epoch.
 	RejectedAtMs  int64 `protobuf:"varint,3,opt,name=rejected_at_ms,json=rejectedAtMs,proto3" json:"rejected_at_ms,omitempty"`
@@ -1396,7 +1576,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[25]
+	mi := &file_carillon_v1_backend_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1408,7 +1588,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[25]
+	mi := &file_carillon_v1_backend_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1421,7 +1601,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{25}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DeadLetter) GetEvent() *WebhookEvent {
@@ -1456,7 +1636,7 @@ type DeleteDeadLettersRequest struct {
 
 func (x *DeleteDeadLettersRequest) Reset() {
 	*x = DeleteDeadLettersRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[26]
+	mi := &file_carillon_v1_backend_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1468,7 +1648,7 @@ func (x *DeleteDeadLettersRequest) String() string {
 func (*DeleteDeadLettersRequest) ProtoMessage() {}
 
 func (x *DeleteDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[26]
+	mi := &file_carillon_v1_backend_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1481,7 +1661,7 @@ func (x *DeleteDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*DeleteDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{26}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DeleteDeadLettersRequest) GetIds() []string {
@@ -1499,7 +1679,7 @@ type DeleteDeadLettersResponse struct {
 
 func (x *DeleteDeadLettersResponse) Reset() {
 	*x = DeleteDeadLettersResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[27]
+	mi := &file_carillon_v1_backend_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1511,7 +1691,7 @@ func (x *DeleteDeadLettersResponse) String() string {
 func (*DeleteDeadLettersResponse) ProtoMessage() {}
 
 func (x *DeleteDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[27]
+	mi := &file_carillon_v1_backend_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1524,7 +1704,7 @@ func (x *DeleteDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*DeleteDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{27}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{30}
 }
 
 type SendNotificationRequest struct {
@@ -1548,7 +1728,7 @@ type SendNotificationRequest struct {
 
 func (x *SendNotificationRequest) Reset() {
 	*x = SendNotificationRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[28]
+	mi := &file_carillon_v1_backend_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1560,7 +1740,7 @@ func (x *SendNotificationRequest) String() string {
 func (*SendNotificationRequest) ProtoMessage() {}
 
 func (x *SendNotificationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[28]
+	mi := &file_carillon_v1_backend_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1573,7 +1753,7 @@ func (x *SendNotificationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendNotificationRequest.ProtoReflect.Descriptor instead.
 func (*SendNotificationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{28}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SendNotificationRequest) GetUserIds() []string {
@@ -1619,7 +1799,7 @@ type SendNotificationResponse struct {
 
 func (x *SendNotificationResponse) Reset() {
 	*x = SendNotificationResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[29]
+	mi := &file_carillon_v1_backend_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1631,7 +1811,7 @@ func (x *SendNotificationResponse) String() string {
 func (*SendNotificationResponse) ProtoMessage() {}
 
 func (x *SendNotificationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[29]
+	mi := &file_carillon_v1_backend_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1644,7 +1824,7 @@ func (x *SendNotificationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendNotificationResponse.ProtoReflect.Descriptor instead.
 func (*SendNotificationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{29}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{32}
 }
 
 type TestPushTargetsRequest struct {
@@ -1657,7 +1837,7 @@ type TestPushTargetsRequest struct {
 
 func (x *TestPushTargetsRequest) Reset() {
 	*x = TestPushTargetsRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[30]
+	mi := &file_carillon_v1_backend_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1669,7 +1849,7 @@ func (x *TestPushTargetsRequest) String() string {
 func (*TestPushTargetsRequest) ProtoMessage() {}
 
 func (x *TestPushTargetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[30]
+	mi := &file_carillon_v1_backend_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1682,7 +1862,7 @@ func (x *TestPushTargetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestPushTargetsRequest.ProtoReflect.Descriptor instead.
 func (*TestPushTargetsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{30}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TestPushTargetsRequest) GetUserId() string {
@@ -1703,7 +1883,7 @@ type TestPushTargetsResponse struct {
 
 func (x *TestPushTargetsResponse) Reset() {
 	*x = TestPushTargetsResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[31]
+	mi := &file_carillon_v1_backend_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1715,7 +1895,7 @@ func (x *TestPushTargetsResponse) String() string {
 func (*TestPushTargetsResponse) ProtoMessage() {}
 
 func (x *TestPushTargetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[31]
+	mi := &file_carillon_v1_backend_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1728,7 +1908,7 @@ func (x *TestPushTargetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestPushTargetsResponse.ProtoReflect.Descriptor instead.
 func (*TestPushTargetsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{31}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *TestPushTargetsResponse) GetDevices() []*Device {
@@ -1742,23 +1922,28 @@ var File_carillon_v1_backend_proto protoreflect.FileDescriptor
 
 const file_carillon_v1_backend_proto_rawDesc = "" +
 	"\n" +
-	"\x19carillon/v1/backend.proto\x12\vcarillon.v1\x1a\x16carillon/v1/chat.proto\"\xa5\x01\n" +
+	"\x19carillon/v1/backend.proto\x12\vcarillon.v1\x1a\x16carillon/v1/chat.proto\"\x83\x02\n" +
 	"\x04User\x12.\n" +
 	"\aprofile\x18\x01 \x01(\v2\x14.carillon.v1.ProfileR\aprofile\x12$\n" +
 	"\x03ban\x18\x02 \x01(\v2\x10.carillon.v1.BanH\x00R\x03ban\x12$\n" +
 	"\rdeleted_at_ms\x18\x03 \x01(\x03H\x00R\vdeletedAtMs\x12\x12\n" +
-	"\x04tags\x18\x04 \x03(\tR\x04tagsB\r\n" +
+	"\x04tags\x18\x04 \x03(\tR\x04tags\x12#\n" +
+	"\rlocked_fields\x18\x05 \x03(\tR\flockedFields\x127\n" +
+	"\x18tokens_revoked_before_ms\x18\x06 \x01(\x03R\x15tokensRevokedBeforeMsB\r\n" +
 	"\vrestriction\"8\n" +
 	"\x03Ban\x12\x19\n" +
 	"\buntil_ms\x18\x01 \x01(\x03R\auntilMs\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"C\n" +
 	"\x12UpdateUsersRequest\x12-\n" +
-	"\x05users\x18\x01 \x03(\v2\x17.carillon.v1.UserUpdateR\x05users\"\x84\x01\n" +
+	"\x05users\x18\x01 \x03(\v2\x17.carillon.v1.UserUpdateR\x05users\"\xc4\x01\n" +
 	"\n" +
 	"UserUpdate\x12\x17\n" +
 	"\auser_id\x18\x01 \x01(\tR\x06userId\x122\n" +
 	"\x06update\x18\x02 \x01(\v2\x1a.carillon.v1.ProfileUpdateR\x06update\x12)\n" +
-	"\x04tags\x18\x03 \x01(\v2\x15.carillon.v1.UserTagsR\x04tags\"\x1e\n" +
+	"\x04tags\x18\x03 \x01(\v2\x15.carillon.v1.UserTagsR\x04tags\x12>\n" +
+	"\rlocked_fields\x18\x04 \x01(\v2\x19.carillon.v1.LockedFieldsR\flockedFields\"&\n" +
+	"\fLockedFields\x12\x16\n" +
+	"\x06fields\x18\x01 \x03(\tR\x06fields\"\x1e\n" +
 	"\bUserTags\x12\x12\n" +
 	"\x04tags\x18\x01 \x03(\tR\x04tags\">\n" +
 	"\x13UpdateUsersResponse\x12'\n" +
@@ -1799,7 +1984,12 @@ const file_carillon_v1_backend_proto_rawDesc = "" +
 	"\x04user\x18\x01 \x01(\v2\x11.carillon.v1.UserR\x04user\"-\n" +
 	"\x12SignOutUserRequest\x12\x17\n" +
 	"\auser_id\x18\x01 \x01(\tR\x06userId\"\x15\n" +
-	"\x13SignOutUserResponse\"\x97\x01\n" +
+	"\x13SignOutUserResponse\"X\n" +
+	"\x13RevokeTokensRequest\x12\x17\n" +
+	"\auser_id\x18\x01 \x01(\tR\x06userId\x12(\n" +
+	"\x10issued_before_ms\x18\x02 \x01(\x03R\x0eissuedBeforeMs\"=\n" +
+	"\x14RevokeTokensResponse\x12%\n" +
+	"\x04user\x18\x01 \x01(\v2\x11.carillon.v1.UserR\x04user\"\x97\x01\n" +
 	"\x15ImportMessagesRequest\x12'\n" +
 	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x12\x1b\n" +
 	"\tfirst_seq\x18\x02 \x01(\x04R\bfirstSeq\x128\n" +
@@ -1837,7 +2027,8 @@ const file_carillon_v1_backend_proto_rawDesc = "" +
 	"\x16TestPushTargetsRequest\x12\x17\n" +
 	"\auser_id\x18\x01 \x01(\tR\x06userId\"H\n" +
 	"\x17TestPushTargetsResponse\x12-\n" +
-	"\adevices\x18\x01 \x03(\v2\x13.carillon.v1.DeviceR\adevices2\xcd\t\n" +
+	"\adevices\x18\x01 \x03(\v2\x13.carillon.v1.DeviceR\adevices2\xa2\n" +
+	"\n" +
 	"\aBackend\x12P\n" +
 	"\vUpdateUsers\x12\x1f.carillon.v1.UpdateUsersRequest\x1a .carillon.v1.UpdateUsersResponse\x12L\n" +
 	"\bGetUsers\x12\x1c.carillon.v1.GetUsersRequest\x1a\x1d.carillon.v1.GetUsersResponse\"\x03\x90\x02\x01\x12U\n" +
@@ -1848,7 +2039,8 @@ const file_carillon_v1_backend_proto_rawDesc = "" +
 	"\x0eReactivateUser\x12\".carillon.v1.ReactivateUserRequest\x1a#.carillon.v1.ReactivateUserResponse\x12M\n" +
 	"\n" +
 	"DeleteUser\x12\x1e.carillon.v1.DeleteUserRequest\x1a\x1f.carillon.v1.DeleteUserResponse\x12P\n" +
-	"\vSignOutUser\x12\x1f.carillon.v1.SignOutUserRequest\x1a .carillon.v1.SignOutUserResponse\x12Y\n" +
+	"\vSignOutUser\x12\x1f.carillon.v1.SignOutUserRequest\x1a .carillon.v1.SignOutUserResponse\x12S\n" +
+	"\fRevokeTokens\x12 .carillon.v1.RevokeTokensRequest\x1a!.carillon.v1.RevokeTokensResponse\x12Y\n" +
 	"\x0eImportMessages\x12\".carillon.v1.ImportMessagesRequest\x1a#.carillon.v1.ImportMessagesResponse\x12a\n" +
 	"\x0fListDeadLetters\x12#.carillon.v1.ListDeadLettersRequest\x1a$.carillon.v1.ListDeadLettersResponse\"\x03\x90\x02\x01\x12b\n" +
 	"\x11DeleteDeadLetters\x12%.carillon.v1.DeleteDeadLettersRequest\x1a&.carillon.v1.DeleteDeadLettersResponse\x12_\n" +
@@ -1867,100 +2059,107 @@ func file_carillon_v1_backend_proto_rawDescGZIP() []byte {
 	return file_carillon_v1_backend_proto_rawDescData
 }
 
-var file_carillon_v1_backend_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_carillon_v1_backend_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_carillon_v1_backend_proto_goTypes = []any{
 	(*User)(nil),                      // 0: carillon.v1.User
 	(*Ban)(nil),                       // 1: carillon.v1.Ban
 	(*UpdateUsersRequest)(nil),        // 2: carillon.v1.UpdateUsersRequest
 	(*UserUpdate)(nil),                // 3: carillon.v1.UserUpdate
-	(*UserTags)(nil),                  // 4: carillon.v1.UserTags
-	(*UpdateUsersResponse)(nil),       // 5: carillon.v1.UpdateUsersResponse
-	(*GetUsersRequest)(nil),           // 6: carillon.v1.GetUsersRequest
-	(*GetUsersResponse)(nil),          // 7: carillon.v1.GetUsersResponse
-	(*SearchUsersRequest)(nil),        // 8: carillon.v1.SearchUsersRequest
-	(*SearchUsersResponse)(nil),       // 9: carillon.v1.SearchUsersResponse
-	(*SearchGroupsRequest)(nil),       // 10: carillon.v1.SearchGroupsRequest
-	(*SearchGroupsResponse)(nil),      // 11: carillon.v1.SearchGroupsResponse
-	(*BanUserRequest)(nil),            // 12: carillon.v1.BanUserRequest
-	(*BanUserResponse)(nil),           // 13: carillon.v1.BanUserResponse
-	(*ReactivateUserRequest)(nil),     // 14: carillon.v1.ReactivateUserRequest
-	(*ReactivateUserResponse)(nil),    // 15: carillon.v1.ReactivateUserResponse
-	(*DeleteUserRequest)(nil),         // 16: carillon.v1.DeleteUserRequest
-	(*DeleteUserResponse)(nil),        // 17: carillon.v1.DeleteUserResponse
-	(*SignOutUserRequest)(nil),        // 18: carillon.v1.SignOutUserRequest
-	(*SignOutUserResponse)(nil),       // 19: carillon.v1.SignOutUserResponse
-	(*ImportMessagesRequest)(nil),     // 20: carillon.v1.ImportMessagesRequest
-	(*ImportedMessage)(nil),           // 21: carillon.v1.ImportedMessage
-	(*ImportMessagesResponse)(nil),    // 22: carillon.v1.ImportMessagesResponse
-	(*ListDeadLettersRequest)(nil),    // 23: carillon.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),   // 24: carillon.v1.ListDeadLettersResponse
-	(*DeadLetter)(nil),                // 25: carillon.v1.DeadLetter
-	(*DeleteDeadLettersRequest)(nil),  // 26: carillon.v1.DeleteDeadLettersRequest
-	(*DeleteDeadLettersResponse)(nil), // 27: carillon.v1.DeleteDeadLettersResponse
-	(*SendNotificationRequest)(nil),   // 28: carillon.v1.SendNotificationRequest
-	(*SendNotificationResponse)(nil),  // 29: carillon.v1.SendNotificationResponse
-	(*TestPushTargetsRequest)(nil),    // 30: carillon.v1.TestPushTargetsRequest
-	(*TestPushTargetsResponse)(nil),   // 31: carillon.v1.TestPushTargetsResponse
-	(*Profile)(nil),                   // 32: carillon.v1.Profile
-	(*ProfileUpdate)(nil),             // 33: carillon.v1.ProfileUpdate
-	(*Conversation)(nil),              // 34: carillon.v1.Conversation
-	(*Content)(nil),                   // 35: carillon.v1.Content
-	(*WebhookEvent)(nil),              // 36: carillon.v1.WebhookEvent
-	(*Device)(nil),                    // 37: carillon.v1.Device
-	(*SearchRequest)(nil),             // 38: carillon.v1.SearchRequest
-	(*SearchResponse)(nil),            // 39: carillon.v1.SearchResponse
+	(*LockedFields)(nil),              // 4: carillon.v1.LockedFields
+	(*UserTags)(nil),                  // 5: carillon.v1.UserTags
+	(*UpdateUsersResponse)(nil),       // 6: carillon.v1.UpdateUsersResponse
+	(*GetUsersRequest)(nil),           // 7: carillon.v1.GetUsersRequest
+	(*GetUsersResponse)(nil),          // 8: carillon.v1.GetUsersResponse
+	(*SearchUsersRequest)(nil),        // 9: carillon.v1.SearchUsersRequest
+	(*SearchUsersResponse)(nil),       // 10: carillon.v1.SearchUsersResponse
+	(*SearchGroupsRequest)(nil),       // 11: carillon.v1.SearchGroupsRequest
+	(*SearchGroupsResponse)(nil),      // 12: carillon.v1.SearchGroupsResponse
+	(*BanUserRequest)(nil),            // 13: carillon.v1.BanUserRequest
+	(*BanUserResponse)(nil),           // 14: carillon.v1.BanUserResponse
+	(*ReactivateUserRequest)(nil),     // 15: carillon.v1.ReactivateUserRequest
+	(*ReactivateUserResponse)(nil),    // 16: carillon.v1.ReactivateUserResponse
+	(*DeleteUserRequest)(nil),         // 17: carillon.v1.DeleteUserRequest
+	(*DeleteUserResponse)(nil),        // 18: carillon.v1.DeleteUserResponse
+	(*SignOutUserRequest)(nil),        // 19: carillon.v1.SignOutUserRequest
+	(*SignOutUserResponse)(nil),       // 20: carillon.v1.SignOutUserResponse
+	(*RevokeTokensRequest)(nil),       // 21: carillon.v1.RevokeTokensRequest
+	(*RevokeTokensResponse)(nil),      // 22: carillon.v1.RevokeTokensResponse
+	(*ImportMessagesRequest)(nil),     // 23: carillon.v1.ImportMessagesRequest
+	(*ImportedMessage)(nil),           // 24: carillon.v1.ImportedMessage
+	(*ImportMessagesResponse)(nil),    // 25: carillon.v1.ImportMessagesResponse
+	(*ListDeadLettersRequest)(nil),    // 26: carillon.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),   // 27: carillon.v1.ListDeadLettersResponse
+	(*DeadLetter)(nil),                // 28: carillon.v1.DeadLetter
+	(*DeleteDeadLettersRequest)(nil),  // 29: carillon.v1.DeleteDeadLettersRequest
+	(*DeleteDeadLettersResponse)(nil), // 30: carillon.v1.DeleteDeadLettersResponse
+	(*SendNotificationRequest)(nil),   // 31: carillon.v1.SendNotificationRequest
+	(*SendNotificationResponse)(nil),  // 32: carillon.v1.SendNotificationResponse
+	(*TestPushTargetsRequest)(nil),    // 33: carillon.v1.TestPushTargetsRequest
+	(*TestPushTargetsResponse)(nil),   // 34: carillon.v1.TestPushTargetsResponse
+	(*Profile)(nil),                   // 35: carillon.v1.Profile
+	(*ProfileUpdate)(nil),             // 36: carillon.v1.ProfileUpdate
+	(*Conversation)(nil),              // 37: carillon.v1.Conversation
+	(*Content)(nil),                   // 38: carillon.v1.Content
+	(*WebhookEvent)(nil),              // 39: carillon.v1.WebhookEvent
+	(*Device)(nil),                    // 40: carillon.v1.Device
+	(*SearchRequest)(nil),             // 41: carillon.v1.SearchRequest
+	(*SearchResponse)(nil),            // 42: carillon.v1.SearchResponse
 }
 var file_carillon_v1_backend_proto_depIdxs = []int32{
-	32, // 0: carillon.v1.User.profile:type_name -> carillon.v1.Profile
+	35, // 0: carillon.v1.User.profile:type_name -> carillon.v1.Profile
 	1,  // 1: carillon.v1.User.ban:type_name -> carillon.v1.Ban
 	3,  // 2: carillon.v1.UpdateUsersRequest.users:type_name -> carillon.v1.UserUpdate
-	33, // 3: carillon.v1.UserUpdate.update:type_name -> carillon.v1.ProfileUpdate
-	4,  // 4: carillon.v1.UserUpdate.tags:type_name -> carillon.v1.UserTags
-	0,  // 5: carillon.v1.UpdateUsersResponse.users:type_name -> carillon.v1.User
-	0,  // 6: carillon.v1.GetUsersResponse.users:type_name -> carillon.v1.User
-	0,  // 7: carillon.v1.SearchUsersResponse.users:type_name -> carillon.v1.User
-	34, // 8: carillon.v1.SearchGroupsResponse.groups:type_name -> carillon.v1.Conversation
-	0,  // 9: carillon.v1.BanUserResponse.user:type_name -> carillon.v1.User
-	0,  // 10: carillon.v1.ReactivateUserResponse.user:type_name -> carillon.v1.User
-	0,  // 11: carillon.v1.DeleteUserResponse.user:type_name -> carillon.v1.User
-	21, // 12: carillon.v1.ImportMessagesRequest.messages:type_name -> carillon.v1.ImportedMessage
-	35, // 13: carillon.v1.ImportedMessage.content:type_name -> carillon.v1.Content
-	25, // 14: carillon.v1.ListDeadLettersResponse.events:type_name -> carillon.v1.DeadLetter
-	36, // 15: carillon.v1.DeadLetter.event:type_name -> carillon.v1.WebhookEvent
-	37, // 16: carillon.v1.TestPushTargetsResponse.devices:type_name -> carillon.v1.Device
-	2,  // 17: carillon.v1.Backend.UpdateUsers:input_type -> carillon.v1.UpdateUsersRequest
-	6,  // 18: carillon.v1.Backend.GetUsers:input_type -> carillon.v1.GetUsersRequest
-	8,  // 19: carillon.v1.Backend.SearchUsers:input_type -> carillon.v1.SearchUsersRequest
-	10, // 20: carillon.v1.Backend.SearchGroups:input_type -> carillon.v1.SearchGroupsRequest
-	38, // 21: carillon.v1.Backend.SearchMessages:input_type -> carillon.v1.SearchRequest
-	12, // 22: carillon.v1.Backend.BanUser:input_type -> carillon.v1.BanUserRequest
-	14, // 23: carillon.v1.Backend.ReactivateUser:input_type -> carillon.v1.ReactivateUserRequest
-	16, // 24: carillon.v1.Backend.DeleteUser:input_type -> carillon.v1.DeleteUserRequest
-	18, // 25: carillon.v1.Backend.SignOutUser:input_type -> carillon.v1.SignOutUserRequest
-	20, // 26: carillon.v1.Backend.ImportMessages:input_type -> carillon.v1.ImportMessagesRequest
-	23, // 27: carillon.v1.Backend.ListDeadLetters:input_type -> carillon.v1.ListDeadLettersRequest
-	26, // 28: carillon.v1.Backend.DeleteDeadLetters:input_type -> carillon.v1.DeleteDeadLettersRequest
-	28, // 29: carillon.v1.Backend.SendNotification:input_type -> carillon.v1.SendNotificationRequest
-	30, // 30: carillon.v1.Backend.TestPushTargets:input_type -> carillon.v1.TestPushTargetsRequest
-	5,  // 31: carillon.v1.Backend.UpdateUsers:output_type -> carillon.v1.UpdateUsersResponse
-	7,  // 32: carillon.v1.Backend.GetUsers:output_type -> carillon.v1.GetUsersResponse
-	9,  // 33: carillon.v1.Backend.SearchUsers:output_type -> carillon.v1.SearchUsersResponse
-	11, // 34: carillon.v1.Backend.SearchGroups:output_type -> carillon.v1.SearchGroupsResponse
-	39, // 35: carillon.v1.Backend.SearchMessages:output_type -> carillon.v1.SearchResponse
-	13, // 36: carillon.v1.Backend.BanUser:output_type -> carillon.v1.BanUserResponse
-	15, // 37: carillon.v1.Backend.ReactivateUser:output_type -> carillon.v1.ReactivateUserResponse
-	17, // 38: carillon.v1.Backend.DeleteUser:output_type -> carillon.v1.DeleteUserResponse
-	19, // 39: carillon.v1.Backend.SignOutUser:output_type -> carillon.v1.SignOutUserResponse
-	22, // 40: carillon.v1.Backend.ImportMessages:output_type -> carillon.v1.ImportMessagesResponse
-	24, // 41: carillon.v1.Backend.ListDeadLetters:output_type -> carillon.v1.ListDeadLettersResponse
-	27, // 42: carillon.v1.Backend.DeleteDeadLetters:output_type -> carillon.v1.DeleteDeadLettersResponse
-	29, // 43: carillon.v1.Backend.SendNotification:output_type -> carillon.v1.SendNotificationResponse
-	31, // 44: carillon.v1.Backend.TestPushTargets:output_type -> carillon.v1.TestPushTargetsResponse
-	31, // [31:45] is the sub-list for method output_type
-	17, // [17:31] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	36, // 3: carillon.v1.UserUpdate.update:type_name -> carillon.v1.ProfileUpdate
+	5,  // 4: carillon.v1.UserUpdate.tags:type_name -> carillon.v1.UserTags
+	4,  // 5: carillon.v1.UserUpdate.locked_fields:type_name -> carillon.v1.LockedFields
+	0,  // 6: carillon.v1.UpdateUsersResponse.users:type_name -> carillon.v1.User
+	0,  // 7: carillon.v1.GetUsersResponse.users:type_name -> carillon.v1.User
+	0,  // 8: carillon.v1.SearchUsersResponse.users:type_name -> carillon.v1.User
+	37, // 9: carillon.v1.SearchGroupsResponse.groups:type_name -> carillon.v1.Conversation
+	0,  // 10: carillon.v1.BanUserResponse.user:type_name -> carillon.v1.User
+	0,  // 11: carillon.v1.ReactivateUserResponse.user:type_name -> carillon.v1.User
+	0,  // 12: carillon.v1.DeleteUserResponse.user:type_name -> carillon.v1.User
+	0,  // 13: carillon.v1.RevokeTokensResponse.user:type_name -> carillon.v1.User
+	24, // 14: carillon.v1.ImportMessagesRequest.messages:type_name -> carillon.v1.ImportedMessage
+	38, // 15: carillon.v1.ImportedMessage.content:type_name -> carillon.v1.Content
+	28, // 16: carillon.v1.ListDeadLettersResponse.events:type_name -> carillon.v1.DeadLetter
+	39, // 17: carillon.v1.DeadLetter.event:type_name -> carillon.v1.WebhookEvent
+	40, // 18: carillon.v1.TestPushTargetsResponse.devices:type_name -> carillon.v1.Device
+	2,  // 19: carillon.v1.Backend.UpdateUsers:input_type -> carillon.v1.UpdateUsersRequest
+	7,  // 20: carillon.v1.Backend.GetUsers:input_type -> carillon.v1.GetUsersRequest
+	9,  // 21: carillon.v1.Backend.SearchUsers:input_type -> carillon.v1.SearchUsersRequest
+	11, // 22: carillon.v1.Backend.SearchGroups:input_type -> carillon.v1.SearchGroupsRequest
+	41, // 23: carillon.v1.Backend.SearchMessages:input_type -> carillon.v1.SearchRequest
+	13, // 24: carillon.v1.Backend.BanUser:input_type -> carillon.v1.BanUserRequest
+	15, // 25: carillon.v1.Backend.ReactivateUser:input_type -> carillon.v1.ReactivateUserRequest
+	17, // 26: carillon.v1.Backend.DeleteUser:input_type -> carillon.v1.DeleteUserRequest
+	19, // 27: carillon.v1.Backend.SignOutUser:input_type -> carillon.v1.SignOutUserRequest
+	21, // 28: carillon.v1.Backend.RevokeTokens:input_type -> carillon.v1.RevokeTokensRequest
+	23, // 29: carillon.v1.Backend.ImportMessages:input_type -> carillon.v1.ImportMessagesRequest
+	26, // 30: carillon.v1.Backend.ListDeadLetters:input_type -> carillon.v1.ListDeadLettersRequest
+	29, // 31: carillon.v1.Backend.DeleteDeadLetters:input_type -> carillon.v1.DeleteDeadLettersRequest
+	31, // 32: carillon.v1.Backend.SendNotification:input_type -> carillon.v1.SendNotificationRequest
+	33, // 33: carillon.v1.Backend.TestPushTargets:input_type -> carillon.v1.TestPushTargetsRequest
+	6,  // 34: carillon.v1.Backend.UpdateUsers:output_type -> carillon.v1.UpdateUsersResponse
+	8,  // 35: carillon.v1.Backend.GetUsers:output_type -> carillon.v1.GetUsersResponse
+	10, // 36: carillon.v1.Backend.SearchUsers:output_type -> carillon.v1.SearchUsersResponse
+	12, // 37: carillon.v1.Backend.SearchGroups:output_type -> carillon.v1.SearchGroupsResponse
+	42, // 38: carillon.v1.Backend.SearchMessages:output_type -> carillon.v1.SearchResponse
+	14, // 39: carillon.v1.Backend.BanUser:output_type -> carillon.v1.BanUserResponse
+	16, // 40: carillon.v1.Backend.ReactivateUser:output_type -> carillon.v1.ReactivateUserResponse
+	18, // 41: carillon.v1.Backend.DeleteUser:output_type -> carillon.v1.DeleteUserResponse
+	20, // 42: carillon.v1.Backend.SignOutUser:output_type -> carillon.v1.SignOutUserResponse
+	22, // 43: carillon.v1.Backend.RevokeTokens:output_type -> carillon.v1.RevokeTokensResponse
+	25, // 44: carillon.v1.Backend.ImportMessages:output_type -> carillon.v1.ImportMessagesResponse
+	27, // 45: carillon.v1.Backend.ListDeadLetters:output_type -> carillon.v1.ListDeadLettersResponse
+	30, // 46: carillon.v1.Backend.DeleteDeadLetters:output_type -> carillon.v1.DeleteDeadLettersResponse
+	32, // 47: carillon.v1.Backend.SendNotification:output_type -> carillon.v1.SendNotificationResponse
+	34, // 48: carillon.v1.Backend.TestPushTargets:output_type -> carillon.v1.TestPushTargetsResponse
+	34, // [34:49] is the sub-list for method output_type
+	19, // [19:34] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_backend_proto_init() }
@@ -1979,7 +2178,7 @@ func file_carillon_v1_backend_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_backend_proto_rawDesc), len(file_carillon_v1_backend_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   32,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -35,6 +35,7 @@ const (
 	Backend_ReactivateUser_FullMethodName    = "/carillon.v1.Backend/ReactivateUser"
 	Backend_DeleteUser_FullMethodName        = "/carillon.v1.Backend/DeleteUser"
 	Backend_SignOutUser_FullMethodName       = "/carillon.v1.Backend/SignOutUser"
+	Backend_RevokeTokens_FullMethodName      = "/carillon.v1.Backend/RevokeTokens"
 	Backend_ImportMessages_FullMethodName    = "/carillon.v1.Backend/ImportMessages"
 	Backend_ListDeadLetters_FullMethodName   = "/carillon.v1.Backend/ListDeadLetters"
 	Backend_DeleteDeadLetters_FullMethodName = "/carillon.v1.Backend/DeleteDeadLetters"
@@ -71,9 +72,14 @@ type BackendClient interface {
 	// Deletes a user: as with a ban, streams end and calls fail (reason USER_DELETED), and the
 	// profile is hidden. The user's messages and memberships stay.
 	DeleteUser(ctx context.Context, in *DeleteUserRequest, opts ...grpc.CallOption) (*DeleteUserResponse, error)
-	// Ends a user's streams and running calls. A device with a valid token can reconnect, so revoke
-	// its tokens first.
+	// Ends a user's streams and running calls. A device with a valid token can reconnect; RevokeTokens
+	// prevents that.
 	SignOutUser(ctx context.Context, in *SignOutUserRequest, opts ...grpc.CallOption) (*SignOutUserResponse, error)
+	// Revokes the tokens of a user that were issued before some time, and deletes the user's push
+	// targets. As with BanUser, the streams and calls with these tokens end on all nodes before the
+	// answer, and new ones fail (UNAUTHENTICATED, reason TOKEN_EXPIRED). From then on, the user's
+	// tokens need the claim `iat`. A revocation cannot be undone.
+	RevokeTokens(ctx context.Context, in *RevokeTokensRequest, opts ...grpc.CallOption) (*RevokeTokensResponse, error)
 	// Imports messages from another system into a conversation, with their original times, before
 	// users write there. They do not count as unread. The API key also needs the scope `chat.write`.
 	ImportMessages(ctx context.Context, in *ImportMessagesRequest, opts ...grpc.CallOption) (*ImportMessagesResponse, error)
@@ -190,6 +196,16 @@ func (c *backendClient) SignOutUser(ctx context.Context, in *SignOutUserRequest,
 	return out, nil
 }
 
+func (c *backendClient) RevokeTokens(ctx context.Context, in *RevokeTokensRequest, opts ...grpc.CallOption) (*RevokeTokensResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RevokeTokensResponse)
+	err := c.cc.Invoke(ctx, Backend_RevokeTokens_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *backendClient) ImportMessages(ctx context.Context, in *ImportMessagesRequest, opts ...grpc.CallOption) (*ImportMessagesResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ImportMessagesResponse)
@@ -269,9 +285,14 @@ type BackendServer interface {
 	// Deletes a user: as with a ban, streams end and calls fail (reason USER_DELETED), and the
 	// profile is hidden. The user's messages and memberships stay.
 	DeleteUser(context.Context, *DeleteUserRequest) (*DeleteUserResponse, error)
-	// Ends a user's streams and running calls. A device with a valid token can reconnect, so revoke
-	// its tokens first.
+	// Ends a user's streams and running calls. A device with a valid token can reconnect; RevokeTokens
+	// prevents that.
 	SignOutUser(context.Context, *SignOutUserRequest) (*SignOutUserResponse, error)
+	// Revokes the tokens of a user that were issued before some time, and deletes the user's push
+	// targets. As with BanUser, the streams and calls with these tokens end on all nodes before the
+	// answer, and new ones fail (UNAUTHENTICATED, reason TOKEN_EXPIRED). From then on, the user's
+	// tokens need the claim `iat`. A revocation cannot be undone.
+	RevokeTokens(context.Context, *RevokeTokensRequest) (*RevokeTokensResponse, error)
 	// Imports messages from another system into a conversation, with their original times, before
 	// users write there. They do not count as unread. The API key also needs the scope `chat.write`.
 	ImportMessages(context.Context, *ImportMessagesRequest) (*ImportMessagesResponse, error)
@@ -324,6 +345,9 @@ func (UnimplementedBackendServer) DeleteUser(context.Context, *DeleteUserRequest
 }
 func (UnimplementedBackendServer) SignOutUser(context.Context, *SignOutUserRequest) (*SignOutUserResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SignOutUser not implemented")
+}
+func (UnimplementedBackendServer) RevokeTokens(context.Context, *RevokeTokensRequest) (*RevokeTokensResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RevokeTokens not implemented")
 }
 func (UnimplementedBackendServer) ImportMessages(context.Context, *ImportMessagesRequest) (*ImportMessagesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ImportMessages not implemented")
@@ -523,6 +547,24 @@ func _Backend_SignOutUser_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Backend_RevokeTokens_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RevokeTokensRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackendServer).RevokeTokens(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backend_RevokeTokens_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackendServer).RevokeTokens(ctx, req.(*RevokeTokensRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Backend_ImportMessages_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ImportMessagesRequest)
 	if err := dec(in); err != nil {
@@ -655,6 +697,10 @@ var Backend_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SignOutUser",
 			Handler:    _Backend_SignOutUser_Handler,
+		},
+		{
+			MethodName: "RevokeTokens",
+			Handler:    _Backend_RevokeTokens_Handler,
 		},
 		{
 			MethodName: "ImportMessages",

@@ -692,6 +692,79 @@ func (NotificationLevel) EnumDescriptor() ([]byte, []int) {
 	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{10}
 }
 
+// What a ReviewRequest is about.
+type ReviewKind int32
+
+const (
+	// Never sent.
+	ReviewKind_REVIEW_KIND_UNSPECIFIED ReviewKind = 0
+	// SendMessage, the frame `send`, ScheduleMessage and EditMessage.
+	ReviewKind_REVIEW_KIND_MESSAGE ReviewKind = 1
+	// UpdateProfile.
+	ReviewKind_REVIEW_KIND_PROFILE ReviewKind = 2
+	// CreateConversation and UpdateConversation.
+	ReviewKind_REVIEW_KIND_CONVERSATION ReviewKind = 3
+	// AddContact.
+	ReviewKind_REVIEW_KIND_CONTACT_REQUEST ReviewKind = 4
+	// JoinConversation.
+	ReviewKind_REVIEW_KIND_JOIN_REQUEST ReviewKind = 5
+	// AddReaction.
+	ReviewKind_REVIEW_KIND_REACTION ReviewKind = 6
+	// RateSupportConversation.
+	ReviewKind_REVIEW_KIND_SUPPORT_RATING ReviewKind = 7
+)
+
+// Enum value maps for ReviewKind.
+var (
+	ReviewKind_name = map[int32]string{
+		0: "REVIEW_KIND_UNSPECIFIED",
+		1: "REVIEW_KIND_MESSAGE",
+		2: "REVIEW_KIND_PROFILE",
+		3: "REVIEW_KIND_CONVERSATION",
+		4: "REVIEW_KIND_CONTACT_REQUEST",
+		5: "REVIEW_KIND_JOIN_REQUEST",
+		6: "REVIEW_KIND_REACTION",
+		7: "REVIEW_KIND_SUPPORT_RATING",
+	}
+	ReviewKind_value = map[string]int32{
+		"REVIEW_KIND_UNSPECIFIED":     0,
+		"REVIEW_KIND_MESSAGE":         1,
+		"REVIEW_KIND_PROFILE":         2,
+		"REVIEW_KIND_CONVERSATION":    3,
+		"REVIEW_KIND_CONTACT_REQUEST": 4,
+		"REVIEW_KIND_JOIN_REQUEST":    5,
+		"REVIEW_KIND_REACTION":        6,
+		"REVIEW_KIND_SUPPORT_RATING":  7,
+	}
+)
+
+func (x ReviewKind) Enum() *ReviewKind {
+	p := new(ReviewKind)
+	*p = x
+	return p
+}
+
+func (x ReviewKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ReviewKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_carillon_v1_chat_proto_enumTypes[11].Descriptor()
+}
+
+func (ReviewKind) Type() protoreflect.EnumType {
+	return &file_carillon_v1_chat_proto_enumTypes[11]
+}
+
+func (x ReviewKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ReviewKind.Descriptor instead.
+func (ReviewKind) EnumDescriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{11}
+}
+
 // A part of the conversation list.
 type ConversationFilter int32
 
@@ -733,11 +806,11 @@ func (x ConversationFilter) String() string {
 }
 
 func (ConversationFilter) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_chat_proto_enumTypes[11].Descriptor()
+	return file_carillon_v1_chat_proto_enumTypes[12].Descriptor()
 }
 
 func (ConversationFilter) Type() protoreflect.EnumType {
-	return &file_carillon_v1_chat_proto_enumTypes[11]
+	return &file_carillon_v1_chat_proto_enumTypes[12]
 }
 
 func (x ConversationFilter) Number() protoreflect.EnumNumber {
@@ -746,7 +819,7 @@ func (x ConversationFilter) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ConversationFilter.Descriptor instead.
 func (ConversationFilter) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{11}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{12}
 }
 
 type SearchOrder int32
@@ -785,11 +858,11 @@ func (x SearchOrder) String() string {
 }
 
 func (SearchOrder) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_chat_proto_enumTypes[12].Descriptor()
+	return file_carillon_v1_chat_proto_enumTypes[13].Descriptor()
 }
 
 func (SearchOrder) Type() protoreflect.EnumType {
-	return &file_carillon_v1_chat_proto_enumTypes[12]
+	return &file_carillon_v1_chat_proto_enumTypes[13]
 }
 
 func (x SearchOrder) Number() protoreflect.EnumNumber {
@@ -798,7 +871,84 @@ func (x SearchOrder) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SearchOrder.Descriptor instead.
 func (SearchOrder) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{12}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{13}
+}
+
+// Why something is reported.
+type ReportReason int32
+
+const (
+	// Invalid.
+	ReportReason_REPORT_REASON_UNSPECIFIED ReportReason = 0
+	// Unwanted advertising, or fraud.
+	ReportReason_REPORT_REASON_SPAM ReportReason = 1
+	// Insults, bullying or stalking.
+	ReportReason_REPORT_REASON_HARASSMENT ReportReason = 2
+	// Hate speech.
+	ReportReason_REPORT_REASON_HATE ReportReason = 3
+	// Sexual content.
+	ReportReason_REPORT_REASON_SEXUAL_CONTENT ReportReason = 4
+	// Violence, threats or self-harm.
+	ReportReason_REPORT_REASON_VIOLENCE ReportReason = 5
+	// A child is in danger.
+	ReportReason_REPORT_REASON_CHILD_SAFETY ReportReason = 6
+	// Any other reason, which the comment explains.
+	ReportReason_REPORT_REASON_OTHER ReportReason = 7
+	// A filter has matched. Users cannot choose this value.
+	ReportReason_REPORT_REASON_FILTER ReportReason = 8
+)
+
+// Enum value maps for ReportReason.
+var (
+	ReportReason_name = map[int32]string{
+		0: "REPORT_REASON_UNSPECIFIED",
+		1: "REPORT_REASON_SPAM",
+		2: "REPORT_REASON_HARASSMENT",
+		3: "REPORT_REASON_HATE",
+		4: "REPORT_REASON_SEXUAL_CONTENT",
+		5: "REPORT_REASON_VIOLENCE",
+		6: "REPORT_REASON_CHILD_SAFETY",
+		7: "REPORT_REASON_OTHER",
+		8: "REPORT_REASON_FILTER",
+	}
+	ReportReason_value = map[string]int32{
+		"REPORT_REASON_UNSPECIFIED":    0,
+		"REPORT_REASON_SPAM":           1,
+		"REPORT_REASON_HARASSMENT":     2,
+		"REPORT_REASON_HATE":           3,
+		"REPORT_REASON_SEXUAL_CONTENT": 4,
+		"REPORT_REASON_VIOLENCE":       5,
+		"REPORT_REASON_CHILD_SAFETY":   6,
+		"REPORT_REASON_OTHER":          7,
+		"REPORT_REASON_FILTER":         8,
+	}
+)
+
+func (x ReportReason) Enum() *ReportReason {
+	p := new(ReportReason)
+	*p = x
+	return p
+}
+
+func (x ReportReason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ReportReason) Descriptor() protoreflect.EnumDescriptor {
+	return file_carillon_v1_chat_proto_enumTypes[14].Descriptor()
+}
+
+func (ReportReason) Type() protoreflect.EnumType {
+	return &file_carillon_v1_chat_proto_enumTypes[14]
+}
+
+func (x ReportReason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ReportReason.Descriptor instead.
+func (ReportReason) EnumDescriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{14}
 }
 
 // A part of the contact list.
@@ -846,11 +996,11 @@ func (x ContactFilter) String() string {
 }
 
 func (ContactFilter) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_chat_proto_enumTypes[13].Descriptor()
+	return file_carillon_v1_chat_proto_enumTypes[15].Descriptor()
 }
 
 func (ContactFilter) Type() protoreflect.EnumType {
-	return &file_carillon_v1_chat_proto_enumTypes[13]
+	return &file_carillon_v1_chat_proto_enumTypes[15]
 }
 
 func (x ContactFilter) Number() protoreflect.EnumNumber {
@@ -859,7 +1009,7 @@ func (x ContactFilter) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ContactFilter.Descriptor instead.
 func (ContactFilter) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{13}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{15}
 }
 
 // How notifications reach a device.
@@ -906,11 +1056,11 @@ func (x PushTransport) String() string {
 }
 
 func (PushTransport) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_chat_proto_enumTypes[14].Descriptor()
+	return file_carillon_v1_chat_proto_enumTypes[16].Descriptor()
 }
 
 func (PushTransport) Type() protoreflect.EnumType {
-	return &file_carillon_v1_chat_proto_enumTypes[14]
+	return &file_carillon_v1_chat_proto_enumTypes[16]
 }
 
 func (x PushTransport) Number() protoreflect.EnumNumber {
@@ -919,7 +1069,7 @@ func (x PushTransport) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PushTransport.Descriptor instead.
 func (PushTransport) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{14}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{16}
 }
 
 // The users whom a setting allows something. Blocked users are never among them.
@@ -963,11 +1113,11 @@ func (x Who) String() string {
 }
 
 func (Who) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_chat_proto_enumTypes[15].Descriptor()
+	return file_carillon_v1_chat_proto_enumTypes[17].Descriptor()
 }
 
 func (Who) Type() protoreflect.EnumType {
-	return &file_carillon_v1_chat_proto_enumTypes[15]
+	return &file_carillon_v1_chat_proto_enumTypes[17]
 }
 
 func (x Who) Number() protoreflect.EnumNumber {
@@ -976,7 +1126,7 @@ func (x Who) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Who.Descriptor instead.
 func (Who) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{15}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{17}
 }
 
 type Deletion_Reason int32
@@ -985,7 +1135,7 @@ const (
 	Deletion_REASON_UNSPECIFIED Deletion_Reason = 0
 	// Its sender deleted it.
 	Deletion_SENDER Deletion_Reason = 1
-	// The group's owner or an admin deleted it.
+	// The group's owner or an admin deleted it, or without `actor_id` a moderator of the cluster.
 	Deletion_MODERATOR Deletion_Reason = 2
 	// It expired.
 	Deletion_EXPIRED Deletion_Reason = 3
@@ -1030,11 +1180,11 @@ func (x Deletion_Reason) String() string {
 }
 
 func (Deletion_Reason) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_chat_proto_enumTypes[16].Descriptor()
+	return file_carillon_v1_chat_proto_enumTypes[18].Descriptor()
 }
 
 func (Deletion_Reason) Type() protoreflect.EnumType {
-	return &file_carillon_v1_chat_proto_enumTypes[16]
+	return &file_carillon_v1_chat_proto_enumTypes[18]
 }
 
 func (x Deletion_Reason) Number() protoreflect.EnumNumber {
@@ -1081,11 +1231,11 @@ func (x Resync_Reason) String() string {
 }
 
 func (Resync_Reason) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_chat_proto_enumTypes[17].Descriptor()
+	return file_carillon_v1_chat_proto_enumTypes[19].Descriptor()
 }
 
 func (Resync_Reason) Type() protoreflect.EnumType {
-	return &file_carillon_v1_chat_proto_enumTypes[17]
+	return &file_carillon_v1_chat_proto_enumTypes[19]
 }
 
 func (x Resync_Reason) Number() protoreflect.EnumNumber {
@@ -1094,7 +1244,7 @@ func (x Resync_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Resync_Reason.Descriptor instead.
 func (Resync_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{75, 0}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{76, 0}
 }
 
 type Disconnect_Reason int32
@@ -1110,8 +1260,8 @@ const (
 	Disconnect_HEARTBEAT_TIMEOUT Disconnect_Reason = 3
 	// The client sent a frame that the protocol does not allow. `message` names it.
 	Disconnect_PROTOCOL_ERROR Disconnect_Reason = 4
-	// The stream's credential is no longer valid: the token expired, or its signing key or API key
-	// was revoked. The status is UNAUTHENTICATED. Connect again with a new credential.
+	// The stream's credential is no longer valid: the token or API key expired or was revoked, or
+	// the token's signing key was. The status is UNAUTHENTICATED. Connect again with a new credential.
 	Disconnect_CREDENTIAL_INVALID Disconnect_Reason = 5
 	// The user deleted this device, or another device took its place
 	// (`clients.concurrent_devices`); or the application backend banned, deleted or signed out the
@@ -1156,11 +1306,11 @@ func (x Disconnect_Reason) String() string {
 }
 
 func (Disconnect_Reason) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_chat_proto_enumTypes[18].Descriptor()
+	return file_carillon_v1_chat_proto_enumTypes[20].Descriptor()
 }
 
 func (Disconnect_Reason) Type() protoreflect.EnumType {
-	return &file_carillon_v1_chat_proto_enumTypes[18]
+	return &file_carillon_v1_chat_proto_enumTypes[20]
 }
 
 func (x Disconnect_Reason) Number() protoreflect.EnumNumber {
@@ -1169,7 +1319,7 @@ func (x Disconnect_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Disconnect_Reason.Descriptor instead.
 func (Disconnect_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{76, 0}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{77, 0}
 }
 
 type PushResult_Outcome int32
@@ -1215,11 +1365,11 @@ func (x PushResult_Outcome) String() string {
 }
 
 func (PushResult_Outcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_chat_proto_enumTypes[19].Descriptor()
+	return file_carillon_v1_chat_proto_enumTypes[21].Descriptor()
 }
 
 func (PushResult_Outcome) Type() protoreflect.EnumType {
-	return &file_carillon_v1_chat_proto_enumTypes[19]
+	return &file_carillon_v1_chat_proto_enumTypes[21]
 }
 
 func (x PushResult_Outcome) Number() protoreflect.EnumNumber {
@@ -1228,7 +1378,7 @@ func (x PushResult_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PushResult_Outcome.Descriptor instead.
 func (PushResult_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{167, 0}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{172, 0}
 }
 
 type Notification_Kind int32
@@ -1282,11 +1432,11 @@ func (x Notification_Kind) String() string {
 }
 
 func (Notification_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_carillon_v1_chat_proto_enumTypes[20].Descriptor()
+	return file_carillon_v1_chat_proto_enumTypes[22].Descriptor()
 }
 
 func (Notification_Kind) Type() protoreflect.EnumType {
-	return &file_carillon_v1_chat_proto_enumTypes[20]
+	return &file_carillon_v1_chat_proto_enumTypes[22]
 }
 
 func (x Notification_Kind) Number() protoreflect.EnumNumber {
@@ -1295,7 +1445,7 @@ func (x Notification_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Notification_Kind.Descriptor instead.
 func (Notification_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{169, 0}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{174, 0}
 }
 
 // The content of a message: a text, attachments, or both. At most 65,536 bytes encoded
@@ -3361,8 +3511,8 @@ func (x *ConversationDeleted) GetActorId() string {
 
 type MessageDeleted struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The user who deleted it: the sender, or a group's owner or admin. Empty: it expired, or its
-	// sender was erased.
+	// The user who deleted it: the sender, or a group's owner or admin. Empty: it expired, its
+	// sender was erased, or a moderator of the cluster deleted it.
 	ActorId string `protobuf:"bytes,1,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
 	// The seq of the message.
 	Seq uint64 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
@@ -3890,8 +4040,19 @@ type ConversationUpdate struct {
 	// Only this number of newest entries is kept. Older ones are deleted once they are a day old; 0:
 	// no limit.
 	RetentionEntries *uint32 `protobuf:"varint,11,opt,name=retention_entries,json=retentionEntries,proto3,oneof" json:"retention_entries,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Slow mode: the time that a member waits between two messages, in seconds; 0: none. At most
+	// 21,600 (INVALID_ARGUMENT, reason TOO_LARGE, limit slow_mode_seconds_max). An earlier message is
+	// rejected (FAILED_PRECONDITION, reason SLOW_MODE). The owner, admins and edits are exempt.
+	SlowModeS *uint32 `protobuf:"varint,12,opt,name=slow_mode_s,json=slowModeS,proto3,oneof" json:"slow_mode_s,omitempty"`
+	// Who may send a message with `mentions_all`, or add it by an edit (PERMISSION_DENIED, reason
+	// INSUFFICIENT_ROLE).
+	MentionAllPermission GroupPermission `protobuf:"varint,13,opt,name=mention_all_permission,json=mentionAllPermission,proto3,enum=carillon.v1.GroupPermission" json:"mention_all_permission,omitempty"`
+	// Who may see the members. Others cannot call ListMembers, ListReceipts, ListReactions and
+	// AddMembers (PERMISSION_DENIED, reason INSUFFICIENT_ROLE), and get no live receipts. System
+	// messages about members reach them without the ids of other users.
+	ListMembersPermission GroupPermission `protobuf:"varint,14,opt,name=list_members_permission,json=listMembersPermission,proto3,enum=carillon.v1.GroupPermission" json:"list_members_permission,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *ConversationUpdate) Reset() {
@@ -4001,6 +4162,27 @@ func (x *ConversationUpdate) GetRetentionEntries() uint32 {
 	return 0
 }
 
+func (x *ConversationUpdate) GetSlowModeS() uint32 {
+	if x != nil && x.SlowModeS != nil {
+		return *x.SlowModeS
+	}
+	return 0
+}
+
+func (x *ConversationUpdate) GetMentionAllPermission() GroupPermission {
+	if x != nil {
+		return x.MentionAllPermission
+	}
+	return GroupPermission_GROUP_PERMISSION_UNSPECIFIED
+}
+
+func (x *ConversationUpdate) GetListMembersPermission() GroupPermission {
+	if x != nil {
+		return x.ListMembersPermission
+	}
+	return GroupPermission_GROUP_PERMISSION_UNSPECIFIED
+}
+
 // One entry of a conversation's timeline. (conversation_id, seq) identifies it.
 type Message struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4009,7 +4191,8 @@ type Message struct {
 	// The position in the conversation: 1, 2, 3 … with no gaps, the same for all readers. Pages leave
 	// out some entries.
 	Seq uint64 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
-	// The sender. For a system message: the user who made the change.
+	// The sender. For a system message: the user who made the change; empty if no user made it, as
+	// with carillon.v1.Moderation, or if the group hides its members.
 	SenderId string `protobuf:"bytes,3,opt,name=sender_id,json=senderId,proto3" json:"sender_id,omitempty"`
 	// The sender's own id, as given to SendMessage. Empty for a system message.
 	ClientMessageId string `protobuf:"bytes,4,opt,name=client_message_id,json=clientMessageId,proto3" json:"client_message_id,omitempty"`
@@ -4033,7 +4216,8 @@ type Message struct {
 	// and for all other messages.
 	ExpiresAfterReadS uint32 `protobuf:"varint,12,opt,name=expires_after_read_s,json=expiresAfterReadS,proto3" json:"expires_after_read_s,omitempty"`
 	// Do not show this entry: pages leave it out. It reports an edit, a deletion or trimming, or that
-	// users join or leave a large group.
+	// users join or leave a large group. Also set, even in pages, if the entry is about members whom
+	// the reader may not see.
 	Unlisted      bool `protobuf:"varint,13,opt,name=unlisted,proto3" json:"unlisted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4919,10 +5103,16 @@ type Conversation struct {
 	// The member who has invited the caller. Set only while the caller has a pending invitation.
 	InviterId string `protobuf:"bytes,23,opt,name=inviter_id,json=inviterId,proto3" json:"inviter_id,omitempty"`
 	// The group's invite code; empty: none. Only in the response to GetConversation, and only for
-	// members who may add members.
-	InviteCode    string `protobuf:"bytes,24,opt,name=invite_code,json=inviteCode,proto3" json:"invite_code,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// members who may add members; in a support team only for its creator.
+	InviteCode string `protobuf:"bytes,24,opt,name=invite_code,json=inviteCode,proto3" json:"invite_code,omitempty"`
+	// The time that a member waits between two messages, in seconds; 0: no slow mode.
+	SlowModeS uint32 `protobuf:"varint,25,opt,name=slow_mode_s,json=slowModeS,proto3" json:"slow_mode_s,omitempty"`
+	// Who may send a message with `mentions_all`.
+	MentionAllPermission GroupPermission `protobuf:"varint,26,opt,name=mention_all_permission,json=mentionAllPermission,proto3,enum=carillon.v1.GroupPermission" json:"mention_all_permission,omitempty"`
+	// Who may see the members.
+	ListMembersPermission GroupPermission `protobuf:"varint,27,opt,name=list_members_permission,json=listMembersPermission,proto3,enum=carillon.v1.GroupPermission" json:"list_members_permission,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *Conversation) Reset() {
@@ -5121,6 +5311,27 @@ func (x *Conversation) GetInviteCode() string {
 		return x.InviteCode
 	}
 	return ""
+}
+
+func (x *Conversation) GetSlowModeS() uint32 {
+	if x != nil {
+		return x.SlowModeS
+	}
+	return 0
+}
+
+func (x *Conversation) GetMentionAllPermission() GroupPermission {
+	if x != nil {
+		return x.MentionAllPermission
+	}
+	return GroupPermission_GROUP_PERMISSION_UNSPECIFIED
+}
+
+func (x *Conversation) GetListMembersPermission() GroupPermission {
+	if x != nil {
+		return x.ListMembersPermission
+	}
+	return GroupPermission_GROUP_PERMISSION_UNSPECIFIED
 }
 
 // The status of a support conversation.
@@ -5339,6 +5550,7 @@ type WebhookEvent struct {
 	//	*WebhookEvent_PresenceChanged
 	//	*WebhookEvent_MessageAnnotated
 	//	*WebhookEvent_NotificationCreated
+	//	*WebhookEvent_ReportCreated
 	Event isWebhookEvent_Event `protobuf_oneof:"event"`
 	// The history generation, as in Welcome. After a change, earlier events may be undone, and their
 	// positions and revisions may be used again.
@@ -5445,6 +5657,15 @@ func (x *WebhookEvent) GetNotificationCreated() *NotificationCreated {
 	return nil
 }
 
+func (x *WebhookEvent) GetReportCreated() *ReportCreated {
+	if x != nil {
+		if x, ok := x.Event.(*WebhookEvent_ReportCreated); ok {
+			return x.ReportCreated
+		}
+	}
+	return nil
+}
+
 func (x *WebhookEvent) GetHistoryGeneration() string {
 	if x != nil {
 		return x.HistoryGeneration
@@ -5487,6 +5708,11 @@ type WebhookEvent_NotificationCreated struct {
 	NotificationCreated *NotificationCreated `protobuf:"bytes,8,opt,name=notification_created,json=notificationCreated,proto3,oneof"`
 }
 
+type WebhookEvent_ReportCreated struct {
+	// The moderators' queue has a new report. Further reporters of the same thing cause no event.
+	ReportCreated *ReportCreated `protobuf:"bytes,10,opt,name=report_created,json=reportCreated,proto3,oneof"`
+}
+
 func (*WebhookEvent_MessageCreated) isWebhookEvent_Event() {}
 
 func (*WebhookEvent_MessageMissed) isWebhookEvent_Event() {}
@@ -5498,6 +5724,8 @@ func (*WebhookEvent_PresenceChanged) isWebhookEvent_Event() {}
 func (*WebhookEvent_MessageAnnotated) isWebhookEvent_Event() {}
 
 func (*WebhookEvent_NotificationCreated) isWebhookEvent_Event() {}
+
+func (*WebhookEvent_ReportCreated) isWebhookEvent_Event() {}
 
 // A reaction or a pin that a user added or deleted.
 type AnnotationChange struct {
@@ -5892,20 +6120,25 @@ func (x *MissedMessage) GetQuiet() bool {
 	return false
 }
 
-// The request body that nodes post to `webhooks.review.url` before they accept a user's message:
-// JSON like WebhookBatch. The sender waits for the response.
+// The request body that nodes post to `webhooks.review.url` before they accept a user's message,
+// or another text of `webhooks.review.kinds`: JSON like WebhookBatch. The sender waits for the
+// response.
 type ReviewRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The conversation.
+	// The conversation; empty if the user's request names none.
 	ConversationId string `protobuf:"bytes,1,opt,name=conversation_id,json=conversationId,proto3" json:"conversation_id,omitempty"`
 	// The sender.
 	SenderId string `protobuf:"bytes,2,opt,name=sender_id,json=senderId,proto3" json:"sender_id,omitempty"`
-	// The sender's id of the message; empty for an edit.
+	// The sender's id of the message; empty for an edit, and for other kinds.
 	ClientMessageId string `protobuf:"bytes,3,opt,name=client_message_id,json=clientMessageId,proto3" json:"client_message_id,omitempty"`
-	// The content to review.
+	// The content to review. For other kinds than messages, its text has all `texts`, one on each line.
 	Content *Content `protobuf:"bytes,4,opt,name=content,proto3" json:"content,omitempty"`
 	// The message that would get this content; 0: a new message.
-	EditedSeq     uint64 `protobuf:"varint,5,opt,name=edited_seq,json=editedSeq,proto3" json:"edited_seq,omitempty"`
+	EditedSeq uint64 `protobuf:"varint,5,opt,name=edited_seq,json=editedSeq,proto3" json:"edited_seq,omitempty"`
+	// What the user wants to show to others.
+	Kind ReviewKind `protobuf:"varint,8,opt,name=kind,proto3,enum=carillon.v1.ReviewKind" json:"kind,omitempty"`
+	// The texts of the user's request; empty for messages.
+	Texts         []*ReviewText `protobuf:"bytes,9,rep,name=texts,proto3" json:"texts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5975,13 +6208,84 @@ func (x *ReviewRequest) GetEditedSeq() uint64 {
 	return 0
 }
 
+func (x *ReviewRequest) GetKind() ReviewKind {
+	if x != nil {
+		return x.Kind
+	}
+	return ReviewKind_REVIEW_KIND_UNSPECIFIED
+}
+
+func (x *ReviewRequest) GetTexts() []*ReviewText {
+	if x != nil {
+		return x.Texts
+	}
+	return nil
+}
+
+// A text that other users would see.
+type ReviewText struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its message type and field, such as `ProfileUpdate.name`. An attribute has two texts: its name,
+	// then its value.
+	Field string `protobuf:"bytes,1,opt,name=field,proto3" json:"field,omitempty"`
+	// The text.
+	Text          string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReviewText) Reset() {
+	*x = ReviewText{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReviewText) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReviewText) ProtoMessage() {}
+
+func (x *ReviewText) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReviewText.ProtoReflect.Descriptor instead.
+func (*ReviewText) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *ReviewText) GetField() string {
+	if x != nil {
+		return x.Field
+	}
+	return ""
+}
+
+func (x *ReviewText) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
 // The response to a ReviewRequest, with a status of 200 to 299. Without either field, or without a
 // body, the message is accepted.
 type ReviewResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Rejects the message. The sender gets this text (PERMISSION_DENIED, reason REJECTED_BY_REVIEW).
 	RejectionReason string `protobuf:"bytes,1,opt,name=rejection_reason,json=rejectionReason,proto3" json:"rejection_reason,omitempty"`
-	// Accepts the message with this content instead.
+	// Accepts the message with this content instead. For other kinds, a content with another text
+	// rejects the request.
 	Content       *Content `protobuf:"bytes,2,opt,name=content,proto3" json:"content,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5989,7 +6293,7 @@ type ReviewResponse struct {
 
 func (x *ReviewResponse) Reset() {
 	*x = ReviewResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[53]
+	mi := &file_carillon_v1_chat_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6001,7 +6305,7 @@ func (x *ReviewResponse) String() string {
 func (*ReviewResponse) ProtoMessage() {}
 
 func (x *ReviewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[53]
+	mi := &file_carillon_v1_chat_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6014,7 +6318,7 @@ func (x *ReviewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewResponse.ProtoReflect.Descriptor instead.
 func (*ReviewResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{53}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ReviewResponse) GetRejectionReason() string {
@@ -6058,7 +6362,7 @@ type ClientFrame struct {
 
 func (x *ClientFrame) Reset() {
 	*x = ClientFrame{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[54]
+	mi := &file_carillon_v1_chat_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6070,7 +6374,7 @@ func (x *ClientFrame) String() string {
 func (*ClientFrame) ProtoMessage() {}
 
 func (x *ClientFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[54]
+	mi := &file_carillon_v1_chat_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6083,7 +6387,7 @@ func (x *ClientFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientFrame.ProtoReflect.Descriptor instead.
 func (*ClientFrame) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{54}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ClientFrame) GetRequestId() uint64 {
@@ -6275,7 +6579,7 @@ type Watch struct {
 
 func (x *Watch) Reset() {
 	*x = Watch{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[55]
+	mi := &file_carillon_v1_chat_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6287,7 +6591,7 @@ func (x *Watch) String() string {
 func (*Watch) ProtoMessage() {}
 
 func (x *Watch) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[55]
+	mi := &file_carillon_v1_chat_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6300,7 +6604,7 @@ func (x *Watch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Watch.ProtoReflect.Descriptor instead.
 func (*Watch) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{55}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Watch) GetConversationIds() []string {
@@ -6360,7 +6664,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[56]
+	mi := &file_carillon_v1_chat_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6372,7 +6676,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[56]
+	mi := &file_carillon_v1_chat_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6385,7 +6689,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{56}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Hello) GetUserId() string {
@@ -6467,7 +6771,7 @@ type Expiry struct {
 
 func (x *Expiry) Reset() {
 	*x = Expiry{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[57]
+	mi := &file_carillon_v1_chat_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6479,7 +6783,7 @@ func (x *Expiry) String() string {
 func (*Expiry) ProtoMessage() {}
 
 func (x *Expiry) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[57]
+	mi := &file_carillon_v1_chat_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6492,7 +6796,7 @@ func (x *Expiry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expiry.ProtoReflect.Descriptor instead.
 func (*Expiry) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{57}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Expiry) GetAfterSeconds() uint32 {
@@ -6520,7 +6824,7 @@ type CursorAck struct {
 
 func (x *CursorAck) Reset() {
 	*x = CursorAck{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[58]
+	mi := &file_carillon_v1_chat_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6532,7 +6836,7 @@ func (x *CursorAck) String() string {
 func (*CursorAck) ProtoMessage() {}
 
 func (x *CursorAck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[58]
+	mi := &file_carillon_v1_chat_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6545,7 +6849,7 @@ func (x *CursorAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorAck.ProtoReflect.Descriptor instead.
 func (*CursorAck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{58}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CursorAck) GetInboxSeq() uint64 {
@@ -6571,7 +6875,7 @@ type MarkReadAck struct {
 
 func (x *MarkReadAck) Reset() {
 	*x = MarkReadAck{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[59]
+	mi := &file_carillon_v1_chat_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6583,7 +6887,7 @@ func (x *MarkReadAck) String() string {
 func (*MarkReadAck) ProtoMessage() {}
 
 func (x *MarkReadAck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[59]
+	mi := &file_carillon_v1_chat_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6596,7 +6900,7 @@ func (x *MarkReadAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkReadAck.ProtoReflect.Descriptor instead.
 func (*MarkReadAck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{59}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *MarkReadAck) GetRequestId() uint64 {
@@ -6630,7 +6934,7 @@ type Heartbeat struct {
 
 func (x *Heartbeat) Reset() {
 	*x = Heartbeat{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[60]
+	mi := &file_carillon_v1_chat_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6642,7 +6946,7 @@ func (x *Heartbeat) String() string {
 func (*Heartbeat) ProtoMessage() {}
 
 func (x *Heartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[60]
+	mi := &file_carillon_v1_chat_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6655,7 +6959,7 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{60}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Heartbeat) GetNonce() uint64 {
@@ -6693,7 +6997,7 @@ type ServerFrame struct {
 
 func (x *ServerFrame) Reset() {
 	*x = ServerFrame{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[61]
+	mi := &file_carillon_v1_chat_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6705,7 +7009,7 @@ func (x *ServerFrame) String() string {
 func (*ServerFrame) ProtoMessage() {}
 
 func (x *ServerFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[61]
+	mi := &file_carillon_v1_chat_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6718,7 +7022,7 @@ func (x *ServerFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerFrame.ProtoReflect.Descriptor instead.
 func (*ServerFrame) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{61}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ServerFrame) GetFrame() isServerFrame_Frame {
@@ -7007,7 +7311,7 @@ type WatchAck struct {
 
 func (x *WatchAck) Reset() {
 	*x = WatchAck{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[62]
+	mi := &file_carillon_v1_chat_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7019,7 +7323,7 @@ func (x *WatchAck) String() string {
 func (*WatchAck) ProtoMessage() {}
 
 func (x *WatchAck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[62]
+	mi := &file_carillon_v1_chat_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7032,7 +7336,7 @@ func (x *WatchAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchAck.ProtoReflect.Descriptor instead.
 func (*WatchAck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{62}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *WatchAck) GetRequestId() uint64 {
@@ -7076,7 +7380,7 @@ type MessagesUpdated struct {
 
 func (x *MessagesUpdated) Reset() {
 	*x = MessagesUpdated{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[63]
+	mi := &file_carillon_v1_chat_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7088,7 +7392,7 @@ func (x *MessagesUpdated) String() string {
 func (*MessagesUpdated) ProtoMessage() {}
 
 func (x *MessagesUpdated) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[63]
+	mi := &file_carillon_v1_chat_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7101,7 +7405,7 @@ func (x *MessagesUpdated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessagesUpdated.ProtoReflect.Descriptor instead.
 func (*MessagesUpdated) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{63}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *MessagesUpdated) GetConversationId() string {
@@ -7145,7 +7449,7 @@ type RoomMessagesSkipped struct {
 
 func (x *RoomMessagesSkipped) Reset() {
 	*x = RoomMessagesSkipped{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[64]
+	mi := &file_carillon_v1_chat_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7157,7 +7461,7 @@ func (x *RoomMessagesSkipped) String() string {
 func (*RoomMessagesSkipped) ProtoMessage() {}
 
 func (x *RoomMessagesSkipped) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[64]
+	mi := &file_carillon_v1_chat_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7170,7 +7474,7 @@ func (x *RoomMessagesSkipped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoomMessagesSkipped.ProtoReflect.Descriptor instead.
 func (*RoomMessagesSkipped) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{64}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *RoomMessagesSkipped) GetConversationId() string {
@@ -7202,7 +7506,7 @@ type TimelineHead struct {
 
 func (x *TimelineHead) Reset() {
 	*x = TimelineHead{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[65]
+	mi := &file_carillon_v1_chat_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7214,7 +7518,7 @@ func (x *TimelineHead) String() string {
 func (*TimelineHead) ProtoMessage() {}
 
 func (x *TimelineHead) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[65]
+	mi := &file_carillon_v1_chat_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7227,7 +7531,7 @@ func (x *TimelineHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimelineHead.ProtoReflect.Descriptor instead.
 func (*TimelineHead) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{65}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *TimelineHead) GetConversationId() string {
@@ -7265,7 +7569,7 @@ type EphemeralEvent struct {
 
 func (x *EphemeralEvent) Reset() {
 	*x = EphemeralEvent{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[66]
+	mi := &file_carillon_v1_chat_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7277,7 +7581,7 @@ func (x *EphemeralEvent) String() string {
 func (*EphemeralEvent) ProtoMessage() {}
 
 func (x *EphemeralEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[66]
+	mi := &file_carillon_v1_chat_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7290,7 +7594,7 @@ func (x *EphemeralEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EphemeralEvent.ProtoReflect.Descriptor instead.
 func (*EphemeralEvent) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{66}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *EphemeralEvent) GetConversationId() string {
@@ -7394,7 +7698,7 @@ type Typing struct {
 
 func (x *Typing) Reset() {
 	*x = Typing{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[67]
+	mi := &file_carillon_v1_chat_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7406,7 +7710,7 @@ func (x *Typing) String() string {
 func (*Typing) ProtoMessage() {}
 
 func (x *Typing) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[67]
+	mi := &file_carillon_v1_chat_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7419,7 +7723,7 @@ func (x *Typing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Typing.ProtoReflect.Descriptor instead.
 func (*Typing) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{67}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Typing) GetStopped() bool {
@@ -7460,7 +7764,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[68]
+	mi := &file_carillon_v1_chat_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7472,7 +7776,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[68]
+	mi := &file_carillon_v1_chat_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7485,7 +7789,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{68}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Welcome) GetSessionId() string {
@@ -7568,7 +7872,7 @@ type NodeAddress struct {
 
 func (x *NodeAddress) Reset() {
 	*x = NodeAddress{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[69]
+	mi := &file_carillon_v1_chat_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7580,7 +7884,7 @@ func (x *NodeAddress) String() string {
 func (*NodeAddress) ProtoMessage() {}
 
 func (x *NodeAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[69]
+	mi := &file_carillon_v1_chat_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7593,7 +7897,7 @@ func (x *NodeAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeAddress.ProtoReflect.Descriptor instead.
 func (*NodeAddress) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{69}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *NodeAddress) GetClientAddress() string {
@@ -7636,7 +7940,7 @@ type RoundTrips struct {
 
 func (x *RoundTrips) Reset() {
 	*x = RoundTrips{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[70]
+	mi := &file_carillon_v1_chat_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7648,7 +7952,7 @@ func (x *RoundTrips) String() string {
 func (*RoundTrips) ProtoMessage() {}
 
 func (x *RoundTrips) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[70]
+	mi := &file_carillon_v1_chat_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7661,7 +7965,7 @@ func (x *RoundTrips) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundTrips.ProtoReflect.Descriptor instead.
 func (*RoundTrips) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{70}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RoundTrips) GetZones() []*RoundTrip {
@@ -7684,7 +7988,7 @@ type RoundTrip struct {
 
 func (x *RoundTrip) Reset() {
 	*x = RoundTrip{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[71]
+	mi := &file_carillon_v1_chat_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7696,7 +8000,7 @@ func (x *RoundTrip) String() string {
 func (*RoundTrip) ProtoMessage() {}
 
 func (x *RoundTrip) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[71]
+	mi := &file_carillon_v1_chat_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7709,7 +8013,7 @@ func (x *RoundTrip) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundTrip.ProtoReflect.Descriptor instead.
 func (*RoundTrip) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{71}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RoundTrip) GetZone() string {
@@ -7750,7 +8054,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[72]
+	mi := &file_carillon_v1_chat_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7762,7 +8066,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[72]
+	mi := &file_carillon_v1_chat_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7775,7 +8079,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{72}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Limits) GetSendsInFlightMax() uint32 {
@@ -7850,7 +8154,7 @@ type SendAck struct {
 
 func (x *SendAck) Reset() {
 	*x = SendAck{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[73]
+	mi := &file_carillon_v1_chat_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7862,7 +8166,7 @@ func (x *SendAck) String() string {
 func (*SendAck) ProtoMessage() {}
 
 func (x *SendAck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[73]
+	mi := &file_carillon_v1_chat_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7875,7 +8179,7 @@ func (x *SendAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendAck.ProtoReflect.Descriptor instead.
 func (*SendAck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{73}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *SendAck) GetRequestId() uint64 {
@@ -7921,7 +8225,7 @@ type HeartbeatAck struct {
 
 func (x *HeartbeatAck) Reset() {
 	*x = HeartbeatAck{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[74]
+	mi := &file_carillon_v1_chat_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7933,7 +8237,7 @@ func (x *HeartbeatAck) String() string {
 func (*HeartbeatAck) ProtoMessage() {}
 
 func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[74]
+	mi := &file_carillon_v1_chat_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7946,7 +8250,7 @@ func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatAck.ProtoReflect.Descriptor instead.
 func (*HeartbeatAck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{74}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *HeartbeatAck) GetNonce() uint64 {
@@ -7984,7 +8288,7 @@ type Resync struct {
 
 func (x *Resync) Reset() {
 	*x = Resync{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[75]
+	mi := &file_carillon_v1_chat_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7996,7 +8300,7 @@ func (x *Resync) String() string {
 func (*Resync) ProtoMessage() {}
 
 func (x *Resync) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[75]
+	mi := &file_carillon_v1_chat_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8009,7 +8313,7 @@ func (x *Resync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resync.ProtoReflect.Descriptor instead.
 func (*Resync) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{75}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Resync) GetAfterInboxSeq() uint64 {
@@ -8050,7 +8354,7 @@ type Disconnect struct {
 
 func (x *Disconnect) Reset() {
 	*x = Disconnect{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[76]
+	mi := &file_carillon_v1_chat_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8062,7 +8366,7 @@ func (x *Disconnect) String() string {
 func (*Disconnect) ProtoMessage() {}
 
 func (x *Disconnect) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[76]
+	mi := &file_carillon_v1_chat_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8075,7 +8379,7 @@ func (x *Disconnect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disconnect.ProtoReflect.Descriptor instead.
 func (*Disconnect) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{76}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Disconnect) GetReason() Disconnect_Reason {
@@ -8127,7 +8431,7 @@ type RequestError struct {
 
 func (x *RequestError) Reset() {
 	*x = RequestError{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[77]
+	mi := &file_carillon_v1_chat_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8139,7 +8443,7 @@ func (x *RequestError) String() string {
 func (*RequestError) ProtoMessage() {}
 
 func (x *RequestError) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[77]
+	mi := &file_carillon_v1_chat_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8152,7 +8456,7 @@ func (x *RequestError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestError.ProtoReflect.Descriptor instead.
 func (*RequestError) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{77}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *RequestError) GetRequestId() uint64 {
@@ -8218,7 +8522,7 @@ type SendMessageRequest struct {
 
 func (x *SendMessageRequest) Reset() {
 	*x = SendMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[78]
+	mi := &file_carillon_v1_chat_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8230,7 +8534,7 @@ func (x *SendMessageRequest) String() string {
 func (*SendMessageRequest) ProtoMessage() {}
 
 func (x *SendMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[78]
+	mi := &file_carillon_v1_chat_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8243,7 +8547,7 @@ func (x *SendMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendMessageRequest.ProtoReflect.Descriptor instead.
 func (*SendMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{78}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *SendMessageRequest) GetConversationId() string {
@@ -8295,7 +8599,7 @@ type SendMessageResponse struct {
 
 func (x *SendMessageResponse) Reset() {
 	*x = SendMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[79]
+	mi := &file_carillon_v1_chat_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8307,7 +8611,7 @@ func (x *SendMessageResponse) String() string {
 func (*SendMessageResponse) ProtoMessage() {}
 
 func (x *SendMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[79]
+	mi := &file_carillon_v1_chat_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8320,7 +8624,7 @@ func (x *SendMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendMessageResponse.ProtoReflect.Descriptor instead.
 func (*SendMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{79}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SendMessageResponse) GetSeq() uint64 {
@@ -8363,7 +8667,7 @@ type EditMessageRequest struct {
 
 func (x *EditMessageRequest) Reset() {
 	*x = EditMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[80]
+	mi := &file_carillon_v1_chat_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8375,7 +8679,7 @@ func (x *EditMessageRequest) String() string {
 func (*EditMessageRequest) ProtoMessage() {}
 
 func (x *EditMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[80]
+	mi := &file_carillon_v1_chat_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8388,7 +8692,7 @@ func (x *EditMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditMessageRequest.ProtoReflect.Descriptor instead.
 func (*EditMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{80}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *EditMessageRequest) GetConversationId() string {
@@ -8422,7 +8726,7 @@ type EditMessageResponse struct {
 
 func (x *EditMessageResponse) Reset() {
 	*x = EditMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[81]
+	mi := &file_carillon_v1_chat_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8434,7 +8738,7 @@ func (x *EditMessageResponse) String() string {
 func (*EditMessageResponse) ProtoMessage() {}
 
 func (x *EditMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[81]
+	mi := &file_carillon_v1_chat_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8447,7 +8751,7 @@ func (x *EditMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditMessageResponse.ProtoReflect.Descriptor instead.
 func (*EditMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{81}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *EditMessageResponse) GetRevision() uint64 {
@@ -8471,7 +8775,7 @@ type DeleteMessageRequest struct {
 
 func (x *DeleteMessageRequest) Reset() {
 	*x = DeleteMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[82]
+	mi := &file_carillon_v1_chat_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8483,7 +8787,7 @@ func (x *DeleteMessageRequest) String() string {
 func (*DeleteMessageRequest) ProtoMessage() {}
 
 func (x *DeleteMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[82]
+	mi := &file_carillon_v1_chat_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8496,7 +8800,7 @@ func (x *DeleteMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMessageRequest.ProtoReflect.Descriptor instead.
 func (*DeleteMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{82}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *DeleteMessageRequest) GetConversationId() string {
@@ -8523,7 +8827,7 @@ type DeleteMessageResponse struct {
 
 func (x *DeleteMessageResponse) Reset() {
 	*x = DeleteMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[83]
+	mi := &file_carillon_v1_chat_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8535,7 +8839,7 @@ func (x *DeleteMessageResponse) String() string {
 func (*DeleteMessageResponse) ProtoMessage() {}
 
 func (x *DeleteMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[83]
+	mi := &file_carillon_v1_chat_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8548,7 +8852,7 @@ func (x *DeleteMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMessageResponse.ProtoReflect.Descriptor instead.
 func (*DeleteMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{83}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *DeleteMessageResponse) GetRevision() uint64 {
@@ -8570,7 +8874,7 @@ type ListEditsRequest struct {
 
 func (x *ListEditsRequest) Reset() {
 	*x = ListEditsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[84]
+	mi := &file_carillon_v1_chat_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8582,7 +8886,7 @@ func (x *ListEditsRequest) String() string {
 func (*ListEditsRequest) ProtoMessage() {}
 
 func (x *ListEditsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[84]
+	mi := &file_carillon_v1_chat_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8595,7 +8899,7 @@ func (x *ListEditsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEditsRequest.ProtoReflect.Descriptor instead.
 func (*ListEditsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{84}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ListEditsRequest) GetConversationId() string {
@@ -8622,7 +8926,7 @@ type ListEditsResponse struct {
 
 func (x *ListEditsResponse) Reset() {
 	*x = ListEditsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[85]
+	mi := &file_carillon_v1_chat_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8634,7 +8938,7 @@ func (x *ListEditsResponse) String() string {
 func (*ListEditsResponse) ProtoMessage() {}
 
 func (x *ListEditsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[85]
+	mi := &file_carillon_v1_chat_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8647,7 +8951,7 @@ func (x *ListEditsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEditsResponse.ProtoReflect.Descriptor instead.
 func (*ListEditsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{85}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ListEditsResponse) GetEdits() []*Edit {
@@ -8670,7 +8974,7 @@ type Edit struct {
 
 func (x *Edit) Reset() {
 	*x = Edit{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[86]
+	mi := &file_carillon_v1_chat_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8682,7 +8986,7 @@ func (x *Edit) String() string {
 func (*Edit) ProtoMessage() {}
 
 func (x *Edit) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[86]
+	mi := &file_carillon_v1_chat_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8695,7 +8999,7 @@ func (x *Edit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Edit.ProtoReflect.Descriptor instead.
 func (*Edit) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{86}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Edit) GetContent() *Content {
@@ -8732,7 +9036,7 @@ type AddReactionRequest struct {
 
 func (x *AddReactionRequest) Reset() {
 	*x = AddReactionRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[87]
+	mi := &file_carillon_v1_chat_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8744,7 +9048,7 @@ func (x *AddReactionRequest) String() string {
 func (*AddReactionRequest) ProtoMessage() {}
 
 func (x *AddReactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[87]
+	mi := &file_carillon_v1_chat_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8757,7 +9061,7 @@ func (x *AddReactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReactionRequest.ProtoReflect.Descriptor instead.
 func (*AddReactionRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{87}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *AddReactionRequest) GetConversationId() string {
@@ -8791,7 +9095,7 @@ type AddReactionResponse struct {
 
 func (x *AddReactionResponse) Reset() {
 	*x = AddReactionResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[88]
+	mi := &file_carillon_v1_chat_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8803,7 +9107,7 @@ func (x *AddReactionResponse) String() string {
 func (*AddReactionResponse) ProtoMessage() {}
 
 func (x *AddReactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[88]
+	mi := &file_carillon_v1_chat_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8816,7 +9120,7 @@ func (x *AddReactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReactionResponse.ProtoReflect.Descriptor instead.
 func (*AddReactionResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{88}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *AddReactionResponse) GetRevision() uint64 {
@@ -8843,7 +9147,7 @@ type DeleteReactionRequest struct {
 
 func (x *DeleteReactionRequest) Reset() {
 	*x = DeleteReactionRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[89]
+	mi := &file_carillon_v1_chat_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8855,7 +9159,7 @@ func (x *DeleteReactionRequest) String() string {
 func (*DeleteReactionRequest) ProtoMessage() {}
 
 func (x *DeleteReactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[89]
+	mi := &file_carillon_v1_chat_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8868,7 +9172,7 @@ func (x *DeleteReactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReactionRequest.ProtoReflect.Descriptor instead.
 func (*DeleteReactionRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{89}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *DeleteReactionRequest) GetConversationId() string {
@@ -8909,7 +9213,7 @@ type DeleteReactionResponse struct {
 
 func (x *DeleteReactionResponse) Reset() {
 	*x = DeleteReactionResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[90]
+	mi := &file_carillon_v1_chat_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8921,7 +9225,7 @@ func (x *DeleteReactionResponse) String() string {
 func (*DeleteReactionResponse) ProtoMessage() {}
 
 func (x *DeleteReactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[90]
+	mi := &file_carillon_v1_chat_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8934,7 +9238,7 @@ func (x *DeleteReactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReactionResponse.ProtoReflect.Descriptor instead.
 func (*DeleteReactionResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{90}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *DeleteReactionResponse) GetRevision() uint64 {
@@ -8963,7 +9267,7 @@ type ListReactionsRequest struct {
 
 func (x *ListReactionsRequest) Reset() {
 	*x = ListReactionsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[91]
+	mi := &file_carillon_v1_chat_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8975,7 +9279,7 @@ func (x *ListReactionsRequest) String() string {
 func (*ListReactionsRequest) ProtoMessage() {}
 
 func (x *ListReactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[91]
+	mi := &file_carillon_v1_chat_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8988,7 +9292,7 @@ func (x *ListReactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReactionsRequest.ProtoReflect.Descriptor instead.
 func (*ListReactionsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{91}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ListReactionsRequest) GetConversationId() string {
@@ -9038,7 +9342,7 @@ type ListReactionsResponse struct {
 
 func (x *ListReactionsResponse) Reset() {
 	*x = ListReactionsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[92]
+	mi := &file_carillon_v1_chat_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9050,7 +9354,7 @@ func (x *ListReactionsResponse) String() string {
 func (*ListReactionsResponse) ProtoMessage() {}
 
 func (x *ListReactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[92]
+	mi := &file_carillon_v1_chat_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9063,7 +9367,7 @@ func (x *ListReactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReactionsResponse.ProtoReflect.Descriptor instead.
 func (*ListReactionsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{92}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ListReactionsResponse) GetUsers() []*ReactionUser {
@@ -9093,7 +9397,7 @@ type ReactionUser struct {
 
 func (x *ReactionUser) Reset() {
 	*x = ReactionUser{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[93]
+	mi := &file_carillon_v1_chat_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9105,7 +9409,7 @@ func (x *ReactionUser) String() string {
 func (*ReactionUser) ProtoMessage() {}
 
 func (x *ReactionUser) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[93]
+	mi := &file_carillon_v1_chat_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9118,7 +9422,7 @@ func (x *ReactionUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReactionUser.ProtoReflect.Descriptor instead.
 func (*ReactionUser) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{93}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ReactionUser) GetUserId() string {
@@ -9151,7 +9455,7 @@ type PinMessageRequest struct {
 
 func (x *PinMessageRequest) Reset() {
 	*x = PinMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[94]
+	mi := &file_carillon_v1_chat_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9163,7 +9467,7 @@ func (x *PinMessageRequest) String() string {
 func (*PinMessageRequest) ProtoMessage() {}
 
 func (x *PinMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[94]
+	mi := &file_carillon_v1_chat_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9176,7 +9480,7 @@ func (x *PinMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinMessageRequest.ProtoReflect.Descriptor instead.
 func (*PinMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{94}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *PinMessageRequest) GetConversationId() string {
@@ -9203,7 +9507,7 @@ type PinMessageResponse struct {
 
 func (x *PinMessageResponse) Reset() {
 	*x = PinMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[95]
+	mi := &file_carillon_v1_chat_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9215,7 +9519,7 @@ func (x *PinMessageResponse) String() string {
 func (*PinMessageResponse) ProtoMessage() {}
 
 func (x *PinMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[95]
+	mi := &file_carillon_v1_chat_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9228,7 +9532,7 @@ func (x *PinMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinMessageResponse.ProtoReflect.Descriptor instead.
 func (*PinMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{95}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *PinMessageResponse) GetRevision() uint64 {
@@ -9250,7 +9554,7 @@ type UnpinMessageRequest struct {
 
 func (x *UnpinMessageRequest) Reset() {
 	*x = UnpinMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[96]
+	mi := &file_carillon_v1_chat_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9262,7 +9566,7 @@ func (x *UnpinMessageRequest) String() string {
 func (*UnpinMessageRequest) ProtoMessage() {}
 
 func (x *UnpinMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[96]
+	mi := &file_carillon_v1_chat_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9275,7 +9579,7 @@ func (x *UnpinMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinMessageRequest.ProtoReflect.Descriptor instead.
 func (*UnpinMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{96}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *UnpinMessageRequest) GetConversationId() string {
@@ -9302,7 +9606,7 @@ type UnpinMessageResponse struct {
 
 func (x *UnpinMessageResponse) Reset() {
 	*x = UnpinMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[97]
+	mi := &file_carillon_v1_chat_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9314,7 +9618,7 @@ func (x *UnpinMessageResponse) String() string {
 func (*UnpinMessageResponse) ProtoMessage() {}
 
 func (x *UnpinMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[97]
+	mi := &file_carillon_v1_chat_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9327,7 +9631,7 @@ func (x *UnpinMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinMessageResponse.ProtoReflect.Descriptor instead.
 func (*UnpinMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{97}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *UnpinMessageResponse) GetRevision() uint64 {
@@ -9352,7 +9656,7 @@ type ListPinsRequest struct {
 
 func (x *ListPinsRequest) Reset() {
 	*x = ListPinsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[98]
+	mi := &file_carillon_v1_chat_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9364,7 +9668,7 @@ func (x *ListPinsRequest) String() string {
 func (*ListPinsRequest) ProtoMessage() {}
 
 func (x *ListPinsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[98]
+	mi := &file_carillon_v1_chat_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9377,7 +9681,7 @@ func (x *ListPinsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPinsRequest.ProtoReflect.Descriptor instead.
 func (*ListPinsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{98}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ListPinsRequest) GetConversationId() string {
@@ -9413,7 +9717,7 @@ type ListPinsResponse struct {
 
 func (x *ListPinsResponse) Reset() {
 	*x = ListPinsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[99]
+	mi := &file_carillon_v1_chat_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9425,7 +9729,7 @@ func (x *ListPinsResponse) String() string {
 func (*ListPinsResponse) ProtoMessage() {}
 
 func (x *ListPinsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[99]
+	mi := &file_carillon_v1_chat_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9438,7 +9742,7 @@ func (x *ListPinsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPinsResponse.ProtoReflect.Descriptor instead.
 func (*ListPinsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{99}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ListPinsResponse) GetPins() []*Pin {
@@ -9469,7 +9773,7 @@ type Pin struct {
 
 func (x *Pin) Reset() {
 	*x = Pin{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[100]
+	mi := &file_carillon_v1_chat_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9481,7 +9785,7 @@ func (x *Pin) String() string {
 func (*Pin) ProtoMessage() {}
 
 func (x *Pin) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[100]
+	mi := &file_carillon_v1_chat_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9494,7 +9798,7 @@ func (x *Pin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pin.ProtoReflect.Descriptor instead.
 func (*Pin) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{100}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Pin) GetMessage() *Message {
@@ -9535,7 +9839,7 @@ type HideMessagesRequest struct {
 
 func (x *HideMessagesRequest) Reset() {
 	*x = HideMessagesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[101]
+	mi := &file_carillon_v1_chat_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9547,7 +9851,7 @@ func (x *HideMessagesRequest) String() string {
 func (*HideMessagesRequest) ProtoMessage() {}
 
 func (x *HideMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[101]
+	mi := &file_carillon_v1_chat_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9560,7 +9864,7 @@ func (x *HideMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideMessagesRequest.ProtoReflect.Descriptor instead.
 func (*HideMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{101}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *HideMessagesRequest) GetConversationId() string {
@@ -9594,7 +9898,7 @@ type HideMessagesResponse struct {
 
 func (x *HideMessagesResponse) Reset() {
 	*x = HideMessagesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[102]
+	mi := &file_carillon_v1_chat_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9606,7 +9910,7 @@ func (x *HideMessagesResponse) String() string {
 func (*HideMessagesResponse) ProtoMessage() {}
 
 func (x *HideMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[102]
+	mi := &file_carillon_v1_chat_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9619,7 +9923,7 @@ func (x *HideMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideMessagesResponse.ProtoReflect.Descriptor instead.
 func (*HideMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{102}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *HideMessagesResponse) GetState() *ConversationState {
@@ -9639,7 +9943,7 @@ type HideConversationRequest struct {
 
 func (x *HideConversationRequest) Reset() {
 	*x = HideConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[103]
+	mi := &file_carillon_v1_chat_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9651,7 +9955,7 @@ func (x *HideConversationRequest) String() string {
 func (*HideConversationRequest) ProtoMessage() {}
 
 func (x *HideConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[103]
+	mi := &file_carillon_v1_chat_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9664,7 +9968,7 @@ func (x *HideConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideConversationRequest.ProtoReflect.Descriptor instead.
 func (*HideConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{103}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *HideConversationRequest) GetConversationId() string {
@@ -9684,7 +9988,7 @@ type HideConversationResponse struct {
 
 func (x *HideConversationResponse) Reset() {
 	*x = HideConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[104]
+	mi := &file_carillon_v1_chat_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9696,7 +10000,7 @@ func (x *HideConversationResponse) String() string {
 func (*HideConversationResponse) ProtoMessage() {}
 
 func (x *HideConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[104]
+	mi := &file_carillon_v1_chat_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9709,7 +10013,7 @@ func (x *HideConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideConversationResponse.ProtoReflect.Descriptor instead.
 func (*HideConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{104}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *HideConversationResponse) GetState() *ConversationState {
@@ -9736,7 +10040,7 @@ type ListReceiptsRequest struct {
 
 func (x *ListReceiptsRequest) Reset() {
 	*x = ListReceiptsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[105]
+	mi := &file_carillon_v1_chat_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9748,7 +10052,7 @@ func (x *ListReceiptsRequest) String() string {
 func (*ListReceiptsRequest) ProtoMessage() {}
 
 func (x *ListReceiptsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[105]
+	mi := &file_carillon_v1_chat_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9761,7 +10065,7 @@ func (x *ListReceiptsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReceiptsRequest.ProtoReflect.Descriptor instead.
 func (*ListReceiptsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{105}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ListReceiptsRequest) GetConversationId() string {
@@ -9808,7 +10112,7 @@ type ListReceiptsResponse struct {
 
 func (x *ListReceiptsResponse) Reset() {
 	*x = ListReceiptsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[106]
+	mi := &file_carillon_v1_chat_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9820,7 +10124,7 @@ func (x *ListReceiptsResponse) String() string {
 func (*ListReceiptsResponse) ProtoMessage() {}
 
 func (x *ListReceiptsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[106]
+	mi := &file_carillon_v1_chat_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9833,7 +10137,7 @@ func (x *ListReceiptsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReceiptsResponse.ProtoReflect.Descriptor instead.
 func (*ListReceiptsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{106}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ListReceiptsResponse) GetReceipts() []*Receipt {
@@ -9881,7 +10185,7 @@ type Receipt struct {
 
 func (x *Receipt) Reset() {
 	*x = Receipt{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[107]
+	mi := &file_carillon_v1_chat_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9893,7 +10197,7 @@ func (x *Receipt) String() string {
 func (*Receipt) ProtoMessage() {}
 
 func (x *Receipt) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[107]
+	mi := &file_carillon_v1_chat_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9906,7 +10210,7 @@ func (x *Receipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Receipt.ProtoReflect.Descriptor instead.
 func (*Receipt) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{107}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Receipt) GetUserId() string {
@@ -9963,7 +10267,7 @@ type ListMessagesRequest struct {
 
 func (x *ListMessagesRequest) Reset() {
 	*x = ListMessagesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[108]
+	mi := &file_carillon_v1_chat_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9975,7 +10279,7 @@ func (x *ListMessagesRequest) String() string {
 func (*ListMessagesRequest) ProtoMessage() {}
 
 func (x *ListMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[108]
+	mi := &file_carillon_v1_chat_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9988,7 +10292,7 @@ func (x *ListMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMessagesRequest.ProtoReflect.Descriptor instead.
 func (*ListMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{108}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ListMessagesRequest) GetConversationId() string {
@@ -10129,7 +10433,7 @@ type Seqs struct {
 
 func (x *Seqs) Reset() {
 	*x = Seqs{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[109]
+	mi := &file_carillon_v1_chat_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10141,7 +10445,7 @@ func (x *Seqs) String() string {
 func (*Seqs) ProtoMessage() {}
 
 func (x *Seqs) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[109]
+	mi := &file_carillon_v1_chat_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10154,7 +10458,7 @@ func (x *Seqs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seqs.ProtoReflect.Descriptor instead.
 func (*Seqs) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{109}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Seqs) GetSeqs() []uint64 {
@@ -10195,7 +10499,7 @@ type ListMessagesResponse struct {
 
 func (x *ListMessagesResponse) Reset() {
 	*x = ListMessagesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[110]
+	mi := &file_carillon_v1_chat_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10207,7 +10511,7 @@ func (x *ListMessagesResponse) String() string {
 func (*ListMessagesResponse) ProtoMessage() {}
 
 func (x *ListMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[110]
+	mi := &file_carillon_v1_chat_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10220,7 +10524,7 @@ func (x *ListMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMessagesResponse.ProtoReflect.Descriptor instead.
 func (*ListMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{110}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ListMessagesResponse) GetMessages() []*Message {
@@ -10314,7 +10618,7 @@ type SyncRequest struct {
 
 func (x *SyncRequest) Reset() {
 	*x = SyncRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[111]
+	mi := &file_carillon_v1_chat_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10326,7 +10630,7 @@ func (x *SyncRequest) String() string {
 func (*SyncRequest) ProtoMessage() {}
 
 func (x *SyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[111]
+	mi := &file_carillon_v1_chat_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10339,7 +10643,7 @@ func (x *SyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncRequest.ProtoReflect.Descriptor instead.
 func (*SyncRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{111}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *SyncRequest) GetInboxCursor() uint64 {
@@ -10400,7 +10704,7 @@ type SyncResponse struct {
 
 func (x *SyncResponse) Reset() {
 	*x = SyncResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[112]
+	mi := &file_carillon_v1_chat_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10412,7 +10716,7 @@ func (x *SyncResponse) String() string {
 func (*SyncResponse) ProtoMessage() {}
 
 func (x *SyncResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[112]
+	mi := &file_carillon_v1_chat_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10425,7 +10729,7 @@ func (x *SyncResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncResponse.ProtoReflect.Descriptor instead.
 func (*SyncResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{112}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *SyncResponse) GetEntries() []*InboxEntry {
@@ -10490,7 +10794,7 @@ type ListConversationsRequest struct {
 
 func (x *ListConversationsRequest) Reset() {
 	*x = ListConversationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[113]
+	mi := &file_carillon_v1_chat_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10502,7 +10806,7 @@ func (x *ListConversationsRequest) String() string {
 func (*ListConversationsRequest) ProtoMessage() {}
 
 func (x *ListConversationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[113]
+	mi := &file_carillon_v1_chat_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10515,7 +10819,7 @@ func (x *ListConversationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConversationsRequest.ProtoReflect.Descriptor instead.
 func (*ListConversationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{113}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ListConversationsRequest) GetPageSize() uint32 {
@@ -10611,7 +10915,7 @@ type ConversationSummary struct {
 
 func (x *ConversationSummary) Reset() {
 	*x = ConversationSummary{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[114]
+	mi := &file_carillon_v1_chat_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10623,7 +10927,7 @@ func (x *ConversationSummary) String() string {
 func (*ConversationSummary) ProtoMessage() {}
 
 func (x *ConversationSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[114]
+	mi := &file_carillon_v1_chat_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10636,7 +10940,7 @@ func (x *ConversationSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationSummary.ProtoReflect.Descriptor instead.
 func (*ConversationSummary) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{114}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ConversationSummary) GetConversationId() string {
@@ -10734,7 +11038,7 @@ type ListConversationsResponse struct {
 
 func (x *ListConversationsResponse) Reset() {
 	*x = ListConversationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[115]
+	mi := &file_carillon_v1_chat_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10746,7 +11050,7 @@ func (x *ListConversationsResponse) String() string {
 func (*ListConversationsResponse) ProtoMessage() {}
 
 func (x *ListConversationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[115]
+	mi := &file_carillon_v1_chat_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10759,7 +11063,7 @@ func (x *ListConversationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConversationsResponse.ProtoReflect.Descriptor instead.
 func (*ListConversationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{115}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ListConversationsResponse) GetConversations() []*ConversationSummary {
@@ -10828,7 +11132,7 @@ type SearchConversationsRequest struct {
 
 func (x *SearchConversationsRequest) Reset() {
 	*x = SearchConversationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[116]
+	mi := &file_carillon_v1_chat_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10840,7 +11144,7 @@ func (x *SearchConversationsRequest) String() string {
 func (*SearchConversationsRequest) ProtoMessage() {}
 
 func (x *SearchConversationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[116]
+	mi := &file_carillon_v1_chat_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10853,7 +11157,7 @@ func (x *SearchConversationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchConversationsRequest.ProtoReflect.Descriptor instead.
 func (*SearchConversationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{116}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *SearchConversationsRequest) GetQuery() string {
@@ -10889,7 +11193,7 @@ type SearchConversationsResponse struct {
 
 func (x *SearchConversationsResponse) Reset() {
 	*x = SearchConversationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[117]
+	mi := &file_carillon_v1_chat_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10901,7 +11205,7 @@ func (x *SearchConversationsResponse) String() string {
 func (*SearchConversationsResponse) ProtoMessage() {}
 
 func (x *SearchConversationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[117]
+	mi := &file_carillon_v1_chat_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10914,7 +11218,7 @@ func (x *SearchConversationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchConversationsResponse.ProtoReflect.Descriptor instead.
 func (*SearchConversationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{117}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *SearchConversationsResponse) GetConversations() []*ConversationMatch {
@@ -10944,7 +11248,7 @@ type ConversationMatch struct {
 
 func (x *ConversationMatch) Reset() {
 	*x = ConversationMatch{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[118]
+	mi := &file_carillon_v1_chat_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10956,7 +11260,7 @@ func (x *ConversationMatch) String() string {
 func (*ConversationMatch) ProtoMessage() {}
 
 func (x *ConversationMatch) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[118]
+	mi := &file_carillon_v1_chat_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10969,7 +11273,7 @@ func (x *ConversationMatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationMatch.ProtoReflect.Descriptor instead.
 func (*ConversationMatch) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{118}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ConversationMatch) GetConversation() *Conversation {
@@ -11014,7 +11318,7 @@ type SearchRequest struct {
 
 func (x *SearchRequest) Reset() {
 	*x = SearchRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[119]
+	mi := &file_carillon_v1_chat_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11026,7 +11330,7 @@ func (x *SearchRequest) String() string {
 func (*SearchRequest) ProtoMessage() {}
 
 func (x *SearchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[119]
+	mi := &file_carillon_v1_chat_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11039,7 +11343,7 @@ func (x *SearchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchRequest.ProtoReflect.Descriptor instead.
 func (*SearchRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{119}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *SearchRequest) GetQuery() string {
@@ -11102,7 +11406,7 @@ type SearchResponse struct {
 
 func (x *SearchResponse) Reset() {
 	*x = SearchResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[120]
+	mi := &file_carillon_v1_chat_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11114,7 +11418,7 @@ func (x *SearchResponse) String() string {
 func (*SearchResponse) ProtoMessage() {}
 
 func (x *SearchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[120]
+	mi := &file_carillon_v1_chat_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11127,7 +11431,7 @@ func (x *SearchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchResponse.ProtoReflect.Descriptor instead.
 func (*SearchResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{120}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *SearchResponse) GetHits() []*SearchHit {
@@ -11179,7 +11483,7 @@ type SearchHit struct {
 
 func (x *SearchHit) Reset() {
 	*x = SearchHit{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[121]
+	mi := &file_carillon_v1_chat_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11191,7 +11495,7 @@ func (x *SearchHit) String() string {
 func (*SearchHit) ProtoMessage() {}
 
 func (x *SearchHit) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[121]
+	mi := &file_carillon_v1_chat_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11204,7 +11508,7 @@ func (x *SearchHit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchHit.ProtoReflect.Descriptor instead.
 func (*SearchHit) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{121}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *SearchHit) GetMessage() *Message {
@@ -11241,7 +11545,7 @@ type TextRange struct {
 
 func (x *TextRange) Reset() {
 	*x = TextRange{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[122]
+	mi := &file_carillon_v1_chat_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11253,7 +11557,7 @@ func (x *TextRange) String() string {
 func (*TextRange) ProtoMessage() {}
 
 func (x *TextRange) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[122]
+	mi := &file_carillon_v1_chat_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11266,7 +11570,7 @@ func (x *TextRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TextRange.ProtoReflect.Descriptor instead.
 func (*TextRange) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{122}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *TextRange) GetStart() uint32 {
@@ -11295,7 +11599,7 @@ type ConversationHits struct {
 
 func (x *ConversationHits) Reset() {
 	*x = ConversationHits{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[123]
+	mi := &file_carillon_v1_chat_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11307,7 +11611,7 @@ func (x *ConversationHits) String() string {
 func (*ConversationHits) ProtoMessage() {}
 
 func (x *ConversationHits) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[123]
+	mi := &file_carillon_v1_chat_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11320,7 +11624,7 @@ func (x *ConversationHits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationHits.ProtoReflect.Descriptor instead.
 func (*ConversationHits) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{123}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *ConversationHits) GetConversationId() string {
@@ -11353,7 +11657,7 @@ type MarkReadRequest struct {
 
 func (x *MarkReadRequest) Reset() {
 	*x = MarkReadRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[124]
+	mi := &file_carillon_v1_chat_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11365,7 +11669,7 @@ func (x *MarkReadRequest) String() string {
 func (*MarkReadRequest) ProtoMessage() {}
 
 func (x *MarkReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[124]
+	mi := &file_carillon_v1_chat_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11378,7 +11682,7 @@ func (x *MarkReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkReadRequest.ProtoReflect.Descriptor instead.
 func (*MarkReadRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{124}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *MarkReadRequest) GetConversationId() string {
@@ -11415,7 +11719,7 @@ type MarkReadResponse struct {
 
 func (x *MarkReadResponse) Reset() {
 	*x = MarkReadResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[125]
+	mi := &file_carillon_v1_chat_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11427,7 +11731,7 @@ func (x *MarkReadResponse) String() string {
 func (*MarkReadResponse) ProtoMessage() {}
 
 func (x *MarkReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[125]
+	mi := &file_carillon_v1_chat_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11440,7 +11744,7 @@ func (x *MarkReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkReadResponse.ProtoReflect.Descriptor instead.
 func (*MarkReadResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{125}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *MarkReadResponse) GetReadSeq() uint64 {
@@ -11478,7 +11782,7 @@ type UpdateConversationStateRequest struct {
 
 func (x *UpdateConversationStateRequest) Reset() {
 	*x = UpdateConversationStateRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[126]
+	mi := &file_carillon_v1_chat_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11490,7 +11794,7 @@ func (x *UpdateConversationStateRequest) String() string {
 func (*UpdateConversationStateRequest) ProtoMessage() {}
 
 func (x *UpdateConversationStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[126]
+	mi := &file_carillon_v1_chat_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11503,7 +11807,7 @@ func (x *UpdateConversationStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationStateRequest.ProtoReflect.Descriptor instead.
 func (*UpdateConversationStateRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{126}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *UpdateConversationStateRequest) GetConversationId() string {
@@ -11558,7 +11862,7 @@ type UpdateConversationStateResponse struct {
 
 func (x *UpdateConversationStateResponse) Reset() {
 	*x = UpdateConversationStateResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[127]
+	mi := &file_carillon_v1_chat_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11570,7 +11874,7 @@ func (x *UpdateConversationStateResponse) String() string {
 func (*UpdateConversationStateResponse) ProtoMessage() {}
 
 func (x *UpdateConversationStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[127]
+	mi := &file_carillon_v1_chat_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11583,7 +11887,7 @@ func (x *UpdateConversationStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationStateResponse.ProtoReflect.Descriptor instead.
 func (*UpdateConversationStateResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{127}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *UpdateConversationStateResponse) GetState() *ConversationState {
@@ -11621,7 +11925,7 @@ type CreateConversationRequest struct {
 
 func (x *CreateConversationRequest) Reset() {
 	*x = CreateConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[128]
+	mi := &file_carillon_v1_chat_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11633,7 +11937,7 @@ func (x *CreateConversationRequest) String() string {
 func (*CreateConversationRequest) ProtoMessage() {}
 
 func (x *CreateConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[128]
+	mi := &file_carillon_v1_chat_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11646,7 +11950,7 @@ func (x *CreateConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConversationRequest.ProtoReflect.Descriptor instead.
 func (*CreateConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{128}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *CreateConversationRequest) GetConversationId() string {
@@ -11703,7 +12007,7 @@ type CreateConversationResponse struct {
 
 func (x *CreateConversationResponse) Reset() {
 	*x = CreateConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[129]
+	mi := &file_carillon_v1_chat_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11715,7 +12019,7 @@ func (x *CreateConversationResponse) String() string {
 func (*CreateConversationResponse) ProtoMessage() {}
 
 func (x *CreateConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[129]
+	mi := &file_carillon_v1_chat_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11728,7 +12032,7 @@ func (x *CreateConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConversationResponse.ProtoReflect.Descriptor instead.
 func (*CreateConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{129}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *CreateConversationResponse) GetConversation() *Conversation {
@@ -11755,7 +12059,7 @@ type GetConversationRequest struct {
 
 func (x *GetConversationRequest) Reset() {
 	*x = GetConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[130]
+	mi := &file_carillon_v1_chat_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11767,7 +12071,7 @@ func (x *GetConversationRequest) String() string {
 func (*GetConversationRequest) ProtoMessage() {}
 
 func (x *GetConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[130]
+	mi := &file_carillon_v1_chat_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11780,7 +12084,7 @@ func (x *GetConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConversationRequest.ProtoReflect.Descriptor instead.
 func (*GetConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{130}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *GetConversationRequest) GetConversationId() string {
@@ -11800,7 +12104,7 @@ type GetConversationResponse struct {
 
 func (x *GetConversationResponse) Reset() {
 	*x = GetConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[131]
+	mi := &file_carillon_v1_chat_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11812,7 +12116,7 @@ func (x *GetConversationResponse) String() string {
 func (*GetConversationResponse) ProtoMessage() {}
 
 func (x *GetConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[131]
+	mi := &file_carillon_v1_chat_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11825,7 +12129,7 @@ func (x *GetConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConversationResponse.ProtoReflect.Descriptor instead.
 func (*GetConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{131}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *GetConversationResponse) GetConversation() *Conversation {
@@ -11848,7 +12152,7 @@ type UpdateConversationRequest struct {
 
 func (x *UpdateConversationRequest) Reset() {
 	*x = UpdateConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[132]
+	mi := &file_carillon_v1_chat_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11860,7 +12164,7 @@ func (x *UpdateConversationRequest) String() string {
 func (*UpdateConversationRequest) ProtoMessage() {}
 
 func (x *UpdateConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[132]
+	mi := &file_carillon_v1_chat_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11873,7 +12177,7 @@ func (x *UpdateConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationRequest.ProtoReflect.Descriptor instead.
 func (*UpdateConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{132}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *UpdateConversationRequest) GetConversationId() string {
@@ -11900,7 +12204,7 @@ type UpdateConversationResponse struct {
 
 func (x *UpdateConversationResponse) Reset() {
 	*x = UpdateConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[133]
+	mi := &file_carillon_v1_chat_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11912,7 +12216,7 @@ func (x *UpdateConversationResponse) String() string {
 func (*UpdateConversationResponse) ProtoMessage() {}
 
 func (x *UpdateConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[133]
+	mi := &file_carillon_v1_chat_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11925,7 +12229,7 @@ func (x *UpdateConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationResponse.ProtoReflect.Descriptor instead.
 func (*UpdateConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{133}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *UpdateConversationResponse) GetConversation() *Conversation {
@@ -11946,7 +12250,7 @@ type DeleteConversationRequest struct {
 
 func (x *DeleteConversationRequest) Reset() {
 	*x = DeleteConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[134]
+	mi := &file_carillon_v1_chat_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11958,7 +12262,7 @@ func (x *DeleteConversationRequest) String() string {
 func (*DeleteConversationRequest) ProtoMessage() {}
 
 func (x *DeleteConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[134]
+	mi := &file_carillon_v1_chat_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11971,7 +12275,7 @@ func (x *DeleteConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteConversationRequest.ProtoReflect.Descriptor instead.
 func (*DeleteConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{134}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *DeleteConversationRequest) GetConversationId() string {
@@ -11991,7 +12295,7 @@ type DeleteConversationResponse struct {
 
 func (x *DeleteConversationResponse) Reset() {
 	*x = DeleteConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[135]
+	mi := &file_carillon_v1_chat_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12003,7 +12307,7 @@ func (x *DeleteConversationResponse) String() string {
 func (*DeleteConversationResponse) ProtoMessage() {}
 
 func (x *DeleteConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[135]
+	mi := &file_carillon_v1_chat_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12016,7 +12320,7 @@ func (x *DeleteConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteConversationResponse.ProtoReflect.Descriptor instead.
 func (*DeleteConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{135}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *DeleteConversationResponse) GetLastSeq() uint64 {
@@ -12046,7 +12350,7 @@ type UpdateMemberRequest struct {
 
 func (x *UpdateMemberRequest) Reset() {
 	*x = UpdateMemberRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[136]
+	mi := &file_carillon_v1_chat_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12058,7 +12362,7 @@ func (x *UpdateMemberRequest) String() string {
 func (*UpdateMemberRequest) ProtoMessage() {}
 
 func (x *UpdateMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[136]
+	mi := &file_carillon_v1_chat_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12071,7 +12375,7 @@ func (x *UpdateMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateMemberRequest.ProtoReflect.Descriptor instead.
 func (*UpdateMemberRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{136}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *UpdateMemberRequest) GetConversationId() string {
@@ -12126,8 +12430,8 @@ type UpdateMemberRequest_Role struct {
 
 type UpdateMemberRequest_MuteSeconds struct {
 	// Mutes the member for this number of seconds from now on; 0: unmutes. At most 315,360,000, ten
-	// years (INVALID_ARGUMENT, reason TOO_LARGE, limit mute_seconds_max). The mute also ends with
-	// the membership. Only the owner can mute admins, and the owner cannot be muted.
+	// years (INVALID_ARGUMENT, reason TOO_LARGE, limit mute_seconds_max). The mute continues if
+	// the member leaves and returns. Only the owner can mute admins, and the owner cannot be muted.
 	MuteSeconds uint32 `protobuf:"varint,4,opt,name=mute_seconds,json=muteSeconds,proto3,oneof"`
 }
 
@@ -12145,7 +12449,7 @@ type UpdateMemberResponse struct {
 
 func (x *UpdateMemberResponse) Reset() {
 	*x = UpdateMemberResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[137]
+	mi := &file_carillon_v1_chat_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12157,7 +12461,7 @@ func (x *UpdateMemberResponse) String() string {
 func (*UpdateMemberResponse) ProtoMessage() {}
 
 func (x *UpdateMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[137]
+	mi := &file_carillon_v1_chat_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12170,7 +12474,7 @@ func (x *UpdateMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateMemberResponse.ProtoReflect.Descriptor instead.
 func (*UpdateMemberResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{137}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *UpdateMemberResponse) GetConversation() *Conversation {
@@ -12198,7 +12502,7 @@ type AddMembersRequest struct {
 
 func (x *AddMembersRequest) Reset() {
 	*x = AddMembersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[138]
+	mi := &file_carillon_v1_chat_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12210,7 +12514,7 @@ func (x *AddMembersRequest) String() string {
 func (*AddMembersRequest) ProtoMessage() {}
 
 func (x *AddMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[138]
+	mi := &file_carillon_v1_chat_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12223,7 +12527,7 @@ func (x *AddMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMembersRequest.ProtoReflect.Descriptor instead.
 func (*AddMembersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{138}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *AddMembersRequest) GetConversationId() string {
@@ -12254,7 +12558,7 @@ type AddMembersResponse struct {
 
 func (x *AddMembersResponse) Reset() {
 	*x = AddMembersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[139]
+	mi := &file_carillon_v1_chat_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12266,7 +12570,7 @@ func (x *AddMembersResponse) String() string {
 func (*AddMembersResponse) ProtoMessage() {}
 
 func (x *AddMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[139]
+	mi := &file_carillon_v1_chat_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12279,7 +12583,7 @@ func (x *AddMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMembersResponse.ProtoReflect.Descriptor instead.
 func (*AddMembersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{139}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *AddMembersResponse) GetAddedIds() []string {
@@ -12311,14 +12615,19 @@ type RemoveMembersRequest struct {
 	// 1 to 500 users (INVALID_ARGUMENT, reason MEMBER_IDS_REQUIRED, or TOO_LARGE, limit
 	// members_changed_max). Only the owner and admins can remove others, and only the owner can
 	// remove admins (PERMISSION_DENIED, reason INSUFFICIENT_ROLE).
-	MemberIds     []string `protobuf:"bytes,2,rep,name=member_ids,json=memberIds,proto3" json:"member_ids,omitempty"`
+	MemberIds []string `protobuf:"bytes,2,rep,name=member_ids,json=memberIds,proto3" json:"member_ids,omitempty"`
+	// The removed users cannot join on their own for this number of seconds, and at least for a day.
+	// It also applies to users who have left, were removed, are invited or have asked to join. At
+	// most 315,360,000, ten years (INVALID_ARGUMENT, reason TOO_LARGE, limit ban_seconds_max).
+	// AddMembers by the owner or an admin lifts the ban. A ban from a room lasts until it is lifted.
+	BanSeconds    uint32 `protobuf:"varint,3,opt,name=ban_seconds,json=banSeconds,proto3" json:"ban_seconds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RemoveMembersRequest) Reset() {
 	*x = RemoveMembersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[140]
+	mi := &file_carillon_v1_chat_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12330,7 +12639,7 @@ func (x *RemoveMembersRequest) String() string {
 func (*RemoveMembersRequest) ProtoMessage() {}
 
 func (x *RemoveMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[140]
+	mi := &file_carillon_v1_chat_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12343,7 +12652,7 @@ func (x *RemoveMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMembersRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMembersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{140}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *RemoveMembersRequest) GetConversationId() string {
@@ -12360,6 +12669,13 @@ func (x *RemoveMembersRequest) GetMemberIds() []string {
 	return nil
 }
 
+func (x *RemoveMembersRequest) GetBanSeconds() uint32 {
+	if x != nil {
+		return x.BanSeconds
+	}
+	return 0
+}
+
 type RemoveMembersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The removed users and those whose invitation has ended, without all others.
@@ -12372,7 +12688,7 @@ type RemoveMembersResponse struct {
 
 func (x *RemoveMembersResponse) Reset() {
 	*x = RemoveMembersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[141]
+	mi := &file_carillon_v1_chat_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12384,7 +12700,7 @@ func (x *RemoveMembersResponse) String() string {
 func (*RemoveMembersResponse) ProtoMessage() {}
 
 func (x *RemoveMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[141]
+	mi := &file_carillon_v1_chat_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12397,7 +12713,7 @@ func (x *RemoveMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMembersResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMembersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{141}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *RemoveMembersResponse) GetRemovedIds() []string {
@@ -12429,7 +12745,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[142]
+	mi := &file_carillon_v1_chat_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12441,7 +12757,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[142]
+	mi := &file_carillon_v1_chat_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12454,7 +12770,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{142}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ListMembersRequest) GetConversationId() string {
@@ -12490,7 +12806,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[143]
+	mi := &file_carillon_v1_chat_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12502,7 +12818,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[143]
+	mi := &file_carillon_v1_chat_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12515,7 +12831,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{143}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *ListMembersResponse) GetMembers() []*Member {
@@ -12547,7 +12863,7 @@ type AddContactRequest struct {
 
 func (x *AddContactRequest) Reset() {
 	*x = AddContactRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[144]
+	mi := &file_carillon_v1_chat_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12559,7 +12875,7 @@ func (x *AddContactRequest) String() string {
 func (*AddContactRequest) ProtoMessage() {}
 
 func (x *AddContactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[144]
+	mi := &file_carillon_v1_chat_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12572,7 +12888,7 @@ func (x *AddContactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddContactRequest.ProtoReflect.Descriptor instead.
 func (*AddContactRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{144}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *AddContactRequest) GetUserId() string {
@@ -12601,7 +12917,7 @@ type AddContactResponse struct {
 
 func (x *AddContactResponse) Reset() {
 	*x = AddContactResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[145]
+	mi := &file_carillon_v1_chat_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12613,7 +12929,7 @@ func (x *AddContactResponse) String() string {
 func (*AddContactResponse) ProtoMessage() {}
 
 func (x *AddContactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[145]
+	mi := &file_carillon_v1_chat_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12626,7 +12942,7 @@ func (x *AddContactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddContactResponse.ProtoReflect.Descriptor instead.
 func (*AddContactResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{145}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *AddContactResponse) GetContact() *Contact {
@@ -12653,7 +12969,7 @@ type DeleteContactRequest struct {
 
 func (x *DeleteContactRequest) Reset() {
 	*x = DeleteContactRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[146]
+	mi := &file_carillon_v1_chat_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12665,7 +12981,7 @@ func (x *DeleteContactRequest) String() string {
 func (*DeleteContactRequest) ProtoMessage() {}
 
 func (x *DeleteContactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[146]
+	mi := &file_carillon_v1_chat_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12678,7 +12994,7 @@ func (x *DeleteContactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteContactRequest.ProtoReflect.Descriptor instead.
 func (*DeleteContactRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{146}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *DeleteContactRequest) GetUserId() string {
@@ -12698,7 +13014,7 @@ type DeleteContactResponse struct {
 
 func (x *DeleteContactResponse) Reset() {
 	*x = DeleteContactResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[147]
+	mi := &file_carillon_v1_chat_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12710,7 +13026,7 @@ func (x *DeleteContactResponse) String() string {
 func (*DeleteContactResponse) ProtoMessage() {}
 
 func (x *DeleteContactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[147]
+	mi := &file_carillon_v1_chat_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12723,7 +13039,7 @@ func (x *DeleteContactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteContactResponse.ProtoReflect.Descriptor instead.
 func (*DeleteContactResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{147}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *DeleteContactResponse) GetContact() *Contact {
@@ -12748,7 +13064,7 @@ type UpdateContactRequest struct {
 
 func (x *UpdateContactRequest) Reset() {
 	*x = UpdateContactRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[148]
+	mi := &file_carillon_v1_chat_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12760,7 +13076,7 @@ func (x *UpdateContactRequest) String() string {
 func (*UpdateContactRequest) ProtoMessage() {}
 
 func (x *UpdateContactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[148]
+	mi := &file_carillon_v1_chat_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12773,7 +13089,7 @@ func (x *UpdateContactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateContactRequest.ProtoReflect.Descriptor instead.
 func (*UpdateContactRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{148}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *UpdateContactRequest) GetUserId() string {
@@ -12809,7 +13125,7 @@ type Tags struct {
 
 func (x *Tags) Reset() {
 	*x = Tags{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[149]
+	mi := &file_carillon_v1_chat_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12821,7 +13137,7 @@ func (x *Tags) String() string {
 func (*Tags) ProtoMessage() {}
 
 func (x *Tags) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[149]
+	mi := &file_carillon_v1_chat_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12834,7 +13150,7 @@ func (x *Tags) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tags.ProtoReflect.Descriptor instead.
 func (*Tags) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{149}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *Tags) GetTags() []string {
@@ -12854,7 +13170,7 @@ type UpdateContactResponse struct {
 
 func (x *UpdateContactResponse) Reset() {
 	*x = UpdateContactResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[150]
+	mi := &file_carillon_v1_chat_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12866,7 +13182,7 @@ func (x *UpdateContactResponse) String() string {
 func (*UpdateContactResponse) ProtoMessage() {}
 
 func (x *UpdateContactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[150]
+	mi := &file_carillon_v1_chat_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12879,7 +13195,7 @@ func (x *UpdateContactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateContactResponse.ProtoReflect.Descriptor instead.
 func (*UpdateContactResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{150}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *UpdateContactResponse) GetContact() *Contact {
@@ -12902,7 +13218,7 @@ type BlockUserRequest struct {
 
 func (x *BlockUserRequest) Reset() {
 	*x = BlockUserRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[151]
+	mi := &file_carillon_v1_chat_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12914,7 +13230,7 @@ func (x *BlockUserRequest) String() string {
 func (*BlockUserRequest) ProtoMessage() {}
 
 func (x *BlockUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[151]
+	mi := &file_carillon_v1_chat_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12927,7 +13243,7 @@ func (x *BlockUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockUserRequest.ProtoReflect.Descriptor instead.
 func (*BlockUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{151}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *BlockUserRequest) GetUserId() string {
@@ -12954,7 +13270,7 @@ type BlockUserResponse struct {
 
 func (x *BlockUserResponse) Reset() {
 	*x = BlockUserResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[152]
+	mi := &file_carillon_v1_chat_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12966,7 +13282,7 @@ func (x *BlockUserResponse) String() string {
 func (*BlockUserResponse) ProtoMessage() {}
 
 func (x *BlockUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[152]
+	mi := &file_carillon_v1_chat_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12979,7 +13295,7 @@ func (x *BlockUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockUserResponse.ProtoReflect.Descriptor instead.
 func (*BlockUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{152}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *BlockUserResponse) GetContact() *Contact {
@@ -12999,7 +13315,7 @@ type UnblockUserRequest struct {
 
 func (x *UnblockUserRequest) Reset() {
 	*x = UnblockUserRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[153]
+	mi := &file_carillon_v1_chat_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13011,7 +13327,7 @@ func (x *UnblockUserRequest) String() string {
 func (*UnblockUserRequest) ProtoMessage() {}
 
 func (x *UnblockUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[153]
+	mi := &file_carillon_v1_chat_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13024,7 +13340,7 @@ func (x *UnblockUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockUserRequest.ProtoReflect.Descriptor instead.
 func (*UnblockUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{153}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *UnblockUserRequest) GetUserId() string {
@@ -13044,7 +13360,7 @@ type UnblockUserResponse struct {
 
 func (x *UnblockUserResponse) Reset() {
 	*x = UnblockUserResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[154]
+	mi := &file_carillon_v1_chat_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13056,7 +13372,7 @@ func (x *UnblockUserResponse) String() string {
 func (*UnblockUserResponse) ProtoMessage() {}
 
 func (x *UnblockUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[154]
+	mi := &file_carillon_v1_chat_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13069,7 +13385,7 @@ func (x *UnblockUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockUserResponse.ProtoReflect.Descriptor instead.
 func (*UnblockUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{154}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *UnblockUserResponse) GetContact() *Contact {
@@ -13077,6 +13393,294 @@ func (x *UnblockUserResponse) GetContact() *Contact {
 		return x.Contact
 	}
 	return nil
+}
+
+// The text of a message as the reporter's device shows it. The cluster cannot check it.
+type UnverifiedText struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The message, one of the reported ones.
+	Seq uint64 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
+	// The text.
+	Text          string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnverifiedText) Reset() {
+	*x = UnverifiedText{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[156]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnverifiedText) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnverifiedText) ProtoMessage() {}
+
+func (x *UnverifiedText) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[156]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnverifiedText.ProtoReflect.Descriptor instead.
+func (*UnverifiedText) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{156}
+}
+
+func (x *UnverifiedText) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *UnverifiedText) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+type CreateReportRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// 1 to 64 bytes, the same on every retry; a retry changes nothing.
+	RequestId string `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// The conversation; empty to report only a user. The caller must be able to read it, or have been
+	// a member or invited (NOT_FOUND, reason CONVERSATION_NOT_FOUND).
+	ConversationId string `protobuf:"bytes,2,opt,name=conversation_id,json=conversationId,proto3" json:"conversation_id,omitempty"`
+	// At most 20 messages (INVALID_ARGUMENT, reason TOO_LARGE, limit report_messages_max) that the
+	// caller has received or may read. At least one must be from `user_id` (NOT_FOUND, reason
+	// MESSAGE_NOT_FOUND). A contact request counts as a message.
+	Seqs []uint64 `protobuf:"varint,3,rep,packed,name=seqs,proto3" json:"seqs,omitempty"`
+	// The reported user, who is not the caller. Empty only to report a conversation without `seqs`
+	// (INVALID_ARGUMENT, reason INVALID_REQUEST).
+	UserId string `protobuf:"bytes,4,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
+	// Why the caller reports it (INVALID_ARGUMENT, reason INVALID_REQUEST).
+	Reason ReportReason `protobuf:"varint,5,opt,name=reason,proto3,enum=carillon.v1.ReportReason" json:"reason,omitempty"`
+	// The caller's explanation, at most 1,024 bytes (INVALID_ARGUMENT, reason TOO_LARGE, limit
+	// comment_bytes_max).
+	Comment string `protobuf:"bytes,6,opt,name=comment,proto3" json:"comment,omitempty"`
+	// The texts of encrypted or deleted messages, which the cluster cannot copy. One for each message
+	// at most, together at most 16,384 bytes (INVALID_ARGUMENT, reason TOO_LARGE, limit
+	// unverified_bytes_max).
+	UnverifiedTexts []*UnverifiedText `protobuf:"bytes,7,rep,name=unverified_texts,json=unverifiedTexts,proto3" json:"unverified_texts,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *CreateReportRequest) Reset() {
+	*x = CreateReportRequest{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[157]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateReportRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateReportRequest) ProtoMessage() {}
+
+func (x *CreateReportRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[157]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateReportRequest.ProtoReflect.Descriptor instead.
+func (*CreateReportRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{157}
+}
+
+func (x *CreateReportRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+func (x *CreateReportRequest) GetConversationId() string {
+	if x != nil {
+		return x.ConversationId
+	}
+	return ""
+}
+
+func (x *CreateReportRequest) GetSeqs() []uint64 {
+	if x != nil {
+		return x.Seqs
+	}
+	return nil
+}
+
+func (x *CreateReportRequest) GetUserId() string {
+	if x != nil {
+		return x.UserId
+	}
+	return ""
+}
+
+func (x *CreateReportRequest) GetReason() ReportReason {
+	if x != nil {
+		return x.Reason
+	}
+	return ReportReason_REPORT_REASON_UNSPECIFIED
+}
+
+func (x *CreateReportRequest) GetComment() string {
+	if x != nil {
+		return x.Comment
+	}
+	return ""
+}
+
+func (x *CreateReportRequest) GetUnverifiedTexts() []*UnverifiedText {
+	if x != nil {
+		return x.UnverifiedTexts
+	}
+	return nil
+}
+
+type CreateReportResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateReportResponse) Reset() {
+	*x = CreateReportResponse{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[158]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateReportResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateReportResponse) ProtoMessage() {}
+
+func (x *CreateReportResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[158]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateReportResponse.ProtoReflect.Descriptor instead.
+func (*CreateReportResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{158}
+}
+
+// A new report in the moderators' queue. carillon.v1.Moderation.ListReports returns its copies.
+type ReportCreated struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The report. If it is deleted already, the other fields are empty.
+	ReportId string `protobuf:"bytes,1,opt,name=report_id,json=reportId,proto3" json:"report_id,omitempty"`
+	// The conversation; empty if only a user is reported.
+	ConversationId string `protobuf:"bytes,2,opt,name=conversation_id,json=conversationId,proto3" json:"conversation_id,omitempty"`
+	// The reported messages.
+	Seqs []uint64 `protobuf:"varint,3,rep,packed,name=seqs,proto3" json:"seqs,omitempty"`
+	// The reported user; empty if only a conversation is reported.
+	UserId string `protobuf:"bytes,4,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
+	// The reason of the first reporter.
+	Reason ReportReason `protobuf:"varint,5,opt,name=reason,proto3,enum=carillon.v1.ReportReason" json:"reason,omitempty"`
+	// When it was created, milliseconds since the Unix epoch.
+	CreatedAtMs   int64 `protobuf:"varint,6,opt,name=created_at_ms,json=createdAtMs,proto3" json:"created_at_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportCreated) Reset() {
+	*x = ReportCreated{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[159]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportCreated) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportCreated) ProtoMessage() {}
+
+func (x *ReportCreated) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[159]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportCreated.ProtoReflect.Descriptor instead.
+func (*ReportCreated) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{159}
+}
+
+func (x *ReportCreated) GetReportId() string {
+	if x != nil {
+		return x.ReportId
+	}
+	return ""
+}
+
+func (x *ReportCreated) GetConversationId() string {
+	if x != nil {
+		return x.ConversationId
+	}
+	return ""
+}
+
+func (x *ReportCreated) GetSeqs() []uint64 {
+	if x != nil {
+		return x.Seqs
+	}
+	return nil
+}
+
+func (x *ReportCreated) GetUserId() string {
+	if x != nil {
+		return x.UserId
+	}
+	return ""
+}
+
+func (x *ReportCreated) GetReason() ReportReason {
+	if x != nil {
+		return x.Reason
+	}
+	return ReportReason_REPORT_REASON_UNSPECIFIED
+}
+
+func (x *ReportCreated) GetCreatedAtMs() int64 {
+	if x != nil {
+		return x.CreatedAtMs
+	}
+	return 0
 }
 
 type ListContactsRequest struct {
@@ -13094,7 +13698,7 @@ type ListContactsRequest struct {
 
 func (x *ListContactsRequest) Reset() {
 	*x = ListContactsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[155]
+	mi := &file_carillon_v1_chat_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13106,7 +13710,7 @@ func (x *ListContactsRequest) String() string {
 func (*ListContactsRequest) ProtoMessage() {}
 
 func (x *ListContactsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[155]
+	mi := &file_carillon_v1_chat_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13119,7 +13723,7 @@ func (x *ListContactsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListContactsRequest.ProtoReflect.Descriptor instead.
 func (*ListContactsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{155}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *ListContactsRequest) GetFilter() ContactFilter {
@@ -13155,7 +13759,7 @@ type ListContactsResponse struct {
 
 func (x *ListContactsResponse) Reset() {
 	*x = ListContactsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[156]
+	mi := &file_carillon_v1_chat_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13167,7 +13771,7 @@ func (x *ListContactsResponse) String() string {
 func (*ListContactsResponse) ProtoMessage() {}
 
 func (x *ListContactsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[156]
+	mi := &file_carillon_v1_chat_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13180,7 +13784,7 @@ func (x *ListContactsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListContactsResponse.ProtoReflect.Descriptor instead.
 func (*ListContactsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{156}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *ListContactsResponse) GetContacts() []*Contact {
@@ -13205,7 +13809,7 @@ type ListDevicesRequest struct {
 
 func (x *ListDevicesRequest) Reset() {
 	*x = ListDevicesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[157]
+	mi := &file_carillon_v1_chat_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13217,7 +13821,7 @@ func (x *ListDevicesRequest) String() string {
 func (*ListDevicesRequest) ProtoMessage() {}
 
 func (x *ListDevicesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[157]
+	mi := &file_carillon_v1_chat_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13230,7 +13834,7 @@ func (x *ListDevicesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDevicesRequest.ProtoReflect.Descriptor instead.
 func (*ListDevicesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{157}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{162}
 }
 
 type ListDevicesResponse struct {
@@ -13243,7 +13847,7 @@ type ListDevicesResponse struct {
 
 func (x *ListDevicesResponse) Reset() {
 	*x = ListDevicesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[158]
+	mi := &file_carillon_v1_chat_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13255,7 +13859,7 @@ func (x *ListDevicesResponse) String() string {
 func (*ListDevicesResponse) ProtoMessage() {}
 
 func (x *ListDevicesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[158]
+	mi := &file_carillon_v1_chat_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13268,7 +13872,7 @@ func (x *ListDevicesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDevicesResponse.ProtoReflect.Descriptor instead.
 func (*ListDevicesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{158}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *ListDevicesResponse) GetDevices() []*Device {
@@ -13302,7 +13906,7 @@ type Device struct {
 
 func (x *Device) Reset() {
 	*x = Device{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[159]
+	mi := &file_carillon_v1_chat_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13314,7 +13918,7 @@ func (x *Device) String() string {
 func (*Device) ProtoMessage() {}
 
 func (x *Device) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[159]
+	mi := &file_carillon_v1_chat_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13327,7 +13931,7 @@ func (x *Device) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Device.ProtoReflect.Descriptor instead.
 func (*Device) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{159}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *Device) GetDeviceId() string {
@@ -13389,7 +13993,7 @@ type DeleteDeviceRequest struct {
 
 func (x *DeleteDeviceRequest) Reset() {
 	*x = DeleteDeviceRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[160]
+	mi := &file_carillon_v1_chat_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13401,7 +14005,7 @@ func (x *DeleteDeviceRequest) String() string {
 func (*DeleteDeviceRequest) ProtoMessage() {}
 
 func (x *DeleteDeviceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[160]
+	mi := &file_carillon_v1_chat_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13414,7 +14018,7 @@ func (x *DeleteDeviceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeviceRequest.ProtoReflect.Descriptor instead.
 func (*DeleteDeviceRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{160}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *DeleteDeviceRequest) GetDeviceId() string {
@@ -13432,7 +14036,7 @@ type DeleteDeviceResponse struct {
 
 func (x *DeleteDeviceResponse) Reset() {
 	*x = DeleteDeviceResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[161]
+	mi := &file_carillon_v1_chat_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13444,7 +14048,7 @@ func (x *DeleteDeviceResponse) String() string {
 func (*DeleteDeviceResponse) ProtoMessage() {}
 
 func (x *DeleteDeviceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[161]
+	mi := &file_carillon_v1_chat_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13457,7 +14061,7 @@ func (x *DeleteDeviceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeviceResponse.ProtoReflect.Descriptor instead.
 func (*DeleteDeviceResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{161}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{166}
 }
 
 // Without a `transport`, the request deletes the target and needs only `device_id`. An invalid field
@@ -13488,7 +14092,7 @@ type SetPushTargetRequest struct {
 
 func (x *SetPushTargetRequest) Reset() {
 	*x = SetPushTargetRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[162]
+	mi := &file_carillon_v1_chat_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13500,7 +14104,7 @@ func (x *SetPushTargetRequest) String() string {
 func (*SetPushTargetRequest) ProtoMessage() {}
 
 func (x *SetPushTargetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[162]
+	mi := &file_carillon_v1_chat_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13513,7 +14117,7 @@ func (x *SetPushTargetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPushTargetRequest.ProtoReflect.Descriptor instead.
 func (*SetPushTargetRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{162}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *SetPushTargetRequest) GetDeviceId() string {
@@ -13633,7 +14237,7 @@ type Apns struct {
 
 func (x *Apns) Reset() {
 	*x = Apns{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[163]
+	mi := &file_carillon_v1_chat_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13645,7 +14249,7 @@ func (x *Apns) String() string {
 func (*Apns) ProtoMessage() {}
 
 func (x *Apns) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[163]
+	mi := &file_carillon_v1_chat_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13658,7 +14262,7 @@ func (x *Apns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Apns.ProtoReflect.Descriptor instead.
 func (*Apns) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{163}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *Apns) GetToken() string {
@@ -13691,7 +14295,7 @@ type Fcm struct {
 
 func (x *Fcm) Reset() {
 	*x = Fcm{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[164]
+	mi := &file_carillon_v1_chat_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13703,7 +14307,7 @@ func (x *Fcm) String() string {
 func (*Fcm) ProtoMessage() {}
 
 func (x *Fcm) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[164]
+	mi := &file_carillon_v1_chat_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13716,7 +14320,7 @@ func (x *Fcm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fcm.ProtoReflect.Descriptor instead.
 func (*Fcm) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{164}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *Fcm) GetAddress() isFcm_Address {
@@ -13770,7 +14374,7 @@ type SetPushTargetResponse struct {
 
 func (x *SetPushTargetResponse) Reset() {
 	*x = SetPushTargetResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[165]
+	mi := &file_carillon_v1_chat_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13782,7 +14386,7 @@ func (x *SetPushTargetResponse) String() string {
 func (*SetPushTargetResponse) ProtoMessage() {}
 
 func (x *SetPushTargetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[165]
+	mi := &file_carillon_v1_chat_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13795,7 +14399,7 @@ func (x *SetPushTargetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPushTargetResponse.ProtoReflect.Descriptor instead.
 func (*SetPushTargetResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{165}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{170}
 }
 
 // The push target of a device. No call returns its token, URL or keys.
@@ -13815,7 +14419,7 @@ type PushTarget struct {
 
 func (x *PushTarget) Reset() {
 	*x = PushTarget{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[166]
+	mi := &file_carillon_v1_chat_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13827,7 +14431,7 @@ func (x *PushTarget) String() string {
 func (*PushTarget) ProtoMessage() {}
 
 func (x *PushTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[166]
+	mi := &file_carillon_v1_chat_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13840,7 +14444,7 @@ func (x *PushTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushTarget.ProtoReflect.Descriptor instead.
 func (*PushTarget) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{166}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *PushTarget) GetTransport() PushTransport {
@@ -13888,7 +14492,7 @@ type PushResult struct {
 
 func (x *PushResult) Reset() {
 	*x = PushResult{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[167]
+	mi := &file_carillon_v1_chat_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13900,7 +14504,7 @@ func (x *PushResult) String() string {
 func (*PushResult) ProtoMessage() {}
 
 func (x *PushResult) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[167]
+	mi := &file_carillon_v1_chat_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13913,7 +14517,7 @@ func (x *PushResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushResult.ProtoReflect.Descriptor instead.
 func (*PushResult) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{167}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *PushResult) GetOutcome() PushResult_Outcome {
@@ -13956,7 +14560,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[168]
+	mi := &file_carillon_v1_chat_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13968,7 +14572,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[168]
+	mi := &file_carillon_v1_chat_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13981,7 +14585,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{168}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *Activity) GetActive() bool {
@@ -14032,7 +14636,7 @@ type Notification struct {
 
 func (x *Notification) Reset() {
 	*x = Notification{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[169]
+	mi := &file_carillon_v1_chat_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14044,7 +14648,7 @@ func (x *Notification) String() string {
 func (*Notification) ProtoMessage() {}
 
 func (x *Notification) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[169]
+	mi := &file_carillon_v1_chat_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14057,7 +14661,7 @@ func (x *Notification) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notification.ProtoReflect.Descriptor instead.
 func (*Notification) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{169}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *Notification) GetKind() Notification_Kind {
@@ -14186,7 +14790,7 @@ type NotificationCreated struct {
 
 func (x *NotificationCreated) Reset() {
 	*x = NotificationCreated{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[170]
+	mi := &file_carillon_v1_chat_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14198,7 +14802,7 @@ func (x *NotificationCreated) String() string {
 func (*NotificationCreated) ProtoMessage() {}
 
 func (x *NotificationCreated) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[170]
+	mi := &file_carillon_v1_chat_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14211,7 +14815,7 @@ func (x *NotificationCreated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotificationCreated.ProtoReflect.Descriptor instead.
 func (*NotificationCreated) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{170}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *NotificationCreated) GetUserId() string {
@@ -14266,7 +14870,7 @@ type GetPresenceRequest struct {
 
 func (x *GetPresenceRequest) Reset() {
 	*x = GetPresenceRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[171]
+	mi := &file_carillon_v1_chat_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14278,7 +14882,7 @@ func (x *GetPresenceRequest) String() string {
 func (*GetPresenceRequest) ProtoMessage() {}
 
 func (x *GetPresenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[171]
+	mi := &file_carillon_v1_chat_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14291,7 +14895,7 @@ func (x *GetPresenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPresenceRequest.ProtoReflect.Descriptor instead.
 func (*GetPresenceRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{171}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *GetPresenceRequest) GetUserIds() []string {
@@ -14311,7 +14915,7 @@ type GetPresenceResponse struct {
 
 func (x *GetPresenceResponse) Reset() {
 	*x = GetPresenceResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[172]
+	mi := &file_carillon_v1_chat_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14323,7 +14927,7 @@ func (x *GetPresenceResponse) String() string {
 func (*GetPresenceResponse) ProtoMessage() {}
 
 func (x *GetPresenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[172]
+	mi := &file_carillon_v1_chat_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14336,7 +14940,7 @@ func (x *GetPresenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPresenceResponse.ProtoReflect.Descriptor instead.
 func (*GetPresenceResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{172}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *GetPresenceResponse) GetPresences() []*Presence {
@@ -14366,7 +14970,7 @@ type Presence struct {
 
 func (x *Presence) Reset() {
 	*x = Presence{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[173]
+	mi := &file_carillon_v1_chat_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14378,7 +14982,7 @@ func (x *Presence) String() string {
 func (*Presence) ProtoMessage() {}
 
 func (x *Presence) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[173]
+	mi := &file_carillon_v1_chat_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14391,7 +14995,7 @@ func (x *Presence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Presence.ProtoReflect.Descriptor instead.
 func (*Presence) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{173}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *Presence) GetUserId() string {
@@ -14439,7 +15043,7 @@ type UpdateProfileRequest struct {
 
 func (x *UpdateProfileRequest) Reset() {
 	*x = UpdateProfileRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[174]
+	mi := &file_carillon_v1_chat_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14451,7 +15055,7 @@ func (x *UpdateProfileRequest) String() string {
 func (*UpdateProfileRequest) ProtoMessage() {}
 
 func (x *UpdateProfileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[174]
+	mi := &file_carillon_v1_chat_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14464,7 +15068,7 @@ func (x *UpdateProfileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateProfileRequest.ProtoReflect.Descriptor instead.
 func (*UpdateProfileRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{174}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *UpdateProfileRequest) GetUpdate() *ProfileUpdate {
@@ -14484,7 +15088,7 @@ type UpdateProfileResponse struct {
 
 func (x *UpdateProfileResponse) Reset() {
 	*x = UpdateProfileResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[175]
+	mi := &file_carillon_v1_chat_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14496,7 +15100,7 @@ func (x *UpdateProfileResponse) String() string {
 func (*UpdateProfileResponse) ProtoMessage() {}
 
 func (x *UpdateProfileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[175]
+	mi := &file_carillon_v1_chat_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14509,7 +15113,7 @@ func (x *UpdateProfileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateProfileResponse.ProtoReflect.Descriptor instead.
 func (*UpdateProfileResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{175}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *UpdateProfileResponse) GetProfile() *Profile {
@@ -14529,7 +15133,7 @@ type GetProfilesRequest struct {
 
 func (x *GetProfilesRequest) Reset() {
 	*x = GetProfilesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[176]
+	mi := &file_carillon_v1_chat_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14541,7 +15145,7 @@ func (x *GetProfilesRequest) String() string {
 func (*GetProfilesRequest) ProtoMessage() {}
 
 func (x *GetProfilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[176]
+	mi := &file_carillon_v1_chat_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14554,7 +15158,7 @@ func (x *GetProfilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfilesRequest.ProtoReflect.Descriptor instead.
 func (*GetProfilesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{176}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *GetProfilesRequest) GetUserIds() []string {
@@ -14574,7 +15178,7 @@ type GetProfilesResponse struct {
 
 func (x *GetProfilesResponse) Reset() {
 	*x = GetProfilesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[177]
+	mi := &file_carillon_v1_chat_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14586,7 +15190,7 @@ func (x *GetProfilesResponse) String() string {
 func (*GetProfilesResponse) ProtoMessage() {}
 
 func (x *GetProfilesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[177]
+	mi := &file_carillon_v1_chat_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14599,7 +15203,7 @@ func (x *GetProfilesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfilesResponse.ProtoReflect.Descriptor instead.
 func (*GetProfilesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{177}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *GetProfilesResponse) GetProfiles() []*Profile {
@@ -14632,7 +15236,7 @@ type Profile struct {
 
 func (x *Profile) Reset() {
 	*x = Profile{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[178]
+	mi := &file_carillon_v1_chat_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14644,7 +15248,7 @@ func (x *Profile) String() string {
 func (*Profile) ProtoMessage() {}
 
 func (x *Profile) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[178]
+	mi := &file_carillon_v1_chat_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14657,7 +15261,7 @@ func (x *Profile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Profile.ProtoReflect.Descriptor instead.
 func (*Profile) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{178}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *Profile) GetUserId() string {
@@ -14729,7 +15333,7 @@ type ProfileUpdate struct {
 
 func (x *ProfileUpdate) Reset() {
 	*x = ProfileUpdate{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[179]
+	mi := &file_carillon_v1_chat_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14741,7 +15345,7 @@ func (x *ProfileUpdate) String() string {
 func (*ProfileUpdate) ProtoMessage() {}
 
 func (x *ProfileUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[179]
+	mi := &file_carillon_v1_chat_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14754,7 +15358,7 @@ func (x *ProfileUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileUpdate.ProtoReflect.Descriptor instead.
 func (*ProfileUpdate) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{179}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *ProfileUpdate) GetName() string {
@@ -14798,7 +15402,7 @@ type UserStatus struct {
 
 func (x *UserStatus) Reset() {
 	*x = UserStatus{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[180]
+	mi := &file_carillon_v1_chat_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14810,7 +15414,7 @@ func (x *UserStatus) String() string {
 func (*UserStatus) ProtoMessage() {}
 
 func (x *UserStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[180]
+	mi := &file_carillon_v1_chat_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14823,7 +15427,7 @@ func (x *UserStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserStatus.ProtoReflect.Descriptor instead.
 func (*UserStatus) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{180}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *UserStatus) GetText() string {
@@ -14854,7 +15458,7 @@ type QuietHours struct {
 
 func (x *QuietHours) Reset() {
 	*x = QuietHours{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[181]
+	mi := &file_carillon_v1_chat_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14866,7 +15470,7 @@ func (x *QuietHours) String() string {
 func (*QuietHours) ProtoMessage() {}
 
 func (x *QuietHours) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[181]
+	mi := &file_carillon_v1_chat_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14879,7 +15483,7 @@ func (x *QuietHours) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuietHours.ProtoReflect.Descriptor instead.
 func (*QuietHours) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{181}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *QuietHours) GetFromMinute() uint32 {
@@ -14923,7 +15527,7 @@ type UserSettings struct {
 
 func (x *UserSettings) Reset() {
 	*x = UserSettings{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[182]
+	mi := &file_carillon_v1_chat_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14935,7 +15539,7 @@ func (x *UserSettings) String() string {
 func (*UserSettings) ProtoMessage() {}
 
 func (x *UserSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[182]
+	mi := &file_carillon_v1_chat_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14948,7 +15552,7 @@ func (x *UserSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserSettings.ProtoReflect.Descriptor instead.
 func (*UserSettings) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{182}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *UserSettings) GetCanMessage() Who {
@@ -15008,7 +15612,7 @@ type GetSettingsRequest struct {
 
 func (x *GetSettingsRequest) Reset() {
 	*x = GetSettingsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[183]
+	mi := &file_carillon_v1_chat_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15020,7 +15624,7 @@ func (x *GetSettingsRequest) String() string {
 func (*GetSettingsRequest) ProtoMessage() {}
 
 func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[183]
+	mi := &file_carillon_v1_chat_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15033,7 +15637,7 @@ func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSettingsRequest.ProtoReflect.Descriptor instead.
 func (*GetSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{183}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{188}
 }
 
 type GetSettingsResponse struct {
@@ -15046,7 +15650,7 @@ type GetSettingsResponse struct {
 
 func (x *GetSettingsResponse) Reset() {
 	*x = GetSettingsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[184]
+	mi := &file_carillon_v1_chat_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15058,7 +15662,7 @@ func (x *GetSettingsResponse) String() string {
 func (*GetSettingsResponse) ProtoMessage() {}
 
 func (x *GetSettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[184]
+	mi := &file_carillon_v1_chat_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15071,7 +15675,7 @@ func (x *GetSettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSettingsResponse.ProtoReflect.Descriptor instead.
 func (*GetSettingsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{184}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{189}
 }
 
 func (x *GetSettingsResponse) GetSettings() *UserSettings {
@@ -15091,7 +15695,7 @@ type UpdateSettingsRequest struct {
 
 func (x *UpdateSettingsRequest) Reset() {
 	*x = UpdateSettingsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[185]
+	mi := &file_carillon_v1_chat_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15103,7 +15707,7 @@ func (x *UpdateSettingsRequest) String() string {
 func (*UpdateSettingsRequest) ProtoMessage() {}
 
 func (x *UpdateSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[185]
+	mi := &file_carillon_v1_chat_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15116,7 +15720,7 @@ func (x *UpdateSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSettingsRequest.ProtoReflect.Descriptor instead.
 func (*UpdateSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{185}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *UpdateSettingsRequest) GetUpdate() *UserSettings {
@@ -15136,7 +15740,7 @@ type UpdateSettingsResponse struct {
 
 func (x *UpdateSettingsResponse) Reset() {
 	*x = UpdateSettingsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[186]
+	mi := &file_carillon_v1_chat_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15148,7 +15752,7 @@ func (x *UpdateSettingsResponse) String() string {
 func (*UpdateSettingsResponse) ProtoMessage() {}
 
 func (x *UpdateSettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[186]
+	mi := &file_carillon_v1_chat_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15161,7 +15765,7 @@ func (x *UpdateSettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSettingsResponse.ProtoReflect.Descriptor instead.
 func (*UpdateSettingsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{186}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{191}
 }
 
 func (x *UpdateSettingsResponse) GetSettings() *UserSettings {
@@ -15175,8 +15779,9 @@ type JoinConversationRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The group. Without an invitation or its invite code, an invite-only group answers as if it did
 	// not exist (NOT_FOUND, reason CONVERSATION_NOT_FOUND). A group that rejected or removed the
-	// caller within the last day rejects the call (PERMISSION_DENIED, reason JOIN_REQUEST_REJECTED).
-	// So does a group that the caller has joined and left within the last minute.
+	// caller within the last day or `ban_seconds` rejects the call (PERMISSION_DENIED, reason
+	// JOIN_REQUEST_REJECTED). So does a group that the caller has joined and left within the last
+	// minute.
 	ConversationId string `protobuf:"bytes,1,opt,name=conversation_id,json=conversationId,proto3" json:"conversation_id,omitempty"`
 	// A text for the members who decide about the request. At most 256 bytes (INVALID_ARGUMENT,
 	// reason TOO_LARGE, limit request_message_bytes_max).
@@ -15190,7 +15795,7 @@ type JoinConversationRequest struct {
 
 func (x *JoinConversationRequest) Reset() {
 	*x = JoinConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[187]
+	mi := &file_carillon_v1_chat_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15202,7 +15807,7 @@ func (x *JoinConversationRequest) String() string {
 func (*JoinConversationRequest) ProtoMessage() {}
 
 func (x *JoinConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[187]
+	mi := &file_carillon_v1_chat_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15215,7 +15820,7 @@ func (x *JoinConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinConversationRequest.ProtoReflect.Descriptor instead.
 func (*JoinConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{187}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *JoinConversationRequest) GetConversationId() string {
@@ -15251,7 +15856,7 @@ type JoinConversationResponse struct {
 
 func (x *JoinConversationResponse) Reset() {
 	*x = JoinConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[188]
+	mi := &file_carillon_v1_chat_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15263,7 +15868,7 @@ func (x *JoinConversationResponse) String() string {
 func (*JoinConversationResponse) ProtoMessage() {}
 
 func (x *JoinConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[188]
+	mi := &file_carillon_v1_chat_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15276,7 +15881,7 @@ func (x *JoinConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinConversationResponse.ProtoReflect.Descriptor instead.
 func (*JoinConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{188}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *JoinConversationResponse) GetConversation() *Conversation {
@@ -15302,7 +15907,7 @@ type ListJoinRequestsRequest struct {
 
 func (x *ListJoinRequestsRequest) Reset() {
 	*x = ListJoinRequestsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[189]
+	mi := &file_carillon_v1_chat_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15314,7 +15919,7 @@ func (x *ListJoinRequestsRequest) String() string {
 func (*ListJoinRequestsRequest) ProtoMessage() {}
 
 func (x *ListJoinRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[189]
+	mi := &file_carillon_v1_chat_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15327,7 +15932,7 @@ func (x *ListJoinRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJoinRequestsRequest.ProtoReflect.Descriptor instead.
 func (*ListJoinRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{189}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *ListJoinRequestsRequest) GetConversationId() string {
@@ -15363,7 +15968,7 @@ type ListJoinRequestsResponse struct {
 
 func (x *ListJoinRequestsResponse) Reset() {
 	*x = ListJoinRequestsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[190]
+	mi := &file_carillon_v1_chat_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15375,7 +15980,7 @@ func (x *ListJoinRequestsResponse) String() string {
 func (*ListJoinRequestsResponse) ProtoMessage() {}
 
 func (x *ListJoinRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[190]
+	mi := &file_carillon_v1_chat_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15388,7 +15993,7 @@ func (x *ListJoinRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJoinRequestsResponse.ProtoReflect.Descriptor instead.
 func (*ListJoinRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{190}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *ListJoinRequestsResponse) GetRequests() []*JoinRequest {
@@ -15420,7 +16025,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[191]
+	mi := &file_carillon_v1_chat_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15432,7 +16037,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[191]
+	mi := &file_carillon_v1_chat_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15445,7 +16050,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{191}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *JoinRequest) GetUserId() string {
@@ -15483,7 +16088,7 @@ type RejectJoinRequestsRequest struct {
 
 func (x *RejectJoinRequestsRequest) Reset() {
 	*x = RejectJoinRequestsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[192]
+	mi := &file_carillon_v1_chat_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15495,7 +16100,7 @@ func (x *RejectJoinRequestsRequest) String() string {
 func (*RejectJoinRequestsRequest) ProtoMessage() {}
 
 func (x *RejectJoinRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[192]
+	mi := &file_carillon_v1_chat_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15508,7 +16113,7 @@ func (x *RejectJoinRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectJoinRequestsRequest.ProtoReflect.Descriptor instead.
 func (*RejectJoinRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{192}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{197}
 }
 
 func (x *RejectJoinRequestsRequest) GetConversationId() string {
@@ -15535,7 +16140,7 @@ type RejectJoinRequestsResponse struct {
 
 func (x *RejectJoinRequestsResponse) Reset() {
 	*x = RejectJoinRequestsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[193]
+	mi := &file_carillon_v1_chat_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15547,7 +16152,7 @@ func (x *RejectJoinRequestsResponse) String() string {
 func (*RejectJoinRequestsResponse) ProtoMessage() {}
 
 func (x *RejectJoinRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[193]
+	mi := &file_carillon_v1_chat_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15560,7 +16165,7 @@ func (x *RejectJoinRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectJoinRequestsResponse.ProtoReflect.Descriptor instead.
 func (*RejectJoinRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{193}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *RejectJoinRequestsResponse) GetRejectedIds() []string {
@@ -15585,7 +16190,7 @@ type ListInvitationsRequest struct {
 
 func (x *ListInvitationsRequest) Reset() {
 	*x = ListInvitationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[194]
+	mi := &file_carillon_v1_chat_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15597,7 +16202,7 @@ func (x *ListInvitationsRequest) String() string {
 func (*ListInvitationsRequest) ProtoMessage() {}
 
 func (x *ListInvitationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[194]
+	mi := &file_carillon_v1_chat_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15610,7 +16215,7 @@ func (x *ListInvitationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInvitationsRequest.ProtoReflect.Descriptor instead.
 func (*ListInvitationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{194}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *ListInvitationsRequest) GetConversationId() string {
@@ -15646,7 +16251,7 @@ type ListInvitationsResponse struct {
 
 func (x *ListInvitationsResponse) Reset() {
 	*x = ListInvitationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[195]
+	mi := &file_carillon_v1_chat_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15658,7 +16263,7 @@ func (x *ListInvitationsResponse) String() string {
 func (*ListInvitationsResponse) ProtoMessage() {}
 
 func (x *ListInvitationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[195]
+	mi := &file_carillon_v1_chat_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15671,7 +16276,7 @@ func (x *ListInvitationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInvitationsResponse.ProtoReflect.Descriptor instead.
 func (*ListInvitationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{195}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *ListInvitationsResponse) GetInvitations() []*Invitation {
@@ -15703,7 +16308,7 @@ type Invitation struct {
 
 func (x *Invitation) Reset() {
 	*x = Invitation{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[196]
+	mi := &file_carillon_v1_chat_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15715,7 +16320,7 @@ func (x *Invitation) String() string {
 func (*Invitation) ProtoMessage() {}
 
 func (x *Invitation) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[196]
+	mi := &file_carillon_v1_chat_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15728,7 +16333,7 @@ func (x *Invitation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Invitation.ProtoReflect.Descriptor instead.
 func (*Invitation) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{196}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *Invitation) GetUserId() string {
@@ -15762,7 +16367,7 @@ type CreateInviteCodeRequest struct {
 
 func (x *CreateInviteCodeRequest) Reset() {
 	*x = CreateInviteCodeRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[197]
+	mi := &file_carillon_v1_chat_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15774,7 +16379,7 @@ func (x *CreateInviteCodeRequest) String() string {
 func (*CreateInviteCodeRequest) ProtoMessage() {}
 
 func (x *CreateInviteCodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[197]
+	mi := &file_carillon_v1_chat_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15787,7 +16392,7 @@ func (x *CreateInviteCodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateInviteCodeRequest.ProtoReflect.Descriptor instead.
 func (*CreateInviteCodeRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{197}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *CreateInviteCodeRequest) GetConversationId() string {
@@ -15807,7 +16412,7 @@ type CreateInviteCodeResponse struct {
 
 func (x *CreateInviteCodeResponse) Reset() {
 	*x = CreateInviteCodeResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[198]
+	mi := &file_carillon_v1_chat_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15819,7 +16424,7 @@ func (x *CreateInviteCodeResponse) String() string {
 func (*CreateInviteCodeResponse) ProtoMessage() {}
 
 func (x *CreateInviteCodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[198]
+	mi := &file_carillon_v1_chat_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15832,7 +16437,7 @@ func (x *CreateInviteCodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateInviteCodeResponse.ProtoReflect.Descriptor instead.
 func (*CreateInviteCodeResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{198}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{203}
 }
 
 func (x *CreateInviteCodeResponse) GetInviteCode() string {
@@ -15852,7 +16457,7 @@ type DeleteInviteCodeRequest struct {
 
 func (x *DeleteInviteCodeRequest) Reset() {
 	*x = DeleteInviteCodeRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[199]
+	mi := &file_carillon_v1_chat_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15864,7 +16469,7 @@ func (x *DeleteInviteCodeRequest) String() string {
 func (*DeleteInviteCodeRequest) ProtoMessage() {}
 
 func (x *DeleteInviteCodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[199]
+	mi := &file_carillon_v1_chat_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15877,7 +16482,7 @@ func (x *DeleteInviteCodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInviteCodeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteInviteCodeRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{199}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{204}
 }
 
 func (x *DeleteInviteCodeRequest) GetConversationId() string {
@@ -15895,7 +16500,7 @@ type DeleteInviteCodeResponse struct {
 
 func (x *DeleteInviteCodeResponse) Reset() {
 	*x = DeleteInviteCodeResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[200]
+	mi := &file_carillon_v1_chat_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15907,7 +16512,7 @@ func (x *DeleteInviteCodeResponse) String() string {
 func (*DeleteInviteCodeResponse) ProtoMessage() {}
 
 func (x *DeleteInviteCodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[200]
+	mi := &file_carillon_v1_chat_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15920,7 +16525,7 @@ func (x *DeleteInviteCodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInviteCodeResponse.ProtoReflect.Descriptor instead.
 func (*DeleteInviteCodeResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{200}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{205}
 }
 
 type AssignSupportConversationRequest struct {
@@ -15937,7 +16542,7 @@ type AssignSupportConversationRequest struct {
 
 func (x *AssignSupportConversationRequest) Reset() {
 	*x = AssignSupportConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[201]
+	mi := &file_carillon_v1_chat_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15949,7 +16554,7 @@ func (x *AssignSupportConversationRequest) String() string {
 func (*AssignSupportConversationRequest) ProtoMessage() {}
 
 func (x *AssignSupportConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[201]
+	mi := &file_carillon_v1_chat_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15962,7 +16567,7 @@ func (x *AssignSupportConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignSupportConversationRequest.ProtoReflect.Descriptor instead.
 func (*AssignSupportConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{201}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{206}
 }
 
 func (x *AssignSupportConversationRequest) GetConversationId() string {
@@ -15989,7 +16594,7 @@ type AssignSupportConversationResponse struct {
 
 func (x *AssignSupportConversationResponse) Reset() {
 	*x = AssignSupportConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[202]
+	mi := &file_carillon_v1_chat_proto_msgTypes[207]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16001,7 +16606,7 @@ func (x *AssignSupportConversationResponse) String() string {
 func (*AssignSupportConversationResponse) ProtoMessage() {}
 
 func (x *AssignSupportConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[202]
+	mi := &file_carillon_v1_chat_proto_msgTypes[207]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16014,7 +16619,7 @@ func (x *AssignSupportConversationResponse) ProtoReflect() protoreflect.Message 
 
 // Deprecated: Use AssignSupportConversationResponse.ProtoReflect.Descriptor instead.
 func (*AssignSupportConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{202}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{207}
 }
 
 func (x *AssignSupportConversationResponse) GetSupport() *SupportStatus {
@@ -16034,7 +16639,7 @@ type CloseSupportConversationRequest struct {
 
 func (x *CloseSupportConversationRequest) Reset() {
 	*x = CloseSupportConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[203]
+	mi := &file_carillon_v1_chat_proto_msgTypes[208]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16046,7 +16651,7 @@ func (x *CloseSupportConversationRequest) String() string {
 func (*CloseSupportConversationRequest) ProtoMessage() {}
 
 func (x *CloseSupportConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[203]
+	mi := &file_carillon_v1_chat_proto_msgTypes[208]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16059,7 +16664,7 @@ func (x *CloseSupportConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSupportConversationRequest.ProtoReflect.Descriptor instead.
 func (*CloseSupportConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{203}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{208}
 }
 
 func (x *CloseSupportConversationRequest) GetConversationId() string {
@@ -16079,7 +16684,7 @@ type CloseSupportConversationResponse struct {
 
 func (x *CloseSupportConversationResponse) Reset() {
 	*x = CloseSupportConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[204]
+	mi := &file_carillon_v1_chat_proto_msgTypes[209]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16091,7 +16696,7 @@ func (x *CloseSupportConversationResponse) String() string {
 func (*CloseSupportConversationResponse) ProtoMessage() {}
 
 func (x *CloseSupportConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[204]
+	mi := &file_carillon_v1_chat_proto_msgTypes[209]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16104,7 +16709,7 @@ func (x *CloseSupportConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSupportConversationResponse.ProtoReflect.Descriptor instead.
 func (*CloseSupportConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{204}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{209}
 }
 
 func (x *CloseSupportConversationResponse) GetSupport() *SupportStatus {
@@ -16130,7 +16735,7 @@ type RateSupportConversationRequest struct {
 
 func (x *RateSupportConversationRequest) Reset() {
 	*x = RateSupportConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[205]
+	mi := &file_carillon_v1_chat_proto_msgTypes[210]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16142,7 +16747,7 @@ func (x *RateSupportConversationRequest) String() string {
 func (*RateSupportConversationRequest) ProtoMessage() {}
 
 func (x *RateSupportConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[205]
+	mi := &file_carillon_v1_chat_proto_msgTypes[210]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16155,7 +16760,7 @@ func (x *RateSupportConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RateSupportConversationRequest.ProtoReflect.Descriptor instead.
 func (*RateSupportConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{205}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{210}
 }
 
 func (x *RateSupportConversationRequest) GetConversationId() string {
@@ -16189,7 +16794,7 @@ type RateSupportConversationResponse struct {
 
 func (x *RateSupportConversationResponse) Reset() {
 	*x = RateSupportConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[206]
+	mi := &file_carillon_v1_chat_proto_msgTypes[211]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16201,7 +16806,7 @@ func (x *RateSupportConversationResponse) String() string {
 func (*RateSupportConversationResponse) ProtoMessage() {}
 
 func (x *RateSupportConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[206]
+	mi := &file_carillon_v1_chat_proto_msgTypes[211]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16214,7 +16819,7 @@ func (x *RateSupportConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RateSupportConversationResponse.ProtoReflect.Descriptor instead.
 func (*RateSupportConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{206}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{211}
 }
 
 func (x *RateSupportConversationResponse) GetSupport() *SupportStatus {
@@ -16241,7 +16846,7 @@ type ListSupportConversationsRequest struct {
 
 func (x *ListSupportConversationsRequest) Reset() {
 	*x = ListSupportConversationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[207]
+	mi := &file_carillon_v1_chat_proto_msgTypes[212]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16253,7 +16858,7 @@ func (x *ListSupportConversationsRequest) String() string {
 func (*ListSupportConversationsRequest) ProtoMessage() {}
 
 func (x *ListSupportConversationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[207]
+	mi := &file_carillon_v1_chat_proto_msgTypes[212]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16266,7 +16871,7 @@ func (x *ListSupportConversationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSupportConversationsRequest.ProtoReflect.Descriptor instead.
 func (*ListSupportConversationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{207}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{212}
 }
 
 func (x *ListSupportConversationsRequest) GetTeamId() string {
@@ -16309,7 +16914,7 @@ type ListSupportConversationsResponse struct {
 
 func (x *ListSupportConversationsResponse) Reset() {
 	*x = ListSupportConversationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[208]
+	mi := &file_carillon_v1_chat_proto_msgTypes[213]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16321,7 +16926,7 @@ func (x *ListSupportConversationsResponse) String() string {
 func (*ListSupportConversationsResponse) ProtoMessage() {}
 
 func (x *ListSupportConversationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[208]
+	mi := &file_carillon_v1_chat_proto_msgTypes[213]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16334,7 +16939,7 @@ func (x *ListSupportConversationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSupportConversationsResponse.ProtoReflect.Descriptor instead.
 func (*ListSupportConversationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{208}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{213}
 }
 
 func (x *ListSupportConversationsResponse) GetConversations() []*SupportConversation {
@@ -16366,7 +16971,7 @@ type SupportConversation struct {
 
 func (x *SupportConversation) Reset() {
 	*x = SupportConversation{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[209]
+	mi := &file_carillon_v1_chat_proto_msgTypes[214]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16378,7 +16983,7 @@ func (x *SupportConversation) String() string {
 func (*SupportConversation) ProtoMessage() {}
 
 func (x *SupportConversation) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[209]
+	mi := &file_carillon_v1_chat_proto_msgTypes[214]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16391,7 +16996,7 @@ func (x *SupportConversation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupportConversation.ProtoReflect.Descriptor instead.
 func (*SupportConversation) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{209}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{214}
 }
 
 func (x *SupportConversation) GetCustomerId() string {
@@ -16431,7 +17036,7 @@ type ListFeedRequest struct {
 
 func (x *ListFeedRequest) Reset() {
 	*x = ListFeedRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[210]
+	mi := &file_carillon_v1_chat_proto_msgTypes[215]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16443,7 +17048,7 @@ func (x *ListFeedRequest) String() string {
 func (*ListFeedRequest) ProtoMessage() {}
 
 func (x *ListFeedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[210]
+	mi := &file_carillon_v1_chat_proto_msgTypes[215]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16456,7 +17061,7 @@ func (x *ListFeedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFeedRequest.ProtoReflect.Descriptor instead.
 func (*ListFeedRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{210}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{215}
 }
 
 func (x *ListFeedRequest) GetPageSize() uint32 {
@@ -16495,7 +17100,7 @@ type ListFeedResponse struct {
 
 func (x *ListFeedResponse) Reset() {
 	*x = ListFeedResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[211]
+	mi := &file_carillon_v1_chat_proto_msgTypes[216]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16507,7 +17112,7 @@ func (x *ListFeedResponse) String() string {
 func (*ListFeedResponse) ProtoMessage() {}
 
 func (x *ListFeedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[211]
+	mi := &file_carillon_v1_chat_proto_msgTypes[216]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16520,7 +17125,7 @@ func (x *ListFeedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFeedResponse.ProtoReflect.Descriptor instead.
 func (*ListFeedResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{211}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{216}
 }
 
 func (x *ListFeedResponse) GetMessages() []*Message {
@@ -16558,7 +17163,7 @@ type ScheduleMessageRequest struct {
 
 func (x *ScheduleMessageRequest) Reset() {
 	*x = ScheduleMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[212]
+	mi := &file_carillon_v1_chat_proto_msgTypes[217]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16570,7 +17175,7 @@ func (x *ScheduleMessageRequest) String() string {
 func (*ScheduleMessageRequest) ProtoMessage() {}
 
 func (x *ScheduleMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[212]
+	mi := &file_carillon_v1_chat_proto_msgTypes[217]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16583,7 +17188,7 @@ func (x *ScheduleMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleMessageRequest.ProtoReflect.Descriptor instead.
 func (*ScheduleMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{212}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{217}
 }
 
 func (x *ScheduleMessageRequest) GetConversationId() string {
@@ -16629,7 +17234,7 @@ type ScheduleMessageResponse struct {
 
 func (x *ScheduleMessageResponse) Reset() {
 	*x = ScheduleMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[213]
+	mi := &file_carillon_v1_chat_proto_msgTypes[218]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16641,7 +17246,7 @@ func (x *ScheduleMessageResponse) String() string {
 func (*ScheduleMessageResponse) ProtoMessage() {}
 
 func (x *ScheduleMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[213]
+	mi := &file_carillon_v1_chat_proto_msgTypes[218]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16654,7 +17259,7 @@ func (x *ScheduleMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleMessageResponse.ProtoReflect.Descriptor instead.
 func (*ScheduleMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{213}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{218}
 }
 
 type ListScheduledMessagesRequest struct {
@@ -16670,7 +17275,7 @@ type ListScheduledMessagesRequest struct {
 
 func (x *ListScheduledMessagesRequest) Reset() {
 	*x = ListScheduledMessagesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[214]
+	mi := &file_carillon_v1_chat_proto_msgTypes[219]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16682,7 +17287,7 @@ func (x *ListScheduledMessagesRequest) String() string {
 func (*ListScheduledMessagesRequest) ProtoMessage() {}
 
 func (x *ListScheduledMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[214]
+	mi := &file_carillon_v1_chat_proto_msgTypes[219]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16695,7 +17300,7 @@ func (x *ListScheduledMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListScheduledMessagesRequest.ProtoReflect.Descriptor instead.
 func (*ListScheduledMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{214}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{219}
 }
 
 func (x *ListScheduledMessagesRequest) GetPageSize() uint32 {
@@ -16724,7 +17329,7 @@ type ListScheduledMessagesResponse struct {
 
 func (x *ListScheduledMessagesResponse) Reset() {
 	*x = ListScheduledMessagesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[215]
+	mi := &file_carillon_v1_chat_proto_msgTypes[220]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16736,7 +17341,7 @@ func (x *ListScheduledMessagesResponse) String() string {
 func (*ListScheduledMessagesResponse) ProtoMessage() {}
 
 func (x *ListScheduledMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[215]
+	mi := &file_carillon_v1_chat_proto_msgTypes[220]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16749,7 +17354,7 @@ func (x *ListScheduledMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListScheduledMessagesResponse.ProtoReflect.Descriptor instead.
 func (*ListScheduledMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{215}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{220}
 }
 
 func (x *ListScheduledMessagesResponse) GetMessages() []*ScheduledMessage {
@@ -16787,7 +17392,7 @@ type ScheduledMessage struct {
 
 func (x *ScheduledMessage) Reset() {
 	*x = ScheduledMessage{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[216]
+	mi := &file_carillon_v1_chat_proto_msgTypes[221]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16799,7 +17404,7 @@ func (x *ScheduledMessage) String() string {
 func (*ScheduledMessage) ProtoMessage() {}
 
 func (x *ScheduledMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[216]
+	mi := &file_carillon_v1_chat_proto_msgTypes[221]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16812,7 +17417,7 @@ func (x *ScheduledMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduledMessage.ProtoReflect.Descriptor instead.
 func (*ScheduledMessage) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{216}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{221}
 }
 
 func (x *ScheduledMessage) GetConversationId() string {
@@ -16867,7 +17472,7 @@ type CancelScheduledMessageRequest struct {
 
 func (x *CancelScheduledMessageRequest) Reset() {
 	*x = CancelScheduledMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[217]
+	mi := &file_carillon_v1_chat_proto_msgTypes[222]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16879,7 +17484,7 @@ func (x *CancelScheduledMessageRequest) String() string {
 func (*CancelScheduledMessageRequest) ProtoMessage() {}
 
 func (x *CancelScheduledMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[217]
+	mi := &file_carillon_v1_chat_proto_msgTypes[222]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16892,7 +17497,7 @@ func (x *CancelScheduledMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelScheduledMessageRequest.ProtoReflect.Descriptor instead.
 func (*CancelScheduledMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{217}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{222}
 }
 
 func (x *CancelScheduledMessageRequest) GetClientMessageId() string {
@@ -16910,7 +17515,7 @@ type CancelScheduledMessageResponse struct {
 
 func (x *CancelScheduledMessageResponse) Reset() {
 	*x = CancelScheduledMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[218]
+	mi := &file_carillon_v1_chat_proto_msgTypes[223]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16922,7 +17527,7 @@ func (x *CancelScheduledMessageResponse) String() string {
 func (*CancelScheduledMessageResponse) ProtoMessage() {}
 
 func (x *CancelScheduledMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[218]
+	mi := &file_carillon_v1_chat_proto_msgTypes[223]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16935,13 +17540,14 @@ func (x *CancelScheduledMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelScheduledMessageResponse.ProtoReflect.Descriptor instead.
 func (*CancelScheduledMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{218}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{223}
 }
 
 type CreateUploadRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The MIME type, for example "image/webp"; 1 to 256 bytes. Invalid types, and types that the
-	// cluster does not allow, are rejected (INVALID_ARGUMENT, reason MEDIA_TYPE_NOT_ALLOWED).
+	// cluster does not allow, are rejected (INVALID_ARGUMENT, reason MEDIA_TYPE_NOT_ALLOWED). It is one
+	// type, without a comma or a wildcard. Downloads have it without parameters, except charset=utf-8.
 	MimeType string `protobuf:"bytes,1,opt,name=mime_type,json=mimeType,proto3" json:"mime_type,omitempty"`
 	// The exact size in bytes: at least 1, at most the cluster's limit (INVALID_ARGUMENT, reason
 	// TOO_LARGE, limit upload_bytes_max). It counts against the caller's budget (QUOTA_REACHED, limit
@@ -16953,7 +17559,7 @@ type CreateUploadRequest struct {
 
 func (x *CreateUploadRequest) Reset() {
 	*x = CreateUploadRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[219]
+	mi := &file_carillon_v1_chat_proto_msgTypes[224]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16965,7 +17571,7 @@ func (x *CreateUploadRequest) String() string {
 func (*CreateUploadRequest) ProtoMessage() {}
 
 func (x *CreateUploadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[219]
+	mi := &file_carillon_v1_chat_proto_msgTypes[224]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16978,7 +17584,7 @@ func (x *CreateUploadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateUploadRequest.ProtoReflect.Descriptor instead.
 func (*CreateUploadRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{219}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{224}
 }
 
 func (x *CreateUploadRequest) GetMimeType() string {
@@ -17014,7 +17620,7 @@ type CreateUploadResponse struct {
 
 func (x *CreateUploadResponse) Reset() {
 	*x = CreateUploadResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[220]
+	mi := &file_carillon_v1_chat_proto_msgTypes[225]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17026,7 +17632,7 @@ func (x *CreateUploadResponse) String() string {
 func (*CreateUploadResponse) ProtoMessage() {}
 
 func (x *CreateUploadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[220]
+	mi := &file_carillon_v1_chat_proto_msgTypes[225]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17039,7 +17645,7 @@ func (x *CreateUploadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateUploadResponse.ProtoReflect.Descriptor instead.
 func (*CreateUploadResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{220}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{225}
 }
 
 func (x *CreateUploadResponse) GetUrl() string {
@@ -17088,7 +17694,7 @@ type GetMediaUrlsRequest struct {
 
 func (x *GetMediaUrlsRequest) Reset() {
 	*x = GetMediaUrlsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[221]
+	mi := &file_carillon_v1_chat_proto_msgTypes[226]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17100,7 +17706,7 @@ func (x *GetMediaUrlsRequest) String() string {
 func (*GetMediaUrlsRequest) ProtoMessage() {}
 
 func (x *GetMediaUrlsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[221]
+	mi := &file_carillon_v1_chat_proto_msgTypes[226]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17113,7 +17719,7 @@ func (x *GetMediaUrlsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMediaUrlsRequest.ProtoReflect.Descriptor instead.
 func (*GetMediaUrlsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{221}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{226}
 }
 
 func (x *GetMediaUrlsRequest) GetUrls() []string {
@@ -17125,7 +17731,8 @@ func (x *GetMediaUrlsRequest) GetUrls() []string {
 
 type GetMediaUrlsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// URLs for HTTP GET, in the order of the request. A URL returns 404 if its file was deleted.
+	// URLs for HTTP GET, in the order of the request. A URL returns 404 if its file was deleted, or
+	// nothing refers to it. The response has the Media.name of the file's first message.
 	Urls []string `protobuf:"bytes,1,rep,name=urls,proto3" json:"urls,omitempty"`
 	// When the URLs expire, milliseconds since the Unix epoch.
 	ExpiresAtMs   int64 `protobuf:"varint,2,opt,name=expires_at_ms,json=expiresAtMs,proto3" json:"expires_at_ms,omitempty"`
@@ -17135,7 +17742,7 @@ type GetMediaUrlsResponse struct {
 
 func (x *GetMediaUrlsResponse) Reset() {
 	*x = GetMediaUrlsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[222]
+	mi := &file_carillon_v1_chat_proto_msgTypes[227]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17147,7 +17754,7 @@ func (x *GetMediaUrlsResponse) String() string {
 func (*GetMediaUrlsResponse) ProtoMessage() {}
 
 func (x *GetMediaUrlsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[222]
+	mi := &file_carillon_v1_chat_proto_msgTypes[227]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17160,7 +17767,7 @@ func (x *GetMediaUrlsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMediaUrlsResponse.ProtoReflect.Descriptor instead.
 func (*GetMediaUrlsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{222}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{227}
 }
 
 func (x *GetMediaUrlsResponse) GetUrls() []string {
@@ -17185,7 +17792,7 @@ type GetServerInfoRequest struct {
 
 func (x *GetServerInfoRequest) Reset() {
 	*x = GetServerInfoRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[223]
+	mi := &file_carillon_v1_chat_proto_msgTypes[228]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17197,7 +17804,7 @@ func (x *GetServerInfoRequest) String() string {
 func (*GetServerInfoRequest) ProtoMessage() {}
 
 func (x *GetServerInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[223]
+	mi := &file_carillon_v1_chat_proto_msgTypes[228]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17210,7 +17817,7 @@ func (x *GetServerInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServerInfoRequest.ProtoReflect.Descriptor instead.
 func (*GetServerInfoRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{223}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{228}
 }
 
 type GetServerInfoResponse struct {
@@ -17231,7 +17838,7 @@ type GetServerInfoResponse struct {
 
 func (x *GetServerInfoResponse) Reset() {
 	*x = GetServerInfoResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[224]
+	mi := &file_carillon_v1_chat_proto_msgTypes[229]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17243,7 +17850,7 @@ func (x *GetServerInfoResponse) String() string {
 func (*GetServerInfoResponse) ProtoMessage() {}
 
 func (x *GetServerInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[224]
+	mi := &file_carillon_v1_chat_proto_msgTypes[229]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17256,7 +17863,7 @@ func (x *GetServerInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServerInfoResponse.ProtoReflect.Descriptor instead.
 func (*GetServerInfoResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{224}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{229}
 }
 
 func (x *GetServerInfoResponse) GetVersion() string {
@@ -17462,7 +18069,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\bagent_id\x18\x03 \x01(\tR\aagentId\"2\n" +
 	"\x0fMessagesTrimmed\x12\x1f\n" +
 	"\vthrough_seq\x18\x01 \x01(\x04R\n" +
-	"throughSeq\"\xab\x06\n" +
+	"throughSeq\"\x8a\b\n" +
 	"\x12ConversationUpdate\x12\x17\n" +
 	"\x04name\x18\x01 \x01(\tH\x00R\x04name\x88\x01\x01\x12\"\n" +
 	"\n" +
@@ -17478,7 +18085,10 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\tjoin_rule\x18\t \x01(\x0e2\x15.carillon.v1.JoinRuleR\bjoinRule\x12*\n" +
 	"\x0eretention_days\x18\n" +
 	" \x01(\rH\x04R\rretentionDays\x88\x01\x01\x120\n" +
-	"\x11retention_entries\x18\v \x01(\rH\x05R\x10retentionEntries\x88\x01\x01\x1a=\n" +
+	"\x11retention_entries\x18\v \x01(\rH\x05R\x10retentionEntries\x88\x01\x01\x12#\n" +
+	"\vslow_mode_s\x18\f \x01(\rH\x06R\tslowModeS\x88\x01\x01\x12R\n" +
+	"\x16mention_all_permission\x18\r \x01(\x0e2\x1c.carillon.v1.GroupPermissionR\x14mentionAllPermission\x12T\n" +
+	"\x17list_members_permission\x18\x0e \x01(\x0e2\x1c.carillon.v1.GroupPermissionR\x15listMembersPermission\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\a\n" +
@@ -17487,7 +18097,8 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\r_announcementB\x18\n" +
 	"\x16_large_group_thresholdB\x11\n" +
 	"\x0f_retention_daysB\x14\n" +
-	"\x12_retention_entries\"\x9f\x04\n" +
+	"\x12_retention_entriesB\x0e\n" +
+	"\f_slow_mode_s\"\x9f\x04\n" +
 	"\aMessage\x12'\n" +
 	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x1b\n" +
@@ -17570,7 +18181,8 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12 \n" +
 	"\freply_to_seq\x18\x02 \x01(\x04R\n" +
 	"replyToSeq\x12\"\n" +
-	"\rupdated_at_ms\x18\x03 \x01(\x03R\vupdatedAtMs\"\xed\b\n" +
+	"\rupdated_at_ms\x18\x03 \x01(\x03R\vupdatedAtMs\"\xb7\n" +
+	"\n" +
 	"\fConversation\x12'\n" +
 	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x121\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1d.carillon.v1.ConversationKindR\x04kind\x12\x12\n" +
@@ -17602,7 +18214,10 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\n" +
 	"inviter_id\x18\x17 \x01(\tR\tinviterId\x12\x1f\n" +
 	"\vinvite_code\x18\x18 \x01(\tR\n" +
-	"inviteCode\x1a=\n" +
+	"inviteCode\x12\x1e\n" +
+	"\vslow_mode_s\x18\x19 \x01(\rR\tslowModeS\x12R\n" +
+	"\x16mention_all_permission\x18\x1a \x01(\x0e2\x1c.carillon.v1.GroupPermissionR\x14mentionAllPermission\x12T\n" +
+	"\x17list_members_permission\x18\x1b \x01(\x0e2\x1c.carillon.v1.GroupPermissionR\x15listMembersPermission\x1a=\n" +
 	"\x0fAttributesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xbc\x01\n" +
@@ -17619,7 +18234,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"joined_seq\x18\x03 \x01(\x04R\tjoinedSeq\x12$\n" +
 	"\x0emuted_until_ms\x18\x04 \x01(\x03R\fmutedUntilMs\"A\n" +
 	"\fWebhookBatch\x121\n" +
-	"\x06events\x18\x01 \x03(\v2\x19.carillon.v1.WebhookEventR\x06events\"\x8b\x04\n" +
+	"\x06events\x18\x01 \x03(\v2\x19.carillon.v1.WebhookEventR\x06events\"\xd0\x04\n" +
 	"\fWebhookEvent\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12?\n" +
 	"\x0fmessage_created\x18\x02 \x01(\v2\x14.carillon.v1.MessageH\x00R\x0emessageCreated\x12C\n" +
@@ -17627,7 +18242,9 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\fmessage_read\x18\x04 \x01(\v2\x19.carillon.v1.ReadPositionH\x00R\vmessageRead\x12H\n" +
 	"\x10presence_changed\x18\x05 \x01(\v2\x1b.carillon.v1.DevicePresenceH\x00R\x0fpresenceChanged\x12L\n" +
 	"\x11message_annotated\x18\x06 \x01(\v2\x1d.carillon.v1.AnnotationChangeH\x00R\x10messageAnnotated\x12U\n" +
-	"\x14notification_created\x18\b \x01(\v2 .carillon.v1.NotificationCreatedH\x00R\x13notificationCreated\x12-\n" +
+	"\x14notification_created\x18\b \x01(\v2 .carillon.v1.NotificationCreatedH\x00R\x13notificationCreated\x12C\n" +
+	"\x0ereport_created\x18\n" +
+	" \x01(\v2\x1a.carillon.v1.ReportCreatedH\x00R\rreportCreated\x12-\n" +
 	"\x12history_generation\x18\a \x01(\tR\x11historyGenerationB\a\n" +
 	"\x05event\"\xfc\x01\n" +
 	"\x10AnnotationChange\x12\x17\n" +
@@ -17657,14 +18274,20 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\fconversation\x18\x03 \x01(\v2\x19.carillon.v1.ConversationR\fconversation\x12#\n" +
 	"\rmentions_user\x18\x04 \x01(\bR\fmentionsUser\x12\x14\n" +
 	"\x05badge\x18\x05 \x01(\x04R\x05badge\x12\x14\n" +
-	"\x05quiet\x18\x06 \x01(\bR\x05quiet\"\xd0\x01\n" +
+	"\x05quiet\x18\x06 \x01(\bR\x05quiet\"\xac\x02\n" +
 	"\rReviewRequest\x12'\n" +
 	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x12\x1b\n" +
 	"\tsender_id\x18\x02 \x01(\tR\bsenderId\x12*\n" +
 	"\x11client_message_id\x18\x03 \x01(\tR\x0fclientMessageId\x12.\n" +
 	"\acontent\x18\x04 \x01(\v2\x14.carillon.v1.ContentR\acontent\x12\x1d\n" +
 	"\n" +
-	"edited_seq\x18\x05 \x01(\x04R\teditedSeq\"k\n" +
+	"edited_seq\x18\x05 \x01(\x04R\teditedSeq\x12+\n" +
+	"\x04kind\x18\b \x01(\x0e2\x17.carillon.v1.ReviewKindR\x04kind\x12-\n" +
+	"\x05texts\x18\t \x03(\v2\x17.carillon.v1.ReviewTextR\x05texts\"6\n" +
+	"\n" +
+	"ReviewText\x12\x14\n" +
+	"\x05field\x18\x01 \x01(\tR\x05field\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\"k\n" +
 	"\x0eReviewResponse\x12)\n" +
 	"\x10rejection_reason\x18\x01 \x01(\tR\x0frejectionReason\x12.\n" +
 	"\acontent\x18\x02 \x01(\v2\x14.carillon.v1.ContentR\acontent\"\xab\x04\n" +
@@ -18125,11 +18748,13 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\tadded_ids\x18\x01 \x03(\tR\baddedIds\x12=\n" +
 	"\fconversation\x18\x02 \x01(\v2\x19.carillon.v1.ConversationR\fconversation\x12\x1f\n" +
 	"\vinvited_ids\x18\x03 \x03(\tR\n" +
-	"invitedIds\"^\n" +
+	"invitedIds\"\x7f\n" +
 	"\x14RemoveMembersRequest\x12'\n" +
 	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x12\x1d\n" +
 	"\n" +
-	"member_ids\x18\x02 \x03(\tR\tmemberIds\"w\n" +
+	"member_ids\x18\x02 \x03(\tR\tmemberIds\x12\x1f\n" +
+	"\vban_seconds\x18\x03 \x01(\rR\n" +
+	"banSeconds\"w\n" +
 	"\x15RemoveMembersResponse\x12\x1f\n" +
 	"\vremoved_ids\x18\x01 \x03(\tR\n" +
 	"removedIds\x12=\n" +
@@ -18170,7 +18795,27 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x12UnblockUserRequest\x12\x17\n" +
 	"\auser_id\x18\x01 \x01(\tR\x06userId\"E\n" +
 	"\x13UnblockUserResponse\x12.\n" +
-	"\acontact\x18\x01 \x01(\v2\x14.carillon.v1.ContactR\acontact\"\x85\x01\n" +
+	"\acontact\x18\x01 \x01(\v2\x14.carillon.v1.ContactR\acontact\"6\n" +
+	"\x0eUnverifiedText\x12\x10\n" +
+	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\"\x9f\x02\n" +
+	"\x13CreateReportRequest\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x01 \x01(\tR\trequestId\x12'\n" +
+	"\x0fconversation_id\x18\x02 \x01(\tR\x0econversationId\x12\x12\n" +
+	"\x04seqs\x18\x03 \x03(\x04R\x04seqs\x12\x17\n" +
+	"\auser_id\x18\x04 \x01(\tR\x06userId\x121\n" +
+	"\x06reason\x18\x05 \x01(\x0e2\x19.carillon.v1.ReportReasonR\x06reason\x12\x18\n" +
+	"\acomment\x18\x06 \x01(\tR\acomment\x12F\n" +
+	"\x10unverified_texts\x18\a \x03(\v2\x1b.carillon.v1.UnverifiedTextR\x0funverifiedTexts\"\x16\n" +
+	"\x14CreateReportResponse\"\xd9\x01\n" +
+	"\rReportCreated\x12\x1b\n" +
+	"\treport_id\x18\x01 \x01(\tR\breportId\x12'\n" +
+	"\x0fconversation_id\x18\x02 \x01(\tR\x0econversationId\x12\x12\n" +
+	"\x04seqs\x18\x03 \x03(\x04R\x04seqs\x12\x17\n" +
+	"\auser_id\x18\x04 \x01(\tR\x06userId\x121\n" +
+	"\x06reason\x18\x05 \x01(\x0e2\x19.carillon.v1.ReportReasonR\x06reason\x12\"\n" +
+	"\rcreated_at_ms\x18\x06 \x01(\x03R\vcreatedAtMs\"\x85\x01\n" +
 	"\x13ListContactsRequest\x122\n" +
 	"\x06filter\x18\x01 \x01(\x0e2\x1a.carillon.v1.ContactFilterR\x06filter\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
@@ -18542,7 +19187,17 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x1eNOTIFICATION_LEVEL_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16NOTIFICATION_LEVEL_ALL\x10\x01\x12\x1f\n" +
 	"\x1bNOTIFICATION_LEVEL_MENTIONS\x10\x02\x12\x1b\n" +
-	"\x17NOTIFICATION_LEVEL_NONE\x10\x03*\x9d\x01\n" +
+	"\x17NOTIFICATION_LEVEL_NONE\x10\x03*\xf2\x01\n" +
+	"\n" +
+	"ReviewKind\x12\x1b\n" +
+	"\x17REVIEW_KIND_UNSPECIFIED\x10\x00\x12\x17\n" +
+	"\x13REVIEW_KIND_MESSAGE\x10\x01\x12\x17\n" +
+	"\x13REVIEW_KIND_PROFILE\x10\x02\x12\x1c\n" +
+	"\x18REVIEW_KIND_CONVERSATION\x10\x03\x12\x1f\n" +
+	"\x1bREVIEW_KIND_CONTACT_REQUEST\x10\x04\x12\x1c\n" +
+	"\x18REVIEW_KIND_JOIN_REQUEST\x10\x05\x12\x18\n" +
+	"\x14REVIEW_KIND_REACTION\x10\x06\x12\x1e\n" +
+	"\x1aREVIEW_KIND_SUPPORT_RATING\x10\a*\x9d\x01\n" +
 	"\x12ConversationFilter\x12#\n" +
 	"\x1fCONVERSATION_FILTER_UNSPECIFIED\x10\x00\x12 \n" +
 	"\x1cCONVERSATION_FILTER_ARCHIVED\x10\x01\x12\x1b\n" +
@@ -18551,7 +19206,17 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\vSearchOrder\x12\x1c\n" +
 	"\x18SEARCH_ORDER_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13SEARCH_ORDER_NEWEST\x10\x01\x12\x1a\n" +
-	"\x16SEARCH_ORDER_RELEVANCE\x10\x02*\xab\x01\n" +
+	"\x16SEARCH_ORDER_RELEVANCE\x10\x02*\x8c\x02\n" +
+	"\fReportReason\x12\x1d\n" +
+	"\x19REPORT_REASON_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12REPORT_REASON_SPAM\x10\x01\x12\x1c\n" +
+	"\x18REPORT_REASON_HARASSMENT\x10\x02\x12\x16\n" +
+	"\x12REPORT_REASON_HATE\x10\x03\x12 \n" +
+	"\x1cREPORT_REASON_SEXUAL_CONTENT\x10\x04\x12\x1a\n" +
+	"\x16REPORT_REASON_VIOLENCE\x10\x05\x12\x1e\n" +
+	"\x1aREPORT_REASON_CHILD_SAFETY\x10\x06\x12\x17\n" +
+	"\x13REPORT_REASON_OTHER\x10\a\x12\x18\n" +
+	"\x14REPORT_REASON_FILTER\x10\b*\xab\x01\n" +
 	"\rContactFilter\x12\x1e\n" +
 	"\x1aCONTACT_FILTER_UNSPECIFIED\x10\x00\x12$\n" +
 	" CONTACT_FILTER_REQUESTS_RECEIVED\x10\x01\x12 \n" +
@@ -18569,7 +19234,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\fWHO_EVERYONE\x10\x01\x12\x10\n" +
 	"\fWHO_CONTACTS\x10\x02\x12\x0e\n" +
 	"\n" +
-	"WHO_NOBODY\x10\x032\x97+\n" +
+	"WHO_NOBODY\x10\x032\xec+\n" +
 	"\x04Chat\x12A\n" +
 	"\aConnect\x12\x18.carillon.v1.ClientFrame\x1a\x18.carillon.v1.ServerFrame(\x010\x01\x12P\n" +
 	"\vSendMessage\x12\x1f.carillon.v1.SendMessageRequest\x1a .carillon.v1.SendMessageResponse\x12P\n" +
@@ -18621,7 +19286,8 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\rDeleteContact\x12!.carillon.v1.DeleteContactRequest\x1a\".carillon.v1.DeleteContactResponse\x12V\n" +
 	"\rUpdateContact\x12!.carillon.v1.UpdateContactRequest\x1a\".carillon.v1.UpdateContactResponse\x12J\n" +
 	"\tBlockUser\x12\x1d.carillon.v1.BlockUserRequest\x1a\x1e.carillon.v1.BlockUserResponse\x12P\n" +
-	"\vUnblockUser\x12\x1f.carillon.v1.UnblockUserRequest\x1a .carillon.v1.UnblockUserResponse\x12X\n" +
+	"\vUnblockUser\x12\x1f.carillon.v1.UnblockUserRequest\x1a .carillon.v1.UnblockUserResponse\x12S\n" +
+	"\fCreateReport\x12 .carillon.v1.CreateReportRequest\x1a!.carillon.v1.CreateReportResponse\x12X\n" +
 	"\fListContacts\x12 .carillon.v1.ListContactsRequest\x1a!.carillon.v1.ListContactsResponse\"\x03\x90\x02\x01\x12U\n" +
 	"\vListDevices\x12\x1f.carillon.v1.ListDevicesRequest\x1a .carillon.v1.ListDevicesResponse\"\x03\x90\x02\x01\x12S\n" +
 	"\fDeleteDevice\x12 .carillon.v1.DeleteDeviceRequest\x1a!.carillon.v1.DeleteDeviceResponse\x12V\n" +
@@ -18647,8 +19313,8 @@ func file_carillon_v1_chat_proto_rawDescGZIP() []byte {
 	return file_carillon_v1_chat_proto_rawDescData
 }
 
-var file_carillon_v1_chat_proto_enumTypes = make([]protoimpl.EnumInfo, 21)
-var file_carillon_v1_chat_proto_msgTypes = make([]protoimpl.MessageInfo, 232)
+var file_carillon_v1_chat_proto_enumTypes = make([]protoimpl.EnumInfo, 23)
+var file_carillon_v1_chat_proto_msgTypes = make([]protoimpl.MessageInfo, 237)
 var file_carillon_v1_chat_proto_goTypes = []any{
 	(ConversationKind)(0),                     // 0: carillon.v1.ConversationKind
 	(SupportState)(0),                         // 1: carillon.v1.SupportState
@@ -18661,590 +19327,609 @@ var file_carillon_v1_chat_proto_goTypes = []any{
 	(ContactState)(0),                         // 8: carillon.v1.ContactState
 	(BlockMode)(0),                            // 9: carillon.v1.BlockMode
 	(NotificationLevel)(0),                    // 10: carillon.v1.NotificationLevel
-	(ConversationFilter)(0),                   // 11: carillon.v1.ConversationFilter
-	(SearchOrder)(0),                          // 12: carillon.v1.SearchOrder
-	(ContactFilter)(0),                        // 13: carillon.v1.ContactFilter
-	(PushTransport)(0),                        // 14: carillon.v1.PushTransport
-	(Who)(0),                                  // 15: carillon.v1.Who
-	(Deletion_Reason)(0),                      // 16: carillon.v1.Deletion.Reason
-	(Resync_Reason)(0),                        // 17: carillon.v1.Resync.Reason
-	(Disconnect_Reason)(0),                    // 18: carillon.v1.Disconnect.Reason
-	(PushResult_Outcome)(0),                   // 19: carillon.v1.PushResult.Outcome
-	(Notification_Kind)(0),                    // 20: carillon.v1.Notification.Kind
-	(*Content)(nil),                           // 21: carillon.v1.Content
-	(*TextStyle)(nil),                         // 22: carillon.v1.TextStyle
-	(*Attachment)(nil),                        // 23: carillon.v1.Attachment
-	(*LinkPreview)(nil),                       // 24: carillon.v1.LinkPreview
-	(*Media)(nil),                             // 25: carillon.v1.Media
-	(*Image)(nil),                             // 26: carillon.v1.Image
-	(*Audio)(nil),                             // 27: carillon.v1.Audio
-	(*Video)(nil),                             // 28: carillon.v1.Video
-	(*File)(nil),                              // 29: carillon.v1.File
-	(*Sticker)(nil),                           // 30: carillon.v1.Sticker
-	(*Location)(nil),                          // 31: carillon.v1.Location
-	(*ContactCard)(nil),                       // 32: carillon.v1.ContactCard
-	(*Forwarded)(nil),                         // 33: carillon.v1.Forwarded
-	(*ForwardedMessage)(nil),                  // 34: carillon.v1.ForwardedMessage
-	(*Encrypted)(nil),                         // 35: carillon.v1.Encrypted
-	(*Custom)(nil),                            // 36: carillon.v1.Custom
-	(*SystemMessage)(nil),                     // 37: carillon.v1.SystemMessage
-	(*ConversationCreated)(nil),               // 38: carillon.v1.ConversationCreated
-	(*MembersAdded)(nil),                      // 39: carillon.v1.MembersAdded
-	(*MembersRemoved)(nil),                    // 40: carillon.v1.MembersRemoved
-	(*ConversationUpdated)(nil),               // 41: carillon.v1.ConversationUpdated
-	(*MemberRoleChanged)(nil),                 // 42: carillon.v1.MemberRoleChanged
-	(*MemberMuted)(nil),                       // 43: carillon.v1.MemberMuted
-	(*ConversationDeleted)(nil),               // 44: carillon.v1.ConversationDeleted
-	(*MessageDeleted)(nil),                    // 45: carillon.v1.MessageDeleted
-	(*MessageEdited)(nil),                     // 46: carillon.v1.MessageEdited
-	(*ContactRequested)(nil),                  // 47: carillon.v1.ContactRequested
-	(*ContactAccepted)(nil),                   // 48: carillon.v1.ContactAccepted
-	(*JoinRequested)(nil),                     // 49: carillon.v1.JoinRequested
-	(*MembersInvited)(nil),                    // 50: carillon.v1.MembersInvited
-	(*InvitationsEnded)(nil),                  // 51: carillon.v1.InvitationsEnded
-	(*SupportChanged)(nil),                    // 52: carillon.v1.SupportChanged
-	(*MessagesTrimmed)(nil),                   // 53: carillon.v1.MessagesTrimmed
-	(*ConversationUpdate)(nil),                // 54: carillon.v1.ConversationUpdate
-	(*Message)(nil),                           // 55: carillon.v1.Message
-	(*Deletion)(nil),                          // 56: carillon.v1.Deletion
-	(*Annotations)(nil),                       // 57: carillon.v1.Annotations
-	(*Reaction)(nil),                          // 58: carillon.v1.Reaction
-	(*InboxEntry)(nil),                        // 59: carillon.v1.InboxEntry
-	(*Contact)(nil),                           // 60: carillon.v1.Contact
-	(*ConversationState)(nil),                 // 61: carillon.v1.ConversationState
-	(*NotificationSetting)(nil),               // 62: carillon.v1.NotificationSetting
-	(*Draft)(nil),                             // 63: carillon.v1.Draft
-	(*Conversation)(nil),                      // 64: carillon.v1.Conversation
-	(*SupportStatus)(nil),                     // 65: carillon.v1.SupportStatus
-	(*Member)(nil),                            // 66: carillon.v1.Member
-	(*WebhookBatch)(nil),                      // 67: carillon.v1.WebhookBatch
-	(*WebhookEvent)(nil),                      // 68: carillon.v1.WebhookEvent
-	(*AnnotationChange)(nil),                  // 69: carillon.v1.AnnotationChange
-	(*ReadPosition)(nil),                      // 70: carillon.v1.ReadPosition
-	(*DevicePresence)(nil),                    // 71: carillon.v1.DevicePresence
-	(*MissedMessage)(nil),                     // 72: carillon.v1.MissedMessage
-	(*ReviewRequest)(nil),                     // 73: carillon.v1.ReviewRequest
-	(*ReviewResponse)(nil),                    // 74: carillon.v1.ReviewResponse
-	(*ClientFrame)(nil),                       // 75: carillon.v1.ClientFrame
-	(*Watch)(nil),                             // 76: carillon.v1.Watch
-	(*Hello)(nil),                             // 77: carillon.v1.Hello
-	(*Expiry)(nil),                            // 78: carillon.v1.Expiry
-	(*CursorAck)(nil),                         // 79: carillon.v1.CursorAck
-	(*MarkReadAck)(nil),                       // 80: carillon.v1.MarkReadAck
-	(*Heartbeat)(nil),                         // 81: carillon.v1.Heartbeat
-	(*ServerFrame)(nil),                       // 82: carillon.v1.ServerFrame
-	(*WatchAck)(nil),                          // 83: carillon.v1.WatchAck
-	(*MessagesUpdated)(nil),                   // 84: carillon.v1.MessagesUpdated
-	(*RoomMessagesSkipped)(nil),               // 85: carillon.v1.RoomMessagesSkipped
-	(*TimelineHead)(nil),                      // 86: carillon.v1.TimelineHead
-	(*EphemeralEvent)(nil),                    // 87: carillon.v1.EphemeralEvent
-	(*Typing)(nil),                            // 88: carillon.v1.Typing
-	(*Welcome)(nil),                           // 89: carillon.v1.Welcome
-	(*NodeAddress)(nil),                       // 90: carillon.v1.NodeAddress
-	(*RoundTrips)(nil),                        // 91: carillon.v1.RoundTrips
-	(*RoundTrip)(nil),                         // 92: carillon.v1.RoundTrip
-	(*Limits)(nil),                            // 93: carillon.v1.Limits
-	(*SendAck)(nil),                           // 94: carillon.v1.SendAck
-	(*HeartbeatAck)(nil),                      // 95: carillon.v1.HeartbeatAck
-	(*Resync)(nil),                            // 96: carillon.v1.Resync
-	(*Disconnect)(nil),                        // 97: carillon.v1.Disconnect
-	(*RequestError)(nil),                      // 98: carillon.v1.RequestError
-	(*SendMessageRequest)(nil),                // 99: carillon.v1.SendMessageRequest
-	(*SendMessageResponse)(nil),               // 100: carillon.v1.SendMessageResponse
-	(*EditMessageRequest)(nil),                // 101: carillon.v1.EditMessageRequest
-	(*EditMessageResponse)(nil),               // 102: carillon.v1.EditMessageResponse
-	(*DeleteMessageRequest)(nil),              // 103: carillon.v1.DeleteMessageRequest
-	(*DeleteMessageResponse)(nil),             // 104: carillon.v1.DeleteMessageResponse
-	(*ListEditsRequest)(nil),                  // 105: carillon.v1.ListEditsRequest
-	(*ListEditsResponse)(nil),                 // 106: carillon.v1.ListEditsResponse
-	(*Edit)(nil),                              // 107: carillon.v1.Edit
-	(*AddReactionRequest)(nil),                // 108: carillon.v1.AddReactionRequest
-	(*AddReactionResponse)(nil),               // 109: carillon.v1.AddReactionResponse
-	(*DeleteReactionRequest)(nil),             // 110: carillon.v1.DeleteReactionRequest
-	(*DeleteReactionResponse)(nil),            // 111: carillon.v1.DeleteReactionResponse
-	(*ListReactionsRequest)(nil),              // 112: carillon.v1.ListReactionsRequest
-	(*ListReactionsResponse)(nil),             // 113: carillon.v1.ListReactionsResponse
-	(*ReactionUser)(nil),                      // 114: carillon.v1.ReactionUser
-	(*PinMessageRequest)(nil),                 // 115: carillon.v1.PinMessageRequest
-	(*PinMessageResponse)(nil),                // 116: carillon.v1.PinMessageResponse
-	(*UnpinMessageRequest)(nil),               // 117: carillon.v1.UnpinMessageRequest
-	(*UnpinMessageResponse)(nil),              // 118: carillon.v1.UnpinMessageResponse
-	(*ListPinsRequest)(nil),                   // 119: carillon.v1.ListPinsRequest
-	(*ListPinsResponse)(nil),                  // 120: carillon.v1.ListPinsResponse
-	(*Pin)(nil),                               // 121: carillon.v1.Pin
-	(*HideMessagesRequest)(nil),               // 122: carillon.v1.HideMessagesRequest
-	(*HideMessagesResponse)(nil),              // 123: carillon.v1.HideMessagesResponse
-	(*HideConversationRequest)(nil),           // 124: carillon.v1.HideConversationRequest
-	(*HideConversationResponse)(nil),          // 125: carillon.v1.HideConversationResponse
-	(*ListReceiptsRequest)(nil),               // 126: carillon.v1.ListReceiptsRequest
-	(*ListReceiptsResponse)(nil),              // 127: carillon.v1.ListReceiptsResponse
-	(*Receipt)(nil),                           // 128: carillon.v1.Receipt
-	(*ListMessagesRequest)(nil),               // 129: carillon.v1.ListMessagesRequest
-	(*Seqs)(nil),                              // 130: carillon.v1.Seqs
-	(*ListMessagesResponse)(nil),              // 131: carillon.v1.ListMessagesResponse
-	(*SyncRequest)(nil),                       // 132: carillon.v1.SyncRequest
-	(*SyncResponse)(nil),                      // 133: carillon.v1.SyncResponse
-	(*ListConversationsRequest)(nil),          // 134: carillon.v1.ListConversationsRequest
-	(*ConversationSummary)(nil),               // 135: carillon.v1.ConversationSummary
-	(*ListConversationsResponse)(nil),         // 136: carillon.v1.ListConversationsResponse
-	(*SearchConversationsRequest)(nil),        // 137: carillon.v1.SearchConversationsRequest
-	(*SearchConversationsResponse)(nil),       // 138: carillon.v1.SearchConversationsResponse
-	(*ConversationMatch)(nil),                 // 139: carillon.v1.ConversationMatch
-	(*SearchRequest)(nil),                     // 140: carillon.v1.SearchRequest
-	(*SearchResponse)(nil),                    // 141: carillon.v1.SearchResponse
-	(*SearchHit)(nil),                         // 142: carillon.v1.SearchHit
-	(*TextRange)(nil),                         // 143: carillon.v1.TextRange
-	(*ConversationHits)(nil),                  // 144: carillon.v1.ConversationHits
-	(*MarkReadRequest)(nil),                   // 145: carillon.v1.MarkReadRequest
-	(*MarkReadResponse)(nil),                  // 146: carillon.v1.MarkReadResponse
-	(*UpdateConversationStateRequest)(nil),    // 147: carillon.v1.UpdateConversationStateRequest
-	(*UpdateConversationStateResponse)(nil),   // 148: carillon.v1.UpdateConversationStateResponse
-	(*CreateConversationRequest)(nil),         // 149: carillon.v1.CreateConversationRequest
-	(*CreateConversationResponse)(nil),        // 150: carillon.v1.CreateConversationResponse
-	(*GetConversationRequest)(nil),            // 151: carillon.v1.GetConversationRequest
-	(*GetConversationResponse)(nil),           // 152: carillon.v1.GetConversationResponse
-	(*UpdateConversationRequest)(nil),         // 153: carillon.v1.UpdateConversationRequest
-	(*UpdateConversationResponse)(nil),        // 154: carillon.v1.UpdateConversationResponse
-	(*DeleteConversationRequest)(nil),         // 155: carillon.v1.DeleteConversationRequest
-	(*DeleteConversationResponse)(nil),        // 156: carillon.v1.DeleteConversationResponse
-	(*UpdateMemberRequest)(nil),               // 157: carillon.v1.UpdateMemberRequest
-	(*UpdateMemberResponse)(nil),              // 158: carillon.v1.UpdateMemberResponse
-	(*AddMembersRequest)(nil),                 // 159: carillon.v1.AddMembersRequest
-	(*AddMembersResponse)(nil),                // 160: carillon.v1.AddMembersResponse
-	(*RemoveMembersRequest)(nil),              // 161: carillon.v1.RemoveMembersRequest
-	(*RemoveMembersResponse)(nil),             // 162: carillon.v1.RemoveMembersResponse
-	(*ListMembersRequest)(nil),                // 163: carillon.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),               // 164: carillon.v1.ListMembersResponse
-	(*AddContactRequest)(nil),                 // 165: carillon.v1.AddContactRequest
-	(*AddContactResponse)(nil),                // 166: carillon.v1.AddContactResponse
-	(*DeleteContactRequest)(nil),              // 167: carillon.v1.DeleteContactRequest
-	(*DeleteContactResponse)(nil),             // 168: carillon.v1.DeleteContactResponse
-	(*UpdateContactRequest)(nil),              // 169: carillon.v1.UpdateContactRequest
-	(*Tags)(nil),                              // 170: carillon.v1.Tags
-	(*UpdateContactResponse)(nil),             // 171: carillon.v1.UpdateContactResponse
-	(*BlockUserRequest)(nil),                  // 172: carillon.v1.BlockUserRequest
-	(*BlockUserResponse)(nil),                 // 173: carillon.v1.BlockUserResponse
-	(*UnblockUserRequest)(nil),                // 174: carillon.v1.UnblockUserRequest
-	(*UnblockUserResponse)(nil),               // 175: carillon.v1.UnblockUserResponse
-	(*ListContactsRequest)(nil),               // 176: carillon.v1.ListContactsRequest
-	(*ListContactsResponse)(nil),              // 177: carillon.v1.ListContactsResponse
-	(*ListDevicesRequest)(nil),                // 178: carillon.v1.ListDevicesRequest
-	(*ListDevicesResponse)(nil),               // 179: carillon.v1.ListDevicesResponse
-	(*Device)(nil),                            // 180: carillon.v1.Device
-	(*DeleteDeviceRequest)(nil),               // 181: carillon.v1.DeleteDeviceRequest
-	(*DeleteDeviceResponse)(nil),              // 182: carillon.v1.DeleteDeviceResponse
-	(*SetPushTargetRequest)(nil),              // 183: carillon.v1.SetPushTargetRequest
-	(*Apns)(nil),                              // 184: carillon.v1.Apns
-	(*Fcm)(nil),                               // 185: carillon.v1.Fcm
-	(*SetPushTargetResponse)(nil),             // 186: carillon.v1.SetPushTargetResponse
-	(*PushTarget)(nil),                        // 187: carillon.v1.PushTarget
-	(*PushResult)(nil),                        // 188: carillon.v1.PushResult
-	(*Activity)(nil),                          // 189: carillon.v1.Activity
-	(*Notification)(nil),                      // 190: carillon.v1.Notification
-	(*NotificationCreated)(nil),               // 191: carillon.v1.NotificationCreated
-	(*GetPresenceRequest)(nil),                // 192: carillon.v1.GetPresenceRequest
-	(*GetPresenceResponse)(nil),               // 193: carillon.v1.GetPresenceResponse
-	(*Presence)(nil),                          // 194: carillon.v1.Presence
-	(*UpdateProfileRequest)(nil),              // 195: carillon.v1.UpdateProfileRequest
-	(*UpdateProfileResponse)(nil),             // 196: carillon.v1.UpdateProfileResponse
-	(*GetProfilesRequest)(nil),                // 197: carillon.v1.GetProfilesRequest
-	(*GetProfilesResponse)(nil),               // 198: carillon.v1.GetProfilesResponse
-	(*Profile)(nil),                           // 199: carillon.v1.Profile
-	(*ProfileUpdate)(nil),                     // 200: carillon.v1.ProfileUpdate
-	(*UserStatus)(nil),                        // 201: carillon.v1.UserStatus
-	(*QuietHours)(nil),                        // 202: carillon.v1.QuietHours
-	(*UserSettings)(nil),                      // 203: carillon.v1.UserSettings
-	(*GetSettingsRequest)(nil),                // 204: carillon.v1.GetSettingsRequest
-	(*GetSettingsResponse)(nil),               // 205: carillon.v1.GetSettingsResponse
-	(*UpdateSettingsRequest)(nil),             // 206: carillon.v1.UpdateSettingsRequest
-	(*UpdateSettingsResponse)(nil),            // 207: carillon.v1.UpdateSettingsResponse
-	(*JoinConversationRequest)(nil),           // 208: carillon.v1.JoinConversationRequest
-	(*JoinConversationResponse)(nil),          // 209: carillon.v1.JoinConversationResponse
-	(*ListJoinRequestsRequest)(nil),           // 210: carillon.v1.ListJoinRequestsRequest
-	(*ListJoinRequestsResponse)(nil),          // 211: carillon.v1.ListJoinRequestsResponse
-	(*JoinRequest)(nil),                       // 212: carillon.v1.JoinRequest
-	(*RejectJoinRequestsRequest)(nil),         // 213: carillon.v1.RejectJoinRequestsRequest
-	(*RejectJoinRequestsResponse)(nil),        // 214: carillon.v1.RejectJoinRequestsResponse
-	(*ListInvitationsRequest)(nil),            // 215: carillon.v1.ListInvitationsRequest
-	(*ListInvitationsResponse)(nil),           // 216: carillon.v1.ListInvitationsResponse
-	(*Invitation)(nil),                        // 217: carillon.v1.Invitation
-	(*CreateInviteCodeRequest)(nil),           // 218: carillon.v1.CreateInviteCodeRequest
-	(*CreateInviteCodeResponse)(nil),          // 219: carillon.v1.CreateInviteCodeResponse
-	(*DeleteInviteCodeRequest)(nil),           // 220: carillon.v1.DeleteInviteCodeRequest
-	(*DeleteInviteCodeResponse)(nil),          // 221: carillon.v1.DeleteInviteCodeResponse
-	(*AssignSupportConversationRequest)(nil),  // 222: carillon.v1.AssignSupportConversationRequest
-	(*AssignSupportConversationResponse)(nil), // 223: carillon.v1.AssignSupportConversationResponse
-	(*CloseSupportConversationRequest)(nil),   // 224: carillon.v1.CloseSupportConversationRequest
-	(*CloseSupportConversationResponse)(nil),  // 225: carillon.v1.CloseSupportConversationResponse
-	(*RateSupportConversationRequest)(nil),    // 226: carillon.v1.RateSupportConversationRequest
-	(*RateSupportConversationResponse)(nil),   // 227: carillon.v1.RateSupportConversationResponse
-	(*ListSupportConversationsRequest)(nil),   // 228: carillon.v1.ListSupportConversationsRequest
-	(*ListSupportConversationsResponse)(nil),  // 229: carillon.v1.ListSupportConversationsResponse
-	(*SupportConversation)(nil),               // 230: carillon.v1.SupportConversation
-	(*ListFeedRequest)(nil),                   // 231: carillon.v1.ListFeedRequest
-	(*ListFeedResponse)(nil),                  // 232: carillon.v1.ListFeedResponse
-	(*ScheduleMessageRequest)(nil),            // 233: carillon.v1.ScheduleMessageRequest
-	(*ScheduleMessageResponse)(nil),           // 234: carillon.v1.ScheduleMessageResponse
-	(*ListScheduledMessagesRequest)(nil),      // 235: carillon.v1.ListScheduledMessagesRequest
-	(*ListScheduledMessagesResponse)(nil),     // 236: carillon.v1.ListScheduledMessagesResponse
-	(*ScheduledMessage)(nil),                  // 237: carillon.v1.ScheduledMessage
-	(*CancelScheduledMessageRequest)(nil),     // 238: carillon.v1.CancelScheduledMessageRequest
-	(*CancelScheduledMessageResponse)(nil),    // 239: carillon.v1.CancelScheduledMessageResponse
-	(*CreateUploadRequest)(nil),               // 240: carillon.v1.CreateUploadRequest
-	(*CreateUploadResponse)(nil),              // 241: carillon.v1.CreateUploadResponse
-	(*GetMediaUrlsRequest)(nil),               // 242: carillon.v1.GetMediaUrlsRequest
-	(*GetMediaUrlsResponse)(nil),              // 243: carillon.v1.GetMediaUrlsResponse
-	(*GetServerInfoRequest)(nil),              // 244: carillon.v1.GetServerInfoRequest
-	(*GetServerInfoResponse)(nil),             // 245: carillon.v1.GetServerInfoResponse
-	nil,                                       // 246: carillon.v1.Content.AttributesEntry
-	nil,                                       // 247: carillon.v1.ConversationUpdate.AttributesEntry
-	nil,                                       // 248: carillon.v1.Conversation.AttributesEntry
-	nil,                                       // 249: carillon.v1.RequestError.MetadataEntry
-	nil,                                       // 250: carillon.v1.Profile.AttributesEntry
-	nil,                                       // 251: carillon.v1.ProfileUpdate.AttributesEntry
-	nil,                                       // 252: carillon.v1.CreateUploadResponse.HeadersEntry
+	(ReviewKind)(0),                           // 11: carillon.v1.ReviewKind
+	(ConversationFilter)(0),                   // 12: carillon.v1.ConversationFilter
+	(SearchOrder)(0),                          // 13: carillon.v1.SearchOrder
+	(ReportReason)(0),                         // 14: carillon.v1.ReportReason
+	(ContactFilter)(0),                        // 15: carillon.v1.ContactFilter
+	(PushTransport)(0),                        // 16: carillon.v1.PushTransport
+	(Who)(0),                                  // 17: carillon.v1.Who
+	(Deletion_Reason)(0),                      // 18: carillon.v1.Deletion.Reason
+	(Resync_Reason)(0),                        // 19: carillon.v1.Resync.Reason
+	(Disconnect_Reason)(0),                    // 20: carillon.v1.Disconnect.Reason
+	(PushResult_Outcome)(0),                   // 21: carillon.v1.PushResult.Outcome
+	(Notification_Kind)(0),                    // 22: carillon.v1.Notification.Kind
+	(*Content)(nil),                           // 23: carillon.v1.Content
+	(*TextStyle)(nil),                         // 24: carillon.v1.TextStyle
+	(*Attachment)(nil),                        // 25: carillon.v1.Attachment
+	(*LinkPreview)(nil),                       // 26: carillon.v1.LinkPreview
+	(*Media)(nil),                             // 27: carillon.v1.Media
+	(*Image)(nil),                             // 28: carillon.v1.Image
+	(*Audio)(nil),                             // 29: carillon.v1.Audio
+	(*Video)(nil),                             // 30: carillon.v1.Video
+	(*File)(nil),                              // 31: carillon.v1.File
+	(*Sticker)(nil),                           // 32: carillon.v1.Sticker
+	(*Location)(nil),                          // 33: carillon.v1.Location
+	(*ContactCard)(nil),                       // 34: carillon.v1.ContactCard
+	(*Forwarded)(nil),                         // 35: carillon.v1.Forwarded
+	(*ForwardedMessage)(nil),                  // 36: carillon.v1.ForwardedMessage
+	(*Encrypted)(nil),                         // 37: carillon.v1.Encrypted
+	(*Custom)(nil),                            // 38: carillon.v1.Custom
+	(*SystemMessage)(nil),                     // 39: carillon.v1.SystemMessage
+	(*ConversationCreated)(nil),               // 40: carillon.v1.ConversationCreated
+	(*MembersAdded)(nil),                      // 41: carillon.v1.MembersAdded
+	(*MembersRemoved)(nil),                    // 42: carillon.v1.MembersRemoved
+	(*ConversationUpdated)(nil),               // 43: carillon.v1.ConversationUpdated
+	(*MemberRoleChanged)(nil),                 // 44: carillon.v1.MemberRoleChanged
+	(*MemberMuted)(nil),                       // 45: carillon.v1.MemberMuted
+	(*ConversationDeleted)(nil),               // 46: carillon.v1.ConversationDeleted
+	(*MessageDeleted)(nil),                    // 47: carillon.v1.MessageDeleted
+	(*MessageEdited)(nil),                     // 48: carillon.v1.MessageEdited
+	(*ContactRequested)(nil),                  // 49: carillon.v1.ContactRequested
+	(*ContactAccepted)(nil),                   // 50: carillon.v1.ContactAccepted
+	(*JoinRequested)(nil),                     // 51: carillon.v1.JoinRequested
+	(*MembersInvited)(nil),                    // 52: carillon.v1.MembersInvited
+	(*InvitationsEnded)(nil),                  // 53: carillon.v1.InvitationsEnded
+	(*SupportChanged)(nil),                    // 54: carillon.v1.SupportChanged
+	(*MessagesTrimmed)(nil),                   // 55: carillon.v1.MessagesTrimmed
+	(*ConversationUpdate)(nil),                // 56: carillon.v1.ConversationUpdate
+	(*Message)(nil),                           // 57: carillon.v1.Message
+	(*Deletion)(nil),                          // 58: carillon.v1.Deletion
+	(*Annotations)(nil),                       // 59: carillon.v1.Annotations
+	(*Reaction)(nil),                          // 60: carillon.v1.Reaction
+	(*InboxEntry)(nil),                        // 61: carillon.v1.InboxEntry
+	(*Contact)(nil),                           // 62: carillon.v1.Contact
+	(*ConversationState)(nil),                 // 63: carillon.v1.ConversationState
+	(*NotificationSetting)(nil),               // 64: carillon.v1.NotificationSetting
+	(*Draft)(nil),                             // 65: carillon.v1.Draft
+	(*Conversation)(nil),                      // 66: carillon.v1.Conversation
+	(*SupportStatus)(nil),                     // 67: carillon.v1.SupportStatus
+	(*Member)(nil),                            // 68: carillon.v1.Member
+	(*WebhookBatch)(nil),                      // 69: carillon.v1.WebhookBatch
+	(*WebhookEvent)(nil),                      // 70: carillon.v1.WebhookEvent
+	(*AnnotationChange)(nil),                  // 71: carillon.v1.AnnotationChange
+	(*ReadPosition)(nil),                      // 72: carillon.v1.ReadPosition
+	(*DevicePresence)(nil),                    // 73: carillon.v1.DevicePresence
+	(*MissedMessage)(nil),                     // 74: carillon.v1.MissedMessage
+	(*ReviewRequest)(nil),                     // 75: carillon.v1.ReviewRequest
+	(*ReviewText)(nil),                        // 76: carillon.v1.ReviewText
+	(*ReviewResponse)(nil),                    // 77: carillon.v1.ReviewResponse
+	(*ClientFrame)(nil),                       // 78: carillon.v1.ClientFrame
+	(*Watch)(nil),                             // 79: carillon.v1.Watch
+	(*Hello)(nil),                             // 80: carillon.v1.Hello
+	(*Expiry)(nil),                            // 81: carillon.v1.Expiry
+	(*CursorAck)(nil),                         // 82: carillon.v1.CursorAck
+	(*MarkReadAck)(nil),                       // 83: carillon.v1.MarkReadAck
+	(*Heartbeat)(nil),                         // 84: carillon.v1.Heartbeat
+	(*ServerFrame)(nil),                       // 85: carillon.v1.ServerFrame
+	(*WatchAck)(nil),                          // 86: carillon.v1.WatchAck
+	(*MessagesUpdated)(nil),                   // 87: carillon.v1.MessagesUpdated
+	(*RoomMessagesSkipped)(nil),               // 88: carillon.v1.RoomMessagesSkipped
+	(*TimelineHead)(nil),                      // 89: carillon.v1.TimelineHead
+	(*EphemeralEvent)(nil),                    // 90: carillon.v1.EphemeralEvent
+	(*Typing)(nil),                            // 91: carillon.v1.Typing
+	(*Welcome)(nil),                           // 92: carillon.v1.Welcome
+	(*NodeAddress)(nil),                       // 93: carillon.v1.NodeAddress
+	(*RoundTrips)(nil),                        // 94: carillon.v1.RoundTrips
+	(*RoundTrip)(nil),                         // 95: carillon.v1.RoundTrip
+	(*Limits)(nil),                            // 96: carillon.v1.Limits
+	(*SendAck)(nil),                           // 97: carillon.v1.SendAck
+	(*HeartbeatAck)(nil),                      // 98: carillon.v1.HeartbeatAck
+	(*Resync)(nil),                            // 99: carillon.v1.Resync
+	(*Disconnect)(nil),                        // 100: carillon.v1.Disconnect
+	(*RequestError)(nil),                      // 101: carillon.v1.RequestError
+	(*SendMessageRequest)(nil),                // 102: carillon.v1.SendMessageRequest
+	(*SendMessageResponse)(nil),               // 103: carillon.v1.SendMessageResponse
+	(*EditMessageRequest)(nil),                // 104: carillon.v1.EditMessageRequest
+	(*EditMessageResponse)(nil),               // 105: carillon.v1.EditMessageResponse
+	(*DeleteMessageRequest)(nil),              // 106: carillon.v1.DeleteMessageRequest
+	(*DeleteMessageResponse)(nil),             // 107: carillon.v1.DeleteMessageResponse
+	(*ListEditsRequest)(nil),                  // 108: carillon.v1.ListEditsRequest
+	(*ListEditsResponse)(nil),                 // 109: carillon.v1.ListEditsResponse
+	(*Edit)(nil),                              // 110: carillon.v1.Edit
+	(*AddReactionRequest)(nil),                // 111: carillon.v1.AddReactionRequest
+	(*AddReactionResponse)(nil),               // 112: carillon.v1.AddReactionResponse
+	(*DeleteReactionRequest)(nil),             // 113: carillon.v1.DeleteReactionRequest
+	(*DeleteReactionResponse)(nil),            // 114: carillon.v1.DeleteReactionResponse
+	(*ListReactionsRequest)(nil),              // 115: carillon.v1.ListReactionsRequest
+	(*ListReactionsResponse)(nil),             // 116: carillon.v1.ListReactionsResponse
+	(*ReactionUser)(nil),                      // 117: carillon.v1.ReactionUser
+	(*PinMessageRequest)(nil),                 // 118: carillon.v1.PinMessageRequest
+	(*PinMessageResponse)(nil),                // 119: carillon.v1.PinMessageResponse
+	(*UnpinMessageRequest)(nil),               // 120: carillon.v1.UnpinMessageRequest
+	(*UnpinMessageResponse)(nil),              // 121: carillon.v1.UnpinMessageResponse
+	(*ListPinsRequest)(nil),                   // 122: carillon.v1.ListPinsRequest
+	(*ListPinsResponse)(nil),                  // 123: carillon.v1.ListPinsResponse
+	(*Pin)(nil),                               // 124: carillon.v1.Pin
+	(*HideMessagesRequest)(nil),               // 125: carillon.v1.HideMessagesRequest
+	(*HideMessagesResponse)(nil),              // 126: carillon.v1.HideMessagesResponse
+	(*HideConversationRequest)(nil),           // 127: carillon.v1.HideConversationRequest
+	(*HideConversationResponse)(nil),          // 128: carillon.v1.HideConversationResponse
+	(*ListReceiptsRequest)(nil),               // 129: carillon.v1.ListReceiptsRequest
+	(*ListReceiptsResponse)(nil),              // 130: carillon.v1.ListReceiptsResponse
+	(*Receipt)(nil),                           // 131: carillon.v1.Receipt
+	(*ListMessagesRequest)(nil),               // 132: carillon.v1.ListMessagesRequest
+	(*Seqs)(nil),                              // 133: carillon.v1.Seqs
+	(*ListMessagesResponse)(nil),              // 134: carillon.v1.ListMessagesResponse
+	(*SyncRequest)(nil),                       // 135: carillon.v1.SyncRequest
+	(*SyncResponse)(nil),                      // 136: carillon.v1.SyncResponse
+	(*ListConversationsRequest)(nil),          // 137: carillon.v1.ListConversationsRequest
+	(*ConversationSummary)(nil),               // 138: carillon.v1.ConversationSummary
+	(*ListConversationsResponse)(nil),         // 139: carillon.v1.ListConversationsResponse
+	(*SearchConversationsRequest)(nil),        // 140: carillon.v1.SearchConversationsRequest
+	(*SearchConversationsResponse)(nil),       // 141: carillon.v1.SearchConversationsResponse
+	(*ConversationMatch)(nil),                 // 142: carillon.v1.ConversationMatch
+	(*SearchRequest)(nil),                     // 143: carillon.v1.SearchRequest
+	(*SearchResponse)(nil),                    // 144: carillon.v1.SearchResponse
+	(*SearchHit)(nil),                         // 145: carillon.v1.SearchHit
+	(*TextRange)(nil),                         // 146: carillon.v1.TextRange
+	(*ConversationHits)(nil),                  // 147: carillon.v1.ConversationHits
+	(*MarkReadRequest)(nil),                   // 148: carillon.v1.MarkReadRequest
+	(*MarkReadResponse)(nil),                  // 149: carillon.v1.MarkReadResponse
+	(*UpdateConversationStateRequest)(nil),    // 150: carillon.v1.UpdateConversationStateRequest
+	(*UpdateConversationStateResponse)(nil),   // 151: carillon.v1.UpdateConversationStateResponse
+	(*CreateConversationRequest)(nil),         // 152: carillon.v1.CreateConversationRequest
+	(*CreateConversationResponse)(nil),        // 153: carillon.v1.CreateConversationResponse
+	(*GetConversationRequest)(nil),            // 154: carillon.v1.GetConversationRequest
+	(*GetConversationResponse)(nil),           // 155: carillon.v1.GetConversationResponse
+	(*UpdateConversationRequest)(nil),         // 156: carillon.v1.UpdateConversationRequest
+	(*UpdateConversationResponse)(nil),        // 157: carillon.v1.UpdateConversationResponse
+	(*DeleteConversationRequest)(nil),         // 158: carillon.v1.DeleteConversationRequest
+	(*DeleteConversationResponse)(nil),        // 159: carillon.v1.DeleteConversationResponse
+	(*UpdateMemberRequest)(nil),               // 160: carillon.v1.UpdateMemberRequest
+	(*UpdateMemberResponse)(nil),              // 161: carillon.v1.UpdateMemberResponse
+	(*AddMembersRequest)(nil),                 // 162: carillon.v1.AddMembersRequest
+	(*AddMembersResponse)(nil),                // 163: carillon.v1.AddMembersResponse
+	(*RemoveMembersRequest)(nil),              // 164: carillon.v1.RemoveMembersRequest
+	(*RemoveMembersResponse)(nil),             // 165: carillon.v1.RemoveMembersResponse
+	(*ListMembersRequest)(nil),                // 166: carillon.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),               // 167: carillon.v1.ListMembersResponse
+	(*AddContactRequest)(nil),                 // 168: carillon.v1.AddContactRequest
+	(*AddContactResponse)(nil),                // 169: carillon.v1.AddContactResponse
+	(*DeleteContactRequest)(nil),              // 170: carillon.v1.DeleteContactRequest
+	(*DeleteContactResponse)(nil),             // 171: carillon.v1.DeleteContactResponse
+	(*UpdateContactRequest)(nil),              // 172: carillon.v1.UpdateContactRequest
+	(*Tags)(nil),                              // 173: carillon.v1.Tags
+	(*UpdateContactResponse)(nil),             // 174: carillon.v1.UpdateContactResponse
+	(*BlockUserRequest)(nil),                  // 175: carillon.v1.BlockUserRequest
+	(*BlockUserResponse)(nil),                 // 176: carillon.v1.BlockUserResponse
+	(*UnblockUserRequest)(nil),                // 177: carillon.v1.UnblockUserRequest
+	(*UnblockUserResponse)(nil),               // 178: carillon.v1.UnblockUserResponse
+	(*UnverifiedText)(nil),                    // 179: carillon.v1.UnverifiedText
+	(*CreateReportRequest)(nil),               // 180: carillon.v1.CreateReportRequest
+	(*CreateReportResponse)(nil),              // 181: carillon.v1.CreateReportResponse
+	(*ReportCreated)(nil),                     // 182: carillon.v1.ReportCreated
+	(*ListContactsRequest)(nil),               // 183: carillon.v1.ListContactsRequest
+	(*ListContactsResponse)(nil),              // 184: carillon.v1.ListContactsResponse
+	(*ListDevicesRequest)(nil),                // 185: carillon.v1.ListDevicesRequest
+	(*ListDevicesResponse)(nil),               // 186: carillon.v1.ListDevicesResponse
+	(*Device)(nil),                            // 187: carillon.v1.Device
+	(*DeleteDeviceRequest)(nil),               // 188: carillon.v1.DeleteDeviceRequest
+	(*DeleteDeviceResponse)(nil),              // 189: carillon.v1.DeleteDeviceResponse
+	(*SetPushTargetRequest)(nil),              // 190: carillon.v1.SetPushTargetRequest
+	(*Apns)(nil),                              // 191: carillon.v1.Apns
+	(*Fcm)(nil),                               // 192: carillon.v1.Fcm
+	(*SetPushTargetResponse)(nil),             // 193: carillon.v1.SetPushTargetResponse
+	(*PushTarget)(nil),                        // 194: carillon.v1.PushTarget
+	(*PushResult)(nil),                        // 195: carillon.v1.PushResult
+	(*Activity)(nil),                          // 196: carillon.v1.Activity
+	(*Notification)(nil),                      // 197: carillon.v1.Notification
+	(*NotificationCreated)(nil),               // 198: carillon.v1.NotificationCreated
+	(*GetPresenceRequest)(nil),                // 199: carillon.v1.GetPresenceRequest
+	(*GetPresenceResponse)(nil),               // 200: carillon.v1.GetPresenceResponse
+	(*Presence)(nil),                          // 201: carillon.v1.Presence
+	(*UpdateProfileRequest)(nil),              // 202: carillon.v1.UpdateProfileRequest
+	(*UpdateProfileResponse)(nil),             // 203: carillon.v1.UpdateProfileResponse
+	(*GetProfilesRequest)(nil),                // 204: carillon.v1.GetProfilesRequest
+	(*GetProfilesResponse)(nil),               // 205: carillon.v1.GetProfilesResponse
+	(*Profile)(nil),                           // 206: carillon.v1.Profile
+	(*ProfileUpdate)(nil),                     // 207: carillon.v1.ProfileUpdate
+	(*UserStatus)(nil),                        // 208: carillon.v1.UserStatus
+	(*QuietHours)(nil),                        // 209: carillon.v1.QuietHours
+	(*UserSettings)(nil),                      // 210: carillon.v1.UserSettings
+	(*GetSettingsRequest)(nil),                // 211: carillon.v1.GetSettingsRequest
+	(*GetSettingsResponse)(nil),               // 212: carillon.v1.GetSettingsResponse
+	(*UpdateSettingsRequest)(nil),             // 213: carillon.v1.UpdateSettingsRequest
+	(*UpdateSettingsResponse)(nil),            // 214: carillon.v1.UpdateSettingsResponse
+	(*JoinConversationRequest)(nil),           // 215: carillon.v1.JoinConversationRequest
+	(*JoinConversationResponse)(nil),          // 216: carillon.v1.JoinConversationResponse
+	(*ListJoinRequestsRequest)(nil),           // 217: carillon.v1.ListJoinRequestsRequest
+	(*ListJoinRequestsResponse)(nil),          // 218: carillon.v1.ListJoinRequestsResponse
+	(*JoinRequest)(nil),                       // 219: carillon.v1.JoinRequest
+	(*RejectJoinRequestsRequest)(nil),         // 220: carillon.v1.RejectJoinRequestsRequest
+	(*RejectJoinRequestsResponse)(nil),        // 221: carillon.v1.RejectJoinRequestsResponse
+	(*ListInvitationsRequest)(nil),            // 222: carillon.v1.ListInvitationsRequest
+	(*ListInvitationsResponse)(nil),           // 223: carillon.v1.ListInvitationsResponse
+	(*Invitation)(nil),                        // 224: carillon.v1.Invitation
+	(*CreateInviteCodeRequest)(nil),           // 225: carillon.v1.CreateInviteCodeRequest
+	(*CreateInviteCodeResponse)(nil),          // 226: carillon.v1.CreateInviteCodeResponse
+	(*DeleteInviteCodeRequest)(nil),           // 227: carillon.v1.DeleteInviteCodeRequest
+	(*DeleteInviteCodeResponse)(nil),          // 228: carillon.v1.DeleteInviteCodeResponse
+	(*AssignSupportConversationRequest)(nil),  // 229: carillon.v1.AssignSupportConversationRequest
+	(*AssignSupportConversationResponse)(nil), // 230: carillon.v1.AssignSupportConversationResponse
+	(*CloseSupportConversationRequest)(nil),   // 231: carillon.v1.CloseSupportConversationRequest
+	(*CloseSupportConversationResponse)(nil),  // 232: carillon.v1.CloseSupportConversationResponse
+	(*RateSupportConversationRequest)(nil),    // 233: carillon.v1.RateSupportConversationRequest
+	(*RateSupportConversationResponse)(nil),   // 234: carillon.v1.RateSupportConversationResponse
+	(*ListSupportConversationsRequest)(nil),   // 235: carillon.v1.ListSupportConversationsRequest
+	(*ListSupportConversationsResponse)(nil),  // 236: carillon.v1.ListSupportConversationsResponse
+	(*SupportConversation)(nil),               // 237: carillon.v1.SupportConversation
+	(*ListFeedRequest)(nil),                   // 238: carillon.v1.ListFeedRequest
+	(*ListFeedResponse)(nil),                  // 239: carillon.v1.ListFeedResponse
+	(*ScheduleMessageRequest)(nil),            // 240: carillon.v1.ScheduleMessageRequest
+	(*ScheduleMessageResponse)(nil),           // 241: carillon.v1.ScheduleMessageResponse
+	(*ListScheduledMessagesRequest)(nil),      // 242: carillon.v1.ListScheduledMessagesRequest
+	(*ListScheduledMessagesResponse)(nil),     // 243: carillon.v1.ListScheduledMessagesResponse
+	(*ScheduledMessage)(nil),                  // 244: carillon.v1.ScheduledMessage
+	(*CancelScheduledMessageRequest)(nil),     // 245: carillon.v1.CancelScheduledMessageRequest
+	(*CancelScheduledMessageResponse)(nil),    // 246: carillon.v1.CancelScheduledMessageResponse
+	(*CreateUploadRequest)(nil),               // 247: carillon.v1.CreateUploadRequest
+	(*CreateUploadResponse)(nil),              // 248: carillon.v1.CreateUploadResponse
+	(*GetMediaUrlsRequest)(nil),               // 249: carillon.v1.GetMediaUrlsRequest
+	(*GetMediaUrlsResponse)(nil),              // 250: carillon.v1.GetMediaUrlsResponse
+	(*GetServerInfoRequest)(nil),              // 251: carillon.v1.GetServerInfoRequest
+	(*GetServerInfoResponse)(nil),             // 252: carillon.v1.GetServerInfoResponse
+	nil,                                       // 253: carillon.v1.Content.AttributesEntry
+	nil,                                       // 254: carillon.v1.ConversationUpdate.AttributesEntry
+	nil,                                       // 255: carillon.v1.Conversation.AttributesEntry
+	nil,                                       // 256: carillon.v1.RequestError.MetadataEntry
+	nil,                                       // 257: carillon.v1.Profile.AttributesEntry
+	nil,                                       // 258: carillon.v1.ProfileUpdate.AttributesEntry
+	nil,                                       // 259: carillon.v1.CreateUploadResponse.HeadersEntry
 }
 var file_carillon_v1_chat_proto_depIdxs = []int32{
-	22,  // 0: carillon.v1.Content.styles:type_name -> carillon.v1.TextStyle
-	23,  // 1: carillon.v1.Content.attachments:type_name -> carillon.v1.Attachment
-	246, // 2: carillon.v1.Content.attributes:type_name -> carillon.v1.Content.AttributesEntry
+	24,  // 0: carillon.v1.Content.styles:type_name -> carillon.v1.TextStyle
+	25,  // 1: carillon.v1.Content.attachments:type_name -> carillon.v1.Attachment
+	253, // 2: carillon.v1.Content.attributes:type_name -> carillon.v1.Content.AttributesEntry
 	7,   // 3: carillon.v1.TextStyle.emphasis:type_name -> carillon.v1.Emphasis
-	26,  // 4: carillon.v1.Attachment.image:type_name -> carillon.v1.Image
-	29,  // 5: carillon.v1.Attachment.file:type_name -> carillon.v1.File
-	24,  // 6: carillon.v1.Attachment.link:type_name -> carillon.v1.LinkPreview
-	35,  // 7: carillon.v1.Attachment.encrypted:type_name -> carillon.v1.Encrypted
-	36,  // 8: carillon.v1.Attachment.custom:type_name -> carillon.v1.Custom
-	27,  // 9: carillon.v1.Attachment.audio:type_name -> carillon.v1.Audio
-	28,  // 10: carillon.v1.Attachment.video:type_name -> carillon.v1.Video
-	30,  // 11: carillon.v1.Attachment.sticker:type_name -> carillon.v1.Sticker
-	31,  // 12: carillon.v1.Attachment.location:type_name -> carillon.v1.Location
-	32,  // 13: carillon.v1.Attachment.contact:type_name -> carillon.v1.ContactCard
-	33,  // 14: carillon.v1.Attachment.forwarded:type_name -> carillon.v1.Forwarded
-	26,  // 15: carillon.v1.LinkPreview.image:type_name -> carillon.v1.Image
-	25,  // 16: carillon.v1.Image.media:type_name -> carillon.v1.Media
-	25,  // 17: carillon.v1.Audio.media:type_name -> carillon.v1.Media
-	25,  // 18: carillon.v1.Video.media:type_name -> carillon.v1.Media
-	25,  // 19: carillon.v1.File.media:type_name -> carillon.v1.Media
-	34,  // 20: carillon.v1.Forwarded.messages:type_name -> carillon.v1.ForwardedMessage
-	21,  // 21: carillon.v1.ForwardedMessage.content:type_name -> carillon.v1.Content
-	38,  // 22: carillon.v1.SystemMessage.created:type_name -> carillon.v1.ConversationCreated
-	39,  // 23: carillon.v1.SystemMessage.members_added:type_name -> carillon.v1.MembersAdded
-	40,  // 24: carillon.v1.SystemMessage.members_removed:type_name -> carillon.v1.MembersRemoved
-	41,  // 25: carillon.v1.SystemMessage.updated:type_name -> carillon.v1.ConversationUpdated
-	42,  // 26: carillon.v1.SystemMessage.role_changed:type_name -> carillon.v1.MemberRoleChanged
-	43,  // 27: carillon.v1.SystemMessage.muted:type_name -> carillon.v1.MemberMuted
-	44,  // 28: carillon.v1.SystemMessage.deleted:type_name -> carillon.v1.ConversationDeleted
-	45,  // 29: carillon.v1.SystemMessage.message_deleted:type_name -> carillon.v1.MessageDeleted
-	46,  // 30: carillon.v1.SystemMessage.message_edited:type_name -> carillon.v1.MessageEdited
-	47,  // 31: carillon.v1.SystemMessage.contact_requested:type_name -> carillon.v1.ContactRequested
-	48,  // 32: carillon.v1.SystemMessage.contact_accepted:type_name -> carillon.v1.ContactAccepted
-	49,  // 33: carillon.v1.SystemMessage.join_requested:type_name -> carillon.v1.JoinRequested
-	53,  // 34: carillon.v1.SystemMessage.trimmed:type_name -> carillon.v1.MessagesTrimmed
-	52,  // 35: carillon.v1.SystemMessage.support_changed:type_name -> carillon.v1.SupportChanged
-	50,  // 36: carillon.v1.SystemMessage.members_invited:type_name -> carillon.v1.MembersInvited
-	51,  // 37: carillon.v1.SystemMessage.invitations_ended:type_name -> carillon.v1.InvitationsEnded
+	28,  // 4: carillon.v1.Attachment.image:type_name -> carillon.v1.Image
+	31,  // 5: carillon.v1.Attachment.file:type_name -> carillon.v1.File
+	26,  // 6: carillon.v1.Attachment.link:type_name -> carillon.v1.LinkPreview
+	37,  // 7: carillon.v1.Attachment.encrypted:type_name -> carillon.v1.Encrypted
+	38,  // 8: carillon.v1.Attachment.custom:type_name -> carillon.v1.Custom
+	29,  // 9: carillon.v1.Attachment.audio:type_name -> carillon.v1.Audio
+	30,  // 10: carillon.v1.Attachment.video:type_name -> carillon.v1.Video
+	32,  // 11: carillon.v1.Attachment.sticker:type_name -> carillon.v1.Sticker
+	33,  // 12: carillon.v1.Attachment.location:type_name -> carillon.v1.Location
+	34,  // 13: carillon.v1.Attachment.contact:type_name -> carillon.v1.ContactCard
+	35,  // 14: carillon.v1.Attachment.forwarded:type_name -> carillon.v1.Forwarded
+	28,  // 15: carillon.v1.LinkPreview.image:type_name -> carillon.v1.Image
+	27,  // 16: carillon.v1.Image.media:type_name -> carillon.v1.Media
+	27,  // 17: carillon.v1.Audio.media:type_name -> carillon.v1.Media
+	27,  // 18: carillon.v1.Video.media:type_name -> carillon.v1.Media
+	27,  // 19: carillon.v1.File.media:type_name -> carillon.v1.Media
+	36,  // 20: carillon.v1.Forwarded.messages:type_name -> carillon.v1.ForwardedMessage
+	23,  // 21: carillon.v1.ForwardedMessage.content:type_name -> carillon.v1.Content
+	40,  // 22: carillon.v1.SystemMessage.created:type_name -> carillon.v1.ConversationCreated
+	41,  // 23: carillon.v1.SystemMessage.members_added:type_name -> carillon.v1.MembersAdded
+	42,  // 24: carillon.v1.SystemMessage.members_removed:type_name -> carillon.v1.MembersRemoved
+	43,  // 25: carillon.v1.SystemMessage.updated:type_name -> carillon.v1.ConversationUpdated
+	44,  // 26: carillon.v1.SystemMessage.role_changed:type_name -> carillon.v1.MemberRoleChanged
+	45,  // 27: carillon.v1.SystemMessage.muted:type_name -> carillon.v1.MemberMuted
+	46,  // 28: carillon.v1.SystemMessage.deleted:type_name -> carillon.v1.ConversationDeleted
+	47,  // 29: carillon.v1.SystemMessage.message_deleted:type_name -> carillon.v1.MessageDeleted
+	48,  // 30: carillon.v1.SystemMessage.message_edited:type_name -> carillon.v1.MessageEdited
+	49,  // 31: carillon.v1.SystemMessage.contact_requested:type_name -> carillon.v1.ContactRequested
+	50,  // 32: carillon.v1.SystemMessage.contact_accepted:type_name -> carillon.v1.ContactAccepted
+	51,  // 33: carillon.v1.SystemMessage.join_requested:type_name -> carillon.v1.JoinRequested
+	55,  // 34: carillon.v1.SystemMessage.trimmed:type_name -> carillon.v1.MessagesTrimmed
+	54,  // 35: carillon.v1.SystemMessage.support_changed:type_name -> carillon.v1.SupportChanged
+	52,  // 36: carillon.v1.SystemMessage.members_invited:type_name -> carillon.v1.MembersInvited
+	53,  // 37: carillon.v1.SystemMessage.invitations_ended:type_name -> carillon.v1.InvitationsEnded
 	6,   // 38: carillon.v1.SystemMessage.size:type_name -> carillon.v1.GroupSize
-	54,  // 39: carillon.v1.ConversationUpdated.update:type_name -> carillon.v1.ConversationUpdate
+	56,  // 39: carillon.v1.ConversationUpdated.update:type_name -> carillon.v1.ConversationUpdate
 	2,   // 40: carillon.v1.MemberRoleChanged.role:type_name -> carillon.v1.MemberRole
-	55,  // 41: carillon.v1.MessageDeleted.message:type_name -> carillon.v1.Message
-	55,  // 42: carillon.v1.MessageEdited.message:type_name -> carillon.v1.Message
+	57,  // 41: carillon.v1.MessageDeleted.message:type_name -> carillon.v1.Message
+	57,  // 42: carillon.v1.MessageEdited.message:type_name -> carillon.v1.Message
 	1,   // 43: carillon.v1.SupportChanged.state:type_name -> carillon.v1.SupportState
-	247, // 44: carillon.v1.ConversationUpdate.attributes:type_name -> carillon.v1.ConversationUpdate.AttributesEntry
+	254, // 44: carillon.v1.ConversationUpdate.attributes:type_name -> carillon.v1.ConversationUpdate.AttributesEntry
 	3,   // 45: carillon.v1.ConversationUpdate.send_permission:type_name -> carillon.v1.GroupPermission
 	3,   // 46: carillon.v1.ConversationUpdate.add_members_permission:type_name -> carillon.v1.GroupPermission
 	4,   // 47: carillon.v1.ConversationUpdate.history_visibility:type_name -> carillon.v1.HistoryVisibility
 	5,   // 48: carillon.v1.ConversationUpdate.join_rule:type_name -> carillon.v1.JoinRule
-	21,  // 49: carillon.v1.Message.content:type_name -> carillon.v1.Content
-	37,  // 50: carillon.v1.Message.system:type_name -> carillon.v1.SystemMessage
-	56,  // 51: carillon.v1.Message.deletion:type_name -> carillon.v1.Deletion
-	57,  // 52: carillon.v1.Message.annotations:type_name -> carillon.v1.Annotations
-	16,  // 53: carillon.v1.Deletion.reason:type_name -> carillon.v1.Deletion.Reason
-	58,  // 54: carillon.v1.Annotations.reactions:type_name -> carillon.v1.Reaction
-	55,  // 55: carillon.v1.InboxEntry.message:type_name -> carillon.v1.Message
-	61,  // 56: carillon.v1.InboxEntry.state:type_name -> carillon.v1.ConversationState
-	60,  // 57: carillon.v1.InboxEntry.contact:type_name -> carillon.v1.Contact
-	8,   // 58: carillon.v1.Contact.state:type_name -> carillon.v1.ContactState
-	9,   // 59: carillon.v1.Contact.block_mode:type_name -> carillon.v1.BlockMode
-	62,  // 60: carillon.v1.ConversationState.notifications:type_name -> carillon.v1.NotificationSetting
-	63,  // 61: carillon.v1.ConversationState.draft:type_name -> carillon.v1.Draft
-	10,  // 62: carillon.v1.NotificationSetting.level:type_name -> carillon.v1.NotificationLevel
-	0,   // 63: carillon.v1.Conversation.kind:type_name -> carillon.v1.ConversationKind
-	248, // 64: carillon.v1.Conversation.attributes:type_name -> carillon.v1.Conversation.AttributesEntry
-	3,   // 65: carillon.v1.Conversation.send_permission:type_name -> carillon.v1.GroupPermission
-	3,   // 66: carillon.v1.Conversation.add_members_permission:type_name -> carillon.v1.GroupPermission
-	4,   // 67: carillon.v1.Conversation.history_visibility:type_name -> carillon.v1.HistoryVisibility
-	5,   // 68: carillon.v1.Conversation.join_rule:type_name -> carillon.v1.JoinRule
-	65,  // 69: carillon.v1.Conversation.support:type_name -> carillon.v1.SupportStatus
-	1,   // 70: carillon.v1.SupportStatus.state:type_name -> carillon.v1.SupportState
-	2,   // 71: carillon.v1.Member.role:type_name -> carillon.v1.MemberRole
-	68,  // 72: carillon.v1.WebhookBatch.events:type_name -> carillon.v1.WebhookEvent
-	55,  // 73: carillon.v1.WebhookEvent.message_created:type_name -> carillon.v1.Message
-	72,  // 74: carillon.v1.WebhookEvent.message_missed:type_name -> carillon.v1.MissedMessage
-	70,  // 75: carillon.v1.WebhookEvent.message_read:type_name -> carillon.v1.ReadPosition
-	71,  // 76: carillon.v1.WebhookEvent.presence_changed:type_name -> carillon.v1.DevicePresence
-	69,  // 77: carillon.v1.WebhookEvent.message_annotated:type_name -> carillon.v1.AnnotationChange
-	191, // 78: carillon.v1.WebhookEvent.notification_created:type_name -> carillon.v1.NotificationCreated
-	55,  // 79: carillon.v1.MissedMessage.message:type_name -> carillon.v1.Message
-	64,  // 80: carillon.v1.MissedMessage.conversation:type_name -> carillon.v1.Conversation
-	21,  // 81: carillon.v1.ReviewRequest.content:type_name -> carillon.v1.Content
-	21,  // 82: carillon.v1.ReviewResponse.content:type_name -> carillon.v1.Content
-	77,  // 83: carillon.v1.ClientFrame.hello:type_name -> carillon.v1.Hello
-	99,  // 84: carillon.v1.ClientFrame.send:type_name -> carillon.v1.SendMessageRequest
-	76,  // 85: carillon.v1.ClientFrame.watch:type_name -> carillon.v1.Watch
-	189, // 86: carillon.v1.ClientFrame.activity:type_name -> carillon.v1.Activity
-	87,  // 87: carillon.v1.ClientFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
-	79,  // 88: carillon.v1.ClientFrame.cursor_ack:type_name -> carillon.v1.CursorAck
-	81,  // 89: carillon.v1.ClientFrame.heartbeat:type_name -> carillon.v1.Heartbeat
-	91,  // 90: carillon.v1.ClientFrame.round_trips:type_name -> carillon.v1.RoundTrips
-	145, // 91: carillon.v1.ClientFrame.mark_read:type_name -> carillon.v1.MarkReadRequest
-	89,  // 92: carillon.v1.ServerFrame.welcome:type_name -> carillon.v1.Welcome
-	94,  // 93: carillon.v1.ServerFrame.send_ack:type_name -> carillon.v1.SendAck
-	59,  // 94: carillon.v1.ServerFrame.inbox_entry:type_name -> carillon.v1.InboxEntry
-	95,  // 95: carillon.v1.ServerFrame.heartbeat_ack:type_name -> carillon.v1.HeartbeatAck
-	96,  // 96: carillon.v1.ServerFrame.resync:type_name -> carillon.v1.Resync
-	97,  // 97: carillon.v1.ServerFrame.disconnect:type_name -> carillon.v1.Disconnect
-	98,  // 98: carillon.v1.ServerFrame.error:type_name -> carillon.v1.RequestError
-	87,  // 99: carillon.v1.ServerFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
-	55,  // 100: carillon.v1.ServerFrame.timeline_message:type_name -> carillon.v1.Message
-	86,  // 101: carillon.v1.ServerFrame.timeline_head:type_name -> carillon.v1.TimelineHead
-	83,  // 102: carillon.v1.ServerFrame.watch_ack:type_name -> carillon.v1.WatchAck
-	85,  // 103: carillon.v1.ServerFrame.room_messages_skipped:type_name -> carillon.v1.RoomMessagesSkipped
-	194, // 104: carillon.v1.ServerFrame.presence:type_name -> carillon.v1.Presence
-	84,  // 105: carillon.v1.ServerFrame.messages_updated:type_name -> carillon.v1.MessagesUpdated
-	55,  // 106: carillon.v1.ServerFrame.live_message:type_name -> carillon.v1.Message
-	80,  // 107: carillon.v1.ServerFrame.mark_read_ack:type_name -> carillon.v1.MarkReadAck
-	64,  // 108: carillon.v1.WatchAck.conversations:type_name -> carillon.v1.Conversation
-	55,  // 109: carillon.v1.MessagesUpdated.messages:type_name -> carillon.v1.Message
-	88,  // 110: carillon.v1.EphemeralEvent.typing:type_name -> carillon.v1.Typing
-	36,  // 111: carillon.v1.EphemeralEvent.custom:type_name -> carillon.v1.Custom
-	93,  // 112: carillon.v1.Welcome.limits:type_name -> carillon.v1.Limits
-	90,  // 113: carillon.v1.Welcome.nodes:type_name -> carillon.v1.NodeAddress
-	92,  // 114: carillon.v1.RoundTrips.zones:type_name -> carillon.v1.RoundTrip
-	17,  // 115: carillon.v1.Resync.reason:type_name -> carillon.v1.Resync.Reason
-	18,  // 116: carillon.v1.Disconnect.reason:type_name -> carillon.v1.Disconnect.Reason
-	90,  // 117: carillon.v1.Disconnect.next_node:type_name -> carillon.v1.NodeAddress
-	249, // 118: carillon.v1.RequestError.metadata:type_name -> carillon.v1.RequestError.MetadataEntry
-	21,  // 119: carillon.v1.SendMessageRequest.content:type_name -> carillon.v1.Content
-	78,  // 120: carillon.v1.SendMessageRequest.expiry:type_name -> carillon.v1.Expiry
-	21,  // 121: carillon.v1.EditMessageRequest.content:type_name -> carillon.v1.Content
-	107, // 122: carillon.v1.ListEditsResponse.edits:type_name -> carillon.v1.Edit
-	21,  // 123: carillon.v1.Edit.content:type_name -> carillon.v1.Content
-	114, // 124: carillon.v1.ListReactionsResponse.users:type_name -> carillon.v1.ReactionUser
-	121, // 125: carillon.v1.ListPinsResponse.pins:type_name -> carillon.v1.Pin
-	55,  // 126: carillon.v1.Pin.message:type_name -> carillon.v1.Message
-	61,  // 127: carillon.v1.HideMessagesResponse.state:type_name -> carillon.v1.ConversationState
-	61,  // 128: carillon.v1.HideConversationResponse.state:type_name -> carillon.v1.ConversationState
-	128, // 129: carillon.v1.ListReceiptsResponse.receipts:type_name -> carillon.v1.Receipt
-	130, // 130: carillon.v1.ListMessagesRequest.seqs:type_name -> carillon.v1.Seqs
-	55,  // 131: carillon.v1.ListMessagesResponse.messages:type_name -> carillon.v1.Message
-	199, // 132: carillon.v1.ListMessagesResponse.profiles:type_name -> carillon.v1.Profile
-	59,  // 133: carillon.v1.SyncResponse.entries:type_name -> carillon.v1.InboxEntry
-	61,  // 134: carillon.v1.SyncResponse.large_groups:type_name -> carillon.v1.ConversationState
-	11,  // 135: carillon.v1.ListConversationsRequest.filter:type_name -> carillon.v1.ConversationFilter
-	0,   // 136: carillon.v1.ConversationSummary.kind:type_name -> carillon.v1.ConversationKind
-	199, // 137: carillon.v1.ConversationSummary.other_user:type_name -> carillon.v1.Profile
-	55,  // 138: carillon.v1.ConversationSummary.last_message:type_name -> carillon.v1.Message
-	199, // 139: carillon.v1.ConversationSummary.last_sender:type_name -> carillon.v1.Profile
-	61,  // 140: carillon.v1.ConversationSummary.state:type_name -> carillon.v1.ConversationState
-	199, // 141: carillon.v1.ConversationSummary.inviter:type_name -> carillon.v1.Profile
-	135, // 142: carillon.v1.ListConversationsResponse.conversations:type_name -> carillon.v1.ConversationSummary
-	139, // 143: carillon.v1.SearchConversationsResponse.conversations:type_name -> carillon.v1.ConversationMatch
-	64,  // 144: carillon.v1.ConversationMatch.conversation:type_name -> carillon.v1.Conversation
-	199, // 145: carillon.v1.ConversationMatch.other:type_name -> carillon.v1.Profile
-	12,  // 146: carillon.v1.SearchRequest.order:type_name -> carillon.v1.SearchOrder
-	142, // 147: carillon.v1.SearchResponse.hits:type_name -> carillon.v1.SearchHit
-	144, // 148: carillon.v1.SearchResponse.conversations:type_name -> carillon.v1.ConversationHits
-	55,  // 149: carillon.v1.SearchHit.message:type_name -> carillon.v1.Message
-	143, // 150: carillon.v1.SearchHit.ranges:type_name -> carillon.v1.TextRange
-	62,  // 151: carillon.v1.UpdateConversationStateRequest.notifications:type_name -> carillon.v1.NotificationSetting
-	63,  // 152: carillon.v1.UpdateConversationStateRequest.draft:type_name -> carillon.v1.Draft
-	61,  // 153: carillon.v1.UpdateConversationStateResponse.state:type_name -> carillon.v1.ConversationState
-	0,   // 154: carillon.v1.CreateConversationRequest.kind:type_name -> carillon.v1.ConversationKind
-	54,  // 155: carillon.v1.CreateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
-	64,  // 156: carillon.v1.CreateConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	64,  // 157: carillon.v1.GetConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	54,  // 158: carillon.v1.UpdateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
-	64,  // 159: carillon.v1.UpdateConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	2,   // 160: carillon.v1.UpdateMemberRequest.role:type_name -> carillon.v1.MemberRole
-	64,  // 161: carillon.v1.UpdateMemberResponse.conversation:type_name -> carillon.v1.Conversation
-	64,  // 162: carillon.v1.AddMembersResponse.conversation:type_name -> carillon.v1.Conversation
-	64,  // 163: carillon.v1.RemoveMembersResponse.conversation:type_name -> carillon.v1.Conversation
-	66,  // 164: carillon.v1.ListMembersResponse.members:type_name -> carillon.v1.Member
-	60,  // 165: carillon.v1.AddContactResponse.contact:type_name -> carillon.v1.Contact
-	60,  // 166: carillon.v1.DeleteContactResponse.contact:type_name -> carillon.v1.Contact
-	170, // 167: carillon.v1.UpdateContactRequest.tags:type_name -> carillon.v1.Tags
-	60,  // 168: carillon.v1.UpdateContactResponse.contact:type_name -> carillon.v1.Contact
-	9,   // 169: carillon.v1.BlockUserRequest.block_mode:type_name -> carillon.v1.BlockMode
-	60,  // 170: carillon.v1.BlockUserResponse.contact:type_name -> carillon.v1.Contact
-	60,  // 171: carillon.v1.UnblockUserResponse.contact:type_name -> carillon.v1.Contact
-	13,  // 172: carillon.v1.ListContactsRequest.filter:type_name -> carillon.v1.ContactFilter
-	60,  // 173: carillon.v1.ListContactsResponse.contacts:type_name -> carillon.v1.Contact
-	180, // 174: carillon.v1.ListDevicesResponse.devices:type_name -> carillon.v1.Device
-	187, // 175: carillon.v1.Device.push_target:type_name -> carillon.v1.PushTarget
-	184, // 176: carillon.v1.SetPushTargetRequest.apns:type_name -> carillon.v1.Apns
-	185, // 177: carillon.v1.SetPushTargetRequest.fcm:type_name -> carillon.v1.Fcm
-	14,  // 178: carillon.v1.PushTarget.transport:type_name -> carillon.v1.PushTransport
-	188, // 179: carillon.v1.PushTarget.last_result:type_name -> carillon.v1.PushResult
-	19,  // 180: carillon.v1.PushResult.outcome:type_name -> carillon.v1.PushResult.Outcome
-	20,  // 181: carillon.v1.Notification.kind:type_name -> carillon.v1.Notification.Kind
-	0,   // 182: carillon.v1.Notification.conversation_kind:type_name -> carillon.v1.ConversationKind
-	194, // 183: carillon.v1.GetPresenceResponse.presences:type_name -> carillon.v1.Presence
-	200, // 184: carillon.v1.UpdateProfileRequest.update:type_name -> carillon.v1.ProfileUpdate
-	199, // 185: carillon.v1.UpdateProfileResponse.profile:type_name -> carillon.v1.Profile
-	199, // 186: carillon.v1.GetProfilesResponse.profiles:type_name -> carillon.v1.Profile
-	201, // 187: carillon.v1.Profile.status:type_name -> carillon.v1.UserStatus
-	250, // 188: carillon.v1.Profile.attributes:type_name -> carillon.v1.Profile.AttributesEntry
-	201, // 189: carillon.v1.ProfileUpdate.status:type_name -> carillon.v1.UserStatus
-	251, // 190: carillon.v1.ProfileUpdate.attributes:type_name -> carillon.v1.ProfileUpdate.AttributesEntry
-	15,  // 191: carillon.v1.UserSettings.can_message:type_name -> carillon.v1.Who
-	15,  // 192: carillon.v1.UserSettings.can_add:type_name -> carillon.v1.Who
-	62,  // 193: carillon.v1.UserSettings.notifications:type_name -> carillon.v1.NotificationSetting
-	202, // 194: carillon.v1.UserSettings.quiet_hours:type_name -> carillon.v1.QuietHours
-	203, // 195: carillon.v1.GetSettingsResponse.settings:type_name -> carillon.v1.UserSettings
-	203, // 196: carillon.v1.UpdateSettingsRequest.update:type_name -> carillon.v1.UserSettings
-	203, // 197: carillon.v1.UpdateSettingsResponse.settings:type_name -> carillon.v1.UserSettings
-	64,  // 198: carillon.v1.JoinConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	212, // 199: carillon.v1.ListJoinRequestsResponse.requests:type_name -> carillon.v1.JoinRequest
-	217, // 200: carillon.v1.ListInvitationsResponse.invitations:type_name -> carillon.v1.Invitation
-	65,  // 201: carillon.v1.AssignSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	65,  // 202: carillon.v1.CloseSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	65,  // 203: carillon.v1.RateSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	1,   // 204: carillon.v1.ListSupportConversationsRequest.state:type_name -> carillon.v1.SupportState
-	230, // 205: carillon.v1.ListSupportConversationsResponse.conversations:type_name -> carillon.v1.SupportConversation
-	65,  // 206: carillon.v1.SupportConversation.support:type_name -> carillon.v1.SupportStatus
-	55,  // 207: carillon.v1.ListFeedResponse.messages:type_name -> carillon.v1.Message
-	21,  // 208: carillon.v1.ScheduleMessageRequest.content:type_name -> carillon.v1.Content
-	78,  // 209: carillon.v1.ScheduleMessageRequest.expiry:type_name -> carillon.v1.Expiry
-	237, // 210: carillon.v1.ListScheduledMessagesResponse.messages:type_name -> carillon.v1.ScheduledMessage
-	21,  // 211: carillon.v1.ScheduledMessage.content:type_name -> carillon.v1.Content
-	78,  // 212: carillon.v1.ScheduledMessage.expiry:type_name -> carillon.v1.Expiry
-	252, // 213: carillon.v1.CreateUploadResponse.headers:type_name -> carillon.v1.CreateUploadResponse.HeadersEntry
-	93,  // 214: carillon.v1.GetServerInfoResponse.limits:type_name -> carillon.v1.Limits
-	75,  // 215: carillon.v1.Chat.Connect:input_type -> carillon.v1.ClientFrame
-	99,  // 216: carillon.v1.Chat.SendMessage:input_type -> carillon.v1.SendMessageRequest
-	101, // 217: carillon.v1.Chat.EditMessage:input_type -> carillon.v1.EditMessageRequest
-	103, // 218: carillon.v1.Chat.DeleteMessage:input_type -> carillon.v1.DeleteMessageRequest
-	105, // 219: carillon.v1.Chat.ListEdits:input_type -> carillon.v1.ListEditsRequest
-	108, // 220: carillon.v1.Chat.AddReaction:input_type -> carillon.v1.AddReactionRequest
-	110, // 221: carillon.v1.Chat.DeleteReaction:input_type -> carillon.v1.DeleteReactionRequest
-	112, // 222: carillon.v1.Chat.ListReactions:input_type -> carillon.v1.ListReactionsRequest
-	115, // 223: carillon.v1.Chat.PinMessage:input_type -> carillon.v1.PinMessageRequest
-	117, // 224: carillon.v1.Chat.UnpinMessage:input_type -> carillon.v1.UnpinMessageRequest
-	119, // 225: carillon.v1.Chat.ListPins:input_type -> carillon.v1.ListPinsRequest
-	122, // 226: carillon.v1.Chat.HideMessages:input_type -> carillon.v1.HideMessagesRequest
-	124, // 227: carillon.v1.Chat.HideConversation:input_type -> carillon.v1.HideConversationRequest
-	126, // 228: carillon.v1.Chat.ListReceipts:input_type -> carillon.v1.ListReceiptsRequest
-	129, // 229: carillon.v1.Chat.ListMessages:input_type -> carillon.v1.ListMessagesRequest
-	140, // 230: carillon.v1.Chat.Search:input_type -> carillon.v1.SearchRequest
-	137, // 231: carillon.v1.Chat.SearchConversations:input_type -> carillon.v1.SearchConversationsRequest
-	132, // 232: carillon.v1.Chat.Sync:input_type -> carillon.v1.SyncRequest
-	134, // 233: carillon.v1.Chat.ListConversations:input_type -> carillon.v1.ListConversationsRequest
-	145, // 234: carillon.v1.Chat.MarkRead:input_type -> carillon.v1.MarkReadRequest
-	147, // 235: carillon.v1.Chat.UpdateConversationState:input_type -> carillon.v1.UpdateConversationStateRequest
-	149, // 236: carillon.v1.Chat.CreateConversation:input_type -> carillon.v1.CreateConversationRequest
-	151, // 237: carillon.v1.Chat.GetConversation:input_type -> carillon.v1.GetConversationRequest
-	153, // 238: carillon.v1.Chat.UpdateConversation:input_type -> carillon.v1.UpdateConversationRequest
-	155, // 239: carillon.v1.Chat.DeleteConversation:input_type -> carillon.v1.DeleteConversationRequest
-	159, // 240: carillon.v1.Chat.AddMembers:input_type -> carillon.v1.AddMembersRequest
-	161, // 241: carillon.v1.Chat.RemoveMembers:input_type -> carillon.v1.RemoveMembersRequest
-	157, // 242: carillon.v1.Chat.UpdateMember:input_type -> carillon.v1.UpdateMemberRequest
-	163, // 243: carillon.v1.Chat.ListMembers:input_type -> carillon.v1.ListMembersRequest
-	208, // 244: carillon.v1.Chat.JoinConversation:input_type -> carillon.v1.JoinConversationRequest
-	210, // 245: carillon.v1.Chat.ListJoinRequests:input_type -> carillon.v1.ListJoinRequestsRequest
-	213, // 246: carillon.v1.Chat.RejectJoinRequests:input_type -> carillon.v1.RejectJoinRequestsRequest
-	215, // 247: carillon.v1.Chat.ListInvitations:input_type -> carillon.v1.ListInvitationsRequest
-	218, // 248: carillon.v1.Chat.CreateInviteCode:input_type -> carillon.v1.CreateInviteCodeRequest
-	220, // 249: carillon.v1.Chat.DeleteInviteCode:input_type -> carillon.v1.DeleteInviteCodeRequest
-	222, // 250: carillon.v1.Chat.AssignSupportConversation:input_type -> carillon.v1.AssignSupportConversationRequest
-	224, // 251: carillon.v1.Chat.CloseSupportConversation:input_type -> carillon.v1.CloseSupportConversationRequest
-	226, // 252: carillon.v1.Chat.RateSupportConversation:input_type -> carillon.v1.RateSupportConversationRequest
-	228, // 253: carillon.v1.Chat.ListSupportConversations:input_type -> carillon.v1.ListSupportConversationsRequest
-	231, // 254: carillon.v1.Chat.ListFeed:input_type -> carillon.v1.ListFeedRequest
-	233, // 255: carillon.v1.Chat.ScheduleMessage:input_type -> carillon.v1.ScheduleMessageRequest
-	235, // 256: carillon.v1.Chat.ListScheduledMessages:input_type -> carillon.v1.ListScheduledMessagesRequest
-	238, // 257: carillon.v1.Chat.CancelScheduledMessage:input_type -> carillon.v1.CancelScheduledMessageRequest
-	165, // 258: carillon.v1.Chat.AddContact:input_type -> carillon.v1.AddContactRequest
-	167, // 259: carillon.v1.Chat.DeleteContact:input_type -> carillon.v1.DeleteContactRequest
-	169, // 260: carillon.v1.Chat.UpdateContact:input_type -> carillon.v1.UpdateContactRequest
-	172, // 261: carillon.v1.Chat.BlockUser:input_type -> carillon.v1.BlockUserRequest
-	174, // 262: carillon.v1.Chat.UnblockUser:input_type -> carillon.v1.UnblockUserRequest
-	176, // 263: carillon.v1.Chat.ListContacts:input_type -> carillon.v1.ListContactsRequest
-	178, // 264: carillon.v1.Chat.ListDevices:input_type -> carillon.v1.ListDevicesRequest
-	181, // 265: carillon.v1.Chat.DeleteDevice:input_type -> carillon.v1.DeleteDeviceRequest
-	183, // 266: carillon.v1.Chat.SetPushTarget:input_type -> carillon.v1.SetPushTargetRequest
-	192, // 267: carillon.v1.Chat.GetPresence:input_type -> carillon.v1.GetPresenceRequest
-	195, // 268: carillon.v1.Chat.UpdateProfile:input_type -> carillon.v1.UpdateProfileRequest
-	204, // 269: carillon.v1.Chat.GetSettings:input_type -> carillon.v1.GetSettingsRequest
-	206, // 270: carillon.v1.Chat.UpdateSettings:input_type -> carillon.v1.UpdateSettingsRequest
-	197, // 271: carillon.v1.Chat.GetProfiles:input_type -> carillon.v1.GetProfilesRequest
-	240, // 272: carillon.v1.Chat.CreateUpload:input_type -> carillon.v1.CreateUploadRequest
-	242, // 273: carillon.v1.Chat.GetMediaUrls:input_type -> carillon.v1.GetMediaUrlsRequest
-	244, // 274: carillon.v1.Chat.GetServerInfo:input_type -> carillon.v1.GetServerInfoRequest
-	82,  // 275: carillon.v1.Chat.Connect:output_type -> carillon.v1.ServerFrame
-	100, // 276: carillon.v1.Chat.SendMessage:output_type -> carillon.v1.SendMessageResponse
-	102, // 277: carillon.v1.Chat.EditMessage:output_type -> carillon.v1.EditMessageResponse
-	104, // 278: carillon.v1.Chat.DeleteMessage:output_type -> carillon.v1.DeleteMessageResponse
-	106, // 279: carillon.v1.Chat.ListEdits:output_type -> carillon.v1.ListEditsResponse
-	109, // 280: carillon.v1.Chat.AddReaction:output_type -> carillon.v1.AddReactionResponse
-	111, // 281: carillon.v1.Chat.DeleteReaction:output_type -> carillon.v1.DeleteReactionResponse
-	113, // 282: carillon.v1.Chat.ListReactions:output_type -> carillon.v1.ListReactionsResponse
-	116, // 283: carillon.v1.Chat.PinMessage:output_type -> carillon.v1.PinMessageResponse
-	118, // 284: carillon.v1.Chat.UnpinMessage:output_type -> carillon.v1.UnpinMessageResponse
-	120, // 285: carillon.v1.Chat.ListPins:output_type -> carillon.v1.ListPinsResponse
-	123, // 286: carillon.v1.Chat.HideMessages:output_type -> carillon.v1.HideMessagesResponse
-	125, // 287: carillon.v1.Chat.HideConversation:output_type -> carillon.v1.HideConversationResponse
-	127, // 288: carillon.v1.Chat.ListReceipts:output_type -> carillon.v1.ListReceiptsResponse
-	131, // 289: carillon.v1.Chat.ListMessages:output_type -> carillon.v1.ListMessagesResponse
-	141, // 290: carillon.v1.Chat.Search:output_type -> carillon.v1.SearchResponse
-	138, // 291: carillon.v1.Chat.SearchConversations:output_type -> carillon.v1.SearchConversationsResponse
-	133, // 292: carillon.v1.Chat.Sync:output_type -> carillon.v1.SyncResponse
-	136, // 293: carillon.v1.Chat.ListConversations:output_type -> carillon.v1.ListConversationsResponse
-	146, // 294: carillon.v1.Chat.MarkRead:output_type -> carillon.v1.MarkReadResponse
-	148, // 295: carillon.v1.Chat.UpdateConversationState:output_type -> carillon.v1.UpdateConversationStateResponse
-	150, // 296: carillon.v1.Chat.CreateConversation:output_type -> carillon.v1.CreateConversationResponse
-	152, // 297: carillon.v1.Chat.GetConversation:output_type -> carillon.v1.GetConversationResponse
-	154, // 298: carillon.v1.Chat.UpdateConversation:output_type -> carillon.v1.UpdateConversationResponse
-	156, // 299: carillon.v1.Chat.DeleteConversation:output_type -> carillon.v1.DeleteConversationResponse
-	160, // 300: carillon.v1.Chat.AddMembers:output_type -> carillon.v1.AddMembersResponse
-	162, // 301: carillon.v1.Chat.RemoveMembers:output_type -> carillon.v1.RemoveMembersResponse
-	158, // 302: carillon.v1.Chat.UpdateMember:output_type -> carillon.v1.UpdateMemberResponse
-	164, // 303: carillon.v1.Chat.ListMembers:output_type -> carillon.v1.ListMembersResponse
-	209, // 304: carillon.v1.Chat.JoinConversation:output_type -> carillon.v1.JoinConversationResponse
-	211, // 305: carillon.v1.Chat.ListJoinRequests:output_type -> carillon.v1.ListJoinRequestsResponse
-	214, // 306: carillon.v1.Chat.RejectJoinRequests:output_type -> carillon.v1.RejectJoinRequestsResponse
-	216, // 307: carillon.v1.Chat.ListInvitations:output_type -> carillon.v1.ListInvitationsResponse
-	219, // 308: carillon.v1.Chat.CreateInviteCode:output_type -> carillon.v1.CreateInviteCodeResponse
-	221, // 309: carillon.v1.Chat.DeleteInviteCode:output_type -> carillon.v1.DeleteInviteCodeResponse
-	223, // 310: carillon.v1.Chat.AssignSupportConversation:output_type -> carillon.v1.AssignSupportConversationResponse
-	225, // 311: carillon.v1.Chat.CloseSupportConversation:output_type -> carillon.v1.CloseSupportConversationResponse
-	227, // 312: carillon.v1.Chat.RateSupportConversation:output_type -> carillon.v1.RateSupportConversationResponse
-	229, // 313: carillon.v1.Chat.ListSupportConversations:output_type -> carillon.v1.ListSupportConversationsResponse
-	232, // 314: carillon.v1.Chat.ListFeed:output_type -> carillon.v1.ListFeedResponse
-	234, // 315: carillon.v1.Chat.ScheduleMessage:output_type -> carillon.v1.ScheduleMessageResponse
-	236, // 316: carillon.v1.Chat.ListScheduledMessages:output_type -> carillon.v1.ListScheduledMessagesResponse
-	239, // 317: carillon.v1.Chat.CancelScheduledMessage:output_type -> carillon.v1.CancelScheduledMessageResponse
-	166, // 318: carillon.v1.Chat.AddContact:output_type -> carillon.v1.AddContactResponse
-	168, // 319: carillon.v1.Chat.DeleteContact:output_type -> carillon.v1.DeleteContactResponse
-	171, // 320: carillon.v1.Chat.UpdateContact:output_type -> carillon.v1.UpdateContactResponse
-	173, // 321: carillon.v1.Chat.BlockUser:output_type -> carillon.v1.BlockUserResponse
-	175, // 322: carillon.v1.Chat.UnblockUser:output_type -> carillon.v1.UnblockUserResponse
-	177, // 323: carillon.v1.Chat.ListContacts:output_type -> carillon.v1.ListContactsResponse
-	179, // 324: carillon.v1.Chat.ListDevices:output_type -> carillon.v1.ListDevicesResponse
-	182, // 325: carillon.v1.Chat.DeleteDevice:output_type -> carillon.v1.DeleteDeviceResponse
-	186, // 326: carillon.v1.Chat.SetPushTarget:output_type -> carillon.v1.SetPushTargetResponse
-	193, // 327: carillon.v1.Chat.GetPresence:output_type -> carillon.v1.GetPresenceResponse
-	196, // 328: carillon.v1.Chat.UpdateProfile:output_type -> carillon.v1.UpdateProfileResponse
-	205, // 329: carillon.v1.Chat.GetSettings:output_type -> carillon.v1.GetSettingsResponse
-	207, // 330: carillon.v1.Chat.UpdateSettings:output_type -> carillon.v1.UpdateSettingsResponse
-	198, // 331: carillon.v1.Chat.GetProfiles:output_type -> carillon.v1.GetProfilesResponse
-	241, // 332: carillon.v1.Chat.CreateUpload:output_type -> carillon.v1.CreateUploadResponse
-	243, // 333: carillon.v1.Chat.GetMediaUrls:output_type -> carillon.v1.GetMediaUrlsResponse
-	245, // 334: carillon.v1.Chat.GetServerInfo:output_type -> carillon.v1.GetServerInfoResponse
-	275, // [275:335] is the sub-list for method output_type
-	215, // [215:275] is the sub-list for method input_type
-	215, // [215:215] is the sub-list for extension type_name
-	215, // [215:215] is the sub-list for extension extendee
-	0,   // [0:215] is the sub-list for field type_name
+	3,   // 49: carillon.v1.ConversationUpdate.mention_all_permission:type_name -> carillon.v1.GroupPermission
+	3,   // 50: carillon.v1.ConversationUpdate.list_members_permission:type_name -> carillon.v1.GroupPermission
+	23,  // 51: carillon.v1.Message.content:type_name -> carillon.v1.Content
+	39,  // 52: carillon.v1.Message.system:type_name -> carillon.v1.SystemMessage
+	58,  // 53: carillon.v1.Message.deletion:type_name -> carillon.v1.Deletion
+	59,  // 54: carillon.v1.Message.annotations:type_name -> carillon.v1.Annotations
+	18,  // 55: carillon.v1.Deletion.reason:type_name -> carillon.v1.Deletion.Reason
+	60,  // 56: carillon.v1.Annotations.reactions:type_name -> carillon.v1.Reaction
+	57,  // 57: carillon.v1.InboxEntry.message:type_name -> carillon.v1.Message
+	63,  // 58: carillon.v1.InboxEntry.state:type_name -> carillon.v1.ConversationState
+	62,  // 59: carillon.v1.InboxEntry.contact:type_name -> carillon.v1.Contact
+	8,   // 60: carillon.v1.Contact.state:type_name -> carillon.v1.ContactState
+	9,   // 61: carillon.v1.Contact.block_mode:type_name -> carillon.v1.BlockMode
+	64,  // 62: carillon.v1.ConversationState.notifications:type_name -> carillon.v1.NotificationSetting
+	65,  // 63: carillon.v1.ConversationState.draft:type_name -> carillon.v1.Draft
+	10,  // 64: carillon.v1.NotificationSetting.level:type_name -> carillon.v1.NotificationLevel
+	0,   // 65: carillon.v1.Conversation.kind:type_name -> carillon.v1.ConversationKind
+	255, // 66: carillon.v1.Conversation.attributes:type_name -> carillon.v1.Conversation.AttributesEntry
+	3,   // 67: carillon.v1.Conversation.send_permission:type_name -> carillon.v1.GroupPermission
+	3,   // 68: carillon.v1.Conversation.add_members_permission:type_name -> carillon.v1.GroupPermission
+	4,   // 69: carillon.v1.Conversation.history_visibility:type_name -> carillon.v1.HistoryVisibility
+	5,   // 70: carillon.v1.Conversation.join_rule:type_name -> carillon.v1.JoinRule
+	67,  // 71: carillon.v1.Conversation.support:type_name -> carillon.v1.SupportStatus
+	3,   // 72: carillon.v1.Conversation.mention_all_permission:type_name -> carillon.v1.GroupPermission
+	3,   // 73: carillon.v1.Conversation.list_members_permission:type_name -> carillon.v1.GroupPermission
+	1,   // 74: carillon.v1.SupportStatus.state:type_name -> carillon.v1.SupportState
+	2,   // 75: carillon.v1.Member.role:type_name -> carillon.v1.MemberRole
+	70,  // 76: carillon.v1.WebhookBatch.events:type_name -> carillon.v1.WebhookEvent
+	57,  // 77: carillon.v1.WebhookEvent.message_created:type_name -> carillon.v1.Message
+	74,  // 78: carillon.v1.WebhookEvent.message_missed:type_name -> carillon.v1.MissedMessage
+	72,  // 79: carillon.v1.WebhookEvent.message_read:type_name -> carillon.v1.ReadPosition
+	73,  // 80: carillon.v1.WebhookEvent.presence_changed:type_name -> carillon.v1.DevicePresence
+	71,  // 81: carillon.v1.WebhookEvent.message_annotated:type_name -> carillon.v1.AnnotationChange
+	198, // 82: carillon.v1.WebhookEvent.notification_created:type_name -> carillon.v1.NotificationCreated
+	182, // 83: carillon.v1.WebhookEvent.report_created:type_name -> carillon.v1.ReportCreated
+	57,  // 84: carillon.v1.MissedMessage.message:type_name -> carillon.v1.Message
+	66,  // 85: carillon.v1.MissedMessage.conversation:type_name -> carillon.v1.Conversation
+	23,  // 86: carillon.v1.ReviewRequest.content:type_name -> carillon.v1.Content
+	11,  // 87: carillon.v1.ReviewRequest.kind:type_name -> carillon.v1.ReviewKind
+	76,  // 88: carillon.v1.ReviewRequest.texts:type_name -> carillon.v1.ReviewText
+	23,  // 89: carillon.v1.ReviewResponse.content:type_name -> carillon.v1.Content
+	80,  // 90: carillon.v1.ClientFrame.hello:type_name -> carillon.v1.Hello
+	102, // 91: carillon.v1.ClientFrame.send:type_name -> carillon.v1.SendMessageRequest
+	79,  // 92: carillon.v1.ClientFrame.watch:type_name -> carillon.v1.Watch
+	196, // 93: carillon.v1.ClientFrame.activity:type_name -> carillon.v1.Activity
+	90,  // 94: carillon.v1.ClientFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
+	82,  // 95: carillon.v1.ClientFrame.cursor_ack:type_name -> carillon.v1.CursorAck
+	84,  // 96: carillon.v1.ClientFrame.heartbeat:type_name -> carillon.v1.Heartbeat
+	94,  // 97: carillon.v1.ClientFrame.round_trips:type_name -> carillon.v1.RoundTrips
+	148, // 98: carillon.v1.ClientFrame.mark_read:type_name -> carillon.v1.MarkReadRequest
+	92,  // 99: carillon.v1.ServerFrame.welcome:type_name -> carillon.v1.Welcome
+	97,  // 100: carillon.v1.ServerFrame.send_ack:type_name -> carillon.v1.SendAck
+	61,  // 101: carillon.v1.ServerFrame.inbox_entry:type_name -> carillon.v1.InboxEntry
+	98,  // 102: carillon.v1.ServerFrame.heartbeat_ack:type_name -> carillon.v1.HeartbeatAck
+	99,  // 103: carillon.v1.ServerFrame.resync:type_name -> carillon.v1.Resync
+	100, // 104: carillon.v1.ServerFrame.disconnect:type_name -> carillon.v1.Disconnect
+	101, // 105: carillon.v1.ServerFrame.error:type_name -> carillon.v1.RequestError
+	90,  // 106: carillon.v1.ServerFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
+	57,  // 107: carillon.v1.ServerFrame.timeline_message:type_name -> carillon.v1.Message
+	89,  // 108: carillon.v1.ServerFrame.timeline_head:type_name -> carillon.v1.TimelineHead
+	86,  // 109: carillon.v1.ServerFrame.watch_ack:type_name -> carillon.v1.WatchAck
+	88,  // 110: carillon.v1.ServerFrame.room_messages_skipped:type_name -> carillon.v1.RoomMessagesSkipped
+	201, // 111: carillon.v1.ServerFrame.presence:type_name -> carillon.v1.Presence
+	87,  // 112: carillon.v1.ServerFrame.messages_updated:type_name -> carillon.v1.MessagesUpdated
+	57,  // 113: carillon.v1.ServerFrame.live_message:type_name -> carillon.v1.Message
+	83,  // 114: carillon.v1.ServerFrame.mark_read_ack:type_name -> carillon.v1.MarkReadAck
+	66,  // 115: carillon.v1.WatchAck.conversations:type_name -> carillon.v1.Conversation
+	57,  // 116: carillon.v1.MessagesUpdated.messages:type_name -> carillon.v1.Message
+	91,  // 117: carillon.v1.EphemeralEvent.typing:type_name -> carillon.v1.Typing
+	38,  // 118: carillon.v1.EphemeralEvent.custom:type_name -> carillon.v1.Custom
+	96,  // 119: carillon.v1.Welcome.limits:type_name -> carillon.v1.Limits
+	93,  // 120: carillon.v1.Welcome.nodes:type_name -> carillon.v1.NodeAddress
+	95,  // 121: carillon.v1.RoundTrips.zones:type_name -> carillon.v1.RoundTrip
+	19,  // 122: carillon.v1.Resync.reason:type_name -> carillon.v1.Resync.Reason
+	20,  // 123: carillon.v1.Disconnect.reason:type_name -> carillon.v1.Disconnect.Reason
+	93,  // 124: carillon.v1.Disconnect.next_node:type_name -> carillon.v1.NodeAddress
+	256, // 125: carillon.v1.RequestError.metadata:type_name -> carillon.v1.RequestError.MetadataEntry
+	23,  // 126: carillon.v1.SendMessageRequest.content:type_name -> carillon.v1.Content
+	81,  // 127: carillon.v1.SendMessageRequest.expiry:type_name -> carillon.v1.Expiry
+	23,  // 128: carillon.v1.EditMessageRequest.content:type_name -> carillon.v1.Content
+	110, // 129: carillon.v1.ListEditsResponse.edits:type_name -> carillon.v1.Edit
+	23,  // 130: carillon.v1.Edit.content:type_name -> carillon.v1.Content
+	117, // 131: carillon.v1.ListReactionsResponse.users:type_name -> carillon.v1.ReactionUser
+	124, // 132: carillon.v1.ListPinsResponse.pins:type_name -> carillon.v1.Pin
+	57,  // 133: carillon.v1.Pin.message:type_name -> carillon.v1.Message
+	63,  // 134: carillon.v1.HideMessagesResponse.state:type_name -> carillon.v1.ConversationState
+	63,  // 135: carillon.v1.HideConversationResponse.state:type_name -> carillon.v1.ConversationState
+	131, // 136: carillon.v1.ListReceiptsResponse.receipts:type_name -> carillon.v1.Receipt
+	133, // 137: carillon.v1.ListMessagesRequest.seqs:type_name -> carillon.v1.Seqs
+	57,  // 138: carillon.v1.ListMessagesResponse.messages:type_name -> carillon.v1.Message
+	206, // 139: carillon.v1.ListMessagesResponse.profiles:type_name -> carillon.v1.Profile
+	61,  // 140: carillon.v1.SyncResponse.entries:type_name -> carillon.v1.InboxEntry
+	63,  // 141: carillon.v1.SyncResponse.large_groups:type_name -> carillon.v1.ConversationState
+	12,  // 142: carillon.v1.ListConversationsRequest.filter:type_name -> carillon.v1.ConversationFilter
+	0,   // 143: carillon.v1.ConversationSummary.kind:type_name -> carillon.v1.ConversationKind
+	206, // 144: carillon.v1.ConversationSummary.other_user:type_name -> carillon.v1.Profile
+	57,  // 145: carillon.v1.ConversationSummary.last_message:type_name -> carillon.v1.Message
+	206, // 146: carillon.v1.ConversationSummary.last_sender:type_name -> carillon.v1.Profile
+	63,  // 147: carillon.v1.ConversationSummary.state:type_name -> carillon.v1.ConversationState
+	206, // 148: carillon.v1.ConversationSummary.inviter:type_name -> carillon.v1.Profile
+	138, // 149: carillon.v1.ListConversationsResponse.conversations:type_name -> carillon.v1.ConversationSummary
+	142, // 150: carillon.v1.SearchConversationsResponse.conversations:type_name -> carillon.v1.ConversationMatch
+	66,  // 151: carillon.v1.ConversationMatch.conversation:type_name -> carillon.v1.Conversation
+	206, // 152: carillon.v1.ConversationMatch.other:type_name -> carillon.v1.Profile
+	13,  // 153: carillon.v1.SearchRequest.order:type_name -> carillon.v1.SearchOrder
+	145, // 154: carillon.v1.SearchResponse.hits:type_name -> carillon.v1.SearchHit
+	147, // 155: carillon.v1.SearchResponse.conversations:type_name -> carillon.v1.ConversationHits
+	57,  // 156: carillon.v1.SearchHit.message:type_name -> carillon.v1.Message
+	146, // 157: carillon.v1.SearchHit.ranges:type_name -> carillon.v1.TextRange
+	64,  // 158: carillon.v1.UpdateConversationStateRequest.notifications:type_name -> carillon.v1.NotificationSetting
+	65,  // 159: carillon.v1.UpdateConversationStateRequest.draft:type_name -> carillon.v1.Draft
+	63,  // 160: carillon.v1.UpdateConversationStateResponse.state:type_name -> carillon.v1.ConversationState
+	0,   // 161: carillon.v1.CreateConversationRequest.kind:type_name -> carillon.v1.ConversationKind
+	56,  // 162: carillon.v1.CreateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
+	66,  // 163: carillon.v1.CreateConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	66,  // 164: carillon.v1.GetConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	56,  // 165: carillon.v1.UpdateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
+	66,  // 166: carillon.v1.UpdateConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	2,   // 167: carillon.v1.UpdateMemberRequest.role:type_name -> carillon.v1.MemberRole
+	66,  // 168: carillon.v1.UpdateMemberResponse.conversation:type_name -> carillon.v1.Conversation
+	66,  // 169: carillon.v1.AddMembersResponse.conversation:type_name -> carillon.v1.Conversation
+	66,  // 170: carillon.v1.RemoveMembersResponse.conversation:type_name -> carillon.v1.Conversation
+	68,  // 171: carillon.v1.ListMembersResponse.members:type_name -> carillon.v1.Member
+	62,  // 172: carillon.v1.AddContactResponse.contact:type_name -> carillon.v1.Contact
+	62,  // 173: carillon.v1.DeleteContactResponse.contact:type_name -> carillon.v1.Contact
+	173, // 174: carillon.v1.UpdateContactRequest.tags:type_name -> carillon.v1.Tags
+	62,  // 175: carillon.v1.UpdateContactResponse.contact:type_name -> carillon.v1.Contact
+	9,   // 176: carillon.v1.BlockUserRequest.block_mode:type_name -> carillon.v1.BlockMode
+	62,  // 177: carillon.v1.BlockUserResponse.contact:type_name -> carillon.v1.Contact
+	62,  // 178: carillon.v1.UnblockUserResponse.contact:type_name -> carillon.v1.Contact
+	14,  // 179: carillon.v1.CreateReportRequest.reason:type_name -> carillon.v1.ReportReason
+	179, // 180: carillon.v1.CreateReportRequest.unverified_texts:type_name -> carillon.v1.UnverifiedText
+	14,  // 181: carillon.v1.ReportCreated.reason:type_name -> carillon.v1.ReportReason
+	15,  // 182: carillon.v1.ListContactsRequest.filter:type_name -> carillon.v1.ContactFilter
+	62,  // 183: carillon.v1.ListContactsResponse.contacts:type_name -> carillon.v1.Contact
+	187, // 184: carillon.v1.ListDevicesResponse.devices:type_name -> carillon.v1.Device
+	194, // 185: carillon.v1.Device.push_target:type_name -> carillon.v1.PushTarget
+	191, // 186: carillon.v1.SetPushTargetRequest.apns:type_name -> carillon.v1.Apns
+	192, // 187: carillon.v1.SetPushTargetRequest.fcm:type_name -> carillon.v1.Fcm
+	16,  // 188: carillon.v1.PushTarget.transport:type_name -> carillon.v1.PushTransport
+	195, // 189: carillon.v1.PushTarget.last_result:type_name -> carillon.v1.PushResult
+	21,  // 190: carillon.v1.PushResult.outcome:type_name -> carillon.v1.PushResult.Outcome
+	22,  // 191: carillon.v1.Notification.kind:type_name -> carillon.v1.Notification.Kind
+	0,   // 192: carillon.v1.Notification.conversation_kind:type_name -> carillon.v1.ConversationKind
+	201, // 193: carillon.v1.GetPresenceResponse.presences:type_name -> carillon.v1.Presence
+	207, // 194: carillon.v1.UpdateProfileRequest.update:type_name -> carillon.v1.ProfileUpdate
+	206, // 195: carillon.v1.UpdateProfileResponse.profile:type_name -> carillon.v1.Profile
+	206, // 196: carillon.v1.GetProfilesResponse.profiles:type_name -> carillon.v1.Profile
+	208, // 197: carillon.v1.Profile.status:type_name -> carillon.v1.UserStatus
+	257, // 198: carillon.v1.Profile.attributes:type_name -> carillon.v1.Profile.AttributesEntry
+	208, // 199: carillon.v1.ProfileUpdate.status:type_name -> carillon.v1.UserStatus
+	258, // 200: carillon.v1.ProfileUpdate.attributes:type_name -> carillon.v1.ProfileUpdate.AttributesEntry
+	17,  // 201: carillon.v1.UserSettings.can_message:type_name -> carillon.v1.Who
+	17,  // 202: carillon.v1.UserSettings.can_add:type_name -> carillon.v1.Who
+	64,  // 203: carillon.v1.UserSettings.notifications:type_name -> carillon.v1.NotificationSetting
+	209, // 204: carillon.v1.UserSettings.quiet_hours:type_name -> carillon.v1.QuietHours
+	210, // 205: carillon.v1.GetSettingsResponse.settings:type_name -> carillon.v1.UserSettings
+	210, // 206: carillon.v1.UpdateSettingsRequest.update:type_name -> carillon.v1.UserSettings
+	210, // 207: carillon.v1.UpdateSettingsResponse.settings:type_name -> carillon.v1.UserSettings
+	66,  // 208: carillon.v1.JoinConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	219, // 209: carillon.v1.ListJoinRequestsResponse.requests:type_name -> carillon.v1.JoinRequest
+	224, // 210: carillon.v1.ListInvitationsResponse.invitations:type_name -> carillon.v1.Invitation
+	67,  // 211: carillon.v1.AssignSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	67,  // 212: carillon.v1.CloseSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	67,  // 213: carillon.v1.RateSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	1,   // 214: carillon.v1.ListSupportConversationsRequest.state:type_name -> carillon.v1.SupportState
+	237, // 215: carillon.v1.ListSupportConversationsResponse.conversations:type_name -> carillon.v1.SupportConversation
+	67,  // 216: carillon.v1.SupportConversation.support:type_name -> carillon.v1.SupportStatus
+	57,  // 217: carillon.v1.ListFeedResponse.messages:type_name -> carillon.v1.Message
+	23,  // 218: carillon.v1.ScheduleMessageRequest.content:type_name -> carillon.v1.Content
+	81,  // 219: carillon.v1.ScheduleMessageRequest.expiry:type_name -> carillon.v1.Expiry
+	244, // 220: carillon.v1.ListScheduledMessagesResponse.messages:type_name -> carillon.v1.ScheduledMessage
+	23,  // 221: carillon.v1.ScheduledMessage.content:type_name -> carillon.v1.Content
+	81,  // 222: carillon.v1.ScheduledMessage.expiry:type_name -> carillon.v1.Expiry
+	259, // 223: carillon.v1.CreateUploadResponse.headers:type_name -> carillon.v1.CreateUploadResponse.HeadersEntry
+	96,  // 224: carillon.v1.GetServerInfoResponse.limits:type_name -> carillon.v1.Limits
+	78,  // 225: carillon.v1.Chat.Connect:input_type -> carillon.v1.ClientFrame
+	102, // 226: carillon.v1.Chat.SendMessage:input_type -> carillon.v1.SendMessageRequest
+	104, // 227: carillon.v1.Chat.EditMessage:input_type -> carillon.v1.EditMessageRequest
+	106, // 228: carillon.v1.Chat.DeleteMessage:input_type -> carillon.v1.DeleteMessageRequest
+	108, // 229: carillon.v1.Chat.ListEdits:input_type -> carillon.v1.ListEditsRequest
+	111, // 230: carillon.v1.Chat.AddReaction:input_type -> carillon.v1.AddReactionRequest
+	113, // 231: carillon.v1.Chat.DeleteReaction:input_type -> carillon.v1.DeleteReactionRequest
+	115, // 232: carillon.v1.Chat.ListReactions:input_type -> carillon.v1.ListReactionsRequest
+	118, // 233: carillon.v1.Chat.PinMessage:input_type -> carillon.v1.PinMessageRequest
+	120, // 234: carillon.v1.Chat.UnpinMessage:input_type -> carillon.v1.UnpinMessageRequest
+	122, // 235: carillon.v1.Chat.ListPins:input_type -> carillon.v1.ListPinsRequest
+	125, // 236: carillon.v1.Chat.HideMessages:input_type -> carillon.v1.HideMessagesRequest
+	127, // 237: carillon.v1.Chat.HideConversation:input_type -> carillon.v1.HideConversationRequest
+	129, // 238: carillon.v1.Chat.ListReceipts:input_type -> carillon.v1.ListReceiptsRequest
+	132, // 239: carillon.v1.Chat.ListMessages:input_type -> carillon.v1.ListMessagesRequest
+	143, // 240: carillon.v1.Chat.Search:input_type -> carillon.v1.SearchRequest
+	140, // 241: carillon.v1.Chat.SearchConversations:input_type -> carillon.v1.SearchConversationsRequest
+	135, // 242: carillon.v1.Chat.Sync:input_type -> carillon.v1.SyncRequest
+	137, // 243: carillon.v1.Chat.ListConversations:input_type -> carillon.v1.ListConversationsRequest
+	148, // 244: carillon.v1.Chat.MarkRead:input_type -> carillon.v1.MarkReadRequest
+	150, // 245: carillon.v1.Chat.UpdateConversationState:input_type -> carillon.v1.UpdateConversationStateRequest
+	152, // 246: carillon.v1.Chat.CreateConversation:input_type -> carillon.v1.CreateConversationRequest
+	154, // 247: carillon.v1.Chat.GetConversation:input_type -> carillon.v1.GetConversationRequest
+	156, // 248: carillon.v1.Chat.UpdateConversation:input_type -> carillon.v1.UpdateConversationRequest
+	158, // 249: carillon.v1.Chat.DeleteConversation:input_type -> carillon.v1.DeleteConversationRequest
+	162, // 250: carillon.v1.Chat.AddMembers:input_type -> carillon.v1.AddMembersRequest
+	164, // 251: carillon.v1.Chat.RemoveMembers:input_type -> carillon.v1.RemoveMembersRequest
+	160, // 252: carillon.v1.Chat.UpdateMember:input_type -> carillon.v1.UpdateMemberRequest
+	166, // 253: carillon.v1.Chat.ListMembers:input_type -> carillon.v1.ListMembersRequest
+	215, // 254: carillon.v1.Chat.JoinConversation:input_type -> carillon.v1.JoinConversationRequest
+	217, // 255: carillon.v1.Chat.ListJoinRequests:input_type -> carillon.v1.ListJoinRequestsRequest
+	220, // 256: carillon.v1.Chat.RejectJoinRequests:input_type -> carillon.v1.RejectJoinRequestsRequest
+	222, // 257: carillon.v1.Chat.ListInvitations:input_type -> carillon.v1.ListInvitationsRequest
+	225, // 258: carillon.v1.Chat.CreateInviteCode:input_type -> carillon.v1.CreateInviteCodeRequest
+	227, // 259: carillon.v1.Chat.DeleteInviteCode:input_type -> carillon.v1.DeleteInviteCodeRequest
+	229, // 260: carillon.v1.Chat.AssignSupportConversation:input_type -> carillon.v1.AssignSupportConversationRequest
+	231, // 261: carillon.v1.Chat.CloseSupportConversation:input_type -> carillon.v1.CloseSupportConversationRequest
+	233, // 262: carillon.v1.Chat.RateSupportConversation:input_type -> carillon.v1.RateSupportConversationRequest
+	235, // 263: carillon.v1.Chat.ListSupportConversations:input_type -> carillon.v1.ListSupportConversationsRequest
+	238, // 264: carillon.v1.Chat.ListFeed:input_type -> carillon.v1.ListFeedRequest
+	240, // 265: carillon.v1.Chat.ScheduleMessage:input_type -> carillon.v1.ScheduleMessageRequest
+	242, // 266: carillon.v1.Chat.ListScheduledMessages:input_type -> carillon.v1.ListScheduledMessagesRequest
+	245, // 267: carillon.v1.Chat.CancelScheduledMessage:input_type -> carillon.v1.CancelScheduledMessageRequest
+	168, // 268: carillon.v1.Chat.AddContact:input_type -> carillon.v1.AddContactRequest
+	170, // 269: carillon.v1.Chat.DeleteContact:input_type -> carillon.v1.DeleteContactRequest
+	172, // 270: carillon.v1.Chat.UpdateContact:input_type -> carillon.v1.UpdateContactRequest
+	175, // 271: carillon.v1.Chat.BlockUser:input_type -> carillon.v1.BlockUserRequest
+	177, // 272: carillon.v1.Chat.UnblockUser:input_type -> carillon.v1.UnblockUserRequest
+	180, // 273: carillon.v1.Chat.CreateReport:input_type -> carillon.v1.CreateReportRequest
+	183, // 274: carillon.v1.Chat.ListContacts:input_type -> carillon.v1.ListContactsRequest
+	185, // 275: carillon.v1.Chat.ListDevices:input_type -> carillon.v1.ListDevicesRequest
+	188, // 276: carillon.v1.Chat.DeleteDevice:input_type -> carillon.v1.DeleteDeviceRequest
+	190, // 277: carillon.v1.Chat.SetPushTarget:input_type -> carillon.v1.SetPushTargetRequest
+	199, // 278: carillon.v1.Chat.GetPresence:input_type -> carillon.v1.GetPresenceRequest
+	202, // 279: carillon.v1.Chat.UpdateProfile:input_type -> carillon.v1.UpdateProfileRequest
+	211, // 280: carillon.v1.Chat.GetSettings:input_type -> carillon.v1.GetSettingsRequest
+	213, // 281: carillon.v1.Chat.UpdateSettings:input_type -> carillon.v1.UpdateSettingsRequest
+	204, // 282: carillon.v1.Chat.GetProfiles:input_type -> carillon.v1.GetProfilesRequest
+	247, // 283: carillon.v1.Chat.CreateUpload:input_type -> carillon.v1.CreateUploadRequest
+	249, // 284: carillon.v1.Chat.GetMediaUrls:input_type -> carillon.v1.GetMediaUrlsRequest
+	251, // 285: carillon.v1.Chat.GetServerInfo:input_type -> carillon.v1.GetServerInfoRequest
+	85,  // 286: carillon.v1.Chat.Connect:output_type -> carillon.v1.ServerFrame
+	103, // 287: carillon.v1.Chat.SendMessage:output_type -> carillon.v1.SendMessageResponse
+	105, // 288: carillon.v1.Chat.EditMessage:output_type -> carillon.v1.EditMessageResponse
+	107, // 289: carillon.v1.Chat.DeleteMessage:output_type -> carillon.v1.DeleteMessageResponse
+	109, // 290: carillon.v1.Chat.ListEdits:output_type -> carillon.v1.ListEditsResponse
+	112, // 291: carillon.v1.Chat.AddReaction:output_type -> carillon.v1.AddReactionResponse
+	114, // 292: carillon.v1.Chat.DeleteReaction:output_type -> carillon.v1.DeleteReactionResponse
+	116, // 293: carillon.v1.Chat.ListReactions:output_type -> carillon.v1.ListReactionsResponse
+	119, // 294: carillon.v1.Chat.PinMessage:output_type -> carillon.v1.PinMessageResponse
+	121, // 295: carillon.v1.Chat.UnpinMessage:output_type -> carillon.v1.UnpinMessageResponse
+	123, // 296: carillon.v1.Chat.ListPins:output_type -> carillon.v1.ListPinsResponse
+	126, // 297: carillon.v1.Chat.HideMessages:output_type -> carillon.v1.HideMessagesResponse
+	128, // 298: carillon.v1.Chat.HideConversation:output_type -> carillon.v1.HideConversationResponse
+	130, // 299: carillon.v1.Chat.ListReceipts:output_type -> carillon.v1.ListReceiptsResponse
+	134, // 300: carillon.v1.Chat.ListMessages:output_type -> carillon.v1.ListMessagesResponse
+	144, // 301: carillon.v1.Chat.Search:output_type -> carillon.v1.SearchResponse
+	141, // 302: carillon.v1.Chat.SearchConversations:output_type -> carillon.v1.SearchConversationsResponse
+	136, // 303: carillon.v1.Chat.Sync:output_type -> carillon.v1.SyncResponse
+	139, // 304: carillon.v1.Chat.ListConversations:output_type -> carillon.v1.ListConversationsResponse
+	149, // 305: carillon.v1.Chat.MarkRead:output_type -> carillon.v1.MarkReadResponse
+	151, // 306: carillon.v1.Chat.UpdateConversationState:output_type -> carillon.v1.UpdateConversationStateResponse
+	153, // 307: carillon.v1.Chat.CreateConversation:output_type -> carillon.v1.CreateConversationResponse
+	155, // 308: carillon.v1.Chat.GetConversation:output_type -> carillon.v1.GetConversationResponse
+	157, // 309: carillon.v1.Chat.UpdateConversation:output_type -> carillon.v1.UpdateConversationResponse
+	159, // 310: carillon.v1.Chat.DeleteConversation:output_type -> carillon.v1.DeleteConversationResponse
+	163, // 311: carillon.v1.Chat.AddMembers:output_type -> carillon.v1.AddMembersResponse
+	165, // 312: carillon.v1.Chat.RemoveMembers:output_type -> carillon.v1.RemoveMembersResponse
+	161, // 313: carillon.v1.Chat.UpdateMember:output_type -> carillon.v1.UpdateMemberResponse
+	167, // 314: carillon.v1.Chat.ListMembers:output_type -> carillon.v1.ListMembersResponse
+	216, // 315: carillon.v1.Chat.JoinConversation:output_type -> carillon.v1.JoinConversationResponse
+	218, // 316: carillon.v1.Chat.ListJoinRequests:output_type -> carillon.v1.ListJoinRequestsResponse
+	221, // 317: carillon.v1.Chat.RejectJoinRequests:output_type -> carillon.v1.RejectJoinRequestsResponse
+	223, // 318: carillon.v1.Chat.ListInvitations:output_type -> carillon.v1.ListInvitationsResponse
+	226, // 319: carillon.v1.Chat.CreateInviteCode:output_type -> carillon.v1.CreateInviteCodeResponse
+	228, // 320: carillon.v1.Chat.DeleteInviteCode:output_type -> carillon.v1.DeleteInviteCodeResponse
+	230, // 321: carillon.v1.Chat.AssignSupportConversation:output_type -> carillon.v1.AssignSupportConversationResponse
+	232, // 322: carillon.v1.Chat.CloseSupportConversation:output_type -> carillon.v1.CloseSupportConversationResponse
+	234, // 323: carillon.v1.Chat.RateSupportConversation:output_type -> carillon.v1.RateSupportConversationResponse
+	236, // 324: carillon.v1.Chat.ListSupportConversations:output_type -> carillon.v1.ListSupportConversationsResponse
+	239, // 325: carillon.v1.Chat.ListFeed:output_type -> carillon.v1.ListFeedResponse
+	241, // 326: carillon.v1.Chat.ScheduleMessage:output_type -> carillon.v1.ScheduleMessageResponse
+	243, // 327: carillon.v1.Chat.ListScheduledMessages:output_type -> carillon.v1.ListScheduledMessagesResponse
+	246, // 328: carillon.v1.Chat.CancelScheduledMessage:output_type -> carillon.v1.CancelScheduledMessageResponse
+	169, // 329: carillon.v1.Chat.AddContact:output_type -> carillon.v1.AddContactResponse
+	171, // 330: carillon.v1.Chat.DeleteContact:output_type -> carillon.v1.DeleteContactResponse
+	174, // 331: carillon.v1.Chat.UpdateContact:output_type -> carillon.v1.UpdateContactResponse
+	176, // 332: carillon.v1.Chat.BlockUser:output_type -> carillon.v1.BlockUserResponse
+	178, // 333: carillon.v1.Chat.UnblockUser:output_type -> carillon.v1.UnblockUserResponse
+	181, // 334: carillon.v1.Chat.CreateReport:output_type -> carillon.v1.CreateReportResponse
+	184, // 335: carillon.v1.Chat.ListContacts:output_type -> carillon.v1.ListContactsResponse
+	186, // 336: carillon.v1.Chat.ListDevices:output_type -> carillon.v1.ListDevicesResponse
+	189, // 337: carillon.v1.Chat.DeleteDevice:output_type -> carillon.v1.DeleteDeviceResponse
+	193, // 338: carillon.v1.Chat.SetPushTarget:output_type -> carillon.v1.SetPushTargetResponse
+	200, // 339: carillon.v1.Chat.GetPresence:output_type -> carillon.v1.GetPresenceResponse
+	203, // 340: carillon.v1.Chat.UpdateProfile:output_type -> carillon.v1.UpdateProfileResponse
+	212, // 341: carillon.v1.Chat.GetSettings:output_type -> carillon.v1.GetSettingsResponse
+	214, // 342: carillon.v1.Chat.UpdateSettings:output_type -> carillon.v1.UpdateSettingsResponse
+	205, // 343: carillon.v1.Chat.GetProfiles:output_type -> carillon.v1.GetProfilesResponse
+	248, // 344: carillon.v1.Chat.CreateUpload:output_type -> carillon.v1.CreateUploadResponse
+	250, // 345: carillon.v1.Chat.GetMediaUrls:output_type -> carillon.v1.GetMediaUrlsResponse
+	252, // 346: carillon.v1.Chat.GetServerInfo:output_type -> carillon.v1.GetServerInfoResponse
+	286, // [286:347] is the sub-list for method output_type
+	225, // [225:286] is the sub-list for method input_type
+	225, // [225:225] is the sub-list for extension type_name
+	225, // [225:225] is the sub-list for extension extendee
+	0,   // [0:225] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_chat_proto_init() }
@@ -19303,13 +19988,14 @@ func file_carillon_v1_chat_proto_init() {
 		(*WebhookEvent_PresenceChanged)(nil),
 		(*WebhookEvent_MessageAnnotated)(nil),
 		(*WebhookEvent_NotificationCreated)(nil),
+		(*WebhookEvent_ReportCreated)(nil),
 	}
 	file_carillon_v1_chat_proto_msgTypes[48].OneofWrappers = []any{
 		(*AnnotationChange_ReactionAdded)(nil),
 		(*AnnotationChange_ReactionDeleted)(nil),
 		(*AnnotationChange_Pinned)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[54].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[55].OneofWrappers = []any{
 		(*ClientFrame_Hello)(nil),
 		(*ClientFrame_Send)(nil),
 		(*ClientFrame_Watch)(nil),
@@ -19320,8 +20006,8 @@ func file_carillon_v1_chat_proto_init() {
 		(*ClientFrame_RoundTrips)(nil),
 		(*ClientFrame_MarkRead)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[56].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[61].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[57].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[62].OneofWrappers = []any{
 		(*ServerFrame_Welcome)(nil),
 		(*ServerFrame_SendAck)(nil),
 		(*ServerFrame_InboxEntry)(nil),
@@ -19339,50 +20025,50 @@ func file_carillon_v1_chat_proto_init() {
 		(*ServerFrame_LiveMessage)(nil),
 		(*ServerFrame_MarkReadAck)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[66].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[67].OneofWrappers = []any{
 		(*EphemeralEvent_Typing)(nil),
 		(*EphemeralEvent_ReadSeq)(nil),
 		(*EphemeralEvent_Custom)(nil),
 		(*EphemeralEvent_DeliveredSeq)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[77].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[108].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[78].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[109].OneofWrappers = []any{
 		(*ListMessagesRequest_BeforeSeq)(nil),
 		(*ListMessagesRequest_AfterSeq)(nil),
 		(*ListMessagesRequest_AroundSeq)(nil),
 		(*ListMessagesRequest_ChangedAfterRevision)(nil),
 		(*ListMessagesRequest_Seqs)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[113].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[114].OneofWrappers = []any{
 		(*ListConversationsRequest_Filter)(nil),
 		(*ListConversationsRequest_ChangedAfter)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[126].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[136].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[127].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[137].OneofWrappers = []any{
 		(*UpdateMemberRequest_Role)(nil),
 		(*UpdateMemberRequest_MuteSeconds)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[148].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[162].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[149].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[167].OneofWrappers = []any{
 		(*SetPushTargetRequest_Apns)(nil),
 		(*SetPushTargetRequest_Fcm)(nil),
 		(*SetPushTargetRequest_WebPushUrl)(nil),
 		(*SetPushTargetRequest_WebhookToken)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[164].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[169].OneofWrappers = []any{
 		(*Fcm_Fid)(nil),
 		(*Fcm_Token)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[169].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[179].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[182].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[174].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[184].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[187].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_chat_proto_rawDesc), len(file_carillon_v1_chat_proto_rawDesc)),
-			NumEnums:      21,
-			NumMessages:   232,
+			NumEnums:      23,
+			NumMessages:   237,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -95,6 +95,7 @@ const (
 	Chat_UpdateContact_FullMethodName             = "/carillon.v1.Chat/UpdateContact"
 	Chat_BlockUser_FullMethodName                 = "/carillon.v1.Chat/BlockUser"
 	Chat_UnblockUser_FullMethodName               = "/carillon.v1.Chat/UnblockUser"
+	Chat_CreateReport_FullMethodName              = "/carillon.v1.Chat/CreateReport"
 	Chat_ListContacts_FullMethodName              = "/carillon.v1.Chat/ListContacts"
 	Chat_ListDevices_FullMethodName               = "/carillon.v1.Chat/ListDevices"
 	Chat_DeleteDevice_FullMethodName              = "/carillon.v1.Chat/DeleteDevice"
@@ -177,7 +178,9 @@ type ChatClient interface {
 	DeleteConversation(ctx context.Context, in *DeleteConversationRequest, opts ...grpc.CallOption) (*DeleteConversationResponse, error)
 	// Adds members to a group. Every member may, unless the group reserves this for its owner and
 	// admins. Users who are members already stay as they are. Users who have left the group, or whose
-	// `can_add` does not include the caller, are invited instead.
+	// `can_add` does not include the caller, are invited instead. Only the owner and admins add or
+	// invite a user who was removed (PERMISSION_DENIED, reason INSUFFICIENT_ROLE). An invitation ends
+	// when its inviters can no longer make it.
 	AddMembers(ctx context.Context, in *AddMembersRequest, opts ...grpc.CallOption) (*AddMembersResponse, error)
 	// Removes members from a group. The owner may remove all others, admins may remove members, and
 	// every member may leave. When the owner leaves, the admin with the longest membership becomes
@@ -190,7 +193,8 @@ type ChatClient interface {
 	// Changes a member's role, mutes a member for some time, or unmutes them. Only the owner may
 	// change roles, and only the owner and admins may mute.
 	UpdateMember(ctx context.Context, in *UpdateMemberRequest, opts ...grpc.CallOption) (*UpdateMemberResponse, error)
-	// Lists the members of a conversation, sorted by user id.
+	// Lists the members of a conversation, sorted by user id, if its `list_members_permission` allows
+	// it (PERMISSION_DENIED, reason INSUFFICIENT_ROLE).
 	ListMembers(ctx context.Context, in *ListMembersRequest, opts ...grpc.CallOption) (*ListMembersResponse, error)
 	// Accepts an invitation, or joins a group with its invite code. Otherwise joins it or sends a
 	// join request, as the group's `join_rule` requires.
@@ -204,7 +208,8 @@ type ChatClient interface {
 	// may call it. ListConversations has the invitations that the caller has received.
 	ListInvitations(ctx context.Context, in *ListInvitationsRequest, opts ...grpc.CallOption) (*ListInvitationsResponse, error)
 	// Gives a group a new invite code, with which users join it by link. The former code stops
-	// working. Only the owner and admins may call it.
+	// working. Only the owner and admins may call it. The code ends when the caller is neither any
+	// more, or is banned or deleted.
 	CreateInviteCode(ctx context.Context, in *CreateInviteCodeRequest, opts ...grpc.CallOption) (*CreateInviteCodeResponse, error)
 	// Deletes the invite code of a group. Only the owner and admins may call it.
 	DeleteInviteCode(ctx context.Context, in *DeleteInviteCodeRequest, opts ...grpc.CallOption) (*DeleteInviteCodeResponse, error)
@@ -239,6 +244,11 @@ type ChatClient interface {
 	BlockUser(ctx context.Context, in *BlockUserRequest, opts ...grpc.CallOption) (*BlockUserResponse, error)
 	// Unblocks a user.
 	UnblockUser(ctx context.Context, in *UnblockUserRequest, opts ...grpc.CallOption) (*UnblockUserResponse, error)
+	// Reports messages, a user or a conversation to the moderators (docs/backend/moderation.md). The
+	// report gets copies of the messages and of the user's profile. The user learns nothing. A user
+	// reports 20 times a day by default (RESOURCE_EXHAUSTED, reason QUOTA_REACHED, limit
+	// reports_per_day). Needs the feature `moderation`.
+	CreateReport(ctx context.Context, in *CreateReportRequest, opts ...grpc.CallOption) (*CreateReportResponse, error)
 	// Lists the caller's contacts, contact requests or blocked users, sorted by user id.
 	ListContacts(ctx context.Context, in *ListContactsRequest, opts ...grpc.CallOption) (*ListContactsResponse, error)
 	// Lists the caller's devices.
@@ -251,7 +261,8 @@ type ChatClient interface {
 	SetPushTarget(ctx context.Context, in *SetPushTargetRequest, opts ...grpc.CallOption) (*SetPushTargetResponse, error)
 	// Returns which users are online, and when the others were last seen.
 	GetPresence(ctx context.Context, in *GetPresenceRequest, opts ...grpc.CallOption) (*GetPresenceResponse, error)
-	// Changes the caller's profile.
+	// Changes the caller's profile. The application backend can lock fields: a call that would change
+	// one changes nothing (PERMISSION_DENIED, reason PROFILE_FIELD_LOCKED).
 	UpdateProfile(ctx context.Context, in *UpdateProfileRequest, opts ...grpc.CallOption) (*UpdateProfileResponse, error)
 	// Returns the caller's settings.
 	GetSettings(ctx context.Context, in *GetSettingsRequest, opts ...grpc.CallOption) (*GetSettingsResponse, error)
@@ -758,6 +769,16 @@ func (c *chatClient) UnblockUser(ctx context.Context, in *UnblockUserRequest, op
 	return out, nil
 }
 
+func (c *chatClient) CreateReport(ctx context.Context, in *CreateReportRequest, opts ...grpc.CallOption) (*CreateReportResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CreateReportResponse)
+	err := c.cc.Invoke(ctx, Chat_CreateReport_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *chatClient) ListContacts(ctx context.Context, in *ListContactsRequest, opts ...grpc.CallOption) (*ListContactsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListContactsResponse)
@@ -946,7 +967,9 @@ type ChatServer interface {
 	DeleteConversation(context.Context, *DeleteConversationRequest) (*DeleteConversationResponse, error)
 	// Adds members to a group. Every member may, unless the group reserves this for its owner and
 	// admins. Users who are members already stay as they are. Users who have left the group, or whose
-	// `can_add` does not include the caller, are invited instead.
+	// `can_add` does not include the caller, are invited instead. Only the owner and admins add or
+	// invite a user who was removed (PERMISSION_DENIED, reason INSUFFICIENT_ROLE). An invitation ends
+	// when its inviters can no longer make it.
 	AddMembers(context.Context, *AddMembersRequest) (*AddMembersResponse, error)
 	// Removes members from a group. The owner may remove all others, admins may remove members, and
 	// every member may leave. When the owner leaves, the admin with the longest membership becomes
@@ -959,7 +982,8 @@ type ChatServer interface {
 	// Changes a member's role, mutes a member for some time, or unmutes them. Only the owner may
 	// change roles, and only the owner and admins may mute.
 	UpdateMember(context.Context, *UpdateMemberRequest) (*UpdateMemberResponse, error)
-	// Lists the members of a conversation, sorted by user id.
+	// Lists the members of a conversation, sorted by user id, if its `list_members_permission` allows
+	// it (PERMISSION_DENIED, reason INSUFFICIENT_ROLE).
 	ListMembers(context.Context, *ListMembersRequest) (*ListMembersResponse, error)
 	// Accepts an invitation, or joins a group with its invite code. Otherwise joins it or sends a
 	// join request, as the group's `join_rule` requires.
@@ -973,7 +997,8 @@ type ChatServer interface {
 	// may call it. ListConversations has the invitations that the caller has received.
 	ListInvitations(context.Context, *ListInvitationsRequest) (*ListInvitationsResponse, error)
 	// Gives a group a new invite code, with which users join it by link. The former code stops
-	// working. Only the owner and admins may call it.
+	// working. Only the owner and admins may call it. The code ends when the caller is neither any
+	// more, or is banned or deleted.
 	CreateInviteCode(context.Context, *CreateInviteCodeRequest) (*CreateInviteCodeResponse, error)
 	// Deletes the invite code of a group. Only the owner and admins may call it.
 	DeleteInviteCode(context.Context, *DeleteInviteCodeRequest) (*DeleteInviteCodeResponse, error)
@@ -1008,6 +1033,11 @@ type ChatServer interface {
 	BlockUser(context.Context, *BlockUserRequest) (*BlockUserResponse, error)
 	// Unblocks a user.
 	UnblockUser(context.Context, *UnblockUserRequest) (*UnblockUserResponse, error)
+	// Reports messages, a user or a conversation to the moderators (docs/backend/moderation.md). The
+	// report gets copies of the messages and of the user's profile. The user learns nothing. A user
+	// reports 20 times a day by default (RESOURCE_EXHAUSTED, reason QUOTA_REACHED, limit
+	// reports_per_day). Needs the feature `moderation`.
+	CreateReport(context.Context, *CreateReportRequest) (*CreateReportResponse, error)
 	// Lists the caller's contacts, contact requests or blocked users, sorted by user id.
 	ListContacts(context.Context, *ListContactsRequest) (*ListContactsResponse, error)
 	// Lists the caller's devices.
@@ -1020,7 +1050,8 @@ type ChatServer interface {
 	SetPushTarget(context.Context, *SetPushTargetRequest) (*SetPushTargetResponse, error)
 	// Returns which users are online, and when the others were last seen.
 	GetPresence(context.Context, *GetPresenceRequest) (*GetPresenceResponse, error)
-	// Changes the caller's profile.
+	// Changes the caller's profile. The application backend can lock fields: a call that would change
+	// one changes nothing (PERMISSION_DENIED, reason PROFILE_FIELD_LOCKED).
 	UpdateProfile(context.Context, *UpdateProfileRequest) (*UpdateProfileResponse, error)
 	// Returns the caller's settings.
 	GetSettings(context.Context, *GetSettingsRequest) (*GetSettingsResponse, error)
@@ -1187,6 +1218,9 @@ func (UnimplementedChatServer) BlockUser(context.Context, *BlockUserRequest) (*B
 }
 func (UnimplementedChatServer) UnblockUser(context.Context, *UnblockUserRequest) (*UnblockUserResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UnblockUser not implemented")
+}
+func (UnimplementedChatServer) CreateReport(context.Context, *CreateReportRequest) (*CreateReportResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CreateReport not implemented")
 }
 func (UnimplementedChatServer) ListContacts(context.Context, *ListContactsRequest) (*ListContactsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListContacts not implemented")
@@ -2098,6 +2132,24 @@ func _Chat_UnblockUser_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Chat_CreateReport_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CreateReportRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ChatServer).CreateReport(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Chat_CreateReport_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ChatServer).CreateReport(ctx, req.(*CreateReportRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Chat_ListContacts_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListContactsRequest)
 	if err := dec(in); err != nil {
@@ -2508,6 +2560,10 @@ var Chat_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "UnblockUser",
 			Handler:    _Chat_UnblockUser_Handler,
+		},
+		{
+			MethodName: "CreateReport",
+			Handler:    _Chat_CreateReport_Handler,
 		},
 		{
 			MethodName: "ListContacts",
