@@ -290,9 +290,9 @@ async fn restore_into_different_cluster_size() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn incremental_backup_survives_deletion_of_earlier_backup() -> Result<()> {
     let (store, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    // Each backup adds an audit record to the first shard, so that one must have no messages.
+    // Each backup adds an audit record to the first shard, so that one must have no inbox.
     let options = ClusterOptions {
-        shards: 16,
+        shards: 20,
         ..tiers::options(&cold)
     };
     let cluster = Cluster::start(options).await?;

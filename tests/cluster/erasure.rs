@@ -279,7 +279,7 @@ async fn erased_texts_leave_calls_disks_cold_tier_and_later_backups() -> Result<
     let config = config.replace("scan_interval = \"1s\"", "scan_interval = \"5s\"");
     let config = config.replace("disk_cache_bytes = 0", "disk_cache_bytes = 10000000");
     let files = format!("\n[media]\nstore = \"file://{}\"\n", media.path().display());
-    options.extra_config = config + ORPHAN_TTL + &files;
+    options.extra_config = config + ORPHAN_TTL + &files + "\n[search]\n";
     let cluster = Cluster::start(ClusterOptions {
         shards: 1,
         ..options
