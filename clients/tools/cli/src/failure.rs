@@ -119,6 +119,12 @@ fn advice_on(error: &anyhow::Error) -> Option<String> {
             "ask the operator to run `carillon admin backup repair`; if no backup has the segment, \
              `carillon admin abandon-segment` turns its messages into deleted ones"
         }
+        ClientError::FailedPrecondition(rejection)
+            if rejection.reason == Reason::SlowMode.name() =>
+        {
+            let until_ms = rejection.metadata.get("until_ms")?.parse().ok()?;
+            return Some(format!("try again after {}", format_time(until_ms)));
+        }
         ClientError::Unavailable { .. } | ClientError::Timeout { .. } => {
             "start a cluster with `carillon dev`, or set the addresses of its nodes with \
              --endpoint; outside of development mode also set --ca; `carillon admin status` shows \
@@ -175,6 +181,19 @@ mod tests {
         }));
         let advice = advice_on(&anyhow::Error::new(error));
         assert!(advice.is_some_and(|advice| advice.contains("backup repair")));
+    }
+
+    #[test]
+    fn advice_in_slow_mode_has_the_end_of_the_pause() {
+        let error = ClientError::FailedPrecondition(Box::new(carillon_client::ApiError {
+            code: Reason::SlowMode.code(),
+            reason: Reason::SlowMode.name().to_owned(),
+            message: String::new(),
+            metadata: [("until_ms".to_owned(), "90000".to_owned())].into(),
+            retry_delay: None,
+        }));
+        let expected = format!("try again after {}", format_time(90_000));
+        assert_eq!(advice_on(&anyhow::Error::new(error)), Some(expected));
     }
 
     #[test]

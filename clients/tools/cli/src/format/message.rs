@@ -114,10 +114,13 @@ fn attachment(attachment: &v1::Attachment) -> String {
     printable(text.trim_end())
 }
 
-/// Formats a file: its kind and URL.
+/// Formats a file: its kind, URL and name.
 fn media(kind: &str, media: Option<&v1::Media>) -> String {
     let url = media.map_or("", |media| &media.url);
-    format!("[{kind} {url}]")
+    match media.map_or("", |media| media.name.as_str()) {
+        "" => format!("[{kind} {url}]"),
+        name => format!("[{kind} {url} “{name}”]"),
+    }
 }
 
 /// The actor of a change that the application's moderators can make, who are no user.
@@ -268,8 +271,10 @@ fn change(system_message: &v1::SystemMessage) -> String {
 /// Describes the changes of a group, without the actor.
 fn updated(update: &v1::ConversationUpdate) -> String {
     let mut parts = Vec::new();
-    if let Some(name) = &update.name {
-        parts.push(format!("named the group “{name}”"));
+    match update.name.as_deref() {
+        None => {}
+        Some("") => parts.push("removed the group's name".to_owned()),
+        Some(name) => parts.push(format!("named the group “{name}”")),
     }
     match update.announcement.as_deref() {
         None => {}

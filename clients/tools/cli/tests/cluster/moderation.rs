@@ -56,6 +56,7 @@ fn messages_and_files_are_deleted(place: &Place) {
     let url = media["url"].as_str().expect("a file");
     let shown = table(place, &read);
     assert!(shown.contains(url), "{shown}");
+    assert!(shown.contains("abuse.png"), "{shown}");
     let links = ask(place, &format!("moderation media read {url}"));
     assert!(links["urls"][0].is_string(), "{links}");
     let deleted = ask(place, &format!("moderation media delete {url}"));

@@ -92,6 +92,15 @@ pub async fn run(
             request.replace_all = true;
         }
     }
+    for one in &request.filters {
+        if let Some(Pattern::Word(word)) = &one.pattern
+            && word.contains('*')
+        {
+            output::note(&format!(
+                "warning: the * in {word:?} is no wildcard; add each form of the word"
+            ))?;
+        }
+    }
     let changed = server.call(request).await;
     let changed = changed.context("cannot change the filters")?;
     let text = format!(

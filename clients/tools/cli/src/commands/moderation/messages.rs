@@ -2,9 +2,9 @@
 
 use std::pin::pin;
 
-use anyhow::{Context as _, anyhow};
-use carillon_client::BackendClient;
+use anyhow::anyhow;
 use carillon_client::proto::{self as v1, read_messages_request::Start};
+use carillon_client::{BackendClient, ClientError};
 use carillon_proto::json::to_value;
 use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use clap::{Args, Subcommand};
@@ -100,7 +100,8 @@ pub async fn run(
                 ..Default::default()
             };
             let deleted = server.call(request).await;
-            let deleted = deleted.with_context(|| format!("cannot delete in {conversation}"))?;
+            let deleted = deleted
+                .map_err(|cause| failed(cause, format!("cannot delete in {conversation}")))?;
             let text = format!("deleted {}", counted(deleted.deleted_messages, "message"));
             output::result(output, &text, &to_value(&deleted))?;
             match deleted.not_found_seqs.as_slice() {
@@ -112,6 +113,15 @@ pub async fn run(
             }
         }
         MessagesCommand::DeleteFrom(arguments) => delete_from(arguments, server, output).await,
+    }
+}
+
+/// Explains a failed call. The usual advice to become a member does not apply to moderators.
+fn failed(cause: ClientError, what: String) -> anyhow::Error {
+    if matches!(cause, ClientError::ConversationNotFound(_)) {
+        because(cause, what, "check the conversation's ID")
+    } else {
+        anyhow::Error::new(cause).context(what)
     }
 }
 
@@ -141,7 +151,8 @@ async fn read(
         page_size: arguments.limit,
         page_token: String::new(),
     };
-    let mut page = server.call(request).await.context(doing)?;
+    let page = server.call(request).await;
+    let mut page = page.map_err(|cause| failed(cause, doing))?;
     page.messages.sort_by_key(|message| message.seq);
     let mut table = output::table(&COLUMNS);
     for message in &page.messages {

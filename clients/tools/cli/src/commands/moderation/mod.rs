@@ -64,7 +64,8 @@ pub async fn run(
         ModerationCommand::Media(MediaCommand::Read { urls }) => {
             let read = server.call(v1::ReadMediaRequest { urls }).await;
             let read = read.context("cannot get the download URLs")?;
-            output::result(output, &read.urls.join("\n"), &to_value(&read))
+            let lines: Vec<&str> = read.urls.iter().map(|url| download_line(url)).collect();
+            output::result(output, &lines.join("\n"), &to_value(&read))
         }
         ModerationCommand::Media(MediaCommand::Delete { urls }) => {
             let given = urls.len();
@@ -79,6 +80,17 @@ pub async fn run(
         }
         ModerationCommand::Group(command) => group::run(command, &server, output).await,
         ModerationCommand::Filters(command) => filters::run(command, &server, output).await,
+    }
+}
+
+/// A download URL, or why it is useless. The URL of a file that does not exist points into the
+/// folder `missing`.
+fn download_line(url: &str) -> &str {
+    let path = url.split_once('?').map_or(url, |(path, _)| path);
+    if path.rsplit('/').nth(1) == Some("missing") {
+        "deleted, or never uploaded"
+    } else {
+        url
     }
 }
 
