@@ -49,6 +49,7 @@ nav:
       - sdks/swift.md
       - sdks/python.md
       - sdks/rust.md
+      - sdks/moderation.md
       - sdks/http.md
       - Wire protocol:
           - sdks/protocol/stream.md
@@ -60,9 +61,12 @@ nav:
       - backend/README.md
       - Authentication:
           - backend/tokens.md
+          - backend/identity-providers.md
           - backend/api-keys.md
       - Tasks:
           - backend/webhooks.md
+          - backend/moderation.md
+          - backend/filters.md
           - backend/broadcasts.md
           - backend/import-history.md
           - backend/import-export.md
@@ -84,8 +88,11 @@ nav:
           - operate/multiple-sites.md
       - Security:
           - operate/security/README.md
+          - operate/security/going-public.md
           - operate/security/certificates.md
           - operate/security/access.md
+          - operate/security/encryption.md
+          - operate/security/audit.md
           - operate/security/strangers.md
           - operate/security/hostile-clients.md
           - operate/security/wrong-clock.md

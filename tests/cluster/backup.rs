@@ -210,6 +210,7 @@ async fn restore_into_different_cluster_size() -> Result<()> {
     api(&cluster, "eva")?.call(target).await?;
     let targets = push_targets(&cluster, "eva").await?;
     ensure!(targets.len() == 1, "{targets:?}");
+    super::filters::add_one(&cluster).await?;
     tiers::import(&cluster).await?;
     wait_offloaded(&cluster).await?;
     create_groups(&cluster).await?;
@@ -249,6 +250,7 @@ async fn restore_into_different_cluster_size() -> Result<()> {
     );
     check_new_history_generation(&cluster, list.history_generation).await?;
     assert_eq!(push_targets(&cluster, "eva").await?, targets);
+    super::filters::check_kept(&cluster).await?;
     for user in USERS {
         let api = api(&cluster, user)?;
         let now = timeline(&api, &group(user)).await?;
@@ -288,7 +290,12 @@ async fn restore_into_different_cluster_size() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn incremental_backup_survives_deletion_of_earlier_backup() -> Result<()> {
     let (store, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    let cluster = Cluster::start(tiers::options(&cold)).await?;
+    // Each backup adds an audit record to the first shard, so that one must have no inbox.
+    let options = ClusterOptions {
+        shards: 20,
+        ..tiers::options(&cold)
+    };
+    let cluster = Cluster::start(options).await?;
     tiers::import(&cluster).await?;
     wait_offloaded(&cluster).await?;
     let admin = admin(&cluster)?;

@@ -2,6 +2,8 @@
 //! later backups, and nothing of other users. The erasure can be repeated if the node that runs it
 //! crashes.
 
+mod markers;
+
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
@@ -25,7 +27,7 @@ const PICTURE: &[u8] = b"a face";
 /// message.
 const NOTES: usize = 12;
 const NOTE_MESSAGES: u64 = 24;
-const CY_SAID: &str = "cy was here";
+const CY_SAID: &str = markers::MARKER;
 const BO_SAID: &str = "bo was here";
 
 async fn notes(cluster: &Cluster) -> Result<()> {
@@ -92,6 +94,7 @@ pub(super) async fn erase(
     let request = proto::EraseUserRequest {
         user_id: user.to_owned(),
         dry_run,
+        skip_compaction: false,
     };
     let mut progress = admin.erase_user(request).await?;
     let mut last = None;
@@ -136,6 +139,20 @@ async fn erase_user_deletes_all_messages() -> Result<()> {
     let picture = attaching(text(""), Kind::Image(Box::new(image)), "");
     al.send("direct:al,bo", picture).await?;
     bo.send("direct:al,bo", text("nice")).await?;
+    // Al forwards a file of Bo, deletes a message with an own file, and never sends another.
+    let of_bo = bo.upload("bo.png", "image/png", size, PICTURE).await?.url;
+    bo.send("direct:bo,bo", super::media::picture(&of_bo, 0))
+        .await?;
+    al.send("direct:al,al", super::media::picture(&of_bo, 0))
+        .await?;
+    let regretted = al.upload("no.png", "image/png", size, PICTURE).await?.url;
+    let sent = al.send("direct:al,al", super::media::picture(&regretted, 0));
+    let request = v1::DeleteMessageRequest {
+        conversation_id: "direct:al,al".to_owned(),
+        seq: sent.await?.seq,
+    };
+    al.call(request).await?;
+    al.upload("unsent.png", "image/png", size, PICTURE).await?;
     let named = v1::ProfileUpdate {
         name: Some("Al".to_owned()),
         ..Default::default()
@@ -147,9 +164,9 @@ async fn erase_user_deletes_all_messages() -> Result<()> {
 
     let first = admin(&cluster)?;
     let found = erase(&first, "al", true).await?;
-    // Every other message of the group, and the picture.
-    let theirs = MESSAGES / 2 + 1;
-    ensure!((found.messages, found.files) == (theirs, 1), "{found:?}");
+    // Every other message of the group, the picture, and the forwarded one.
+    let theirs = MESSAGES / 2 + 2;
+    ensure!((found.messages, found.files) == (theirs, 3), "{found:?}");
     ensure!(
         said(&cluster, "bo", "direct:al,bo").await? == [("al".into(), true), ("bo".into(), true)]
     );
@@ -159,6 +176,7 @@ async fn erase_user_deletes_all_messages() -> Result<()> {
     let request = proto::EraseUserRequest {
         user_id: "al".to_owned(),
         dry_run: false,
+        skip_compaction: false,
     };
     let mut progress = seeing_to_it.erase_user(request).await?;
     while let Some(now) = progress.next().await? {
@@ -183,6 +201,10 @@ async fn erase_user_deletes_all_messages() -> Result<()> {
         bo.download(&url).await.is_err(),
         "the picture is still there"
     );
+    ensure!(bo.download(&of_bo).await.is_ok(), "the file of Bo is gone");
+    let mut objects = files_in(&media.path().join("kept"))?;
+    objects.extend(files_in(&media.path().join("new"))?);
+    ensure!(objects.len() == 1, "only Bo's file may stay: {objects:?}");
     let profiles = bo.get_profiles(&["al"]).await?;
     ensure!(
         profiles.iter().all(|profile| profile.name.is_empty()),
@@ -249,13 +271,15 @@ async fn erase_user_deletes_their_reactions_and_invitations() -> Result<()> {
 
 /// The erased message shares a segment with messages of other users, which must stay.
 #[tokio::test(flavor = "multi_thread")]
-async fn erased_messages_leave_cold_tier_and_later_backups() -> Result<()> {
-    let cold = tempfile::tempdir()?;
+async fn erased_texts_leave_calls_disks_cold_tier_and_later_backups() -> Result<()> {
+    let (cold, media) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let mut options = tiers::options(&cold);
     // Only the erasure may rewrite a segment here, not its age. All groups share one segment.
     let config = options.extra_config.replace("compact_after = \"3s\"\n", "");
     let config = config.replace("scan_interval = \"1s\"", "scan_interval = \"5s\"");
-    options.extra_config = config + ORPHAN_TTL;
+    let config = config.replace("disk_cache_bytes = 0", "disk_cache_bytes = 10000000");
+    let files = format!("\n[media]\nstore = \"file://{}\"\n", media.path().display());
+    options.extra_config = config + ORPHAN_TTL + &files + "\n[search]\n";
     let cluster = Cluster::start(ClusterOptions {
         shards: 1,
         ..options
@@ -269,9 +293,16 @@ async fn erased_messages_leave_cold_tier_and_later_backups() -> Result<()> {
         "Cy's message was not offloaded"
     );
     let admin = admin(&cluster)?;
+    markers::write_everything(&cluster).await?;
+    // The scan also fills the disk cache.
+    let written = erase(&admin, "cy", true).await?;
+    markers::check_calls(&cluster, true).await?;
+    let compressed = markers::check_disks_before(&cluster, &admin, media.path()).await?;
     let erased = erase(&admin, "cy", false).await?;
-    let found = (erased.messages, erased.segments_damaged);
-    ensure!(found == (1, 0), "{erased:?}");
+    let found = (erased.messages, erased.files, erased.segments_damaged);
+    ensure!(found == (written.messages, 1, 0), "{erased:?}");
+    markers::check_disks_after(&cluster, media.path(), &compressed)?;
+    markers::check_calls(&cluster, false).await?;
     let later = tempfile::tempdir()?;
     try_backup(&admin, &address(&later), "later").await?;
     ensure!(is_in(later.path(), BO_SAID)?, "the backup has no messages");

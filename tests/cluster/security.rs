@@ -244,9 +244,13 @@ async fn rejects_plaintext_and_foreign_certificates() -> Result<()> {
     let trusts_other = Credentials::default()
         .ca(other.pem())
         .token(secured.token("alice")?);
-    let answer = api(&cluster, "alice", trusts_other)?;
-    let answer = answer.list_conversations(1, "").await;
-    not_reached(answer);
+    let alice = api(&cluster, "alice", trusts_other)?;
+    not_reached(alice.list_conversations(1, "").await);
+    let cause = alice.diagnose().await.unwrap_or_default();
+    ensure!(
+        cause.contains("invalid peer certificate") && cause.contains(" CA "),
+        "{cause}"
+    );
     Ok(())
 }
 
@@ -317,6 +321,8 @@ async fn api_keys_are_limited_to_their_scopes() -> Result<()> {
     let request = carillon_proto::v1::GetUsersRequest {
         user_ids: vec!["bob".to_owned()],
     };
+    assert_eq!(rejected(users.call(request).await)?, denied());
+    let request = carillon_proto::v1::ListReportsRequest::default();
     assert_eq!(rejected(users.call(request).await)?, denied());
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The calls of `carillon.v1.Backend`, for application backends.
+//! The calls of `carillon.v1.Backend` and `carillon.v1.Moderation`, for application backends.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +39,8 @@ impl BackendClient {
         })
     }
 
-    /// Makes any call with its request, such as a [`v1::SignOutUserRequest`].
+    /// Makes any call with its request, such as a [`v1::SignOutUserRequest`]. Calls of
+    /// `carillon.v1.Moderation`, such as a [`v1::ListReportsRequest`], need the scope `moderation`.
     pub async fn call<R: BackendRequest>(&self, request: R) -> Result<R::Response, ClientError> {
         request.send(&self.caller).await
     }
@@ -72,6 +73,16 @@ impl BackendClient {
             reason: reason.to_owned(),
         };
         present(self.call(request).await?.user, "ban_user")
+    }
+
+    /// Revokes all tokens that a user has now, and those of the next `auth.clock_skew`. A
+    /// [`v1::RevokeTokensRequest`] can name an exact time instead.
+    pub async fn revoke_tokens(&self, user: &str) -> Result<v1::User, ClientError> {
+        let request = v1::RevokeTokensRequest {
+            user_id: user.to_owned(),
+            issued_before_ms: 0,
+        };
+        present(self.call(request).await?.user, "revoke_tokens")
     }
 
     /// Sends a test notification to each push target of a user. Returns the devices that have one,

@@ -1,32 +1,38 @@
-//! Erases a user: their messages and files, profile, settings and scheduled messages, and the
+//! Erases a user: their messages, uploads, profile, settings and scheduled messages, and the
 //! consent records that name them.
 //!
 //! There is no index of messages by sender, so each pass scans all messages of the cluster. Passes
 //! repeat until one finds no message of the user, which proves that none is left. Then the nodes
 //! compact the segments of the cold tier that still contain the user's messages, so that later
-//! backups do not have them. Has no state: a repeated call continues with what is left.
+//! backups do not have them. At last each node rewrites its own files. Has no state: a repeated call
+//! continues with what is left.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::PAGE_ENTRIES_MAX;
-use carillon_base::uploads::{MediaId, uploads};
-use carillon_core::command::{EraseConsentRecords, EraseMessage};
+use carillon_control::map::{MetaState, NodeState};
+use carillon_core::command::{EraseConsentRecords, EraseFromReport, EraseMessage, EraseTexts};
 use carillon_core::consent::RecordOwner;
+use carillon_core::files::MediaId;
+use carillon_core::ids::NodeId;
+use carillon_core::reports::ReportId;
 use carillon_core::{ConversationId, Seq, Slot, SlotRange, UserId};
 use carillon_gateway::{ACCOUNT_CACHE_TTL, Gateway};
 use carillon_proto::admin::{EraseUserRequest, EraseUserResponse};
-use carillon_proto::internal::{self, MessageRef, MessagesBySenderQuery, RewriteSegmentsQuery};
-use carillon_proto::v1::ListScheduledMessagesRequest;
-use carillon_routing::query::ClientRead;
+use carillon_proto::internal::{
+    self, EraseFromDiskRequest, MessageRef, MessagesBySenderQuery, RewriteSegmentsQuery,
+    UploadsAnswer, UploadsQuery,
+};
+use carillon_routing::calls::PeerCalls;
+use carillon_routing::cluster::Cluster;
 use carillon_routing::router::Router;
+use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::AdminService;
 use crate::backups::Answers;
@@ -41,6 +47,8 @@ const SLOTS_CONCURRENT_MAX: usize = 4;
 const ERASED_CONCURRENT_MAX: usize = 16;
 /// Interval between two checks whether the segments are rewritten.
 const REWRITE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of attempts to reach a node, one after each [`REWRITE_CHECK_INTERVAL`].
+const NODE_ATTEMPTS_MAX: u32 = 10;
 /// Maximum number of passes. Nodes reject new messages of the user, so more passes mean an error.
 const PASSES_MAX: u32 = 8;
 /// Maximum number of answers queued for a slow client. Further progress reports are dropped.
@@ -49,8 +57,11 @@ const ANSWERS_AHEAD: usize = 16;
 struct Erasure {
     gateway: Arc<Gateway>,
     router: Arc<Router>,
+    cluster: Arc<Cluster>,
+    calls: Arc<PeerCalls>,
     user: UserId,
     is_dry: bool,
+    skips_compaction: bool,
 }
 
 /// What a pass found in a slot.
@@ -58,8 +69,14 @@ struct Erasure {
 struct SlotResult {
     entries: u64,
     messages: u64,
-    files: u64,
     ranges_lost: u64,
+}
+
+/// The nodes that are not gone for good.
+fn nodes_with_disks(meta: &MetaState) -> Vec<NodeId> {
+    let is_gone = |node| meta.is_superseded(node) || meta.node_state(node) == Some(NodeState::Lost);
+    let nodes = meta.map.nodes.iter().map(|node| node.node_id);
+    nodes.filter(|node| !is_gone(*node)).collect()
 }
 
 impl AdminService {
@@ -72,8 +89,11 @@ impl AdminService {
         let erasure = Erasure {
             gateway: self.gateway.clone(),
             router: self.jobs.router.clone(),
+            cluster: self.jobs.cluster.clone(),
+            calls: self.jobs.calls.clone(),
             user: UserId::parse(request.user_id).map_err(Failure::from)?,
             is_dry: request.dry_run,
+            skips_compaction: request.skip_compaction,
         };
         let (answers, receiver) = mpsc::channel(ANSWERS_AHEAD);
         tokio::spawn(async move {
@@ -96,7 +116,8 @@ impl Erasure {
         let mut all = EraseUserResponse::default();
         let mut quiet_from = Instant::now();
         if !self.is_dry {
-            all.files = self.erase_profile().await?;
+            let (accounts, deadline) = (self.gateway.accounts(), Instant::now() + PAGE_LIMIT);
+            accounts.erase_account(&self.user, deadline).await?;
             // Until this time a node that was unreachable may still accept the user's messages.
             quiet_from = Instant::now() + ACCOUNT_CACHE_TTL;
         }
@@ -118,19 +139,29 @@ impl Erasure {
                 all.slots += 1;
                 all.entries += result.entries;
                 all.messages += result.messages;
-                all.files += result.files;
                 all.ranges_lost += result.ranges_lost;
                 // If the client is slow, drop this progress report.
                 let _ = answers.try_send(Ok(all));
             }
             if self.is_dry || (is_quiet && all.messages == before) {
-                if !self.is_dry {
-                    self.rewrite_segments(&mut all, answers).await?;
+                if self.is_dry {
+                    let shards = self.uploads().await?;
+                    all.files = shards.iter().map(|shard| shard.count).sum();
+                } else {
+                    // A node that was unreachable may have changed the user's own records.
+                    let (accounts, deadline) =
+                        (self.gateway.accounts(), Instant::now() + PAGE_LIMIT);
+                    accounts.erase_account(&self.user, deadline).await?;
+                    // A failure of one store must not keep the user's data in the others.
+                    let deleted = self.delete_uploads(&mut all, answers).await;
+                    let rewritten = self.rewrite_segments(&mut all, answers).await;
+                    let compacted = self.erase_from_disks(&mut all, answers).await;
+                    deleted.and(rewritten).and(compacted)?;
                 }
                 all.done = true;
                 let (user, messages, files) = (&self.user, all.messages, all.files);
                 if !self.is_dry {
-                    tracing::info!(target: "audit", %user, messages, files, "user erased");
+                    tracing::info!(%user, messages, files, "user erased");
                 }
                 return Ok(all);
             }
@@ -173,41 +204,100 @@ impl Erasure {
         }
     }
 
-    /// Erases the user's data outside of conversations. Deletes files first, because they cannot be
-    /// found afterwards.
-    async fn erase_profile(&self) -> Result<u64, Failure> {
-        let (gateway, user) = (&self.gateway, &self.user);
-        let deadline = Instant::now() + PAGE_LIMIT;
-        let known = gateway
-            .accounts()
-            .users(std::slice::from_ref(user), deadline)
-            .await?;
-        let profiles = known.into_iter().filter_map(|user| user.profile);
-        let pictures = profiles.filter_map(|profile| MediaId::parse(&profile.avatar_url));
-        let mut named: BTreeSet<MediaId> = pictures.collect();
-        let mut after = String::new();
+    /// Lets all nodes rewrite their files. One that fails does not stop the others.
+    async fn erase_from_disks(
+        &self,
+        all: &mut EraseUserResponse,
+        answers: &mpsc::Sender<Result<EraseUserResponse, Status>>,
+    ) -> Result<(), Failure> {
+        let mut running = FuturesUnordered::new();
+        for node in nodes_with_disks(&self.cluster.meta()) {
+            running.push(self.erase_from_disk(node));
+        }
+        let mut result = Ok(());
         loop {
-            let query = ClientRead {
-                user_id: user.as_str().to_owned(),
-                request: ListScheduledMessagesRequest {
-                    page_size: PAGE_ENTRIES_MAX,
-                    page_token: after,
-                },
-            };
-            let page = gateway.query(user.slot(), query, deadline).await?;
-            let contents = page
-                .messages
-                .iter()
-                .filter_map(|message| message.content.as_ref());
-            named.extend(contents.flat_map(uploads));
-            after = page.next_page_token;
-            if after.is_empty() {
-                break;
+            all.nodes_compacting = running.len() as u32;
+            // If the client is slow, drop this progress report.
+            let _ = answers.try_send(Ok(*all));
+            match timeout(REWRITE_CHECK_INTERVAL, running.next()).await {
+                Ok(None) => return result,
+                Ok(Some(Ok(is_warm))) => all.nodes_with_warm_tier += u32::from(is_warm),
+                Ok(Some(Err(failure))) => result = Err(failure),
+                Err(_) => {}
             }
         }
-        let files = gateway.intake().delete_uploads(&named).await?;
-        gateway.accounts().erase_account(user, deadline).await?;
-        Ok(files)
+    }
+
+    /// Returns whether the node has a warm tier.
+    async fn erase_from_disk(&self, node: NodeId) -> Result<bool, Failure> {
+        let failed = |reason: Reason, why: &str| {
+            let user = &self.user;
+            let message =
+                format!("the files of node {node} may still have data of user {user}: {why}");
+            Failure::new(reason, message)
+        };
+        let mut attempts = 0;
+        loop {
+            let client = self.calls.client(node);
+            let mut client =
+                client.map_err(|error| failed(Reason::NodeLost, &error.to_string()))?;
+            let request = EraseFromDiskRequest {
+                user_id: self.user.as_str().to_owned(),
+                skip_compaction: self.skips_compaction,
+            };
+            let status = match client.erase_from_disk(request).await {
+                Ok(answer) => return Ok(answer.into_inner().has_warm_tier),
+                Err(status) => status,
+            };
+            attempts += 1;
+            if status.code() == Code::Internal {
+                return Err(failed(Reason::NodeFailed, status.message()));
+            }
+            if attempts == NODE_ATTEMPTS_MAX {
+                return Err(failed(
+                    Reason::NodeUnreachable,
+                    "it does not answer; start or remove it",
+                ));
+            }
+            sleep(REWRITE_CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Some files of the user from each shard; in a dry run, their number.
+    async fn uploads(&self) -> Result<Vec<UploadsAnswer>, Failure> {
+        let deadline = Instant::now() + PAGE_LIMIT;
+        let ask = |slots: SlotRange| {
+            let query = UploadsQuery {
+                first_slot: slots.first.0.into(),
+                last_slot: slots.last.0.into(),
+                user_id: self.user.as_str().to_owned(),
+                is_count: self.is_dry,
+            };
+            self.gateway.query(slots.first, query, deadline)
+        };
+        self.router.ask_all(deadline, ask).await
+    }
+
+    /// Deletes all files that the user has uploaded, until the shards list none. They list a file
+    /// until its object is gone.
+    async fn delete_uploads(
+        &self,
+        all: &mut EraseUserResponse,
+        answers: &mpsc::Sender<Result<EraseUserResponse, Status>>,
+    ) -> Result<(), Failure> {
+        loop {
+            let mut files = Vec::new();
+            for shard in self.uploads().await? {
+                files.extend(shard.urls.iter().filter_map(|url| MediaId::parse(url)));
+            }
+            if files.is_empty() {
+                return Ok(());
+            }
+            self.gateway.files().delete(&files).await?.ensure_done()?;
+            all.files += files.len() as u64;
+            // If the client is slow, drop this progress report.
+            let _ = answers.try_send(Ok(*all));
+        }
     }
 
     /// Erases the user's messages in all conversations of a slot, and the slot's consent records.
@@ -225,24 +315,26 @@ impl Erasure {
             result.entries += page.entries;
             result.ranges_lost += page.ranges_lost;
             result.messages += page.messages.len() as u64;
-            let named = page.uploads.iter().filter_map(|url| MediaId::parse(url));
-            let named: BTreeSet<MediaId> = named.collect();
-            result.files += if self.is_dry {
-                named.len() as u64
-            } else {
-                gateway.intake().delete_uploads(&named).await?
-            };
             if !self.is_dry {
                 let messages = page.messages.into_iter().chain(page.reacted);
                 let erased = stream::iter(messages.map(|message| self.message(message, deadline)));
                 let erased = erased.buffer_unordered(ERASED_CONCURRENT_MAX);
                 erased.try_collect::<()>().await?;
-                if !page.record_owners.is_empty() {
+                let texts = page.texts.into_iter();
+                let erased = stream::iter(texts.map(|place| self.texts(place, deadline)));
+                let erased = erased.buffer_unordered(ERASED_CONCURRENT_MAX);
+                erased.try_collect::<()>().await?;
+                let has_reports = !page.report_ids.is_empty();
+                let reports = page.report_ids.into_iter();
+                let erased = stream::iter(reports.map(|report| self.report(report, deadline)));
+                let erased = erased.buffer_unordered(ERASED_CONCURRENT_MAX);
+                erased.try_collect::<()>().await?;
+                if has_reports || !page.record_owners.is_empty() {
                     let owners = page.record_owners.into_iter();
                     let erased = stream::iter(owners.map(|owner| self.records(owner, deadline)));
                     let erased = erased.buffer_unordered(ERASED_CONCURRENT_MAX);
                     erased.try_collect::<()>().await?;
-                    // The same page names the owners that did not fit.
+                    // The same page names the owners and reports that did not fit.
                     continue;
                 }
             }
@@ -270,6 +362,24 @@ impl Erasure {
                 }
             },
             user: self.user.clone(),
+        };
+        self.gateway.execute(&command, deadline).await
+    }
+
+    async fn report(&self, id: String, deadline: Instant) -> Result<(), Failure> {
+        let report = ReportId::parse(&id);
+        let command = EraseFromReport {
+            report: report.ok_or_else(|| Failure::internal("a shard named an invalid report"))?,
+            user: self.user.clone(),
+        };
+        self.gateway.execute(&command, deadline).await
+    }
+
+    async fn texts(&self, place: MessageRef, deadline: Instant) -> Result<(), Failure> {
+        let command = EraseTexts {
+            conversation: ConversationId::parse(place.conversation_id)?,
+            user: self.user.clone(),
+            seq: (place.seq > 0).then_some(Seq(place.seq)),
         };
         self.gateway.execute(&command, deadline).await
     }

@@ -297,6 +297,10 @@ impl From<CommandError> for Failure {
                 full("attributes_bytes_max", max).with("actual", actual)
             }
             CommandError::Muted { until } => of(Reason::Muted).with("until_ms", until),
+            CommandError::SlowMode { until } => of(Reason::SlowMode).with("until_ms", until),
+            CommandError::UserRemoved { user } => {
+                of(Reason::InsufficientRole).with("user_id", user)
+            }
             CommandError::UserNotAMember => of(Reason::UserNotAMember),
             CommandError::OwnerRequired => of(Reason::OwnerRequired),
             CommandError::MessageNotFound => of(Reason::MessageNotFound),
@@ -316,6 +320,9 @@ impl From<CommandError> for Failure {
                 None => of(Reason::Banned),
             },
             CommandError::UserDeleted => of(Reason::UserDeleted),
+            CommandError::ProfileFieldLocked { field } => {
+                of(Reason::ProfileFieldLocked).with("field", field)
+            }
             CommandError::JoinRequestRejected { until } => {
                 of(Reason::JoinRequestRejected).with("until_ms", until)
             }
@@ -343,10 +350,16 @@ impl From<CommandError> for Failure {
             CommandError::NewContactsLimit { max, until } => {
                 full("new_contacts_per_day", max).with("until_ms", until)
             }
+            CommandError::ReportNotFound => of(Reason::ReportNotFound),
+            CommandError::NotReportable => of(Reason::MessageNotFound),
+            CommandError::ReportsLimit { max, until } => {
+                full("reports_per_day", max).with("until_ms", until)
+            }
             CommandError::UploadsLimit { max, until } => of(Reason::QuotaReached)
                 .with("limit", "upload_bytes_per_day")
                 .with("max", max)
                 .with("until_ms", until),
+            CommandError::FileNotFound { file } => of(Reason::MediaNotFound).with("url", file),
             CommandError::InvitedTooOften { user, max, until } => full("invitations_per_week", max)
                 .with("user_id", user)
                 .with("until_ms", until),

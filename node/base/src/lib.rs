@@ -8,7 +8,9 @@
 //!   [`grid`]: timers for periodic work. [`background`]: threads with a low priority.
 //! - [`error`]: errors for clients. [`limits`]: the limits of the client contract.
 //!   [`pages`]: page sizes and page tokens. [`overload`]: load shedding.
-//! - [`convert`]: core records as messages of the API. [`uploads`]: the files that a message names.
+//! - [`convert`]: core records as messages of the API.
+//!   [`reports`]: reports as messages of the API.
+//!   [`concealment`]: system messages for readers who may not see the members.
 //! - [`http`](crate::http): binds ports. [`listen`]: accepts connections. [`connections`]: limits
 //!   their number. `credit`: limits floods on them. [`cork`]: batches their writes.
 //! - [`security`]: certificates, tokens and API keys.
@@ -19,6 +21,7 @@
 pub mod background;
 pub mod cgroup;
 pub mod clock;
+pub mod concealment;
 pub mod connections;
 pub mod convert;
 pub mod cork;
@@ -38,11 +41,11 @@ pub mod metrics;
 pub mod objects;
 pub mod overload;
 pub mod pages;
+pub mod reports;
 pub mod security;
 mod shareable;
 pub mod stderr;
 pub mod time_zones;
 pub mod trace;
-pub mod uploads;
 
 pub use carillon_raft::grid;

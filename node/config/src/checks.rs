@@ -193,6 +193,10 @@ impl Config {
             return invalid("webhooks.events", problem.into());
         }
         let review = webhooks.review.as_ref();
+        if review.is_some_and(|review| review.kinds.is_empty()) {
+            let problem = "is empty: remove the field to review messages, or the whole section";
+            return invalid("webhooks.review.kinds", problem.into());
+        }
         let urls = [
             ("webhooks.url", Some(&webhooks.url)),
             ("webhooks.review.url", review.map(|review| &review.url)),
@@ -358,12 +362,17 @@ impl Config {
             return invalid("log", error.to_string());
         }
         self.clock.validate()?;
+        self.audit.validate()?;
         self.validate_tracing()?;
         self.validate_public_addresses()?;
+        if let Some(auth) = &self.auth {
+            auth.validate()?;
+        }
         self.validate_webhooks()?;
         crate::push::validate(self.push.as_ref(), self.webhooks.as_ref())?;
         self.clients.rate_limits()?;
         self.clients.consent_rules()?;
+        self.clients.locked_fields()?;
         self.web.validate(self.listen.web.is_some())?;
         if let Some(media) = &self.media {
             media.validate(mode)?;

@@ -18,17 +18,21 @@
 //! Invariant: [`Config::load`] returns only valid configurations.
 
 pub mod address;
+mod audit;
 mod checks;
 mod clock;
 mod cold;
 pub mod consent;
 mod fit;
+mod issuers;
 mod limits;
 mod log_archive;
 mod media;
+mod profiles;
 pub mod push;
 mod raft;
 pub mod rate_limits;
+pub mod reports;
 pub mod reserve;
 mod restore;
 mod search;
@@ -49,8 +53,10 @@ use carillon_log::failpoint;
 use serde::Deserialize;
 use tracing_subscriber::filter::{Directive, EnvFilter, ParseError};
 
+pub use crate::audit::AuditConfig;
 pub use crate::clock::ClockConfig;
 pub use crate::cold::{ColdConfig, OffloadAfter};
+pub use crate::issuers::{IssuerConfig, key_url};
 pub use crate::limits::LimitConfig;
 pub use crate::log_archive::LogArchiveConfig;
 pub use crate::media::{MediaConfig, UploadBudget};
@@ -60,7 +66,9 @@ pub use crate::search::SearchConfig;
 pub use crate::security::{AuthConfig, ClientCertificate, TlsConfig};
 pub use crate::storage::{DiskConfig, LogConfig, StoreConfig};
 pub use crate::web::WebConfig;
-pub use crate::webhooks::{FailurePolicy, ReviewConfig, WebhookEventKind, WebhooksConfig};
+pub use crate::webhooks::{
+    FailurePolicy, ReviewConfig, ReviewKind, WebhookEventKind, WebhooksConfig,
+};
 
 /// Maximum share of the disk for cached messages of the cold tier: one part in this many.
 const COLD_CACHE_PARTS: u64 = 32;
@@ -149,6 +157,9 @@ pub struct Config {
     /// Access for browsers at `listen.web`.
     #[serde(default)]
     pub web: WebConfig,
+    /// The audit log.
+    #[serde(default)]
+    pub audit: AuditConfig,
     /// Structured logs on standard error.
     #[serde(default)]
     pub logging: Logging,
@@ -368,10 +379,16 @@ pub struct ClientConfig {
     /// Strangers whom a user may contact in a day. 0: no limit. Application backends have no limit.
     /// The same on all nodes. Default: 50, in development mode no limit.
     pub new_contacts_per_day: Option<u32>,
+    /// Reports that a user may make in a day. 0: no limit. Application backends have no limit. The
+    /// same on all nodes. Default: 20, in development mode no limit.
+    pub reports_per_day: Option<u32>,
     /// Kinds of conversations that only application backends create. Default: none.
     pub reserved_kinds: Vec<consent::KindConfig>,
     /// Beginnings of the group ids that only application backends choose. Default: none.
     pub reserved_prefixes: Vec<String>,
+    /// Fields of their profile that no user can change: `name`, `avatar_url`, `status`, `attributes`
+    /// for all attributes, or `attributes.NAME` for one. The same on all nodes. Default: none.
+    pub locked_profile_fields: Vec<String>,
     /// Messages of a user per second on this node, with bursts of ten times as many. Further ones
     /// fail with RESOURCE_EXHAUSTED. 0: no limit. Application backends have no limit. Default: 20,
     /// in development mode no limit.
@@ -447,8 +464,10 @@ impl Default for ClientConfig {
             allow_messages_from_non_contacts: true,
             can_add: consent::WhoConfig::default(),
             new_contacts_per_day: None,
+            reports_per_day: None,
             reserved_kinds: Vec::new(),
             reserved_prefixes: Vec::new(),
+            locked_profile_fields: Vec::new(),
             sends_per_s: None,
             calls_per_s: None,
             work_ms_per_s: None,

@@ -8,6 +8,7 @@
 //! All functions panic when a record of the state does not decode, like `apply`.
 
 mod annotations;
+mod audit;
 mod consent;
 mod contacts;
 mod conversation_rows;
@@ -15,16 +16,21 @@ mod dead_letters;
 mod devices;
 mod erasure;
 mod feed;
+mod files;
+mod filters;
+mod group_rules;
 mod invitations;
 mod jobs;
 mod joining;
 mod large;
 mod live;
+mod moderation;
 pub(crate) mod notification_sources;
 pub(crate) mod notifications;
 pub(crate) mod offloading;
 mod pages;
 mod readers;
+mod reports;
 mod schedule;
 mod sent;
 mod slots;
@@ -37,6 +43,7 @@ mod webhooks;
 use std::ops::ControlFlow;
 
 pub use self::annotations::{annotations, own_reactions, pins, reactions_page};
+pub use self::audit::{AUDIT_SCANNED_MAX, AuditPage, AuditQuery, audit_records};
 pub use self::consent::{admission, blockers, needs_consent};
 pub use self::contacts::{ContactFilter, contact, contacts_page, relation};
 pub use self::conversation_rows::{
@@ -46,14 +53,22 @@ pub use self::conversation_rows::{
 pub use self::dead_letters::dead_letters;
 pub use self::devices::devices;
 pub use self::erasure::record_owners;
+pub(crate) use self::erasure::{author, commented_support, removal_of_texts};
 pub use self::feed::{FeedPage, FeedQuery, feed};
-pub use self::invitations::{invitations, invite_code, offer};
+pub use self::files::{file, upload_count, uploads, uses_file};
+pub use self::filters::filters;
+pub use self::group_rules::{hides_members, hides_members_from};
+pub use self::invitations::{grantors, invitations, invite_code, offer};
 pub use self::jobs::{DueJobs, JobPlan, due_jobs, job_plan};
 pub use self::joining::join_requests;
 pub use self::large::{
     LargeGroupSummaries, LargeGroupSummary, large_group_summary, large_rows, recipients,
 };
 pub use self::live::LiveAudience;
+pub use self::moderation::{
+    SenderConversations, conversations_with_row, conversations_without_row, moderated_page,
+    reacted_since, sent_since,
+};
 pub use self::notification_sources::{NotificationSource, notification_source};
 pub use self::notifications::{badge, pending_notification, push_targets, summary_queries};
 pub use self::offloading::{
@@ -64,6 +79,9 @@ pub use self::pages::{
     Changes, Page, PageLimit, PageQuery, PageStart, VisibleTimeline, changes, entries, revision,
 };
 pub use self::readers::{HiddenMessages, ReadCheck, read_check, receipt};
+pub use self::reports::{
+    has_pending_report_event, report, report_ids, reported_messages, reports_with, statements,
+};
 pub use self::schedule::scheduled;
 pub use self::sent::{MessagesBySenderPage, messages_by_sender};
 pub use self::slots::used_slots;

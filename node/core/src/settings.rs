@@ -124,6 +124,15 @@ pub struct GroupRules {
     pub join_rule: JoinRule,
     /// The retention of entries.
     pub retention: Retention,
+    /// The time that an ordinary member waits between two messages, in seconds; 0: none.
+    #[codec(default)]
+    pub slow_mode_s: u32,
+    /// The members who may mention all members.
+    #[codec(default)]
+    pub mention_all_permission: GroupPermission,
+    /// The members who may see who the members are.
+    #[codec(default)]
+    pub list_members_permission: GroupPermission,
 }
 
 impl Default for GroupRules {
@@ -135,6 +144,9 @@ impl Default for GroupRules {
             large_group_threshold: LARGE_GROUP_THRESHOLD,
             join_rule: JoinRule::default(),
             retention: Retention::default(),
+            slow_mode_s: 0,
+            mention_all_permission: GroupPermission::default(),
+            list_members_permission: GroupPermission::default(),
         }
     }
 }
@@ -148,6 +160,19 @@ pub struct Profile {
     pub announcement: Announcement,
     /// The application's own values.
     pub attributes: Attributes,
+}
+
+/// A text of a group that a user has written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum GroupText {
+    /// The name.
+    Name,
+    /// The URL of the avatar.
+    AvatarUrl,
+    /// The announcement.
+    Announcement,
+    /// The attribute with this name.
+    Attribute(Text<ATTRIBUTE_NAME_BYTES_MAX>),
 }
 
 /// New settings of a group. Fields that are none stay unchanged.
@@ -175,6 +200,12 @@ pub struct SettingsChange {
     pub retention_days: Option<u32>,
     /// The maximum number of entries; 0: unlimited.
     pub retention_entries: Option<u32>,
+    /// The time that an ordinary member waits between two messages, in seconds; 0: none.
+    pub slow_mode_s: Option<u32>,
+    /// The members who may mention all members.
+    pub mention_all_permission: Option<GroupPermission>,
+    /// The members who may see who the members are.
+    pub list_members_permission: Option<GroupPermission>,
 }
 
 impl SettingsChange {
@@ -215,7 +246,30 @@ impl SettingsChange {
             retention_entries: self
                 .retention_entries
                 .filter(|new| *new != rules.retention.entries),
+            slow_mode_s: self.slow_mode_s.filter(|new| *new != rules.slow_mode_s),
+            mention_all_permission: self
+                .mention_all_permission
+                .filter(|new| *new != rules.mention_all_permission),
+            list_members_permission: self
+                .list_members_permission
+                .filter(|new| *new != rules.list_members_permission),
         }
+    }
+
+    /// The texts that the change sets, each with whether it becomes empty.
+    pub(crate) fn texts(&self) -> Vec<(GroupText, bool)> {
+        let (name, avatar) = (self.name.as_ref(), self.avatar_url.as_ref());
+        let announcement = self.announcement.as_ref();
+        let fields = [
+            name.map(|new| (GroupText::Name, new.as_str().is_empty())),
+            avatar.map(|new| (GroupText::AvatarUrl, new.is_empty())),
+            announcement.map(|new| (GroupText::Announcement, new.is_empty())),
+        ];
+        let mut texts: Vec<_> = fields.into_iter().flatten().collect();
+        for (name, value) in &self.attributes {
+            texts.push((GroupText::Attribute(name.clone()), value.is_empty()));
+        }
+        texts
     }
 
     /// Applies the change.
@@ -253,6 +307,15 @@ impl SettingsChange {
             &mut rules.retention.entries,
             self.retention_entries.as_ref(),
         );
+        set(&mut rules.slow_mode_s, self.slow_mode_s.as_ref());
+        set(
+            &mut rules.mention_all_permission,
+            self.mention_all_permission.as_ref(),
+        );
+        set(
+            &mut rules.list_members_permission,
+            self.list_members_permission.as_ref(),
+        );
     }
 }
 
@@ -279,6 +342,33 @@ pub enum GroupChange {
         /// repeating the command changes nothing.
         until: Option<TimestampMs>,
     },
+    /// Removes all members and deletes the group permanently.
+    #[codec(tag = 4)]
+    Delete,
+}
+
+/// What the application's moderators do in a group, as no user.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub enum GroupModeration {
+    /// Removes a user.
+    #[codec(tag = 1)]
+    Remove {
+        /// The user.
+        member: UserId,
+        /// As in [`crate::command::RemoveMembers`].
+        banned_until: Option<TimestampMs>,
+    },
+    /// Mutes or unmutes a user.
+    #[codec(tag = 2)]
+    Mute {
+        /// The user.
+        member: UserId,
+        /// As in [`GroupChange::Mute`].
+        until: Option<TimestampMs>,
+    },
+    /// Makes a member the owner. The former owner becomes an admin.
+    #[codec(tag = 3)]
+    NewOwner(UserId),
     /// Removes all members and deletes the group permanently.
     #[codec(tag = 4)]
     Delete,

@@ -8,8 +8,11 @@
 use bytes::Bytes;
 use carillon_codec::{Decode, Encode};
 
+use crate::audit::AuditId;
 use crate::error::CommandError;
+use crate::files::FileTimer;
 use crate::ids::{ClientMessageId, ConversationId, InboxSeq, Seq, Slot, TimestampMs, UserId};
+use crate::reports::ReportId;
 
 /// The maximum lifetime of an expiring message, in seconds: one year.
 pub const EXPIRY_SECONDS_MAX: u32 = 31_536_000;
@@ -46,6 +49,12 @@ pub enum Timer {
     /// Trims a conversation to its retention.
     #[codec(tag = Timer::TRIM)]
     Trim(ConversationId),
+    /// Deletes a resolved report.
+    #[codec(tag = Timer::DELETE_REPORT)]
+    DeleteReport(ReportId),
+    /// Deletes a record of the audit log.
+    #[codec(tag = Timer::EXPIRE_AUDIT_RECORD)]
+    ExpireAuditRecord(Slot, AuditId),
     /// Sends a user's scheduled message.
     #[codec(tag = Timer::SEND)]
     Send(UserId, ClientMessageId),
@@ -55,22 +64,31 @@ pub enum Timer {
     /// Deletes the reaction records of a deleted or trimmed message.
     #[codec(tag = Timer::PURGE_REACTIONS)]
     PurgeReactions(ConversationId, Seq),
+    /// Takes a step in the life of an uploaded file.
+    #[codec(tag = Timer::FILE)]
+    File(FileTimer),
 }
 
 impl Timer {
     pub(crate) const EXPIRE: u8 = 1;
     pub(crate) const TRIM: u8 = 2;
+    pub(crate) const DELETE_REPORT: u8 = 12;
+    pub(crate) const EXPIRE_AUDIT_RECORD: u8 = 16;
     pub(crate) const SEND: u8 = 3;
     pub(crate) const EXPIRE_INBOX: u8 = 4;
     pub(crate) const PURGE_REACTIONS: u8 = 5;
+    pub(crate) const FILE: u8 = 64;
 
-    /// The slot of the timer's conversation or user.
+    /// The slot of the timer's conversation, user, file or report.
     pub fn slot(&self) -> Slot {
         match self {
+            Timer::ExpireAuditRecord(slot, _) => *slot,
             Timer::Expire(conversation, _)
             | Timer::Trim(conversation)
             | Timer::PurgeReactions(conversation, _) => conversation.slot(),
+            Timer::DeleteReport(report) => report.slot,
             Timer::Send(user, _) | Timer::ExpireInbox(user, _) => user.slot(),
+            Timer::File(timer) => timer.slot(),
         }
     }
 }

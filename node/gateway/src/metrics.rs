@@ -42,6 +42,9 @@ pub struct GatewayMetrics {
     /// Room messages that newer ones replaced in a stream's queue.
     pub(super) skipped: Counter,
     pub(super) bytes_out: Counter,
+    pub(super) filter_reports_dropped: Counter,
+    pub(super) audit_records: Counter,
+    pub(super) audit_records_unstored: Counter,
     /// The outcomes of sends. They are looked up once, because they are counted for each message.
     sends_stored: Counter,
     sends_duplicate: Counter,
@@ -142,6 +145,9 @@ impl Default for GatewayMetrics {
             live_messages: Counter::default(),
             skipped: Counter::default(),
             bytes_out: Counter::default(),
+            filter_reports_dropped: Counter::default(),
+            audit_records: Counter::default(),
+            audit_records_unstored: Counter::default(),
             sends_stored: with_outcome("stored"),
             sends_duplicate: with_outcome("duplicate"),
             sends_rejected: with_outcome("rejected"),
@@ -198,6 +204,11 @@ impl GatewayMetrics {
             self.skipped.clone(),
         );
         registry.register(
+            "filter_reports_dropped",
+            "Reports of filters that were dropped, because of the daily limit for their user or a failure",
+            self.filter_reports_dropped.clone(),
+        );
+        registry.register(
             "resyncs",
             "Resync frames sent to clients, by reason",
             self.resyncs.clone(),
@@ -233,6 +244,16 @@ impl GatewayMetrics {
             "Data written to streams, in bytes",
             Unit::Bytes,
             self.bytes_out.clone(),
+        );
+        registry.register(
+            "audit_records",
+            "Audit records that this node has begun",
+            self.audit_records.clone(),
+        );
+        registry.register(
+            "audit_records_unstored",
+            "Audit records that this node has logged, but could not store",
+            self.audit_records_unstored.clone(),
         );
         registry.register(
             "server_errors",
@@ -371,6 +392,7 @@ fn is_server_error(error: &RequestError, timeout: Option<Duration>) -> bool {
 fn is_failure(error: &RequestError, timeout: Option<Duration>) -> bool {
     let unavailable = [
         Reason::Overloaded,
+        Reason::FiltersUnavailable,
         Reason::ReviewUnavailable,
         Reason::MediaUnavailable,
         Reason::ColdTierUnavailable,

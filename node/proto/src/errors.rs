@@ -95,10 +95,11 @@ reasons! {
         CredentialInvalid = "CREDENTIAL_INVALID": Unauthenticated, No,
             "an invalid token or API key; the text has the cause";
         TokenExpired = "TOKEN_EXPIRED": Unauthenticated, Once("the client has a new token"),
-            "the token has expired";
+            "the token has expired, or is [revoked](../backend/tokens.md#revoke-tokens)";
 
         NotAllowed = "NOT_ALLOWED": PermissionDenied, No,
-            "a token of another user or device, a missing scope or role, or a \
+            "a token of another user or device, a missing scope or role, an API key that is \
+             bound to other users or conversations, or a \
              [reserved](../chat/ids.md) id or kind";
         InsufficientRole = "INSUFFICIENT_ROLE": PermissionDenied, No,
             "the caller's role in the group does not allow it ([groups](../chat/groups.md)); or a \
@@ -112,12 +113,18 @@ reasons! {
              absent: until `ReactivateUser`)";
         UserDeleted = "USER_DELETED": PermissionDenied, No,
             "the application backend has deleted the caller";
+        ProfileFieldLocked = "PROFILE_FIELD_LOCKED": PermissionDenied, No,
+            "the call would change a [locked field](../chat/profiles.md#lock-fields) of the \
+             profile (`field`)";
         JoinRequestRejected = "JOIN_REQUEST_REJECTED": PermissionDenied,
             Once("`until_ms` has passed"),
             "the group has rejected or removed the caller, or they have just joined and left (`until_ms`)";
+        RejectedByFilter = "REJECTED_BY_FILTER": PermissionDenied, No,
+            "a text has a word or a domain that a [filter](../backend/filters.md) rejects (`field`)";
         RejectedByReview = "REJECTED_BY_REVIEW": PermissionDenied, No,
             "the application backend [rejected the \
-             message](../backend/webhooks.md#review-messages); the text has its reason";
+             message](../backend/webhooks.md#review-messages), or cannot review it; the text has \
+             the reason";
         NotAContact = "NOT_A_CONTACT": PermissionDenied,
             Once("the recipient has written, or has accepted a request and allows contacts"),
             "the recipient's `can_message` does not allow a [first message](../chat/consent.md) \
@@ -130,6 +137,8 @@ reasons! {
              in `MarkRead`: not in the caller's list";
         MessageNotFound = "MESSAGE_NOT_FOUND": NotFound, No,
             "no message at this `seq`, a system message, or a message that the caller cannot see";
+        ReportNotFound = "REPORT_NOT_FOUND": NotFound, No,
+            "no [report](../backend/moderation.md) has this id, or it was resolved over 30 days ago";
         NotScheduled = "NOT_SCHEDULED": NotFound, No,
             "no message with this id is scheduled";
         UserNotAContact = "USER_NOT_A_CONTACT": NotFound, No,
@@ -150,6 +159,9 @@ reasons! {
         RecipientBlocked = "RECIPIENT_BLOCKED": FailedPrecondition,
             Once("the caller has unblocked them"),
             "the caller has blocked the recipient";
+        SlowMode = "SLOW_MODE": FailedPrecondition, Once("`until_ms` has passed"),
+            "the caller's last message in a group with [slow mode](../chat/groups.md#slow-mode) is \
+             too recent (`until_ms`)";
         RetryTooOld = "RETRY_TOO_OLD": FailedPrecondition, No,
             "the message was first sent so long ago that the cluster may no longer recognise it \
              ([retries](../chat/sending.md)): look for it in the conversation";
@@ -226,8 +238,17 @@ reasons! {
              Sends, read positions and open streams continue";
         NoLeader = "NO_LEADER": Unavailable, After(1_000),
             "the shard has no leader that responds; this call had no effect (`shard`)";
+        FiltersUnavailable = "FILTERS_UNAVAILABLE": Unavailable, After(1_000),
+            "the node has not yet loaded the [filters](../backend/filters.md#backups-and-standbys), \
+             for example after a restore";
+        TokenKeyPending = "TOKEN_KEY_PENDING": Unavailable, After(1_000),
+            "the token's key may be new, and the node has not fetched it from the \
+             [identity provider](../backend/identity-providers.md) yet";
         ReviewUnavailable = "REVIEW_UNAVAILABLE": Unavailable, After(1_000),
             "the application backend did not respond to the review of the message";
+        ReviewFailed = "REVIEW_FAILED": Unavailable, After(1_000),
+            "the application backend works, but has failed on this or earlier messages of the \
+             caller, or still reviews them";
         MediaUnavailable = "MEDIA_UNAVAILABLE": Unavailable, After(1_000),
             "the object store for files does not respond";
         ColdTierUnavailable = "COLD_TIER_UNAVAILABLE": Unavailable, After(5_000),

@@ -59,6 +59,7 @@ queries! {
         3 Conversation: ConversationQuery(conversation_id) -> v1::Conversation;
         4 Receipts: ReceiptsQuery(request) -> v1::ListReceiptsResponse;
         5 Candidates: CandidatesQuery(conversation_id) -> internal::CandidatesAnswer;
+        75 Grantors: GrantorsQuery(conversation_id) -> internal::GrantorsAnswer;
         6 Rehydrate: RehydrateQuery(conversation_id) -> internal::RehydrateAnswer;
         7 Offload: OffloadQuery(conversation_id) -> internal::OffloadAnswer;
         8 Inbox: InboxQuery(user_id) -> internal::InboxAnswer;
@@ -67,9 +68,18 @@ queries! {
         11 ConversationIds: ConversationIdsQuery(user_id) -> internal::ConversationIdsAnswer;
         12 LargeGroups: LargeGroupsQuery(user_id) -> internal::LargeGroupsAnswer;
         13 Settings: SettingsQuery(user_id) -> v1::UserSettings;
+        73 Filters: FiltersQuery(slot) -> internal::FiltersAnswer;
         14 Delivered: DeliveredQuery(user_id) -> internal::DeliveredAnswer;
         15 Blockers: BlockersQuery(user_id) -> internal::BlockersAnswer;
         16 MessagesBySender: MessagesBySenderQuery(slot) -> internal::MessagesBySenderAnswer;
+        67 Received: ReceivedQuery(user_id) -> internal::ReceivedAnswer;
+        68 Report: ReportQuery(slot) -> internal::ReportAnswer;
+        69 ModeratedMessages: ModeratedMessagesQuery(conversation_id)
+            -> internal::ModeratedMessagesAnswer;
+        70 SentSince: SentSinceQuery(conversation_id) -> internal::SentSinceAnswer;
+        71 ConversationsWithRow: ConversationsWithRowQuery(user_id)
+            -> internal::SenderConversationsAnswer;
+        64 FileUse: FileUseQuery(slot) -> internal::FileUseAnswer;
         17 SearchNames: SearchNamesQuery(slot) -> internal::SearchNamesAnswer;
         18 ReadCheck: ReadCheckQuery(conversation_id) -> internal::ReadCheckAnswer;
         19 PushTargets: PushTargetsQuery(user_id) -> internal::PushTargetsAnswer;
@@ -86,6 +96,12 @@ queries! {
         // The shard's leader checks the slots of an application backend's search.
         57 Search: SearchQuery(conversation_ids) -> internal::SearchAnswer;
         58 DeadLetters: DeadLettersQuery(first_slot, last_slot) -> internal::DeadLettersAnswer;
+        72 ReportIds: ReportIdsQuery(first_slot, last_slot) -> internal::ReportIdsAnswer;
+        110 ConversationsWithoutRow: ConversationsWithoutRowQuery(first_slot, last_slot)
+            -> internal::SenderConversationsAnswer;
+        63 Files: FilesQuery(urls) -> internal::FilesAnswer;
+        65 Uploads: UploadsQuery(first_slot, last_slot) -> internal::UploadsAnswer;
+        80 AuditRecords: AuditRecordsQuery(first_slot, last_slot) -> internal::AuditRecordsAnswer;
         59 ColdTier: ColdTierQuery(first_slot, last_slot) -> internal::ColdTierAnswer;
         60 RewriteSegments: RewriteSegmentsQuery(first_slot, last_slot)
             -> internal::RewriteSegmentsAnswer;
@@ -273,7 +289,7 @@ trait Subject {
     fn is_within(&self, slots: SlotRange) -> bool;
 }
 
-/// The id of a user or a conversation.
+/// The id of a user or a conversation, or the address of a file.
 impl Subject for String {
     fn is_within(&self, slots: SlotRange) -> bool {
         slots.contains(Slot::of(self.as_bytes()))

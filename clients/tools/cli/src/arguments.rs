@@ -7,6 +7,8 @@ use anyhow::{Context as _, bail, ensure};
 use carillon_client::Credentials;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
+use crate::format::now_ms;
+
 /// Carillon: a self-hosted chat backend
 #[derive(Debug, Parser)]
 #[command(name = "carillon", version, propagate_version = true)]
@@ -96,6 +98,14 @@ pub struct Cluster {
         env = "CARILLON_TOKEN_FILE"
     )]
     pub token_file: Option<PathBuf>,
+    /// Reason to record in the audit log
+    #[arg(
+        long,
+        global = true,
+        help_heading = "Global options",
+        value_name = "TEXT"
+    )]
+    pub reason: Option<String>,
     /// Credentials that a command has determined. They replace those of the options.
     #[arg(skip)]
     found: Option<Credentials>,
@@ -113,6 +123,7 @@ impl Cluster {
             certificate: None,
             key: None,
             token_file: None,
+            reason: None,
             found: Some(credentials),
         }
     }
@@ -184,7 +195,12 @@ impl Cluster {
             credentials =
                 credentials.token_from(move || std::fs::read_to_string(&path).unwrap_or_default());
         }
-        Ok(credentials)
+        Ok(self.with_reason(credentials))
+    }
+
+    /// Adds `--reason` to credentials.
+    pub fn with_reason(&self, credentials: Credentials) -> Credentials {
+        credentials.reason(self.reason.as_deref().unwrap_or_default())
     }
 }
 
@@ -205,6 +221,17 @@ pub fn length(typed: &str) -> Result<Duration, String> {
             "{typed:?} is not a duration; use a form like 90m, 8h or 7d"
         )),
     }
+}
+
+/// Parses a point in time, or the duration since then. Returns milliseconds since 1970.
+pub fn time_ms(typed: &str) -> Result<i64, String> {
+    if let Ok(time) = typed.parse::<jiff::Timestamp>() {
+        return Ok(time.as_millisecond());
+    }
+    let ago = length(typed).map_err(|_| {
+        format!("{typed:?} is not a time; use a form like 7d or 2027-01-31T08:00:00Z")
+    })?;
+    Ok(now_ms().saturating_sub(i64::try_from(ago.as_millis()).unwrap_or(i64::MAX)))
 }
 
 /// Parses an attribute, NAME=VALUE.
@@ -283,6 +310,13 @@ mod tests {
         assert_eq!(attribute("a=b=c"), Ok(("a".into(), "b=c".into())));
         assert_eq!(attribute("a="), Ok(("a".into(), String::new())));
         assert!(attribute("a").is_err() && attribute("=b").is_err());
+    }
+
+    #[test]
+    fn time_is_a_date_or_a_duration() {
+        assert_eq!(time_ms("1970-01-01T00:00:01Z"), Ok(1_000));
+        assert!(time_ms("1h").is_ok_and(|at_ms| at_ms <= now_ms() - 3_600_000));
+        assert!(time_ms("yesterday").is_err());
     }
 
     #[test]

@@ -3,6 +3,8 @@
 
 #[path = "cluster/chatting.rs"]
 mod chatting;
+#[path = "cluster/moderation.rs"]
+mod moderation;
 #[path = "cluster/push.rs"]
 mod push;
 
@@ -287,6 +289,7 @@ fn commands_work(place: &Place) {
     chatting::chat_skips_long_line_and_removes_its_store_after_a_signal(place);
     chatting::chat_shows_changes_live_and_after_returning(place);
     group_settings_apply(place);
+    push::web_chat_has_its_manifest_and_its_service_worker(place);
     push::test_shows_the_answer_of_the_provider(place);
     import_and_export_work(place);
     bench_gets_each_message_on_each_transport(place);
@@ -295,9 +298,12 @@ fn commands_work(place: &Place) {
     placement_changes_are_planned_and_checked(place);
     removed_node_cannot_return(place);
     banned_user_sees_the_reason(place);
+    audit_log_has_the_reason(place);
+    moderation::moderator_handles_abuse(place);
     for table in [
         &["admin", "nodes"][..],
         &["admin", "events"],
+        &["admin", "audit"],
         &["admin", "moves"],
         &["admin", "rules"],
         &["admin", "settings"],
@@ -312,6 +318,14 @@ fn commands_work(place: &Place) {
         let output = place.carillon(table).output().expect("it runs");
         assert!(output.status.success() && !output.stdout.is_empty());
     }
+}
+
+fn audit_log_has_the_reason(place: &Place) {
+    place.ask(&["user", "show", "zoe", "--reason", "ticket 42"]);
+    let audit = place.ask(&["admin", "audit", "--target", "user/zoe", "--by", "anyone"]);
+    let mut records = audit["records"].as_array().expect("an array").iter();
+    let read = records.find(|record| record["method"] == "Backend.GetUsers");
+    assert_eq!(read.expect("a record")["reason"], "ticket 42", "{audit:#}");
 }
 
 fn bench_gets_each_message_on_each_transport(place: &Place) {

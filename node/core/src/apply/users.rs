@@ -1,8 +1,9 @@
 //! Changes of profiles, settings and accounts.
 
-use super::{Apply, ApplyContext, devices, notifications, push_deletion};
+use super::{Apply, ApplyContext, SideEffect, devices, file_uses, notifications, push_deletion};
 use crate::command::{ChangeAccount, ChangeProfile, ChangeUserSettings};
 use crate::error::CommandError;
+use crate::files::Holder;
 use crate::ids::{TimestampMs, UserId};
 use crate::keys::{UserErasure, UserKeys};
 use crate::read;
@@ -20,7 +21,17 @@ impl Apply for ChangeProfile {
     ) -> Result<Box<UserRecord>, CommandError> {
         let before = read::user(view, &self.user);
         let mut record = before.clone();
-        record.change(*self.change);
+        let mut change = *self.change;
+        let locked_for_all = change.locked_for_all.take();
+        record.change(change);
+        if let Some(locked_for_all) = &locked_for_all {
+            // Only a change counts, so that a form can send all of its fields.
+            let mut locked = locked_for_all.iter().chain(&before.locked_fields);
+            if let Some(field) = locked.find(|field| before.differs_in(&record, field)) {
+                let field = field.clone();
+                return Err(CommandError::ProfileFieldLocked { field });
+            }
+        }
         let actual = attributes_bytes(&record.attributes);
         if actual > ATTRIBUTES_BYTES_MAX {
             return Err(CommandError::AttributesLimit {
@@ -65,6 +76,9 @@ impl Apply for ChangeAccount {
         let mut signs_out = false;
         let account = match (change, &before.account) {
             (AccountChange::Erase, _) => return Ok(Box::new(erase(view, cx, user))),
+            (AccountChange::RevokeTokens { issued_before }, _) => {
+                return Ok(Box::new(revoke_tokens(view, cx, user, issued_before)));
+            }
             (AccountChange::Reactivate, _) => Account::Active,
             // A ban must not replace a deletion: the account would come back when the ban ends.
             (
@@ -95,6 +109,27 @@ impl Apply for ChangeAccount {
     }
 }
 
+fn revoke_tokens(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    user: UserId,
+    issued_before: TimestampMs,
+) -> UserRecord {
+    let before = read::user(view, &user);
+    let record = UserRecord {
+        tokens_revoked_before: before.tokens_revoked_before.max(Some(issued_before)),
+        ..before.clone()
+    };
+    // A target does not say which token has set it.
+    push_deletion::delete_targets(view, cx, &user);
+    let record = save(view, cx, &user, &before, record);
+    cx.side_effect = cx.with_deliveries.then(|| SideEffect::TokensRevoked {
+        user,
+        record: Box::new(record.clone()),
+    });
+    record
+}
+
 /// Applies the erasure rule of each kind of key to a user's own records, and disconnects the user.
 fn erase(view: &mut impl View, cx: &mut ApplyContext<'_>, user: UserId) -> UserRecord {
     let keys = UserKeys::new(&user);
@@ -108,7 +143,7 @@ fn erase(view: &mut impl View, cx: &mut ApplyContext<'_>, user: UserId) -> UserR
                 }
             }
             UserErasure::DeleteDrafts => delete_drafts(view, cx, &keys),
-            UserErasure::DeleteScheduled => delete_scheduled(view, &keys),
+            UserErasure::DeleteScheduled => delete_scheduled(view, cx, &user),
             UserErasure::DeletePushTargets => push_deletion::delete_targets(view, cx, &user),
             UserErasure::DeleteNotifications => notifications::delete_all(view, cx, &user),
             UserErasure::ClearProfile => clear_profile(view, cx, &user),
@@ -130,8 +165,10 @@ fn delete_drafts(view: &mut impl View, cx: &mut ApplyContext<'_>, keys: &UserKey
     }
 }
 
-fn delete_scheduled(view: &mut impl View, keys: &UserKeys<'_>) {
+fn delete_scheduled(view: &mut impl View, cx: &mut ApplyContext<'_>, user: &UserId) {
+    let keys = UserKeys::new(user);
     for (id, record) in keys.scheduled().all().records(view, usize::MAX) {
+        file_uses::set_scheduled(view, cx, (user, &id), &record.scheduled.content, false);
         view.delete(&keys.sending(record.scheduled.at, &id));
         view.delete(&keys.scheduled().key(id));
     }
@@ -147,6 +184,8 @@ fn clear_profile(view: &mut impl View, cx: &mut ApplyContext<'_>, user: &UserId)
         account,
         changed_at: before.changed_at,
         changed_without_status_at: before.changed_without_status_at,
+        // Otherwise a reactivation would make stolen tokens valid again.
+        tokens_revoked_before: before.tokens_revoked_before,
         ..UserRecord::default()
     };
     save(view, cx, user, &before, record);
@@ -165,6 +204,8 @@ fn save(
             record.changed_without_status_at = record.changed_at;
         }
         cx.save(view, &UserKeys::new(user).user(), &record);
+        let holder = Holder::User(user.clone());
+        file_uses::replace_avatar(view, cx, &holder, &before.avatar_url, &record.avatar_url);
     }
     record
 }

@@ -9,6 +9,7 @@ use crate::annotations::{REACTION_BYTES_MAX, Reaction, Revision};
 use crate::ids::{ClientMessageId, ConversationId, DeviceId, InboxSeq, MessageId, Seq, UserId};
 use crate::notifications::{Due, Job, Priority, Subject};
 use crate::push::TokenHash;
+use crate::reports::{ReportId, ReportState};
 use crate::support::SupportState;
 use crate::timers::Timer;
 use crate::webhooks::{EventId, TimelineId};
@@ -92,6 +93,7 @@ fn conversation_keys_keep_their_stored_bytes() {
     check(&keys.invitations().key(&al), 43, "team\0al");
     check(&keys.departures().key(&al), 44, "team\0al");
     check(&keys.invite_code(), 45, "team\0");
+    check(&keys.owner(), 82, "team\0");
     check(&keys.members_marker(), 54, "team\0");
 }
 
@@ -128,6 +130,7 @@ fn user_keys_keep_their_stored_bytes() {
     );
     check(&keys.settings(), 42, "al\0");
     check(&keys.budget(), 46, "al\0");
+    check(&keys.filter_report_budget(), 81, "al\0");
     check(&keys.contacted().key(&bo), 47, "al\0bo");
     check(&keys.blockers().key(&bo), 48, "al\0bo");
     check(&keys.blocked(), 49, "al\0");
@@ -161,10 +164,67 @@ fn shard_keys_keep_their_stored_bytes() {
         check(&key, 55, rest);
         assert_eq!(keys.jobs(priority).parse(&key), Ok((at, job)));
     }
+    check(&keys.audit_records().key((at, 7_u64)), 90, "#\x09#\x07");
+    let timer = Timer::ExpireAuditRecord(Slot(5), (TimestampMs(8), 7));
+    let key = keys.timers().key((at, timer.clone()));
+    check(&key, 32, "#\x09\x10\0\0\0\x05#\x08#\x07");
+    assert_eq!(keys.timers().parse(&key), Ok((at, timer)));
     check(&keys.role(), 60, "");
     check(&keys.source_role(), 61, "");
+    check(&keys.filters(), 80, "");
     check(&keys.source_shard(), 62, "");
     check(&keys.staged(5).key(7_u64), 63, "\0\0\0\x05#\x07");
+}
+
+#[test]
+fn report_keys_keep_their_stored_bytes() {
+    let (slot, number, at, al) = (Slot(5), MessageId(7), TimestampMs(9), user("al"));
+    let (keys, report) = (SlotKeys(slot), ReportId { number, slot });
+    let check = |key: &[u8], kind, rest| assert_layout(key, slot, kind, rest);
+    check(
+        &keys.reports(ReportState::Resolved).key(number),
+        72,
+        "\x02#\x07",
+    );
+    check(
+        &keys.reported_messages(number).key(Seq(3)),
+        73,
+        "#\x07#\x03",
+    );
+    check(&keys.reporters(number).key(&al), 74, "#\x07al");
+    check(&keys.statements(number).key(3_u32), 75, "#\x07\0\0\0\x03");
+    check(&keys.reports_about(3).key(number), 76, "#\x03#\x07");
+    check(&keys.report_webhooks().key(number), 77, "#\x07");
+    assert_layout(&UserKeys::new(&al).report_budget(), al.slot(), 78, "al\0");
+    let timer = (at, Timer::DeleteReport(report));
+    let key = keys.timers().key(&timer);
+    check(&key, 32, "#\x09\x0c\0\0\0\x05#\x07");
+    assert_eq!(keys.timers().parse(&key), Ok(timer));
+    let letter = (
+        at,
+        EventId::parse("report_created/5-7/1").expect("an event"),
+    );
+    let key = keys.dead_letters().key(&letter);
+    check(&key, 37, "#\x09\x03\0\0\0\x05#\x07#\x01");
+    assert_eq!(keys.dead_letters().parse(&key), Ok(letter));
+}
+
+#[test]
+fn file_keys_keep_their_stored_bytes() {
+    use crate::files::{FileUse, Holder, MediaId};
+
+    let (keys, file) = (SlotKeys(Slot(300)), MediaId(7));
+    let check = |key: &[u8], kind, rest| assert_layout(key, Slot(300), kind, rest);
+    let team = Holder::Conversation(group("team"));
+    check(&keys.files().key(file), 64, "#\0#\x07");
+    check(
+        &keys.file_references(file).key(&team),
+        65,
+        "#\0#\x07\x01team",
+    );
+    check(&keys.uploads(&user("al")).key(file), 66, "al\0#\0#\x07");
+    let used = keys.file_uses(&team).key((file, FileUse::Message(Seq(9))));
+    check(&used, 67, "\x01team\0#\0#\x07\x02#\x09");
 }
 
 #[test]

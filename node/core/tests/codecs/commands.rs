@@ -11,12 +11,13 @@ use carillon_core::merge::MergeId;
 use carillon_core::notifications::CustomContent;
 use carillon_core::offloading::{BlockSize, MessageRangeValue, SegmentId, SegmentLocation};
 use carillon_core::push::{Address, Destination, TokenHash};
-use carillon_core::records::ConversationKind;
+use carillon_core::records::{ConversationKind, FiltersRecord};
+use carillon_core::reports::ReportId;
 use carillon_core::settings::{GroupChange, GroupSize, SettingsChange};
 use carillon_core::support::SupportChange;
 use carillon_core::timers::{ScheduleChange, Timer};
 use carillon_core::user_settings::UserSettingsChange;
-use carillon_core::users::{AccountChange, ProfileChange};
+use carillon_core::users::{AccountChange, ProfileChange, ProfileField};
 use carillon_core::webhooks::{DeadLetterChange, EventId, TimelineId, WebhookPosition};
 use carillon_core::{
     CommandError, DeviceId, InboxSeq, MessageId, NodeId, SLOTS, Seq, ShardId, Slot, SlotRange,
@@ -45,10 +46,20 @@ fn any_settings() -> impl Strategy<Value = SettingsChange> {
         prop::option::of(any_history()),
         prop::option::of(any_joining()),
     );
-    (words, rules, any::<[Option<u32>; 3]>()).prop_map(|(words, rules, numbers)| {
+    let later = (
+        prop::option::of(any_group_permission()),
+        prop::option::of(any_group_permission()),
+    );
+    (words, rules, later, any::<[Option<u32>; 4]>()).prop_map(|(words, rules, later, numbers)| {
         let (name, avatar_url, announcement, attributes) = words;
         let (send_permission, add_members_permission, history_visibility, join_rule) = rules;
-        let [large_group_threshold, retention_days, retention_entries] = numbers;
+        let [
+            large_group_threshold,
+            retention_days,
+            retention_entries,
+            slow_mode_s,
+        ] = numbers;
+        let (mention_all_permission, list_members_permission) = later;
         SettingsChange {
             name,
             avatar_url,
@@ -61,11 +72,21 @@ fn any_settings() -> impl Strategy<Value = SettingsChange> {
             join_rule,
             retention_days,
             retention_entries,
+            slow_mode_s,
+            mention_all_permission,
+            list_members_permission,
         }
     })
 }
 
 /// Generates commands for timers, scheduled messages, joining, support, imports and offloading.
+fn any_report() -> impl Strategy<Value = ReportId> {
+    (any::<u64>(), 0..SLOTS).prop_map(|(number, slot)| ReportId {
+        number: MessageId(number),
+        slot: Slot(slot),
+    })
+}
+
 fn any_timed_command() -> impl Strategy<Value = Command> {
     let change = prop_oneof![
         any_scheduled().prop_map(|scheduled| ScheduleChange::Set(Box::new(scheduled))),
@@ -76,6 +97,7 @@ fn any_timed_command() -> impl Strategy<Value = Command> {
     let timer = prop_oneof![
         (any_conversation(), any::<u64>()).prop_map(|(of, seq)| Timer::Expire(of, Seq(seq))),
         any_conversation().prop_map(Timer::Trim),
+        any_report().prop_map(Timer::DeleteReport),
         (any_conversation(), any::<u64>())
             .prop_map(|(of, seq)| Timer::PurgeReactions(of, Seq(seq))),
         (any_user(), any_client_message_id()).prop_map(|(user, id)| Timer::Send(user, id)),
@@ -295,6 +317,8 @@ fn any_user_command() -> impl Strategy<Value = Command> {
         status,
         attributes,
         tags: Some(vec![UserTag::copied("vip").expect("a valid tag")]),
+        locked_fields: ProfileField::parse("attributes.role").map(|field| vec![field]),
+        locked_for_all: Some(vec![ProfileField::Name]),
     });
     let account = prop_oneof![
         Just(AccountChange::Reactivate),
@@ -305,6 +329,9 @@ fn any_user_command() -> impl Strategy<Value = Command> {
         Just(AccountChange::Delete),
         Just(AccountChange::SignOut),
         Just(AccountChange::Erase),
+        any::<i64>().prop_map(|at| AccountChange::RevokeTokens {
+            issued_before: TimestampMs(at)
+        }),
     ];
     let choices = (
         prop::option::of(any_notifications()),
@@ -343,6 +370,7 @@ fn any_position() -> impl Strategy<Value = WebhookPosition> {
     let timeline = prop_oneof![
         any_conversation().prop_map(TimelineId::Conversation),
         any_user().prop_map(TimelineId::Inbox),
+        any_report().prop_map(TimelineId::Report),
     ];
     (timeline, any::<u64>()).prop_map(|(timeline, through)| WebhookPosition { timeline, through })
 }
@@ -550,6 +578,7 @@ pub fn any_command() -> impl Strategy<Value = Command> {
                         conversation,
                         actor,
                         members,
+                        banned_until: Some(TimestampMs(400)),
                     })
                 }
             }
@@ -629,6 +658,10 @@ pub fn any_command() -> impl Strategy<Value = Command> {
                 device: DeviceId::copied(&device).expect("a valid id"),
                 inbox_seq: InboxSeq(inbox_seq),
             })
+        }),
+        (any::<[u64; 2]>(), any_bytes()).prop_map(|([replaces, version], list)| {
+            let filters = FiltersRecord { version, list };
+            Command::from(SaveFilters { replaces, filters })
         }),
         any::<u64>().prop_map(|nonce| Command::from(Checksum { nonce })),
         Just(Command::from(NextVersion)),

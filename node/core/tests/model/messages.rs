@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use carillon_core::annotations::Revision;
-use carillon_core::command::{ChangeMessage, EraseMessage};
+use carillon_core::command::{ChangeMessage, EraseMessage, ModerateMessage};
 use carillon_core::records::EDITS_MAX;
 use carillon_core::reply::MessageChanged;
+use carillon_core::system_message::without_request_text;
 use carillon_core::{CommandError, ConversationId, Effects, Reply, Seq, UserId};
 
 use crate::driver::Driver;
@@ -92,6 +93,36 @@ impl Driver {
             self.expect_content_removed(&effects, &of, seq)
         } else {
             assert_eq!(effects.side_effect, None)
+        }
+    }
+
+    /// A moderator deletes any message of a user, whatever its age, its tier and the members.
+    pub fn moderate_message(&mut self, of: ConversationId, seq: Seq) {
+        let effects = self.apply(ModerateMessage {
+            conversation: of.clone(),
+            seq,
+            reactor: None,
+        });
+        let Some(timeline) = self.chat.conversations.get(&of) else {
+            assert_eq!(
+                effects.reply,
+                Reply::Rejected(CommandError::ConversationNotFound)
+            );
+            return;
+        };
+        let is_stored = timeline.trimmed < seq && seq <= timeline.end();
+        if is_stored && timeline.entry(seq).client_message_id.is_some() {
+            assert_eq!(effects.reply, Reply::Done);
+            self.expect_content_removed(&effects, &of, seq);
+        } else if is_stored && timeline.entry(seq).contact_link == Some(false) {
+            assert_eq!(effects.reply, Reply::Done);
+            let entry = self.chat.conversation_mut(&of).entry_mut(seq);
+            entry.content = entry.content.as_ref().and_then(without_request_text);
+        } else {
+            assert_eq!(
+                effects.reply,
+                Reply::Rejected(CommandError::MessageNotFound)
+            );
         }
     }
 

@@ -26,7 +26,12 @@ impl Driver {
                 match timer {
                     Timer::Expire(of, seq) => self.expire(command, of, *seq, *at),
                     Timer::Trim(of) => self.trim(command, of),
-                    Timer::Send(..) | Timer::ExpireInbox(..) | Timer::PurgeReactions(..) => {
+                    Timer::ExpireAuditRecord(..) => panic!("the model has no audit log"),
+                    Timer::DeleteReport(_)
+                    | Timer::Send(..)
+                    | Timer::ExpireInbox(..)
+                    | Timer::PurgeReactions(..)
+                    | Timer::File(_) => {
                         panic!("no operation sets this timer: {command:?}")
                     }
                 }

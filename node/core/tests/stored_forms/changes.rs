@@ -7,16 +7,17 @@ use carillon_core::contacts::{
 use carillon_core::delivery::Mentions;
 use carillon_core::devices::{ConcurrentDevices, DeviceEvent};
 use carillon_core::error::CommandError;
+use carillon_core::files::{FileTimer, MediaId};
 use carillon_core::ids::{InboxSeq, MessageId, NodeId, Seq, TimestampMs};
 use carillon_core::records::{ConversationKind, Expires};
 use carillon_core::settings::{
-    GroupChange, GroupPermission, GroupRules, GroupSize, HistoryVisibility, JoinRule, Retention,
-    Role, SettingsChange,
+    GroupChange, GroupModeration, GroupPermission, GroupRules, GroupSize, HistoryVisibility,
+    JoinRule, Retention, Role, SettingsChange,
 };
 use carillon_core::support::{Rating, SupportChange, SupportState};
 use carillon_core::timers::{Expiry, ScheduleChange, ScheduledMessage, Timer};
 use carillon_core::user_settings::{NotificationLevel, NotificationSetting};
-use carillon_core::users::{Account, AccountChange};
+use carillon_core::users::{Account, AccountChange, ProfileField};
 use carillon_core::webhooks::{DeadLetterChange, TimelineId};
 
 use crate::fixture::Forms;
@@ -33,6 +34,9 @@ pub const RULES: GroupRules = GroupRules {
         days: 0,
         entries: 0,
     },
+    slow_mode_s: 0,
+    mention_all_permission: GroupPermission::Everyone,
+    list_members_permission: GroupPermission::Everyone,
 };
 
 pub const NOTIFICATIONS: NotificationSetting = NotificationSetting {
@@ -78,6 +82,9 @@ fn add_group_settings(forms: &mut Forms) {
             days: 30,
             entries: 1_000,
         },
+        slow_mode_s: 60,
+        mention_all_permission: GroupPermission::Admins,
+        list_members_permission: GroupPermission::Everyone,
     };
     forms.add(&rules);
     forms.add(&GroupRules {
@@ -97,6 +104,9 @@ fn add_group_settings(forms: &mut Forms) {
         join_rule: Some(JoinRule::Public),
         retention_days: Some(30),
         retention_entries: Some(1_000),
+        slow_mode_s: Some(60),
+        mention_all_permission: Some(GroupPermission::Admins),
+        list_members_permission: Some(GroupPermission::Everyone),
     };
     forms.add_variants(&[
         GroupChange::Settings(settings.clone()),
@@ -114,6 +124,18 @@ fn add_group_settings(forms: &mut Forms) {
             until: Some(TimestampMs(400)),
         },
         GroupChange::Delete,
+    ]);
+    forms.add_variants(&[
+        GroupModeration::Remove {
+            member: id("bob"),
+            banned_until: Some(TimestampMs(400)),
+        },
+        GroupModeration::Mute {
+            member: id("bob"),
+            until: Some(TimestampMs(400)),
+        },
+        GroupModeration::NewOwner(id("bob")),
+        GroupModeration::Delete,
     ]);
 }
 
@@ -156,6 +178,16 @@ fn add_changes(forms: &mut Forms) {
         AccountChange::Delete,
         AccountChange::SignOut,
         AccountChange::Erase,
+        AccountChange::RevokeTokens {
+            issued_before: TimestampMs(400),
+        },
+    ]);
+    forms.add_variants(&[
+        ProfileField::Name,
+        ProfileField::AvatarUrl,
+        ProfileField::Status,
+        ProfileField::Attributes,
+        ProfileField::Attribute(text("role")),
     ]);
     forms.add_variants(&[
         ScheduleChange::Set(Box::new(scheduled())),
@@ -194,10 +226,14 @@ fn add_states(forms: &mut Forms) {
     forms.add_variants(&[
         TimelineId::Conversation(id("team")),
         TimelineId::Inbox(id("ann")),
+        TimelineId::Report(crate::reports::REPORT),
     ]);
     forms.add_variants(&[
         Timer::Expire(id("team"), Seq(300)),
         Timer::Trim(id("team")),
+        Timer::DeleteReport(crate::reports::REPORT),
+        Timer::File(FileTimer::Delete(MediaId(300))),
+        crate::audit::timer(),
         Timer::Send(id("ann"), id("m-1")),
         Timer::ExpireInbox(id("ann"), InboxSeq(300)),
         Timer::PurgeReactions(id("team"), Seq(300)),

@@ -3,13 +3,16 @@
 //! The values contain literal numbers, because a changed constant may change a form, too. Within a
 //! value, no two fields have the same bytes, so that another order of the fields is noticed.
 
+mod audit;
 mod changes;
 mod commands;
 mod consent;
+mod files;
 mod fixture;
 mod push;
 mod records;
 mod replies;
+mod reports;
 
 use std::str::FromStr;
 
@@ -40,7 +43,10 @@ fn binary_forms_are_unchanged() {
     changes::add(&mut forms);
     replies::add(&mut forms);
     records::add(&mut forms);
+    files::add(&mut forms);
+    audit::add(&mut forms);
     consent::add(&mut forms);
+    reports::add(&mut forms);
     push::add(&mut forms);
     forms.compare();
 }

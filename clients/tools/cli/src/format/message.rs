@@ -49,6 +49,7 @@ fn deleted(deletion: &v1::Deletion) -> String {
         Reason::Hidden => "[hidden]".to_owned(),
         Reason::Retention => "[deleted by retention]".to_owned(),
         Reason::Expired => "[expired]".to_owned(),
+        Reason::Moderator if deletion.actor_id.is_empty() => "[deleted by a moderator]".to_owned(),
         Reason::Moderator => format!("[deleted by {}]", printable(&deletion.actor_id)),
         Reason::Sender | Reason::Erased | Reason::Unspecified => "[deleted]".to_owned(),
     }
@@ -113,14 +114,42 @@ fn attachment(attachment: &v1::Attachment) -> String {
     printable(text.trim_end())
 }
 
-/// Formats a file: its kind and URL.
+/// Formats a file: its kind, URL and name.
 fn media(kind: &str, media: Option<&v1::Media>) -> String {
     let url = media.map_or("", |media| &media.url);
-    format!("[{kind} {url}]")
+    match media.map_or("", |media| media.name.as_str()) {
+        "" => format!("[{kind} {url}]"),
+        name => format!("[{kind} {url} “{name}”]"),
+    }
+}
+
+/// The actor of a change that the application's moderators can make, who are no user.
+fn actor_or_moderator(actor_id: &str) -> &str {
+    match actor_id {
+        "" => "a moderator",
+        user => user,
+    }
+}
+
+/// Describes a change whose users the group hides from the reader; `None` for any other.
+fn concealed(change: &Change) -> Option<&'static str> {
+    Some(match change {
+        Change::Created(change) if change.actor_id.is_empty() => "the group was created",
+        Change::MembersAdded(change) if change.member_ids.is_empty() => "members joined",
+        Change::MembersRemoved(change) if change.member_ids.is_empty() => "members left",
+        Change::Muted(change) if change.member_id.is_empty() => "the mute of a member changed",
+        Change::JoinRequested(change) if change.actor_id.is_empty() => "a user requests to join",
+        Change::MembersInvited(change) if change.user_ids.is_empty() => "users were invited",
+        Change::InvitationsEnded(change) if change.user_ids.is_empty() => "invitations ended",
+        _ => return None,
+    })
 }
 
 /// Describes a system message. The result is not yet [`printable`].
 fn change(system_message: &v1::SystemMessage) -> String {
+    if let Some(text) = system_message.change.as_ref().and_then(concealed) {
+        return text.to_owned();
+    }
     match &system_message.change {
         Some(Change::Created(created)) => {
             let others = others(&created.member_ids, &created.actor_id);
@@ -144,7 +173,7 @@ fn change(system_message: &v1::SystemMessage) -> String {
             } else {
                 format!(
                     "{} removed {}",
-                    removed.actor_id,
+                    actor_or_moderator(&removed.actor_id),
                     others(&removed.member_ids, "")
                 )
             };
@@ -160,7 +189,7 @@ fn change(system_message: &v1::SystemMessage) -> String {
         }
         Some(Change::RoleChanged(changed)) => format!(
             "{} made {} {}",
-            changed.actor_id,
+            actor_or_moderator(&changed.actor_id),
             changed.member_id,
             match changed.role() {
                 v1::MemberRole::Owner => "the owner",
@@ -169,14 +198,14 @@ fn change(system_message: &v1::SystemMessage) -> String {
             }
         ),
         Some(Change::Muted(muted)) => {
-            let (actor, member) = (&muted.actor_id, &muted.member_id);
+            let (actor, member) = (actor_or_moderator(&muted.actor_id), &muted.member_id);
             match muted.until_ms {
                 0 => format!("{actor} unmuted {member}"),
                 until_ms => format!("{actor} muted {member} until {}", format_time(until_ms)),
             }
         }
         Some(Change::Deleted(ended)) => {
-            format!("{} deleted the group", ended.actor_id)
+            format!("{} deleted the group", actor_or_moderator(&ended.actor_id))
         }
         Some(Change::MessageDeleted(change)) => match change.actor_id.as_str() {
             "" => format!("message {} has expired or was erased", change.seq),
@@ -200,6 +229,7 @@ fn change(system_message: &v1::SystemMessage) -> String {
             let actor = &ended.actor_id;
             match others(&ended.user_ids, &ended.actor_id).as_str() {
                 "" => format!("{actor} declined the invitation"),
+                users if actor.is_empty() => format!("the invitation of {users} ended"),
                 users => format!("{actor} withdrew the invitation of {users}"),
             }
         }
@@ -241,8 +271,10 @@ fn change(system_message: &v1::SystemMessage) -> String {
 /// Describes the changes of a group, without the actor.
 fn updated(update: &v1::ConversationUpdate) -> String {
     let mut parts = Vec::new();
-    if let Some(name) = &update.name {
-        parts.push(format!("named the group “{name}”"));
+    match update.name.as_deref() {
+        None => {}
+        Some("") => parts.push("removed the group's name".to_owned()),
+        Some(name) => parts.push(format!("named the group “{name}”")),
     }
     match update.announcement.as_deref() {
         None => {}
@@ -266,6 +298,21 @@ fn updated(update: &v1::ConversationUpdate) -> String {
         v1::GroupPermission::Unspecified => {}
         v1::GroupPermission::Everyone => parts.push("allowed everyone to add members".to_owned()),
         v1::GroupPermission::Admins => parts.push("allowed only admins to add members".to_owned()),
+    }
+    for (permission, action) in [
+        (update.mention_all_permission(), "mention all members"),
+        (update.list_members_permission(), "see the members"),
+    ] {
+        match permission {
+            v1::GroupPermission::Unspecified => {}
+            v1::GroupPermission::Everyone => parts.push(format!("allowed everyone to {action}")),
+            v1::GroupPermission::Admins => parts.push(format!("allowed only admins to {action}")),
+        }
+    }
+    match update.slow_mode_s {
+        None => {}
+        Some(0) => parts.push("ended slow mode".to_owned()),
+        Some(seconds) => parts.push(format!("set slow mode to {seconds} s")),
     }
     match update.history_visibility() {
         v1::HistoryVisibility::Unspecified => {}
@@ -368,5 +415,16 @@ mod tests {
             until_ms: 0,
         }));
         assert_eq!(content(&muted), "* alice unmuted bob");
+        let removed = |member_ids| {
+            system_message(Change::MembersRemoved(v1::MembersRemoved {
+                member_ids,
+                ..Default::default()
+            }))
+        };
+        assert_eq!(
+            content(&removed(vec!["eve".into()])),
+            "* a moderator removed eve"
+        );
+        assert_eq!(content(&removed(Vec::new())), "* members left");
     }
 }

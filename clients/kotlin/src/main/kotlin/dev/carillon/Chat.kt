@@ -81,6 +81,13 @@ class Chat private constructor(private val handle: ChatHandle, token: (suspend (
      */
     suspend fun download(url: String): File = File(checked { handle.download(url) })
 
+    /** Like [download], and copies the file into [directory] under a safe form of its name. */
+    suspend fun saveFile(media: Media, directory: File): File =
+        File(checked { handle.saveFile(media.url, media.name, directory.path) })
+
+    /** Reports messages, a user or a conversation to the moderators. It needs a network. */
+    suspend fun report(report: NewReport): Unit = checked { handle.report(report) }
+
     /**
      * Makes any unary call of the contract, such as `CreateConversation`, without the outbox. The
      * request and the response are in the JSON of the web port.
@@ -155,10 +162,10 @@ class Chat private constructor(private val handle: ChatHandle, token: (suspend (
     }
 
     /**
-     * Disconnects at once, and closes all views. Unsent messages stay in the outbox: it logs a
-     * warning, and [unsent] counts them. It also works in a cancelled coroutine.
+     * Disconnects at once, and closes all views. Returns what stays in the outbox, and logs a
+     * warning if that has messages. It also works in a cancelled coroutine.
      */
-    suspend fun close(): Unit =
+    suspend fun close(): Unsent =
         withContext(NonCancellable) {
             val unsent = handle.closeChat()
             if (unsent.messages + unsent.rejected > 0) {
@@ -166,6 +173,7 @@ class Chat private constructor(private val handle: ChatHandle, token: (suspend (
             }
             tokens?.cancel()
             statusFollower.refresh()
+            unsent
         }
 
     companion object {

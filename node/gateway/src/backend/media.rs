@@ -1,0 +1,40 @@
+//! `Moderation.ReadMedia` and `Moderation.DeleteMedia`.
+
+use carillon_proto::v1;
+
+use crate::backend::Call;
+use crate::intake::media::parse_urls;
+use carillon_base::error::Failure;
+
+impl Call {
+    pub(super) async fn read_media(
+        &self,
+        request: v1::ReadMediaRequest,
+    ) -> Result<v1::ReadMediaResponse, Failure> {
+        let (urls, expires_at_ms) = self
+            .gateway
+            .download_urls(&request.urls, self.deadline)
+            .await?;
+        Ok(v1::ReadMediaResponse {
+            urls,
+            expires_at_ms,
+        })
+    }
+
+    pub(super) async fn delete_media(
+        &self,
+        request: v1::DeleteMediaRequest,
+    ) -> Result<v1::DeleteMediaResponse, Failure> {
+        let mut ids = parse_urls(&request.urls)?;
+        self.gateway.intake.media()?;
+        ids.sort_unstable();
+        ids.dedup();
+        let files = self.gateway.files();
+        let before = files.records(&ids, self.deadline).await?;
+        files.delete(&ids).await?.ensure_done()?;
+        let existed = before.iter().flatten().filter(|file| file.is_stored());
+        Ok(v1::DeleteMediaResponse {
+            deleted_count: existed.count() as u32,
+        })
+    }
+}
