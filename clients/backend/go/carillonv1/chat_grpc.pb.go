@@ -208,8 +208,8 @@ type ChatClient interface {
 	// may call it. ListConversations has the invitations that the caller has received.
 	ListInvitations(ctx context.Context, in *ListInvitationsRequest, opts ...grpc.CallOption) (*ListInvitationsResponse, error)
 	// Gives a group a new invite code, with which users join it by link. The former code stops
-	// working. Only the owner and admins may call it. The code ends when the caller is neither any
-	// more, or is banned or deleted.
+	// working. Only the owner and admins may call it. The code ends when the caller loses that
+	// role, or is banned or deleted.
 	CreateInviteCode(ctx context.Context, in *CreateInviteCodeRequest, opts ...grpc.CallOption) (*CreateInviteCodeResponse, error)
 	// Deletes the invite code of a group. Only the owner and admins may call it.
 	DeleteInviteCode(ctx context.Context, in *DeleteInviteCodeRequest, opts ...grpc.CallOption) (*DeleteInviteCodeResponse, error)
@@ -997,8 +997,8 @@ type ChatServer interface {
 	// may call it. ListConversations has the invitations that the caller has received.
 	ListInvitations(context.Context, *ListInvitationsRequest) (*ListInvitationsResponse, error)
 	// Gives a group a new invite code, with which users join it by link. The former code stops
-	// working. Only the owner and admins may call it. The code ends when the caller is neither any
-	// more, or is banned or deleted.
+	// working. Only the owner and admins may call it. The code ends when the caller loses that
+	// role, or is banned or deleted.
 	CreateInviteCode(context.Context, *CreateInviteCodeRequest) (*CreateInviteCodeResponse, error)
 	// Deletes the invite code of a group. Only the owner and admins may call it.
 	DeleteInviteCode(context.Context, *DeleteInviteCodeRequest) (*DeleteInviteCodeResponse, error)
