@@ -19,7 +19,7 @@ pub struct EraseArguments {
     /// Show what would be done, but change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Do not rewrite the files of the nodes; use it for all but the last of many users
+    /// Do not rewrite the files of the nodes
     #[arg(long)]
     skip_compaction: bool,
     /// Confirm without a prompt: the user ID again
