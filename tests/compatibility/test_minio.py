@@ -227,6 +227,8 @@ def test_erasure_deletes_files_and_segments_from_the_bucket(caller, channels, mi
     send(ann, of_ann)
     send(eve, of_ann)
     send(eve, sent)
+    # With this forward, only the erasure can delete the file.
+    send(ann, sent)
     before = set(minio.keys("old/segments/"))
     messages = [
         backend.ImportedMessage(
