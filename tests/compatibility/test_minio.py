@@ -248,6 +248,8 @@ def test_erasure_deletes_files_and_segments_from_the_bucket(caller, channels, mi
     request = admin.EraseUserRequest(user_id=eve.user)
     *_, last = admin_pb2_grpc.AdminStub(channels[0]).EraseUser(request, timeout=2 * SLOW_SECONDS_MAX)
     assert (last.done, last.messages, last.files) == (True, ERASED_MESSAGES + 2, 1)
-    assert not [key for key in minio.keys("media/") if sent.removeprefix("media:") in key]
+    # The claim has only a random name. It stays, so that the upload's URL cannot replace the file.
+    digits = sent.removeprefix("media:")
+    assert {key for key in minio.keys("media/") if digits in key} <= {f"media/claims/{digits}"}
     assert http("GET", signed(ann, of_ann))[2] == FILE
     wait_until(lambda: not segments & set(minio.keys("old/segments/")), SLOW_SECONDS_MAX)
