@@ -7,6 +7,9 @@ use tokio::runtime::{Builder, Handle, Runtime};
 /// Nice value of a [`BackgroundRuntime`]. Its threads take locks that clients wait for, so they keep
 /// a tenth of a busy core.
 const RUNTIME_NICENESS: i32 = 10;
+/// Time slice of a thread with a low priority, in nanoseconds: the longest that Linux allows.
+#[cfg(target_os = "linux")]
+const SLICE_NS: u64 = 100_000_000;
 /// Maximum number of its threads that block.
 const BLOCKING_THREADS_MAX: usize = 128;
 
@@ -20,6 +23,32 @@ pub fn lower_priority(niceness: i32) {
     if unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, niceness) } != 0 {
         let (error, thread) = (std::io::Error::last_os_error(), std::thread::current());
         tracing::warn!(%error, thread = thread.name(), "cannot lower the priority of a thread");
+    }
+    #[cfg(target_os = "linux")]
+    yield_to_other_threads(niceness);
+}
+
+/// Lets other threads take the core of this one as soon as they wake up. The nice value only limits
+/// its share. `SCHED_BATCH` keeps it from preempting them, and since Linux 6.12 a thread with a
+/// shorter slice preempts it: see sched_setattr(2).
+#[cfg(target_os = "linux")]
+fn yield_to_other_threads(niceness: i32) {
+    let attributes = libc::sched_attr {
+        size: size_of::<libc::sched_attr>() as u32,
+        sched_policy: libc::SCHED_BATCH.cast_unsigned(),
+        sched_flags: 0,
+        sched_nice: niceness,
+        sched_priority: 0,
+        sched_runtime: SLICE_NS,
+        sched_deadline: 0,
+        sched_period: 0,
+    };
+    #[expect(unsafe_code, reason = "libc has no function for this call")]
+    // SAFETY: the kernel only reads `attributes`, which has the size that it states.
+    if unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0) } != 0 {
+        // Sandboxes may forbid it. The nice value still applies.
+        let error = std::io::Error::last_os_error();
+        tracing::debug!(%error, "cannot set the scheduling policy of a thread");
     }
 }
 

@@ -18,7 +18,7 @@ use carillon_store::ShardReader;
 use tokio::time::Instant;
 
 use crate::conversation_list_cache::ConversationListCache;
-use crate::{READ_INDEX_TIMEOUT, Replica};
+use crate::{READ_INDEX_TIMEOUT, Replica, Services};
 use carillon_routing::operation::AttemptError;
 use carillon_routing::query::{Answer, AnswerKind, Query};
 use carillon_services::cold::{ColdError, ColdTier};
@@ -54,9 +54,15 @@ fn is_small(query: &Query) -> bool {
 async fn tiered_answer(
     reader: &ShardReader,
     lists: &Arc<ConversationListCache>,
-    cold: Option<&Arc<ColdTier>>,
+    services: &Services,
     query: &Arc<Query>,
 ) -> Result<Answer, AttemptError> {
+    let cold = services.cold.as_ref();
+    let is_background = matches!(
+        **query,
+        Query::NotificationSources(_) | Query::MemberSummaries(_)
+    );
+    let background = services.background.as_ref().filter(|_| is_background);
     // These queries serve many conversations at once, so they leave out lost messages.
     let skips_lost = matches!(
         **query,
@@ -75,6 +81,8 @@ async fn tiered_answer(
         };
         let (mut answer, missing, had) = if is_small {
             read()
+        } else if let Some(background) = background {
+            background.spawn_blocking(read).await.map_err(failed)?
         } else {
             tokio::task::spawn_blocking(read).await.map_err(failed)?
         };
@@ -144,8 +152,7 @@ async fn tombstones(
 impl Replica {
     /// Answers a query from the state of this replica and the cold tier.
     pub(super) async fn tiered_answer(&self, query: &Arc<Query>) -> Result<Answer, AttemptError> {
-        let cold = self.services.cold.as_ref();
-        tiered_answer(&self.reader, &self.shared.lists, cold, query).await
+        tiered_answer(&self.reader, &self.shared.lists, &self.services, query).await
     }
 
     /// Loads an offloaded range back into the shard's state.

@@ -18,6 +18,7 @@ use carillon_shard::Replica;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::due::Claim;
+use super::payload::Names;
 use super::{COMMAND_TIMEOUT, Notifications, RETRY_INTERVAL, ROUND_INTERVAL};
 use super::{pace, payload};
 
@@ -170,24 +171,40 @@ impl Notifications {
             sleep(RETRY_INTERVAL).await;
             return;
         };
-        let mut answers = reply.accepted.into_iter();
-        for mut item in items {
-            if item.permits.is_empty() {
-                continue;
+        let worker = self.clone();
+        self.background.spawn_blocking(move || {
+            let mut answers = reply.accepted.into_iter();
+            for item in items {
+                let badge = badges.get(&item.decision.step.user).copied();
+                let claim = worker.send_accepted(item, &mut answers, badge, &names);
+                claim.finish(replica.reader());
             }
-            let (pending, step) = (&item.pending, &item.decision.step);
-            let content = payload::content(&step.subject, item.source, pending.custom(), &names);
-            let badge = badges.get(&step.user).copied();
-            let notification =
-                payload::addressed(content, &step.user, &pending.settings, badge, step.at);
-            for (outgoing, permit) in item.decision.outgoing.into_iter().zip(item.permits) {
-                if answers.next() == Some(true) {
-                    item.claim.sends += 1;
-                    let send = self.clone().send(outgoing, permit, notification.clone());
-                    self.background.spawn(send);
-                }
+        });
+    }
+
+    /// Starts the sends of an item. Takes one of `answers` for each: whether the shard accepts it.
+    fn send_accepted(
+        self: &Arc<Self>,
+        mut item: Item,
+        answers: &mut impl Iterator<Item = bool>,
+        badge: Option<u64>,
+        names: &Names,
+    ) -> Claim {
+        if item.permits.is_empty() {
+            return item.claim;
+        }
+        let (pending, step) = (&item.pending, &item.decision.step);
+        let content = payload::content(&step.subject, item.source, pending.custom(), names);
+        let notification =
+            payload::addressed(content, &step.user, &pending.settings, badge, step.at);
+        for (outgoing, permit) in item.decision.outgoing.into_iter().zip(item.permits) {
+            if answers.next() == Some(true) {
+                item.claim.sends += 1;
+                let send = self.clone().send(outgoing, permit, notification.clone());
+                self.background.spawn(send);
             }
         }
+        item.claim
     }
 
     /// Encrypts and sends. Each payload needs a new key pair, which takes too long for the threads

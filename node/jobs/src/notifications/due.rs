@@ -9,8 +9,9 @@ use std::sync::atomic::Ordering;
 
 use carillon_base::clock;
 use carillon_core::decision::Pending;
+use carillon_core::keys::SlotKeys;
 use carillon_core::notifications::{Due, DueJob, Job, JobSchedule, Priority, Wakeup};
-use carillon_core::{Slot, SlotRange, TimestampMs, read};
+use carillon_core::{ReadView as _, Slot, SlotRange, TimestampMs, read};
 use carillon_store::ShardReader;
 use hashbrown::HashSet;
 use parking_lot::Mutex;
@@ -177,12 +178,14 @@ impl ShardJobs {
         state.schedule.take(priority, slots, now)
     }
 
-    /// Ends a claim. The job may be where it was found, so that place is read again.
-    fn release(&self, job: &DueJob, at: TimestampMs) {
+    /// Ends a claim. If the job may be where it was found, that place is read at `recheck_at`.
+    fn release(&self, job: &DueJob, recheck_at: Option<TimestampMs>) {
         let mut state = self.state.lock();
         state.ended.push(job.job.clone());
-        let (slot, due) = (job.slot, Due { at, ..job.due });
-        state.schedule.note(Wakeup { slot, due });
+        if let Some(at) = recheck_at {
+            let (slot, due) = (job.slot, Due { at, ..job.due });
+            state.schedule.note(Wakeup { slot, due });
+        }
     }
 }
 
@@ -193,6 +196,8 @@ pub struct Claim {
     /// The number of notifications that it has sent.
     pub sends: usize,
     reserved_sends: usize,
+    /// The job is no longer where it was found.
+    has_moved: bool,
     shard: Arc<ShardJobs>,
     worker: Arc<Notifications>,
 }
@@ -212,9 +217,17 @@ impl Claim {
             job,
             sends: 0,
             reserved_sends,
+            has_moved: false,
             shard: shard.clone(),
             worker: worker.clone(),
         }
+    }
+
+    /// Ends the claim after the job's command. Reads the store, so it may block. That one key costs
+    /// a tenth of the scan that it saves.
+    pub fn finish(mut self, reader: &ShardReader) {
+        let DueJob { slot, due, job } = &self.job;
+        self.has_moved = reader.get(&SlotKeys(*slot).job(*due, job)).is_none();
     }
 }
 
@@ -225,8 +238,8 @@ impl Drop for Claim {
             .running(self.job.due.priority)
             .fetch_sub(1, Ordering::Relaxed);
         worker.budget.lock().settle(self.reserved_sends, self.sends);
-        self.shard
-            .release(&self.job, clock::now().later(RECHECK_MS));
+        let recheck_at = (!self.has_moved).then(|| clock::now().later(RECHECK_MS));
+        self.shard.release(&self.job, recheck_at);
         worker.wake.notify_one();
     }
 }
@@ -275,7 +288,7 @@ mod tests {
         let job = Job::Release(TokenHash(4), MessageId(1));
         let (jobs, mut claimed) = (ShardJobs::default(), HashSet::new());
         claimed.insert(job.clone());
-        jobs.release(&DueJob { slot, due, job }, TimestampMs(2));
+        jobs.release(&DueJob { slot, due, job }, Some(TimestampMs(2)));
         let taken = jobs.take_slot(Priority::Bulk, SLOTS, TimestampMs(2), &mut claimed);
         assert_eq!((taken, claimed.len()), (Some(slot), 0));
     }

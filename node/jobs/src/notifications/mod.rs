@@ -46,6 +46,7 @@ use carillon_shard::events::ShardObserver;
 use carillon_shard::replicas::Replicas;
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -127,6 +128,11 @@ impl Notifications {
             pages: Mutex::new(PagePace::new(config.sends_per_s, now)),
             reports: Reports::default(),
         }))
+    }
+
+    /// The runtime whose threads have a low priority.
+    pub fn background(&self) -> Handle {
+        Handle::clone(&self.background)
     }
 
     /// Runs the due jobs until the node stops.

@@ -531,6 +531,7 @@ impl Node {
                 disk_monitor: disk_monitor.clone(),
                 tracer,
                 observers,
+                background: notifications.as_ref().map(|worker| worker.background()),
                 timers,
                 cold,
                 search,
