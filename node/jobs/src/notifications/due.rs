@@ -11,7 +11,7 @@ use carillon_base::clock;
 use carillon_core::decision::Pending;
 use carillon_core::keys::SlotKeys;
 use carillon_core::notifications::{Due, DueJob, Job, JobSchedule, Priority, Wakeup};
-use carillon_core::{ReadView as _, Slot, SlotRange, TimestampMs, read};
+use carillon_core::{ReadView, Slot, SlotRange, TimestampMs, read};
 use carillon_store::ShardReader;
 use hashbrown::HashSet;
 use parking_lot::Mutex;
@@ -113,20 +113,8 @@ impl ShardJobs {
             let Some(slot) = self.take_slot(priority, reader.slots(), now, &mut claimed) else {
                 break;
             };
-            let has_skipped = Cell::new(false);
-            let is_claimed = |job: &Job| {
-                let is_claimed = claimed.contains(job);
-                has_skipped.set(has_skipped.get() || is_claimed);
-                is_claimed
-            };
-            let due = read::due_jobs(reader, (slot, priority), now, room.jobs, is_claimed);
+            let due = self.unclaimed_jobs(reader, (slot, priority), now, room.jobs, &claimed);
             let mut next = due.next;
-            // The job may have moved here from another priority, where its claim does not look.
-            if has_skipped.get() {
-                let at = clock::now().max(now).later(RECHECK_MS);
-                let due = Due { priority, at };
-                self.note(&[Wakeup { slot, due }]);
-            }
             for job in due.jobs {
                 if room.is_empty() {
                     next = Some(Wakeup { slot, due: job.due });
@@ -151,6 +139,31 @@ impl ShardJobs {
             self.note(next.as_slice());
         }
         found
+    }
+
+    /// Reads at most `limit` due jobs of a slot that are not claimed.
+    fn unclaimed_jobs(
+        &self,
+        view: &impl ReadView,
+        (slot, priority): (Slot, Priority),
+        now: TimestampMs,
+        limit: usize,
+        claimed: &HashSet<Job>,
+    ) -> read::DueJobs {
+        let has_skipped = Cell::new(false);
+        let is_claimed = |job: &Job| {
+            let is_claimed = claimed.contains(job);
+            has_skipped.set(has_skipped.get() || is_claimed);
+            is_claimed
+        };
+        let jobs = read::due_jobs(view, (slot, priority), now, limit, is_claimed);
+        // The job may have moved here while it was claimed. Its claim looks only at its old place.
+        if has_skipped.get() {
+            let at = clock::now().max(now).later(RECHECK_MS);
+            let due = Due { priority, at };
+            self.note(&[Wakeup { slot, due }]);
+        }
+        jobs
     }
 
     /// Schedules all slots, if the schedule may lack jobs.
@@ -246,8 +259,9 @@ impl Drop for Claim {
 
 #[cfg(test)]
 mod tests {
-    use carillon_core::MessageId;
+    use carillon_core::memory::MemoryView;
     use carillon_core::push::TokenHash;
+    use carillon_core::{MessageId, View as _};
 
     use super::*;
 
@@ -280,6 +294,25 @@ mod tests {
         assert!(jobs.note(&[wakeup(Priority::Direct, 9)]));
         assert!(!jobs.note(&[wakeup(Priority::Direct, 10)]));
         assert!(jobs.note(&[wakeup(Priority::Direct, 8)]));
+    }
+
+    #[tokio::test]
+    async fn job_that_changed_its_priority_while_claimed_is_found_again() {
+        let (found, moved) = (wakeup(Priority::Bulk, 1), wakeup(Priority::Direct, 2));
+        let (slot, job) = (found.slot, Job::Release(TokenHash(4), MessageId(1)));
+        let (jobs, mut claimed) = (ShardJobs::default(), HashSet::from([job.clone()]));
+        let mut view = MemoryView::new();
+        view.put(&SlotKeys(slot).job(moved.due, &job), b"");
+        jobs.note(&[moved]);
+        let mut scan = |now| {
+            let slot = jobs.take_slot(Priority::Direct, SLOTS, now, &mut claimed)?;
+            let due = jobs.unclaimed_jobs(&view, (slot, Priority::Direct), now, 1, &claimed);
+            Some(due.jobs.len())
+        };
+        assert_eq!(scan(TimestampMs(2)), Some(0));
+        let due = found.due;
+        jobs.release(&DueJob { slot, due, job }, None);
+        assert_eq!(scan(TimestampMs(i64::MAX)), Some(1));
     }
 
     #[test]
