@@ -20,6 +20,9 @@ pub const REPORT_MESSAGES_MAX: usize = 20;
 pub const REPORT_EDITS_BYTES_MAX: usize = 2 << 20;
 /// The maximum number of statements in a report. Further reporters are only counted.
 pub const STATEMENTS_MAX: usize = 20;
+/// The maximum number of these that filters make, so that the reported user cannot crowd out the
+/// reporters. A further one begins a new report.
+pub const FILTER_STATEMENTS_MAX: usize = STATEMENTS_MAX / 2;
 /// The maximum size of the unverified texts of a statement, in bytes.
 pub const UNVERIFIED_BYTES_MAX: usize = 16_384;
 /// How long a resolved report stays, in milliseconds: 30 days.
@@ -168,7 +171,7 @@ pub enum ReportReason {
     ChildSafety = 6,
     /// Any other reason.
     Other = 7,
-    /// A filter has matched.
+    /// A filter has matched, or a late review has not accepted the text.
     Filter = 8,
 }
 

@@ -2,7 +2,8 @@
 //!
 //! Invariants: a report is either open or resolved, and a resolved one has a timer; its first
 //! decision stays; each reporter counts once; a copied content stays until the report is deleted or
-//! its sender is erased; `senders` names the senders of all copies; each copy holds its files.
+//! its sender is erased, and so does the quote of a filter; `senders` names the senders of all
+//! copies; each copy holds its files.
 
 use super::{Apply, ApplyContext, SideEffect, count, file_uses, offloading, webhooks};
 use crate::command::{CreateReport, EraseFromReport, ResolveReport};
@@ -15,8 +16,8 @@ use crate::records::{
     MessageRecord, ReportRecord, ReportedMessageRecord, ReporterRecord, StatementRecord,
 };
 use crate::reports::{
-    ProfileCopy, REPORT_EDITS_BYTES_MAX, RESOLVED_RETENTION_MS, ReportId, ReportState,
-    ReportSubject, Reporter, Resolution, STATEMENTS_MAX,
+    FILTER_STATEMENTS_MAX, ProfileCopy, REPORT_EDITS_BYTES_MAX, RESOLVED_RETENTION_MS, ReportId,
+    ReportState, ReportSubject, Reporter, Resolution, STATEMENTS_MAX, Statement,
 };
 use crate::timers::Timer;
 use crate::view::View;
@@ -36,7 +37,10 @@ impl Apply for CreateReport {
             return Ok(());
         }
         let messages = reported_messages(view, &subject, reporter)?;
-        let open = newest.filter(|(_, report)| is_joinable(report, profile.as_ref()));
+        let open = newest.filter(|(id, report)| {
+            is_joinable(report, profile.as_ref())
+                && (reporter.is_some() || takes_quote(&*view, *id, &self.statement))
+        });
         let (id, mut report) = match open {
             Some(open) => open,
             None => {
@@ -95,6 +99,14 @@ fn is_joinable(report: &ReportRecord, profile: Option<&ProfileCopy>) -> bool {
     let changed_at = |profile: &ProfileCopy| profile.changed_at;
     let is_same = report.profile.as_ref().map(changed_at) == profile.map(changed_at);
     report.resolution.is_none() && (is_same || !report.subject.seqs().is_empty())
+}
+
+/// Whether a report can keep the statement of a filter, or has it already.
+fn takes_quote(view: &impl View, id: ReportId, quote: &Statement) -> bool {
+    let stored = read::statements(view, id);
+    let mut quotes = stored.iter().filter(|(_, old)| old.reporter.is_none());
+    (stored.len() < STATEMENTS_MAX && quotes.clone().count() < FILTER_STATEMENTS_MAX)
+        || quotes.any(|(_, old)| old.statement == *quote)
 }
 
 /// Reads the messages of a subject, if the reporter may report it.
@@ -199,7 +211,8 @@ fn copy_messages(
     }
 }
 
-/// Replaces the statement of the same reporter, or adds it if there is room.
+/// Replaces the statement of the same reporter, or adds it if there is room. The quote of a filter
+/// may be the only evidence, so only an equal one replaces it.
 fn add_statement(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -207,7 +220,9 @@ fn add_statement(
     new: &StatementRecord,
 ) {
     let stored = read::statements(view, id);
-    let own = stored.iter().find(|(_, old)| old.reporter == new.reporter);
+    let own = stored.iter().find(|(_, old)| {
+        old.reporter == new.reporter && (new.reporter.is_some() || old.statement == new.statement)
+    });
     let number = match own {
         Some((number, _)) => *number,
         None if stored.len() >= STATEMENTS_MAX => return,

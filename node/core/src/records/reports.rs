@@ -41,7 +41,7 @@ pub struct ReporterRecord {
     pub request_id: RequestId,
 }
 
-/// The last statement of a reporter.
+/// The last statement of a reporter, or one of a filter.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct StatementRecord {
     /// The reporter; none for a filter.

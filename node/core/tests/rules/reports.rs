@@ -9,8 +9,9 @@ use carillon_core::command::{
 use carillon_core::consent::BUDGET_PERIOD_MS;
 use carillon_core::records::ReportRecord;
 use carillon_core::reports::{
-    ProfileCopy, REPORT_EDITS_BYTES_MAX, RESOLVED_RETENTION_MS, ReportDecision, ReportId,
-    ReportReason, ReportState, ReportSubject, Reporter, STATEMENTS_MAX, Statement,
+    FILTER_STATEMENTS_MAX, ProfileCopy, REPORT_EDITS_BYTES_MAX, RESOLVED_RETENTION_MS,
+    ReportDecision, ReportId, ReportReason, ReportState, ReportSubject, Reporter, STATEMENTS_MAX,
+    Statement,
 };
 use carillon_core::text::Text;
 use carillon_core::webhooks::{TimelineId, WebhookPosition};
@@ -143,6 +144,32 @@ fn report_keeps_all_contents_when_sender_edits_and_deletes() {
     report(&mut chat, "bob", "r3", about_eve(DIRECT, &[1]));
     assert_eq!(contents(&chat, id), ["hello", "sorry", "worse"]);
     assert_eq!(only_open(&chat).1.reporter_count, 1);
+}
+
+#[test]
+fn later_matches_of_filters_replace_no_quote_and_no_reporter() {
+    let mut chat = Chat::new();
+    let subject = ReportSubject::User(user("eve"));
+    let quote = |number: usize| format!("quote {number}.");
+    for number in 0..STATEMENTS_MAX {
+        let mut of_filter = command(&chat, "bob", "r", subject.clone());
+        of_filter.reporter = None;
+        of_filter.statement.reason = ReportReason::Filter;
+        of_filter.statement.comment = Text::cut(&quote(number));
+        // A node may repeat a command.
+        for repeated in [of_filter.clone(), of_filter] {
+            assert_eq!(chat.apply(repeated).reply, Reply::Done);
+        }
+    }
+    assert_eq!(report(&mut chat, "bob", "r", subject), Reply::Done);
+    let ids = queue(&chat, ReportState::Open);
+    let count = |id: &ReportId| read::statements(&chat.view, *id).len();
+    let counts: Vec<usize> = ids.iter().map(count).collect();
+    assert_eq!(counts, [FILTER_STATEMENTS_MAX, FILTER_STATEMENTS_MAX + 1]);
+    for text in (0..STATEMENTS_MAX).map(quote) {
+        assert!(has_text(&chat, &text), "{text}");
+    }
+    assert!(has_text(&chat, "bob complains"));
 }
 
 #[test]
