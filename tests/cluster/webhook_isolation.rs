@@ -171,9 +171,26 @@ async fn check_reviews(policy: &str, in_outage: &str) -> Result<()> {
 
     for outage in ["crash", "hang"] {
         backend.set_outage(Some(outage));
-        assert_eq!(of_ann("hello").await, in_outage, "{outage}");
+        let of = |user: &str, words: &str| {
+            send(
+                chat.clone(),
+                format!("{user}-{outage}"),
+                "@bob",
+                words.to_owned(),
+            )
+        };
+        // The first message may have stopped the backend. Its retry does not pass either.
+        for attempt in 0..2 {
+            assert_eq!(
+                of("mal", "hello").await,
+                "REVIEW_UNAVAILABLE",
+                "{outage}, attempt {attempt}"
+            );
+        }
         let began = Instant::now();
         assert_eq!(of_ann("hello").await, in_outage, "{outage}");
+        assert_eq!(of("cy", "spam").await, in_outage, "{outage}");
+        assert_eq!(of("di", "garbage").await, in_outage, "{outage}");
         assert!(
             began.elapsed() < Duration::from_secs(2),
             "{outage}: a known outage delays"
@@ -193,8 +210,40 @@ async fn check_reviews(policy: &str, in_outage: &str) -> Result<()> {
         })
         .await?;
         assert_eq!(of_ann("spam").await, "REJECTED_BY_REVIEW", "after {outage}");
+        assert_eq!(of("mal", "hello").await, "", "after {outage}");
+        if in_outage.is_empty() {
+            check_late_reviews(&cluster, outage).await?;
+        }
     }
     Ok(())
+}
+
+/// Of the messages that have passed in an outage, the forbidden one and the failing one are reported.
+async fn check_late_reviews(cluster: &Cluster, outage: &str) -> Result<()> {
+    let moderator = BackendClient::new(&cluster.client_addresses(), Credentials::default())?;
+    eventually(2 * PROMPTLY, async || {
+        let reports = moderator
+            .call(v1::ListReportsRequest::default())
+            .await?
+            .reports;
+        for (user, finding) in [("cy", "rejects it (no): spam"), ("di", "has failed")] {
+            let is_meant = |report: &v1::Report| {
+                report.user_id == format!("{user}-{outage}")
+                    && report.messages.len() == 1
+                    && report
+                        .statements
+                        .iter()
+                        .any(|one| one.comment.contains(finding))
+            };
+            ensure!(reports.iter().any(is_meant), "{user}-{outage}: {reports:?}");
+        }
+        ensure!(
+            reports.iter().all(|report| report.user_id != "ann"),
+            "{reports:?}"
+        );
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -43,6 +43,7 @@ pub struct GatewayMetrics {
     pub(super) skipped: Counter,
     pub(super) bytes_out: Counter,
     pub(super) filter_reports_dropped: Counter,
+    pub(super) late_reviews_dropped: Counter,
     pub(super) audit_records: Counter,
     pub(super) audit_records_unstored: Counter,
     /// The outcomes of sends. They are looked up once, because they are counted for each message.
@@ -146,6 +147,7 @@ impl Default for GatewayMetrics {
             skipped: Counter::default(),
             bytes_out: Counter::default(),
             filter_reports_dropped: Counter::default(),
+            late_reviews_dropped: Counter::default(),
             audit_records: Counter::default(),
             audit_records_unstored: Counter::default(),
             sends_stored: with_outcome("stored"),
@@ -207,6 +209,11 @@ impl GatewayMetrics {
             "filter_reports_dropped",
             "Reports of filters that were dropped, because of the daily limit for their user or a failure",
             self.filter_reports_dropped.clone(),
+        );
+        registry.register(
+            "late_reviews_dropped",
+            "Texts that were accepted without a review, and that get no late review",
+            self.late_reviews_dropped.clone(),
         );
         registry.register(
             "resyncs",

@@ -20,7 +20,7 @@ use crate::verdict::{FailureKind, RequestFailure, encode, request};
 /// The sender of the probe.
 const SENDER: &str = "carillon-probe";
 /// Pause after a failed probe.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The result of a probe.
 #[derive(Default)]
@@ -75,6 +75,13 @@ impl Prober {
         let is_recent = |probe: &Probe| probe.failure.is_some() || probe.number > begun;
         let probe = last.wait_for(is_recent).await;
         probe.ok().and_then(|probe| probe.failure.clone())
+    }
+
+    /// Waits until no failure is known.
+    pub async fn wait_until_working(&self) {
+        let mut last = self.last.subscribe();
+        // `self` has the sender, so the channel stays open.
+        let _ = last.wait_for(|probe| probe.failure.is_none()).await;
     }
 
     /// Sends probes until the node stops.

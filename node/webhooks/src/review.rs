@@ -2,7 +2,8 @@
 //!
 //! Invariant: only a failed [probe](crate::probe) lets the failure policy decide. Any other failure
 //! belongs to the message: it is not accepted, and affects no other sender. Each sender has few
-//! reviews in flight, and a [`Breaker`] of their own.
+//! reviews in flight, and a [`Breaker`] of their own. A message that was in flight when an outage
+//! began may have caused it, so the policy accepts nothing of its sender for [`HOLD_TIME`].
 //!
 //! Owner of the state: [`Review`], and a task for each review in flight.
 
@@ -17,11 +18,11 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::breaker::{Breaker, BreakerTransition};
 use crate::client::WebhookClient;
-use crate::probe::Prober;
+use crate::probe::{Prober, RETRY_INTERVAL};
 pub use crate::verdict::ReviewOutcome;
 use crate::verdict::{FailureKind, RequestFailure, encode, request};
 use carillon_config::{FailurePolicy, ReviewKind, WebhooksConfig};
@@ -32,6 +33,12 @@ const IN_FLIGHT_MAX: usize = 1_024;
 const SENDER_IN_FLIGHT_MAX: usize = 2;
 /// Number of new senders after which the idle ones are removed.
 const IDLE_SENDERS_MAX: usize = 1_024;
+/// Maximum time for which a sender is held. It is enough for a restart, and it ends because most
+/// held senders have not caused the outage.
+const HOLD_TIME: Duration = Duration::from_secs(60);
+/// Why a message is rejected once the breaker of its sender is open.
+const KEEPS_FAILING: &str =
+    "the application backend keeps failing to review it; change the message";
 
 /// Asks the application backend whether it accepts a message before the message is stored.
 pub struct Review {
@@ -61,6 +68,14 @@ struct Senders {
 struct Sender {
     permits: Arc<Semaphore>,
     breaker: Mutex<Breaker>,
+    /// Until then, only the backend accepts their messages. A verdict ends this earlier.
+    held_until: Mutex<Option<Instant>>,
+}
+
+impl Sender {
+    fn is_held(&self, now: Instant) -> bool {
+        self.held_until.lock().is_some_and(|until| now < until)
+    }
 }
 
 #[derive(Default)]
@@ -125,10 +140,10 @@ impl Review {
     /// Reviews a message.
     pub async fn ask(&self, message: &v1::ReviewRequest) -> ReviewOutcome {
         let shared = self.shared.clone();
-        if shared.is_silent() {
-            return shared.by_policy();
-        }
         let sender = self.senders.lock().get(&message.sender_id);
+        if shared.is_silent() {
+            return shared.by_policy(&sender);
+        }
         let deadline = Instant::now() + shared.limit;
         let Ok(Ok(own)) = timeout_at(deadline, sender.permits.clone().acquire_owned()).await else {
             return ReviewOutcome::Failed(
@@ -157,6 +172,28 @@ impl Review {
         review.await.unwrap_or(ReviewOutcome::Unavailable)
     }
 
+    /// Reviews a message that was accepted without a review. Waits until the backend works.
+    ///
+    /// # Errors
+    /// Why the backend gave no verdict. Do not ask again: the message may stop the backend.
+    pub async fn ask_late(&self, message: &v1::ReviewRequest) -> Result<ReviewOutcome, String> {
+        let Shared { client, prober, .. } = &*self.shared;
+        let body = encode(message).map_err(|error| error.to_string())?;
+        loop {
+            prober.wait_until_working().await;
+            let failure = match request(client, &body).await {
+                Ok(verdict) => return Ok(verdict),
+                Err(failure) => failure,
+            };
+            // The next message must wait if this failure begins an outage.
+            prober.check().await;
+            if failure.kind != FailureKind::NoConnection {
+                return Err(failure.why);
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+
     /// What happens to messages and why, while probes fail.
     pub fn outage(&self) -> Option<String> {
         let why = self.shared.prober.failure()?.why;
@@ -175,21 +212,28 @@ impl Shared {
     /// asked: it may fail on the probe alone.
     fn is_silent(&self) -> bool {
         let failure = self.prober.failure();
-        failure.is_some_and(|failure| failure.kind == FailureKind::NoResponse)
+        failure.is_some_and(|failure| {
+            matches!(
+                failure.kind,
+                FailureKind::NoConnection | FailureKind::NoResponse
+            )
+        })
     }
 
-    fn by_policy(&self) -> ReviewOutcome {
+    fn by_policy(&self, sender: &Sender) -> ReviewOutcome {
         self.metrics.unanswered.inc();
         match self.failure_policy {
-            FailurePolicy::Accept => ReviewOutcome::Accepted,
-            FailurePolicy::Reject => ReviewOutcome::Unavailable,
+            FailurePolicy::Accept if !sender.is_held(Instant::now()) => ReviewOutcome::Unreviewed,
+            FailurePolicy::Accept | FailurePolicy::Reject => ReviewOutcome::Unavailable,
         }
     }
 
     async fn review(&self, sender_id: &str, sender: &Sender, body: &Bytes) -> ReviewOutcome {
+        let was_working = self.prober.failure().is_none();
         let RequestFailure { kind, why } = match request(&self.client, body).await {
             Ok(verdict) => {
                 sender.breaker.lock().answered();
+                *sender.held_until.lock() = None;
                 return verdict;
             }
             Err(failure) => failure,
@@ -198,7 +242,20 @@ impl Shared {
         let is_rejected = kind == FailureKind::Rejected;
         let probe = self.prober.check().await;
         if probe.is_some_and(|probe| (probe.kind == FailureKind::Rejected) == is_rejected) {
-            return self.by_policy();
+            if was_working && kind != FailureKind::NoConnection {
+                tracing::warn!(
+                    sender = sender_id,
+                    error = why,
+                    "review in flight when the outage began"
+                );
+                let now = Instant::now();
+                *sender.held_until.lock() = Some(now + HOLD_TIME);
+                // Otherwise the retries of an SDK would stop the backend after each restart.
+                if sender.breaker.lock().failed(now) != BreakerTransition::StaysClosed {
+                    return ReviewOutcome::Rejected(KEEPS_FAILING.to_owned());
+                }
+            }
+            return self.by_policy(sender);
         }
         self.metrics.failed.inc();
         tracing::warn!(sender = sender_id, error = why, "message review failed");
@@ -211,9 +268,9 @@ impl Shared {
                 "the application backend has failed to review the message; send it again",
             ),
             // Otherwise an SDK would repeat the message without end.
-            BreakerTransition::Opens | BreakerTransition::StaysOpen => ReviewOutcome::Rejected(
-                "the application backend keeps failing to review it; change the message".to_owned(),
-            ),
+            BreakerTransition::Opens | BreakerTransition::StaysOpen => {
+                ReviewOutcome::Rejected(KEEPS_FAILING.to_owned())
+            }
         }
     }
 }
@@ -226,13 +283,16 @@ impl Senders {
         if self.by_id.len() >= self.kept + IDLE_SENDERS_MAX {
             let now = Instant::now();
             self.by_id.retain(|_, sender| {
-                Arc::strong_count(sender) > 1 || sender.breaker.lock().is_pausing(now)
+                Arc::strong_count(sender) > 1
+                    || sender.is_held(now)
+                    || sender.breaker.lock().is_pausing(now)
             });
             self.kept = self.by_id.len();
         }
         let sender = Arc::new(Sender {
             permits: Arc::new(Semaphore::new(SENDER_IN_FLIGHT_MAX)),
             breaker: Mutex::default(),
+            held_until: Mutex::default(),
         });
         self.by_id.insert(id.to_owned(), sender.clone());
         sender

@@ -26,7 +26,9 @@ pub(crate) struct RequestFailure {
 /// How a request has failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FailureKind {
-    /// There was no connection, or no response in time.
+    /// There was no connection, so the backend has not seen the request.
+    NoConnection,
+    /// The connection broke, or there was no response in time.
     NoResponse,
     /// The status says that the same request will fail again, as 400 and 413 do.
     Rejected,
@@ -39,6 +41,8 @@ pub(crate) enum FailureKind {
 pub enum ReviewOutcome {
     /// The message is accepted unchanged.
     Accepted,
+    /// The backend is down, and the failure policy accepts the message. It needs a late review.
+    Unreviewed,
     /// The message is accepted with this content.
     Changed(v1::Content),
     /// The message is rejected for this reason.
@@ -65,7 +69,14 @@ pub(crate) async fn request(
     };
     let id = format!("{:032x}", rand::random::<u128>());
     let answer = client.ask(&id, body).await;
-    let (status, answer) = answer.map_err(|error| failure(FailureKind::NoResponse, error))?;
+    let (status, answer) = answer.map_err(|error| {
+        let of_client = error.downcast_ref::<hyper_util::client::legacy::Error>();
+        if of_client.is_some_and(|error| error.is_connect()) {
+            failure(FailureKind::NoConnection, error)
+        } else {
+            failure(FailureKind::NoResponse, error)
+        }
+    })?;
     let kind = match outcome_of(status) {
         PostOutcome::Accepted => {
             let answer = answer.context("the response body is too long or incomplete");

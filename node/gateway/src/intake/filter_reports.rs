@@ -1,4 +1,5 @@
 //! Creates the reports that filters ask for, once the text is stored. No sender waits for that.
+//! A text that was accepted without a review takes the same way, to its [late review](super::late_reviews).
 //!
 //! Owner of the state: [`FilterReports`] has the queue. A node that fails loses it.
 
@@ -18,6 +19,7 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::intake::Intake;
+use crate::intake::late_reviews::{LateReview, LateReviews};
 use crate::metrics::GatewayMetrics;
 
 /// Maximum number of reports that filters create about one user in a day.
@@ -35,15 +37,29 @@ pub(crate) struct FilterReports {
     queue: mpsc::Sender<Waiting>,
     /// [`Intake::create_reports`] takes it.
     waiting: Mutex<Option<mpsc::Receiver<Waiting>>>,
-    metrics: Arc<GatewayMetrics>,
+    pub(super) late: LateReviews,
+    pub(super) metrics: Arc<GatewayMetrics>,
 }
 
-/// A text that a filter reports if its request succeeds.
+/// Where a text is.
+#[derive(Clone)]
+pub(super) struct Source {
+    pub user: UserId,
+    pub conversation: Option<ConversationId>,
+}
+
+/// Why a text is flagged.
+enum Cause {
+    /// A filter reports it. The comment names the filter and the field, and quotes the text.
+    Filter(ReportComment),
+    /// It needs a late review, with this encoded request.
+    Unreviewed(Vec<u8>),
+}
+
+/// A text that is reported, or reviewed late, if its request succeeds.
 pub(crate) struct Flagged {
-    user: UserId,
-    conversation: Option<ConversationId>,
-    /// Names the filter and the field, and quotes the text.
-    comment: ReportComment,
+    source: Source,
+    cause: Cause,
     queue: mpsc::Sender<Waiting>,
     metrics: Arc<GatewayMetrics>,
 }
@@ -54,6 +70,7 @@ impl FilterReports {
         Self {
             queue,
             waiting: Mutex::new(Some(waiting)),
+            late: LateReviews::default(),
             metrics,
         }
     }
@@ -70,10 +87,33 @@ impl FilterReports {
             None => "",
         };
         let comment = format!("The filter {pattern:?} matches {field}: {text}");
-        Arc::new(Flagged {
+        let source = Source {
             user: user.clone(),
             conversation: conversation.cloned(),
-            comment: ReportComment::cut(&comment),
+        };
+        self.flagged(source, Cause::Filter(ReportComment::cut(&comment)))
+    }
+
+    /// Flags a text that the failure policy has accepted. `request` is its encoded `ReviewRequest`.
+    pub(super) fn flag_unreviewed(
+        &self,
+        user: &UserId,
+        conversation: Option<&ConversationId>,
+        request: Vec<u8>,
+    ) -> Result<Arc<Flagged>, Failure> {
+        // The ids may be slices of a receive buffer, which a long outage must not hold.
+        let conversation = conversation.map(|id| ConversationId::copied(id.as_str()));
+        let source = Source {
+            user: UserId::copied(user.as_str())?,
+            conversation: conversation.transpose()?,
+        };
+        Ok(self.flagged(source, Cause::Unreviewed(request)))
+    }
+
+    fn flagged(&self, source: Source, cause: Cause) -> Arc<Flagged> {
+        Arc::new(Flagged {
+            source,
+            cause,
             queue: self.queue.clone(),
             metrics: self.metrics.clone(),
         })
@@ -106,28 +146,48 @@ impl CommandSink for ReportingSink {
 }
 
 impl Intake {
-    /// Creates the waiting reports, until the node stops.
+    /// Creates the waiting reports and runs the late reviews, until the node stops.
     pub(crate) async fn create_reports(&self) {
         let waiting = self.reports.waiting.lock().take();
         let Some(waiting) = waiting else {
             return;
         };
         let create = |(flagged, seq): Waiting| async move {
-            if let Err(error) = self.create_report(&flagged, seq).await {
-                tracing::debug!(%error, user = %flagged.user, "report of a filter dropped");
-                self.reports.metrics.filter_reports_dropped.inc();
+            match &flagged.cause {
+                Cause::Filter(comment) => self.report(&flagged.source, seq, comment.clone()).await,
+                Cause::Unreviewed(request) => {
+                    let (source, request) = (flagged.source.clone(), request.clone());
+                    self.add_late_review(LateReview {
+                        source,
+                        seq,
+                        request,
+                    })
+                    .await;
+                }
             }
         };
         let waiting = ReceiverStream::new(waiting);
-        waiting
-            .for_each_concurrent(REPORTS_IN_FLIGHT_MAX, create)
-            .await;
+        let created = waiting.for_each_concurrent(REPORTS_IN_FLIGHT_MAX, create);
+        futures_util::future::join(created, self.run_late_reviews()).await;
     }
 
-    async fn create_report(&self, flagged: &Flagged, seq: Option<Seq>) -> Result<(), Failure> {
-        let (limits, user) = (&self.admission.limits, &flagged.user);
+    /// Creates a report, or counts it as dropped.
+    pub(super) async fn report(&self, source: &Source, seq: Option<Seq>, comment: ReportComment) {
+        if let Err(error) = self.create_report(source, seq, comment).await {
+            tracing::debug!(%error, user = %source.user, "report of a filter dropped");
+            self.reports.metrics.filter_reports_dropped.inc();
+        }
+    }
+
+    async fn create_report(
+        &self,
+        source: &Source,
+        seq: Option<Seq>,
+        comment: ReportComment,
+    ) -> Result<(), Failure> {
+        let (limits, user) = (&self.admission.limits, &source.user);
         let deadline = Instant::now() + limits.op_timeout;
-        let subject = Box::new(match &flagged.conversation {
+        let subject = Box::new(match &source.conversation {
             Some(conversation) => ReportSubject::Messages {
                 conversation: conversation.clone(),
                 user: user.clone(),
@@ -149,7 +209,7 @@ impl Intake {
             reporter: None,
             statement: Box::new(Statement {
                 reason: ReportReason::Filter,
-                comment: flagged.comment.clone(),
+                comment,
                 unverified_texts: Vec::new(),
             }),
             profile: None,

@@ -23,7 +23,8 @@
 //!
 //! Other checks of requests:
 //! - [`screening`]: filters and reviews the [`visible_text`] of other requests, such as names.
-//!   [`filter_reports`]: creates the reports that filters ask for.
+//!   [`filter_reports`]: creates the reports that filters ask for. [`late_reviews`]: reviews what
+//!   was accepted while the review webhook was down.
 //! - [`request_size`]: counts the fields of a request before it is decoded.
 //! - [`direct`]: replaces conversation ids of the form `@bob`.
 //! - [`consent`]: asks users before they are added, and spends the budget of new contacts.
@@ -40,6 +41,7 @@ mod draft;
 pub(crate) mod emoji;
 pub(crate) mod filter_reports;
 pub(crate) mod filters;
+mod late_reviews;
 pub(crate) mod media;
 pub(crate) mod request_size;
 pub(crate) mod retry_order;
@@ -62,6 +64,7 @@ use crate::admission::work::INDEXED_BYTES_FREE;
 pub(crate) use crate::intake::draft::{Draft, NewMessage, Purpose};
 use crate::intake::filter_reports::FilterReports;
 use crate::intake::filters::Filters;
+use crate::intake::reviews::Passed;
 use crate::shards::Shards;
 
 /// A caller, and the user for whom it acts.
@@ -160,12 +163,23 @@ impl Intake {
         self.filter_draft(&mut draft).await?;
         let (holder, user) = (draft.holder(), draft.actor.user);
         self.store_media(&holder, user, &draft.content).await?;
-        if let Some(webhook) = self.webhook_for(&draft)
-            && let Some(replacement) = reviews::ask(webhook, &draft).await?
-        {
-            content::check(&replacement)?;
-            self.store_media(&holder, user, &replacement).await?;
-            draft.content = replacement;
+        if let Some(webhook) = self.webhook_for(&draft) {
+            let passed = reviews::ask(webhook, &draft).await?;
+            match passed {
+                Passed::Changed(changed) => {
+                    let replacement = bytes::Bytes::from(prost::Message::encode_to_vec(&*changed));
+                    content::check(&replacement)?;
+                    self.store_media(&holder, user, &replacement).await?;
+                    draft.content = replacement;
+                }
+                // Moderators see a text that a filter reports anyway.
+                Passed::Unreviewed(request) if draft.flagged.is_none() => {
+                    let conversation = Some(&draft.conversation);
+                    draft.flagged =
+                        Some(self.reports.flag_unreviewed(user, conversation, request)?);
+                }
+                Passed::Unchanged | Passed::Unreviewed(_) => {}
+            }
         }
         Ok(Accepted(draft))
     }

@@ -1,6 +1,5 @@
 //! Has the application backend review a message or another text before it is accepted.
 
-use bytes::Bytes;
 use carillon_base::error::{Failure, Reason};
 use carillon_config::ReviewKind;
 use carillon_core::UserId;
@@ -12,12 +11,21 @@ use prost_reflect::DynamicMessage;
 use crate::intake::visible_text::{conversation_of, for_each_visible_text};
 use crate::intake::{Draft, Purpose};
 
-/// Asks the webhook about a checked draft. Returns the encoded content that replaces the draft's,
-/// if there is one. That content is not checked yet.
+/// How a text has passed the review.
+pub(super) enum Passed {
+    /// As it is.
+    Unchanged,
+    /// With this content instead, which is not checked yet.
+    Changed(Box<v1::Content>),
+    /// By the failure policy. This encoded request needs a late review.
+    Unreviewed(Vec<u8>),
+}
+
+/// Asks the webhook about a checked draft.
 pub(super) async fn ask(
     webhook: &Review,
     draft: &Draft<'_, impl Purpose>,
-) -> Result<Option<Bytes>, Failure> {
+) -> Result<Passed, Failure> {
     let content = v1::Content::decode(draft.content.clone());
     let mut request = v1::ReviewRequest {
         conversation_id: draft.conversation.to_string(),
@@ -27,17 +35,17 @@ pub(super) async fn ask(
         ..Default::default()
     };
     draft.purpose.identify(&mut request);
-    let changed = outcome(webhook, &request).await?;
-    Ok(changed.map(|changed| changed.encode_to_vec().into()))
+    outcome(webhook, &request).await
 }
 
 /// Asks the webhook about the visible texts of a request without a content, if it has any.
+/// Returns the encoded request if it needs a late review.
 pub(super) async fn ask_about_texts(
     webhook: &Review,
     user: &UserId,
     kind: ReviewKind,
     message: &mut DynamicMessage,
-) -> Result<(), Failure> {
+) -> Result<Option<Vec<u8>>, Failure> {
     let mut texts = Vec::new();
     for_each_visible_text(message, &mut |visible| {
         let (field, text) = (visible.field.to_owned(), visible.text.to_owned());
@@ -45,7 +53,7 @@ pub(super) async fn ask_about_texts(
         Ok(None)
     })?;
     if texts.is_empty() {
-        return Ok(());
+        return Ok(None);
     }
     let lines: Vec<&str> = texts.iter().map(|one| one.text.as_str()).collect();
     let lines = lines.join("\n");
@@ -60,11 +68,12 @@ pub(super) async fn ask_about_texts(
     };
     match outcome(webhook, &request).await? {
         // The lines of a replacement cannot be assigned to the fields.
-        Some(changed) if changed.text != lines => {
+        Passed::Changed(changed) if changed.text != lines => {
             let message = "the review does not accept the text; change it";
             Err(Failure::new(Reason::RejectedByReview, message))
         }
-        _ => Ok(()),
+        Passed::Unchanged | Passed::Changed(_) => Ok(None),
+        Passed::Unreviewed(request) => Ok(Some(request)),
     }
 }
 
@@ -80,14 +89,12 @@ fn to_proto(kind: ReviewKind) -> v1::ReviewKind {
     }
 }
 
-/// Asks the webhook. Returns the content that it accepts instead, if any.
-async fn outcome(
-    webhook: &Review,
-    request: &v1::ReviewRequest,
-) -> Result<Option<v1::Content>, Failure> {
+/// Asks the webhook.
+async fn outcome(webhook: &Review, request: &v1::ReviewRequest) -> Result<Passed, Failure> {
     match webhook.ask(request).await {
-        ReviewOutcome::Accepted => Ok(None),
-        ReviewOutcome::Changed(changed) => Ok(Some(changed)),
+        ReviewOutcome::Accepted => Ok(Passed::Unchanged),
+        ReviewOutcome::Unreviewed => Ok(Passed::Unreviewed(request.encode_to_vec())),
+        ReviewOutcome::Changed(changed) => Ok(Passed::Changed(Box::new(changed))),
         ReviewOutcome::Rejected(why) => {
             let message = format!("the review rejected the message: {why}");
             Err(Failure::new(Reason::RejectedByReview, message))

@@ -114,10 +114,20 @@ impl Intake {
             .pay_filtering(actor.caller, actor.user, encoded.len())?;
         let mut message = decode(request, encoded)?;
         let filtered = filter(&matcher, &mut message)?;
+        let conversation = conversation_of(&message);
+        let mut flagged = self.flag(actor, conversation.as_ref(), filtered);
         if let Some(webhook) = self.webhook.as_ref().filter(|hook| hook.covers(kind)) {
-            reviews::ask_about_texts(webhook, actor.user, kind, &mut message).await?;
+            let unreviewed =
+                reviews::ask_about_texts(webhook, actor.user, kind, &mut message).await?;
+            if let Some(unreviewed) = unreviewed.filter(|_| flagged.is_none()) {
+                let conversation = conversation.as_ref();
+                flagged = Some(self.reports.flag_unreviewed(
+                    actor.user,
+                    conversation,
+                    unreviewed,
+                )?);
+            }
         }
-        let flagged = self.flag(actor, conversation_of(&message).as_ref(), filtered);
         Ok((message.encode_to_vec().into(), flagged))
     }
 
