@@ -23,6 +23,10 @@ const WINDOW_MIN: usize = 16;
 const WINDOW_MAX: usize = 256;
 /// The least window of the webhook. It is larger, because users may make their requests hang.
 const WEBHOOK_WINDOW_MIN: usize = 64;
+/// Time after which a request to the webhook leaves its place in the window to other targets.
+const WEBHOOK_SLOW_AFTER: Duration = Duration::from_secs(1);
+/// Maximum number of requests in flight to the webhook, with the slow ones.
+const WEBHOOK_REQUESTS_MAX: usize = 1_024;
 /// Maximum number of requests in flight to all hosts of Web Push. Each may need a connection.
 const WEB_REQUESTS_MAX: usize = 512;
 /// The part of these that only hosts which have responded may use.
@@ -64,6 +68,8 @@ pub struct Ticket {
     pub user_id: String,
     pub device_id: String,
     pub priority: Priority,
+    /// Whether the last attempt for its target has found the upstream unavailable.
+    pub has_failed: bool,
     pub started_at: Instant,
 }
 
@@ -75,6 +81,8 @@ pub struct Limiter<L> {
     web_in_flight: usize,
     /// The number of requests in flight to the webhook, by user.
     webhook_users: HashMap<String, usize>,
+    /// When each of these requests has started, in ascending order.
+    webhook_starts: Vec<Instant>,
 }
 
 struct UpstreamState<L> {
@@ -108,6 +116,7 @@ impl<L> Default for Limiter<L> {
             users: HashMap::new(),
             web_in_flight: 0,
             webhook_users: HashMap::new(),
+            webhook_starts: Vec::new(),
         }
     }
 }
@@ -116,8 +125,11 @@ impl<L: Clone> Limiter<L> {
     /// Checks whether the limits allow a request.
     pub fn check(&self, ticket: &Ticket) -> Result<(), Wait> {
         let state = self.upstreams.get(&ticket.upstream);
+        // Users can make a shared host fail for their own URLs, and it has no probe. So its back-off
+        // spares the targets that have not failed, and the first response to one of them ends it.
         if let Some((until, _)) = state.and_then(|state| state.back_off)
             && ticket.started_at < until
+            && (ticket.has_failed || !is_web(&ticket.upstream))
         {
             return Err(Wait::UpstreamDown(until));
         }
@@ -138,7 +150,9 @@ impl<L: Clone> Limiter<L> {
             WEB_REQUESTS_RESERVED
         };
         let free = WEB_REQUESTS_MAX.saturating_sub(self.web_in_flight + reserved);
-        if in_flight >= window || (is_web(&ticket.upstream) && in_flight >= free) {
+        if self.in_window(ticket, in_flight) >= window
+            || (is_web(&ticket.upstream) && in_flight >= free)
+        {
             return Err(Wait::UpstreamBusy);
         }
         // Requests beyond each user's first share a quarter, so a few users cannot fill the window.
@@ -155,6 +169,19 @@ impl<L: Clone> Limiter<L> {
             }
         }
         Ok(())
+    }
+
+    /// How many of an upstream's requests in flight take the places that a ticket may use. Users can
+    /// make their requests to the webhook hang, so slow ones delay only the targets that have failed.
+    fn in_window(&self, ticket: &Ticket, in_flight: usize) -> usize {
+        if ticket.upstream != Upstream::Webhook
+            || ticket.has_failed
+            || in_flight >= WEBHOOK_REQUESTS_MAX
+        {
+            return in_flight;
+        }
+        let is_slow = |start: &Instant| *start + WEBHOOK_SLOW_AFTER <= ticket.started_at;
+        in_flight.saturating_sub(self.webhook_starts.partition_point(is_slow))
     }
 
     /// Counts a request, and returns the link of its upstream. [`Self::end`] must follow.
@@ -184,6 +211,8 @@ impl<L: Clone> Limiter<L> {
                 .webhook_users
                 .entry(ticket.user_id.clone())
                 .or_default() += 1;
+            let index = self.webhook_starts.partition_point(|start| *start <= now);
+            self.webhook_starts.insert(index, now);
         }
         state.link.clone()
     }
@@ -205,6 +234,9 @@ impl<L: Clone> Limiter<L> {
             *requests -= 1;
             if *requests == 0 {
                 self.webhook_users.remove(&ticket.user_id);
+            }
+            if let Ok(index) = self.webhook_starts.binary_search(&ticket.started_at) {
+                self.webhook_starts.remove(index);
             }
         }
         if let Some(state) = self.upstreams.get_mut(&ticket.upstream) {
@@ -281,6 +313,7 @@ mod tests {
             user_id: user.to_string(),
             device_id: format!("at-{host}"),
             priority: Priority::Direct,
+            has_failed: true,
             started_at,
         }
     }
@@ -364,6 +397,42 @@ mod tests {
             limiter.end(ticket, Health::Unknown, now);
         }
         assert!(limiter.webhook_users.is_empty());
+    }
+
+    #[test]
+    fn hundreds_of_users_with_hanging_requests_delay_the_webhook_for_a_second() {
+        let (mut limiter, mut now) = (Limiter::default(), Instant::now());
+        let webhook = |user: usize, has_failed: bool, now: Instant| Ticket {
+            upstream: Upstream::Webhook,
+            has_failed,
+            ..ticket(0, user, now)
+        };
+        let mut hanging = Vec::new();
+        while hanging.len() < WEBHOOK_REQUESTS_MAX {
+            for _ in 0..WEBHOOK_WINDOW_MIN {
+                let first = webhook(hanging.len(), false, now);
+                assert_eq!(begin(&mut limiter, &first), Ok(()), "{first:?}");
+                hanging.push(first);
+            }
+            assert_eq!(
+                limiter.check(&webhook(9_000, false, now)),
+                Err(Wait::UpstreamBusy)
+            );
+            now += WEBHOOK_SLOW_AFTER;
+            // Retries do not add to the hanging requests.
+            assert_eq!(
+                limiter.check(&webhook(9_000, true, now)),
+                Err(Wait::UpstreamBusy)
+            );
+        }
+        assert_eq!(
+            limiter.check(&webhook(9_000, false, now)),
+            Err(Wait::UpstreamBusy)
+        );
+        for ticket in &hanging {
+            limiter.end(ticket, Health::Unknown, now);
+        }
+        assert!(limiter.webhook_starts.is_empty());
     }
 
     #[test]

@@ -9,7 +9,7 @@ use carillon_base::{clock, grid};
 use carillon_config::push::{AllowedHosts, PushConfig};
 use carillon_config::{WebhookEventKind, WebhooksConfig};
 use carillon_core::notifications::Priority;
-use carillon_core::push::{Address, Destination, PushResult};
+use carillon_core::push::{Address, Destination, Outcome, PushResult};
 use carillon_core::records::PushTargetRecord;
 use carillon_core::{DeviceId, UserId};
 use carillon_proto::v1;
@@ -219,11 +219,13 @@ fn ticket(
     target: &PushTargetRecord,
     priority: Priority,
 ) -> Ticket {
+    let last = target.last_result.as_ref();
     Ticket {
         upstream: Upstream::of(&target.destination),
         user_id: user.as_str().to_owned(),
         device_id: device.as_str().to_owned(),
         priority,
+        has_failed: last.is_some_and(|last| matches!(last.outcome, Outcome::Unavailable { .. })),
         started_at: Instant::now(),
     }
 }

@@ -1,6 +1,5 @@
 use axum::Router;
 use axum::extract::Request;
-use carillon_core::push::Outcome;
 use carillon_core::{MessageId, TimestampMs};
 use carillon_proto::v1::set_push_target_request::Transport;
 use http::StatusCode;
@@ -154,12 +153,18 @@ async fn answers_for_single_targets_do_not_pause_their_host() {
         }
     }
     assert!(providers.problems().is_empty());
+    let mut failed = target("503");
     for user_id in ["ann", "bob", "carol"] {
         let attempt = send(&providers, user_id, &target("503")).await;
         assert_eq!(attempt.outcome, unavailable);
+        failed.last_result = Some(attempt);
     }
-    let wait = reserve(&providers, "dave", &target("200")).err();
+    let wait = reserve(&providers, "ann", &failed).err();
     assert!(matches!(wait, Some(Wait::UpstreamDown(_))), "{wait:?}");
+    // The back-off spares a target that has not failed, and its response ends the back-off.
+    let spared = send(&providers, "dave", &target("200")).await;
+    assert_eq!(spared.outcome, Outcome::Accepted);
+    assert_eq!(reserve(&providers, "ann", &failed).err(), None);
     hanging.abort();
 }
 
