@@ -6,7 +6,9 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use carillon_proto::admin::NodeStatus;
+use carillon_client::{BackendClient, Credentials};
+use carillon_proto::admin::{ListAuditRecordsRequest, NodeStatus};
+use carillon_proto::v1;
 use carillon_tests::harness::{Cluster, SmallDisk, fill_disk_except, require_small_disks};
 use carillon_tests::load::LoadOptions;
 use carillon_tests::scenario::Scenario;
@@ -187,6 +189,12 @@ async fn reads_work_when_all_disks_are_full() {
             rpc::assert_rejected(sent, Code::ResourceExhausted, "RATE_LIMITED");
             let read = timeline::read(&chat, "b", "direct:a,b").await?.entries;
             ensure!(read.len() == 1, "the conversation has {read:?}");
+            // These reads run although their audit records cannot be stored.
+            let backend = BackendClient::new(&cluster.client_addresses(), Credentials::default())?;
+            let user_ids = vec!["a".to_owned()];
+            backend.call(v1::GetUsersRequest { user_ids }).await?;
+            let request = ListAuditRecordsRequest::default();
+            cluster.admin()?.list_audit_records(request).await?;
 
             for node in cluster.node_ids() {
                 free_disk(cluster, node)?;

@@ -82,6 +82,8 @@ async fn backend_restricts_tokens_api_keys_and_profiles() -> Result<()> {
     let (full, brief) = (key("full", "")?, key("brief", &expiry.to_string())?);
     let of_bot = key("of-bot", "users = ['bot']")?;
     let of_shop = key("of-shop", "conversations = ['shop-*']")?;
+    let (of_users, entry) = make("of-users", &[Scope::Users])?;
+    entries += &entry;
     secured.set_api_keys(&entries)?;
     let options = ClusterOptions {
         secured: Some(secured.clone()),
@@ -108,28 +110,40 @@ async fn backend_restricts_tokens_api_keys_and_profiles() -> Result<()> {
     assert_eq!(ended, "CREDENTIAL_INVALID");
     let late = setup.api("cy", &brief)?.get_profiles(&["bob"]).await;
     assert_eq!(reason(late), "CREDENTIAL_INVALID");
-    check_limit_of_denials(&setup, &of_bot).await
+    check_records_of_denials(&setup, &of_bot, &of_users).await
 }
 
-/// Beyond 100 records, the denied calls of a bound key share one.
-async fn check_limit_of_denials(setup: &Setup, of_bot: &str) -> Result<()> {
+/// Beyond 100 records, the denied calls of a key share one. The record of an expired key names it.
+async fn check_records_of_denials(setup: &Setup, of_bot: &str, of_users: &str) -> Result<()> {
     let secured = &setup.secured;
     let first = vec![setup.cluster.node(1).addresses().client.clone()];
     let backend = BackendClient::new(&first, secured.anonymous().token(of_bot))?;
+    let without_chats = BackendClient::new(&first, secured.anonymous().token(of_users))?;
     for number in 0..=100 {
+        let search = v1::SearchRequest {
+            conversation_id: format!("c{number}"),
+            ..Default::default()
+        };
+        assert_eq!(reason(without_chats.call(search).await), "NOT_ALLOWED");
         let banned = backend.ban_user(&format!("u{number}"), None, "").await;
         assert_eq!(reason(banned), "NOT_ALLOWED");
     }
     let olga = secured.with(&secured.ca().issue("admin", "olga")?);
     let admin = AdminClient::with_credentials(&first, "", olga)?;
     eventually(NOTICED_WITHIN, async || {
-        let request = ListAuditRecordsRequest {
-            target: "many".to_owned(),
-            ..Default::default()
-        };
-        let records = admin.list_audit_records(request).await?.records;
-        let is_limited = records.iter().any(|one| one.actor == "api-key/of-bot");
-        ensure!(is_limited, "{records:?}");
+        for (target, actor) in [
+            ("many", "api-key/of-bot"),
+            ("many", "api-key/of-users"),
+            ("cluster", "api-key/brief"),
+        ] {
+            let request = ListAuditRecordsRequest {
+                target: target.to_owned(),
+                actor: actor.to_owned(),
+                ..Default::default()
+            };
+            let records = admin.list_audit_records(request).await?.records;
+            ensure!(!records.is_empty(), "no record of {actor} for {target}");
+        }
         Ok(())
     })
     .await

@@ -29,7 +29,7 @@ pub enum Caller {
 }
 
 /// Why a caller cannot be authenticated.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AuthenticationError {
     /// The request has no credential.
     #[error(
@@ -40,9 +40,9 @@ pub enum AuthenticationError {
     /// The credential does not have the form `Bearer ...`.
     #[error("the metadata authorization must have the form \"Bearer ...\"")]
     Malformed,
-    /// The API key has expired.
-    #[error("the API key has expired; create a new one with carillon api-key create")]
-    KeyExpired,
+    /// The API key with this name has expired.
+    #[error("the API key {0} has expired; create a new one with carillon api-key create")]
+    KeyExpired(String),
     /// The API key is unknown or was removed.
     #[error("this cluster does not know the API key")]
     Secret,
@@ -413,12 +413,11 @@ impl Credentials {
                 .content
                 .as_ref()
                 .and_then(|keys| keys.find(credential));
-            if found.is_some_and(|key| key.restrictions.has_expired(now_s)) {
-                return Err(AuthenticationError::KeyExpired);
+            let key = found.ok_or(AuthenticationError::Secret)?;
+            if key.restrictions.has_expired(now_s) {
+                return Err(AuthenticationError::KeyExpired(key.name.clone()));
             }
-            return Ok(Caller::Backend(
-                found.ok_or(AuthenticationError::Secret)?.clone(),
-            ));
+            return Ok(Caller::Backend(key.clone()));
         }
         if self.issuers().is_empty() {
             return Err(AuthenticationError::NoTokens);
@@ -442,7 +441,7 @@ impl Credentials {
                 if !known {
                     Err(AuthenticationError::Secret)
                 } else if key.restrictions.has_expired(now_s) {
-                    Err(AuthenticationError::KeyExpired)
+                    Err(AuthenticationError::KeyExpired(key.name.clone()))
                 } else {
                     Ok(())
                 }

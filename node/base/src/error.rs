@@ -164,6 +164,12 @@ impl Failure {
         self
     }
 
+    /// The value of a metadata key.
+    pub fn value(&self, key: &str) -> Option<&str> {
+        let found = self.metadata.iter().find(|(name, _)| *name == key);
+        found.map(|(_, value)| value.as_str())
+    }
+
     /// Converts the failure to the status of a call.
     pub fn into_status(self) -> Status {
         let retry_delay = self.retry_delay();

@@ -241,8 +241,15 @@ fn unknown(unknown: AuthenticationError) -> Failure {
         AuthenticationError::Token(TokenError::KeyPending) => Reason::TokenKeyPending,
         _ => Reason::CredentialInvalid,
     };
-    Failure::new(reason, unknown.to_string())
+    let failure = Failure::new(reason, unknown.to_string());
+    match unknown {
+        AuthenticationError::KeyExpired(name) => failure.with(API_KEY_METADATA, name),
+        _ => failure,
+    }
 }
+
+/// The metadata of a failure that has the name of an expired API key.
+pub const API_KEY_METADATA: &str = "api_key";
 
 /// The error for a caller without the required permission.
 pub fn denied(denied: &AuthorizationError) -> Failure {

@@ -5,7 +5,8 @@
 //! - [`window`]: counts equal calls in one record, and limits the number of records.
 //!
 //! Owner of the state: [`Audit`]. Invariant: a call whose class is strict or frequent runs only
-//! after its record is stored, unless the cluster is read-only.
+//! after its record is stored, unless the cluster is read-only, or the call is a read and the disk is
+//! full.
 
 mod classes;
 mod subject;
@@ -18,7 +19,8 @@ use std::time::Duration;
 use carillon_auth::caller::Caller;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::listen::ConnectionInfo;
-use carillon_base::{clock, grid};
+use carillon_base::security::API_KEY_METADATA;
+use carillon_base::{clock, disk, grid};
 use carillon_config::AuditConfig;
 use carillon_core::UserId;
 use carillon_core::audit::{AuditName, AuditTarget, AuditText, AuditedCall};
@@ -202,7 +204,12 @@ impl Audit {
         }
         let mut recorded = RecordedCall { entries };
         let written = join_all(writes).await;
-        let Some(mut failure) = written.into_iter().find_map(Result::err) else {
+        // An operator must be able to see what fills the disks.
+        let is_excused = |failure: &Failure| {
+            failure.value("limit") == Some(disk::RESERVE_LIMIT) && !is_change(method)
+        };
+        let mut failures = written.into_iter().filter_map(Result::err);
+        let Some(mut failure) = failures.find(|failure| !is_excused(failure)) else {
             return Ok(recorded);
         };
         // A standby can store nothing of its own.
@@ -231,7 +238,11 @@ impl Audit {
             || (failure.reason == Reason::CredentialMissing && service(method) != "Admin");
         if !is_routine && failure.code() == Code::Unauthenticated {
             let origin = Origin::of(None, request.headers(), request.extensions());
-            self.reject(origin.call(None, method), failure);
+            let mut call = origin.call(None, method);
+            if let Some(name) = failure.value(API_KEY_METADATA) {
+                call.actor = AuditName::cut(&format!("api-key/{name}"));
+            }
+            self.reject(call, failure);
         }
     }
 

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use carillon_auth::caller::Caller;
+use carillon_auth::caller::{Access, Caller};
 use carillon_base::error::{self, Failure};
+use carillon_base::security::denied;
 use carillon_proto::codec::GRPC_PREFIX_BYTES;
 use carillon_proto::errors::code_name;
 use carillon_proto::methods::Method;
-use carillon_proto::v1::chat_server;
+use carillon_proto::v1::{self, chat_server};
 use futures_util::future::BoxFuture;
 use http::request::Parts;
 use http::{HeaderValue, Request, Response};
@@ -77,6 +78,7 @@ async fn begin(
         if !is_chat(method)
             && let Err(failure) =
                 check_backend_call(caller, BackendRequest::Encoded(method, encoded))
+                    .and_then(|()| check_chat_scope(caller, method, encoded))
         {
             audit.deny_targets(caller, &origin, method, subject.targets, &failure);
             return Err(failure.into_status());
@@ -102,6 +104,22 @@ async fn begin(
     }
     let request = Request::from_parts(parts, Body::new(Full::new(body)));
     Ok((request, recorded))
+}
+
+/// Checks the access to chats that some calls of `Backend` need beside the scope of the service.
+fn check_chat_scope(caller: &Caller, method: &Method, encoded: &[u8]) -> Result<(), Failure> {
+    let allowed = match method.name() {
+        "ListDeadLetters" | "SearchGroups" | "SearchMessages" => caller.may_read_messages(),
+        "ImportMessages" => {
+            // The service rejects a request that does not decode, and a missing sender.
+            let request = <v1::ImportMessagesRequest as prost::Message>::decode(encoded);
+            let messages = request.unwrap_or_default().messages;
+            let mut messages = messages.iter().filter(|one| !one.sender_id.is_empty());
+            messages.try_for_each(|one| caller.may_chat_as(&one.sender_id, None, Access::Write))
+        }
+        _ => Ok(()),
+    };
+    allowed.map_err(|why| denied(&why))
 }
 
 /// Subtracts the wait for the record from a call's timeout, so that the service answers in time.
