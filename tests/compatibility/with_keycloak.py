@@ -170,14 +170,14 @@ def test_logins_survive_rotations_and_an_outage(keycloak: Keycloak, cluster: Clu
     for algorithm in KEYS:
         keycloak.add_key(algorithm)
     tokens = []
-    for algorithm in ["RS256", "PS256", "ES384", "EdDSA"]:
+    for algorithm in ["RS256", "PS256", "ES384", "ES512", "EdDSA"]:
         keycloak.administer("PUT", "/acme", {"defaultSignatureAlgorithm": algorithm})
         tokens.append(keycloak.log_in())
         header = part(tokens[-1], 0)
         assert header["alg"] == algorithm and header["kid"] != part(first, 0)["kid"], header
         assert call(tokens[-1]) == "OK", algorithm
     assert call(first) == "OK"
-    assert metric("token_keys_skipped") == 1, "the key for ES512"
+    assert metric("token_keys_skipped") == 0
 
     # The start fetches the keys, and need not wait for the next refresh.
     keycloak.remove_key_of(first)

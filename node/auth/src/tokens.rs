@@ -9,11 +9,13 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::signature::{ECDSA_P521_SHA512_FIXED, UnparsedPublicKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk};
-use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header};
+use jsonwebtoken::{Algorithm, DecodingKey};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 /// Maximum number of keys in one set. Further keys are skipped.
@@ -21,11 +23,13 @@ pub const TOKEN_KEYS_MAX: usize = 64;
 /// Maximum size of a token, in bytes.
 pub const TOKEN_BYTES_MAX: usize = 8 << 10;
 /// The algorithms for secret keys, and their minimum lengths in bytes: RFC 7518, section 3.2.
-const SECRET_BYTES_MIN: [(Algorithm, usize); 3] = [
-    (Algorithm::HS256, 32),
-    (Algorithm::HS384, 48),
-    (Algorithm::HS512, 64),
-];
+const SECRET_BYTES_MIN: [(&str, usize); 3] = [("HS256", 32), ("HS384", 48), ("HS512", 64)];
+/// The algorithms for RSA keys.
+const RSA_ALGORITHMS: [&str; 6] = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"];
+/// The algorithm that the library for tokens lacks.
+const ES512: &str = "ES512";
+/// Length of a coordinate of P-521, in bytes.
+const P521_BYTES: usize = 66;
 /// Minimum length of an RSA modulus, in bytes: RFC 7518, section 3.3.
 const RSA_BYTES_MIN: usize = 256;
 /// Maximum length of an RSA modulus that the library verifies, in bytes.
@@ -148,9 +152,55 @@ pub struct Token {
 
 struct Key {
     id: Option<String>,
-    algorithms: Vec<Algorithm>,
-    decoding: DecodingKey,
+    algorithms: Vec<&'static str>,
+    verifier: Verifier,
     thumbprint: KeyThumbprint,
+}
+
+/// What verifies the signatures of a key.
+enum Verifier {
+    Library(DecodingKey),
+    /// An uncompressed point, for [`ES512`].
+    P521(Vec<u8>),
+}
+
+impl Verifier {
+    /// Checks a signature in base64url. `algorithm` must be one of the key's.
+    fn verify(&self, algorithm: &str, message: &[u8], signature: &str) -> Result<(), TokenError> {
+        let is_valid = match self {
+            Self::Library(key) => {
+                let algorithm: Algorithm = algorithm.parse().map_err(|_| TokenError::Unreadable)?;
+                jsonwebtoken::crypto::verify(signature, message, key, algorithm).ok()
+            }
+            Self::P521(point) => base64url_bytes(signature).ok().map(|signature| {
+                let key = UnparsedPublicKey::new(&ECDSA_P521_SHA512_FIXED, point.as_slice());
+                key.verify(message, &signature).is_ok()
+            }),
+        };
+        match is_valid {
+            Some(true) => Ok(()),
+            Some(false) => Err(TokenError::BadSignature),
+            None => Err(TokenError::Unreadable),
+        }
+    }
+}
+
+/// The header of a token. Keys and URLs in it are ignored.
+#[derive(Deserialize)]
+struct Header {
+    alg: String,
+    kid: Option<String>,
+    crit: Option<Value>,
+}
+
+fn is_supported(algorithm: &str) -> bool {
+    algorithm == ES512 || algorithm.parse::<Algorithm>().is_ok()
+}
+
+/// Decodes the header or the claims of a token.
+fn decode_part<T: DeserializeOwned>(part: &str) -> Result<T, TokenError> {
+    let json = base64url_bytes(part).map_err(|_| TokenError::Unreadable)?;
+    serde_json::from_slice(&json).map_err(|_| TokenError::Unreadable)
 }
 
 /// The keys with which a cluster verifies the tokens of one issuer.
@@ -188,6 +238,15 @@ impl Claims {
             Value::String(id) => Some(id.clone()),
             Value::Number(id) if id.is_u64() => Some(id.to_string()),
             _ => None,
+        }
+    }
+
+    /// Whether the token names this issuer.
+    fn is_from(&self, issuer: &str) -> bool {
+        let is_named = |value: &Value| value.as_str() == Some(issuer);
+        match self.others.get("iss") {
+            Some(Value::Array(all)) => all.iter().any(is_named),
+            one => one.is_some_and(is_named),
         }
     }
 
@@ -272,7 +331,7 @@ impl TokenKeys {
     }
 
     /// The key that a token names. It must name one, unless the set has only one.
-    fn find(&self, id: Option<&str>, algorithm: Algorithm) -> Result<&Key, TokenError> {
+    fn find(&self, id: Option<&str>, algorithm: &str) -> Result<&Key, TokenError> {
         let is_named = |key: &&Key| match id {
             Some(_) => key.id.as_deref() == id,
             None => self.keys.len() == 1,
@@ -300,25 +359,25 @@ impl TokenKeys {
         if token.len() > TOKEN_BYTES_MAX {
             return Err(TokenError::Unreadable);
         }
-        let header = decode_header(token).map_err(|_| TokenError::Unreadable)?;
+        let (message, signature) = token.rsplit_once('.').ok_or(TokenError::Unreadable)?;
+        let (header, claims) = message.split_once('.').ok_or(TokenError::Unreadable)?;
+        let header: Header = decode_part(header)?;
         // A token with critical extensions that the receiver does not support is invalid (RFC 7515,
         // section 4.1.11).
-        if header.crit.is_some() {
+        if header.crit.is_some() || !is_supported(&header.alg) {
             return Err(TokenError::Unreadable);
         }
-        let key = self.find(header.kid.as_deref(), header.alg)?;
-        let mut validation = Validation::new(header.alg);
-        // The code below checks the times, with the caller's clock and including `iat`.
-        validation.validate_exp = false;
-        validation.required_spec_claims.clear();
-        // It checks the audience, too, which is not always in `aud`.
-        validation.validate_aud = false;
-        if let Some(issuer) = &rules.issuer {
-            validation.set_issuer(&[issuer]);
-            validation.required_spec_claims.insert("iss".to_owned());
+        let key = self.find(header.kid.as_deref(), &header.alg)?;
+        key.verifier
+            .verify(&header.alg, message.as_bytes(), signature)?;
+        let claims: Claims = decode_part(claims)?;
+        if rules
+            .issuer
+            .as_ref()
+            .is_some_and(|issuer| !claims.is_from(issuer))
+        {
+            return Err(TokenError::NotForUs);
         }
-        let decoded = decode::<Claims>(token, &key.decoding, &validation);
-        let claims = decoded.map_err(|error| token_error(&error))?.claims;
         if !rules.audiences.is_empty() && !claims.is_for(&rules.audiences) {
             return Err(TokenError::NotForUs);
         }
@@ -364,10 +423,14 @@ impl Key {
         let text = with_base64url(text.clone());
         // The parser's message could repeat a secret.
         let jwk = Jwk::deserialize(&text).map_err(|_| "it is not a JSON Web Key".to_owned())?;
-        let (decoding, mut algorithms) = key_material(&jwk, visibility)?;
-        if let Some(named) = jwk.common.key_algorithm {
-            let suitable = |algorithm: &Algorithm| algorithms.contains(algorithm);
-            let Some(algorithm) = Algorithm::try_from(named).ok().filter(suitable) else {
+        let (verifier, mut algorithms) = key_material(&jwk, visibility)?;
+        if let Some(named) = text["alg"].as_str() {
+            let Some(algorithm) = algorithms.iter().copied().find(|own| *own == named) else {
+                let named = if is_supported(named) {
+                    named
+                } else {
+                    "unknown"
+                };
                 return Err(format!(
                     "its alg is {named}, but must be one of {algorithms:?}"
                 ));
@@ -378,7 +441,7 @@ impl Key {
         Ok(Self {
             id: jwk.common.key_id,
             algorithms,
-            decoding,
+            verifier,
             thumbprint: KeyThumbprint::of(&all),
         })
     }
@@ -413,7 +476,7 @@ fn is_for_encryption(jwk: &Value) -> bool {
 fn key_material(
     jwk: &Jwk,
     visibility: Visibility,
-) -> Result<(DecodingKey, Vec<Algorithm>), String> {
+) -> Result<(Verifier, Vec<&'static str>), String> {
     let (algorithm, coordinates, length) = match &jwk.algorithm {
         AlgorithmParameters::OctetKey(_) if visibility == Visibility::Public => {
             return Err("it is a secret key, so anyone who reads the URL could sign".to_owned());
@@ -423,16 +486,19 @@ fn key_material(
             return rsa_key(&base64url_bytes(&key.n)?, &base64url_bytes(&key.e)?);
         }
         AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P256 => {
-            (Algorithm::ES256, vec![&key.x, &key.y], 32)
+            ("ES256", vec![&key.x, &key.y], 32)
         }
         AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P384 => {
-            (Algorithm::ES384, vec![&key.x, &key.y], 48)
+            ("ES384", vec![&key.x, &key.y], 48)
+        }
+        AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P521 => {
+            return p521_key([base64url_bytes(&key.x)?, base64url_bytes(&key.y)?]);
         }
         AlgorithmParameters::OctetKeyPair(key) if key.curve == EllipticCurve::Ed25519 => {
-            (Algorithm::EdDSA, vec![&key.x], 32)
+            ("EdDSA", vec![&key.x], 32)
         }
         _ => {
-            let known = "oct, RSA, EC with P-256 or P-384, and OKP with Ed25519";
+            let known = "oct, RSA, EC with P-256, P-384 or P-521, and OKP with Ed25519";
             return Err(format!(
                 "its key type is not supported, or it lacks a field; supported are {known}"
             ));
@@ -446,21 +512,40 @@ fn key_material(
         }
     }
     let decoding = DecodingKey::from_jwk(jwk).map_err(|error| error.to_string())?;
-    Ok((decoding, vec![algorithm]))
+    Ok((Verifier::Library(decoding), vec![algorithm]))
 }
 
-fn secret_key(secret: &[u8]) -> Result<(DecodingKey, Vec<Algorithm>), String> {
+fn p521_key(coordinates: [Vec<u8>; 2]) -> Result<(Verifier, Vec<&'static str>), String> {
+    // The tag of an uncompressed point: SEC 1, section 2.3.3.
+    let mut point = vec![4_u8];
+    for coordinate in coordinates {
+        // Half of the coordinates begin with a zero byte, which some providers leave out.
+        if !(P521_BYTES - 2..=P521_BYTES).contains(&coordinate.len()) {
+            return Err(format!(
+                "each coordinate of its curve must have {P521_BYTES} bytes"
+            ));
+        }
+        point.resize(point.len() + P521_BYTES - coordinate.len(), 0);
+        point.extend(coordinate);
+    }
+    Ok((Verifier::P521(point), vec![ES512]))
+}
+
+fn secret_key(secret: &[u8]) -> Result<(Verifier, Vec<&'static str>), String> {
     let length = secret.len();
     let suitable = SECRET_BYTES_MIN.iter().filter(|(_, min)| length >= *min);
-    let algorithms: Vec<Algorithm> = suitable.map(|(algorithm, _)| *algorithm).collect();
+    let algorithms: Vec<&str> = suitable.map(|(algorithm, _)| *algorithm).collect();
     if algorithms.is_empty() {
         let least = "HS256 needs at least 32 (openssl rand 32)";
         return Err(format!("the secret has {length} bytes; {least}"));
     }
-    Ok((DecodingKey::from_secret(secret), algorithms))
+    Ok((
+        Verifier::Library(DecodingKey::from_secret(secret)),
+        algorithms,
+    ))
 }
 
-fn rsa_key(modulus: &[u8], exponent: &[u8]) -> Result<(DecodingKey, Vec<Algorithm>), String> {
+fn rsa_key(modulus: &[u8], exponent: &[u8]) -> Result<(Verifier, Vec<&'static str>), String> {
     // Some providers write a sign byte, which the library rejects.
     let zeros = modulus.iter().take_while(|byte| **byte == 0).count();
     let modulus = &modulus[zeros..];
@@ -471,22 +556,12 @@ fn rsa_key(modulus: &[u8], exponent: &[u8]) -> Result<(DecodingKey, Vec<Algorith
         ));
     }
     let decoding = DecodingKey::from_rsa_raw_components(modulus, exponent);
-    let algorithms = decoding.family().algorithms().to_vec();
-    Ok((decoding, algorithms))
+    Ok((Verifier::Library(decoding), RSA_ALGORITHMS.to_vec()))
 }
 
 fn base64url_bytes(text: &str) -> Result<Vec<u8>, String> {
     let decoded = URL_SAFE_NO_PAD.decode(text);
     decoded.map_err(|_| "its value is not base64url".to_owned())
-}
-
-fn token_error(error: &jsonwebtoken::errors::Error) -> TokenError {
-    use jsonwebtoken::errors::ErrorKind;
-    match error.kind() {
-        ErrorKind::InvalidSignature | ErrorKind::InvalidAlgorithm => TokenError::BadSignature,
-        ErrorKind::InvalidIssuer | ErrorKind::MissingRequiredClaim(_) => TokenError::NotForUs,
-        _ => TokenError::Unreadable,
-    }
 }
 
 #[cfg(test)]

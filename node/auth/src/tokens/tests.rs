@@ -59,10 +59,11 @@ fn signer(alg: &'static str, kid: &str) -> Signer {
         "PS256" => rsa_signer(&signature::RSA_PSS_SHA256),
         "PS384" => rsa_signer(&signature::RSA_PSS_SHA384),
         "PS512" => rsa_signer(&signature::RSA_PSS_SHA512),
-        "ES256" | "ES384" => {
+        "ES256" | "ES384" | "ES512" => {
             let (algorithm, curve) = match alg {
                 "ES256" => (&signature::ECDSA_P256_SHA256_FIXED_SIGNING, "P-256"),
-                _ => (&signature::ECDSA_P384_SHA384_FIXED_SIGNING, "P-384"),
+                "ES384" => (&signature::ECDSA_P384_SHA384_FIXED_SIGNING, "P-384"),
+                _ => (&signature::ECDSA_P521_SHA512_FIXED_SIGNING, "P-521"),
             };
             let key = EcdsaKeyPair::generate(algorithm).expect("a key");
             let point = key.public_key().as_ref()[1..].to_vec();
@@ -134,7 +135,7 @@ fn rejected(keys: &TokenKeys, token: &str, rules: &TokenRules) -> TokenError {
 
 #[test]
 fn tokens_of_all_key_types_are_accepted() {
-    let all = "HS256 HS384 HS512 RS256 RS384 RS512 PS256 PS384 PS512 ES256 ES384 EdDSA";
+    let all = "HS256 HS384 HS512 RS256 RS384 RS512 PS256 PS384 PS512 ES256 ES384 ES512 EdDSA";
     let all: Vec<Signer> = all.split(' ').map(|alg| signer(alg, alg)).collect();
     let keys = keys(&all.iter().collect::<Vec<_>>());
     for signer in &all {
@@ -163,7 +164,7 @@ fn unsigned_token_is_rejected() {
 
 #[test]
 fn public_key_is_never_used_as_secret() {
-    for alg in ["RS256", "ES256", "EdDSA"] {
+    for alg in ["RS256", "ES256", "ES512", "EdDSA"] {
         let signer = signer(alg, "one");
         let keys = keys(&[&signer]);
         let public = signer.jwk["n"].as_str().or(signer.jwk["x"].as_str());
@@ -399,6 +400,17 @@ fn key_with_alg_allows_only_that_algorithm() {
 }
 
 #[test]
+fn es512_key_may_name_its_alg_and_verifies_only_its_own_tokens() {
+    let (mut own, other) = (signer("ES512", "one"), signer("ES512", "one"));
+    own.jwk["alg"] = json!("ES512");
+    let keys = keys(&[&own]);
+    let token = own.token(&own.header(), &claims());
+    keys.check(&token, &rules(), NOW_S).expect("its own");
+    let forged = other.token(&own.header(), &claims());
+    assert_eq!(rejected(&keys, &forged, &rules()), TokenError::BadSignature);
+}
+
+#[test]
 fn rsa_modulus_may_have_a_sign_byte() {
     let mut signer = signer("RS256", "one");
     let modulus = base64url_bytes(signer.jwk["n"].as_str().expect("n")).expect("base64url");
@@ -448,7 +460,7 @@ fn unusable_key_is_skipped_with_reason() {
         ),
         (
             json!({"kty": "EC", "crv": "P-521", "x": long, "y": long}),
-            "type is not supported",
+            "66 bytes",
         ),
         (
             json!({"kty": "EC", "crv": "P-384", "x": long, "y": long}),
