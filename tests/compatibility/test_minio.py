@@ -94,6 +94,9 @@ def cluster(minio: Minio) -> Iterator[Cluster]:
         f'orphan_ttl = "{URL_TTL_SECONDS}s"\ntypes = ["image/png", "text/html"]\n'
         '[cold]\nstore = "s3://chat/old"\nscan_interval = "1s"\nhot_entries_min = 5\n'
         'batch_linger = "0s"\norphan_ttl = "8s"\n'
+        f'[media.encryption]\nmode = "kms"\nkms_key_id = "{KMS_KEY}"\n'
+        f'[cold.encryption]\nmode = "kms"\nkms_key_id = "{KMS_KEY}"\n'
+        '[backups.encryption]\nmode = "s3"\n'
     )
     environment = {
         "AWS_REGION": "us-east-1",
@@ -101,11 +104,7 @@ def cluster(minio: Minio) -> Iterator[Cluster]:
         "AWS_ALLOW_HTTP": "true",
         "AWS_ACCESS_KEY_ID": KEY_ID,
         "AWS_SECRET_ACCESS_KEY": SECRET_KEY,
-        "CARILLON_BACKUP_AWS_SERVER_SIDE_ENCRYPTION": "AES256",
     }
-    for purpose in ("MEDIA", "COLD"):
-        environment[f"CARILLON_{purpose}_AWS_SERVER_SIDE_ENCRYPTION"] = "aws:kms"
-        environment[f"CARILLON_{purpose}_AWS_SSE_KMS_KEY_ID"] = KMS_KEY
     with pytest.MonkeyPatch.context() as patch:
         for name, value in environment.items():
             patch.setitem(os.environ, name, value)

@@ -1,8 +1,9 @@
 //! Opens object stores by URL: buckets of S3, Google and Azure, and directories in development
 //! mode.
 //!
-//! Credentials, region, endpoint, encryption and CAs come from environment variables and files
-//! (`settings`). A variable with the prefix of a purpose applies only to the store of that purpose.
+//! Credentials, region, endpoint and CAs come from environment variables and files (`settings`),
+//! and the encryption from the configuration ([`set_encryption`]).
+//! A variable with the prefix of a purpose applies only to the store of that purpose.
 //! An open store follows changes of the files ([`Reloading`]). [`check_stores`] tries the stores of
 //! a configuration.
 
@@ -23,7 +24,7 @@ use object_store::signer::Url;
 use object_store::{ObjectStore, ObjectStoreScheme, RetryConfig};
 
 pub use crate::objects::check::check_stores;
-pub use crate::objects::encryption::encryption_headers;
+pub use crate::objects::encryption::{encryption_headers, set_encryption};
 pub use crate::objects::reloading::Reloading;
 use crate::objects::settings::{Settings, Sources};
 use carillon_config::address;
@@ -154,6 +155,7 @@ mod tests {
                     .map(|(name, value)| (name.into(), value.into()))
                     .collect(),
                 purposes: vec![COLD_VARIABLES.to_owned()],
+                encryption: Vec::new(),
             };
             let settings = sources.read().expect("valid variables");
             let parsed = Url::parse(url).expect("valid URL");

@@ -389,6 +389,7 @@ impl Config {
         if let Some(cold) = &self.cold {
             cold.validate(mode, self.clients.inbox_ttl)?;
         }
+        self.validate_encryption()?;
         if let Err(error) = self.logging.env_filter() {
             return invalid("logging.filter", error.to_string());
         }

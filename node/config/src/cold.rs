@@ -8,7 +8,7 @@ use carillon_core::apply::DEDUP_WINDOW_MS;
 use carillon_core::records::ConversationKind;
 use serde::Deserialize;
 
-use crate::{ConfigError, Mode, address};
+use crate::{ConfigError, EncryptionConfig, Mode, address};
 
 /// Minimum age: clients may retry a send for this long, and duplicates are detected only in the hot
 /// tier.
@@ -21,6 +21,8 @@ pub struct ColdConfig {
     /// `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`; in development mode
     /// also `file:///DIRECTORY`. Credentials, region and endpoint come from environment variables.
     pub store: String,
+    /// Server-side encryption, only for `s3://`. Default: that of the bucket.
+    pub encryption: Option<EncryptionConfig>,
     /// Age at which the nodes offload messages, or `never`. Default: 90d.
     #[serde(default)]
     pub offload_after: OffloadAfter,

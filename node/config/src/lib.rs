@@ -23,6 +23,7 @@ mod checks;
 mod clock;
 mod cold;
 pub mod consent;
+mod encryption;
 mod fit;
 mod issuers;
 mod limits;
@@ -56,6 +57,7 @@ use tracing_subscriber::filter::{Directive, EnvFilter, ParseError};
 pub use crate::audit::AuditConfig;
 pub use crate::clock::ClockConfig;
 pub use crate::cold::{ColdConfig, OffloadAfter};
+pub use crate::encryption::{BackupsConfig, EncryptionConfig, EncryptionMode};
 pub use crate::issuers::{IssuerConfig, key_url};
 pub use crate::limits::LimitConfig;
 pub use crate::log_archive::LogArchiveConfig;
@@ -174,6 +176,9 @@ pub struct Config {
     pub media: Option<MediaConfig>,
     /// The cold tier. Without it all messages stay on the nodes' disks.
     pub cold: Option<ColdConfig>,
+    /// The stores of backups and of the log archive.
+    #[serde(default)]
+    pub backups: BackupsConfig,
     /// Continuous log archiving. Without it you can restore backups, but no other point in time.
     pub log_archive: Option<LogArchiveConfig>,
     /// Full-text search. Without it search is disabled.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use carillon_auth::caller::Caller;
 use serde::Deserialize;
 
-use crate::{ConfigError, Mode, address};
+use crate::{ConfigError, EncryptionConfig, Mode, address};
 
 /// Maximum size of one upload request, and of one copy, in S3.
 const UPLOAD_BYTES_MAX: u64 = 5 << 30;
@@ -26,6 +26,8 @@ pub struct MediaConfig {
     /// `s3://BUCKET/PREFIX`; in development mode also `file:///DIRECTORY`. Credentials, region and
     /// endpoint come from environment variables, such as `AWS_ACCESS_KEY_ID`.
     pub store: String,
+    /// Server-side encryption, only for `s3://`. Default: that of the bucket.
+    pub encryption: Option<EncryptionConfig>,
     /// Maximum size of a file, in bytes. Default: 104857600.
     #[serde(default = "default_upload_bytes_max")]
     pub upload_bytes_max: u64,

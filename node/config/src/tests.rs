@@ -258,6 +258,37 @@ fn errors_do_not_repeat_secrets() {
 }
 
 #[test]
+fn encryption_that_would_not_work_names_its_field() {
+    let with = |section: &str, encryption: &str| {
+        load(&format!(
+            "{MINIMAL}\n{section}\nencryption = {{ {encryption} }}"
+        ))
+    };
+    let (media, cold) = ("[media]\nstore = 's3://a/b'", "[cold]\nstore = 's3://a/c'");
+    for section in [media, cold, "[backups]"] {
+        with(section, "mode = 's3'").expect(section);
+        with(section, "mode = 'kms', kms_key_id = 'alias/a'").expect(section);
+        with(section, "mode = 'sse-c'").expect_err(section);
+    }
+    for (section, encryption, field) in [
+        (media, "mode = 's3', kms_key_id = 'a'", "media.encryption"),
+        (
+            "[cold]\nstore = 'gs://a/b'",
+            "mode = 's3'",
+            "cold.encryption",
+        ),
+        (
+            "[backups]",
+            "mode = 'kms', kms_key_id = 'a b'",
+            "backups.encryption",
+        ),
+    ] {
+        let error = with(section, encryption).expect_err(field).to_string();
+        assert!(error.contains(field), "{error}");
+    }
+}
+
+#[test]
 fn caches_and_streams_fit_under_memory_limit() {
     const MIB: usize = 1 << 20;
     let fitted = |memory_mib: usize| {

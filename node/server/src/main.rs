@@ -93,6 +93,7 @@ fn main() -> anyhow::Result<ExitCode> {
     let existing_cluster = arguments.existing_cluster.filter(|id| !id.is_empty());
     if arguments.check || arguments.check_stores || arguments.check_restore {
         let config = Config::load(&arguments.config, mode)?;
+        carillon_base::objects::set_encryption(&config);
         let security = carillon_base::security::Security::load(&config)?;
         let key_problems = check_issuers(&security)?;
         // An unusable `ca_file` stops a node, so it must stop a rollout before that.
@@ -133,6 +134,7 @@ fn main() -> anyhow::Result<ExitCode> {
     match arguments.command {
         None => {
             carillon_base::exit::set_disks(&config);
+            carillon_base::objects::set_encryption(&config);
             let policy = if arguments.accept_data_loss {
                 DamagePolicy::AcceptDataLoss
             } else {

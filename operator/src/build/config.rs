@@ -4,8 +4,8 @@
 
 use carillon_crds::cluster::spec::Section;
 use carillon_crds::cluster::{
-    ColdTier, FailurePolicy, ImClusterSpec, Media, NodeConfig, Review, ReviewKind, WebhookEvent,
-    Webhooks,
+    ColdTier, Encryption, EncryptionMode, FailurePolicy, ImClusterSpec, Media, NodeConfig, Review,
+    ReviewKind, WebhookEvent, Webhooks,
 };
 use carillon_crds::quantity;
 use carillon_operator_plan::MemberName;
@@ -177,6 +177,9 @@ fn common(context: &Context<'_>) -> Map<String, Value> {
         set("cold", merged(&spec.config.cold, self::cold(cold)));
     }
     let archive = spec.backups.as_ref();
+    if let Some(own) = archive.and_then(|backups| backups.encryption.as_ref()) {
+        set("backups", json!({"encryption": encryption(own)}));
+    }
     if let Some(archive) = archive.and_then(|backups| backups.log_archive.as_ref()) {
         let table = json!({
             "store": archive.store,
@@ -279,6 +282,9 @@ fn media(media: &Media) -> Value {
     if let Some(deletes) = media.delete_restored_files {
         table["delete_restored_files"] = json!(deletes);
     }
+    if let Some(own) = &media.encryption {
+        table["encryption"] = encryption(own);
+    }
     table
 }
 
@@ -304,7 +310,18 @@ fn cold(cold: &ColdTier) -> Value {
     if let Some(bytes) = cold.hot_shard_size_max.as_deref().and_then(quantity::bytes) {
         table["hot_shard_bytes_max"] = json!(bytes);
     }
+    if let Some(own) = &cold.encryption {
+        table["encryption"] = encryption(own);
+    }
     table
+}
+
+fn encryption(encryption: &Encryption) -> Value {
+    let mode = match encryption.mode {
+        EncryptionMode::S3 => "s3",
+        EncryptionMode::Kms => "kms",
+    };
+    clean(&json!({"mode": mode, "kms_key_id": encryption.kms_key_id}))
 }
 
 fn tls(of_clients: bool) -> Value {

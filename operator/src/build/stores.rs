@@ -2,7 +2,7 @@
 //! reloads those while it runs.
 
 use carillon_crds::ImClusterSpec;
-use carillon_crds::cluster::{Encryption, EncryptionMode, SecretKey, SecretRef};
+use carillon_crds::cluster::{Encryption, SecretKey, SecretRef};
 use serde_json::{Value, json};
 
 use super::SECRET_MODE;
@@ -22,6 +22,7 @@ struct Access<'a> {
     endpoint: Option<&'a str>,
     secret: Option<&'a SecretRef>,
     ca: Option<&'a SecretKey>,
+    /// It is in the configuration, but a change needs a check of the store, too.
     encryption: Option<&'a Encryption>,
     /// The ServiceAccount of the spec, if the credentials come from it.
     identity: Option<&'a str>,
@@ -76,17 +77,10 @@ pub(super) fn environment(spec: &ImClusterSpec) -> Vec<Value> {
         let (purpose, directory) = (access.purpose.to_uppercase(), access.directory());
         let ca_file = format!("{directory}/{CA_FILE}");
         let plain = access.endpoint.filter(|at| at.starts_with("http://"));
-        let encryption = access.encryption.map(|encryption| match encryption.mode {
-            EncryptionMode::S3 => "AES256",
-            EncryptionMode::Kms => "aws:kms",
-        });
-        let kms_key = access.encryption.and_then(|one| one.kms_key_id.as_deref());
         let values = [
             ("AWS_REGION", access.region),
             ("AWS_ENDPOINT", access.endpoint),
             ("AWS_ALLOW_HTTP", plain.map(|_| "true")),
-            ("AWS_SERVER_SIDE_ENCRYPTION", encryption),
-            ("AWS_SSE_KMS_KEY_ID", kms_key),
             ("CREDENTIALS_DIR", access.secret.map(|_| directory.as_str())),
             ("CA_FILE", access.ca.map(|_| ca_file.as_str())),
         ];

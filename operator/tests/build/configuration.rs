@@ -130,18 +130,18 @@ fn nodes_get_the_encryption_of_each_bucket() {
         spec["cold"]["encryption"] = json!({"mode": "KMS", "kmsKeyId": "old"});
         spec["backups"]["encryption"] = json!({"mode": "KMS"});
     });
-    let objects = crate::example::all(&cluster);
-    let pod = objects.iter().find(|object| object.kind.kind == "Pod");
-    let env = &pod.expect("a Pod").body["spec"]["containers"][0]["env"];
-    let env = env.as_array().expect("a list");
-    for (name, value) in [
-        ("CARILLON_MEDIA_AWS_SERVER_SIDE_ENCRYPTION", "AES256"),
-        ("CARILLON_COLD_AWS_SERVER_SIDE_ENCRYPTION", "aws:kms"),
-        ("CARILLON_COLD_AWS_SSE_KMS_KEY_ID", "old"),
-        ("CARILLON_BACKUP_AWS_SERVER_SIDE_ENCRYPTION", "aws:kms"),
+    let join: toml::Table = files(&context(&cluster)).join.parse().expect("valid TOML");
+    for (section, wanted) in [
+        ("media", "mode = 's3'"),
+        ("cold", "mode = 'kms'\nkms_key_id = 'old'"),
+        ("backups", "mode = 'kms'"),
     ] {
-        let wanted = json!({"name": name, "value": value});
-        assert!(env.contains(&wanted), "{wanted} is not in {env:?}");
+        let wanted: toml::Table = wanted.parse().expect("valid TOML");
+        assert_eq!(
+            join[section]["encryption"].as_table(),
+            Some(&wanted),
+            "{section}"
+        );
     }
 }
 

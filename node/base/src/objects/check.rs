@@ -9,7 +9,7 @@ use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _, RetryConfig};
 use tokio::time::{Instant, timeout_at};
 
-use crate::objects::settings::{CA_FILE, CREDENTIALS_DIR, KMS_KEY_ID};
+use crate::objects::settings::{CA_FILE, CREDENTIALS_DIR};
 use crate::objects::{BACKUP_VARIABLES, COLD_VARIABLES, MEDIA_VARIABLES, open_with_retry};
 use carillon_config::{Config, address};
 
@@ -150,9 +150,8 @@ impl Check {
         } else if has(&["169.254.169.254", "metadata.google.internal"]) {
             format!("the node has no credentials; put them into {credentials}")
         } else if has(&["KMS", "kms:"]) {
-            format!(
-                "the store cannot encrypt; check {purpose}{KMS_KEY_ID}, and the access to the key"
-            )
+            "the store cannot encrypt; check encryption.kms_key_id, and the access to the key"
+                .to_owned()
         } else if has(&["404 Not Found"]) {
             "the bucket does not exist; correct its name, or create it".to_owned()
         } else if has(&["401 Unauthorized", "403 Forbidden", "AccessDenied"]) {

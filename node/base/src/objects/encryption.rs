@@ -1,12 +1,56 @@
 //! Server-side encryption of S3 buckets.
 //!
-//! `object_store` adds the headers to each write and copy. This module checks the variables, and
-//! gives the same headers to the uploads of clients.
+//! `object_store` adds the headers to each write and copy. This module turns the configuration into
+//! its variables, checks them, and gives the same headers to the uploads of clients.
+
+use std::sync::OnceLock;
 
 use anyhow::{Context as _, bail};
+use carillon_config::{Config, EncryptionConfig, EncryptionMode};
 use http::{HeaderMap, HeaderValue};
 
 use crate::objects::settings::{ENCRYPTION, KMS_KEY_ID, Settings, Sources};
+use crate::objects::{BACKUP_VARIABLES, COLD_VARIABLES, MEDIA_VARIABLES};
+
+/// The encryption of each purpose. Like the credentials, it belongs to the process: so no caller can
+/// open a store without it.
+static CONFIGURED: OnceLock<Vec<(&'static str, EncryptionConfig)>> = OnceLock::new();
+
+/// Sets the encryption for all stores that this process opens later. Only the first call counts.
+pub fn set_encryption(config: &Config) {
+    let (media, cold) = (config.media.as_ref(), config.cold.as_ref());
+    let all = [
+        (
+            MEDIA_VARIABLES,
+            media.and_then(|media| media.encryption.clone()),
+        ),
+        (
+            COLD_VARIABLES,
+            cold.and_then(|cold| cold.encryption.clone()),
+        ),
+        (BACKUP_VARIABLES, config.backups.encryption.clone()),
+    ];
+    let all = all
+        .into_iter()
+        .filter_map(|(purpose, own)| Some((purpose, own?)));
+    CONFIGURED.get_or_init(|| all.collect());
+}
+
+pub(super) fn configured() -> Vec<(&'static str, EncryptionConfig)> {
+    CONFIGURED.get().cloned().unwrap_or_default()
+}
+
+/// The variables of `object_store` for an encryption.
+pub(super) fn variables(encryption: &EncryptionConfig) -> Vec<(String, String)> {
+    let kind = match encryption.mode {
+        EncryptionMode::S3 => "AES256",
+        EncryptionMode::Kms => "aws:kms",
+    };
+    let mut variables = vec![(ENCRYPTION.to_owned(), kind.to_owned())];
+    let key = encryption.kms_key_id.clone();
+    variables.extend(key.map(|id| (KMS_KEY_ID.to_owned(), id)));
+    variables
+}
 
 /// The headers that a write to the S3 bucket of these purposes must have; none without encryption.
 ///
@@ -42,7 +86,6 @@ pub(super) fn headers(settings: &Settings) -> anyhow::Result<HeaderMap> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::objects::{BACKUP_VARIABLES, COLD_VARIABLES};
 
     /// The values of the headers for backups.
     fn values(variables: &[(&str, &str, &str)]) -> anyhow::Result<Vec<String>> {
@@ -52,6 +95,7 @@ mod tests {
         let sources = Sources {
             environment: variables.iter().map(variable).collect(),
             purposes: vec![COLD_VARIABLES.to_owned(), BACKUP_VARIABLES.to_owned()],
+            encryption: Vec::new(),
         };
         let found = headers(&sources.read()?)?;
         let text = |value: &HeaderValue| value.to_str().expect("text").to_owned();
@@ -66,6 +110,30 @@ mod tests {
         let own = (BACKUP_VARIABLES, ENCRYPTION, "AES256");
         assert_eq!(values(&[kms, key, own]).expect("valid"), ["AES256"]);
         assert!(values(&[]).expect("valid").is_empty());
+    }
+
+    #[test]
+    fn configured_encryption_overrides_variables_and_is_inherited() {
+        let config = |mode| EncryptionConfig {
+            mode,
+            kms_key_id: None,
+        };
+        let mut sources = Sources {
+            environment: vec![(format!("{COLD_VARIABLES}{KMS_KEY_ID}"), "old".to_owned())],
+            purposes: vec![COLD_VARIABLES.to_owned(), BACKUP_VARIABLES.to_owned()],
+            encryption: Vec::new(),
+        };
+        for (purpose, mode, kind) in [
+            (COLD_VARIABLES, EncryptionMode::S3, "AES256"),
+            (BACKUP_VARIABLES, EncryptionMode::Kms, "aws:kms"),
+        ] {
+            sources.encryption.push((purpose, config(mode)));
+            let settings = sources.read().expect("valid");
+            assert_eq!(
+                (settings.get(ENCRYPTION), settings.get(KMS_KEY_ID)),
+                (Some(kind), None)
+            );
+        }
     }
 
     #[test]

@@ -6,7 +6,10 @@ use std::path::Path;
 use std::str::FromStr;
 
 use anyhow::{Context as _, bail, ensure};
+use carillon_config::EncryptionConfig;
 use object_store::{Certificate, ClientOptions};
+
+use crate::objects::encryption;
 
 /// After the prefix of a purpose: the variable for a directory with one file per variable.
 pub(super) const CREDENTIALS_DIR: &str = "CREDENTIALS_DIR";
@@ -134,6 +137,8 @@ pub(super) struct Sources {
     pub(super) environment: Variables,
     /// Prefixes of variables. A later purpose overrides an earlier one.
     pub(super) purposes: Vec<String>,
+    /// The configured encryption of purposes. It overrides their variables and files.
+    pub(super) encryption: Vec<(&'static str, EncryptionConfig)>,
 }
 
 impl Sources {
@@ -145,6 +150,7 @@ impl Sources {
         Self {
             environment: environment.collect(),
             purposes: purposes.iter().map(|&purpose| purpose.to_owned()).collect(),
+            encryption: encryption::configured(),
         }
     }
 
@@ -174,6 +180,13 @@ impl Sources {
             if let Some(directory) = self.path(purpose, CREDENTIALS_DIR) {
                 let added = settings.add_directory(directory);
                 added.with_context(|| failed(CREDENTIALS_DIR, directory))?;
+            }
+            if let Some((_, own)) = self
+                .encryption
+                .iter()
+                .find(|(of, _)| *of == purpose.as_str())
+            {
+                settings.add_variables(encryption::variables(own));
             }
         }
         Ok(settings)

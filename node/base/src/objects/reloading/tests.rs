@@ -32,6 +32,7 @@ fn sources(directory: &Path, environment: &[(&str, &str)]) -> Sources {
     Sources {
         environment: all.collect(),
         purposes: vec!["COLD_".to_owned(), "BACKUP_".to_owned()],
+        encryption: Vec::new(),
     }
 }
 
