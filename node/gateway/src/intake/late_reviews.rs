@@ -7,13 +7,16 @@
 
 use std::collections::{HashMap, VecDeque};
 
+use carillon_base::clock::now;
+use carillon_base::error::Failure;
 use carillon_core::reports::ReportComment;
 use carillon_core::{Seq, UserId};
-use carillon_proto::v1;
+use carillon_proto::{internal, v1};
 use carillon_webhooks::review::{Review, ReviewOutcome};
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use crate::intake::Intake;
 use crate::intake::filter_reports::Source;
@@ -119,8 +122,8 @@ impl Intake {
         };
         self.reports.metrics.late_reviews_dropped.inc();
         if let Full::Sender(late) = full {
-            let comment = late.comment("The user has sent too much for a late review");
-            self.report(&late.source, late.seq, comment).await;
+            self.report_late(&late, "The user has sent too much for a late review")
+                .await;
         }
     }
 
@@ -162,8 +165,33 @@ impl Intake {
                 )
             }
         };
-        self.report(&late.source, late.seq, late.comment(&finding))
-            .await;
+        self.report_late(&late, &finding).await;
+    }
+
+    async fn report_late(&self, late: &LateReview, finding: &str) {
+        // The user may have been erased during the outage. A quote would bring back their text.
+        let is_deleted = self.is_deleted(&late.source.user).await;
+        let comment = match is_deleted {
+            Ok(true) => return,
+            Ok(false) => late.comment(finding),
+            Err(_) => ReportComment::cut(finding),
+        };
+        self.report(&late.source, late.seq, comment).await;
+    }
+
+    async fn is_deleted(&self, user: &UserId) -> Result<bool, Failure> {
+        let query = internal::UsersQuery {
+            user_ids: vec![user.as_str().to_owned()],
+            now_ms: now().0,
+            ..Default::default()
+        };
+        let deadline = Instant::now() + self.admission.limits.op_timeout;
+        let mut answer = self.shards.query(user.slot(), query, deadline).await?;
+        let restriction = answer.users.pop().and_then(|found| found.restriction);
+        Ok(matches!(
+            restriction,
+            Some(v1::user::Restriction::DeletedAtMs(_))
+        ))
     }
 }
 
