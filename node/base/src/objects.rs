@@ -2,8 +2,8 @@
 //! mode.
 //!
 //! Credentials, region, endpoint and CAs come from environment variables and files (`settings`),
-//! and the encryption from the configuration ([`set_encryption`]).
-//! A variable with the prefix of a purpose applies only to the store of that purpose.
+//! and the encryption from the configuration ([`set_encryption`]). A variable with the prefix of a
+//! purpose applies only to the store of that purpose.
 //! An open store follows changes of the files ([`Reloading`]). [`check_stores`] tries the stores of
 //! a configuration.
 

@@ -93,7 +93,7 @@ reasons! {
         CredentialMissing = "CREDENTIAL_MISSING": Unauthenticated, No,
             "no `authorization`";
         CredentialInvalid = "CREDENTIAL_INVALID": Unauthenticated, No,
-            "an invalid token or API key; the text has the cause";
+            "an invalid token or API key; the text has the cause (`api_key`, if it has expired)";
         TokenExpired = "TOKEN_EXPIRED": Unauthenticated, Once("the client has a new token"),
             "the token has expired, or is [revoked](../backend/tokens.md#revoke-tokens)";
 

@@ -1,5 +1,5 @@
 //! Creates the reports that filters ask for, once the text is stored. No sender waits for that.
-//! A text that was accepted without a review takes the same way, to its [late review](super::late_reviews).
+//! A text that was accepted without a review takes the same way, to [`super::late_reviews`].
 //!
 //! Owner of the state: [`FilterReports`] has the queue. A node that fails loses it.
 

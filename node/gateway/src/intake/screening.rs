@@ -160,7 +160,7 @@ fn filter(matcher: &Matcher, message: &mut DynamicMessage) -> Result<Filtered, F
         if let Some(filter) = verdict.reported_by
             && filtered.reported.is_none()
         {
-            let (field, text) = (field.to_owned(), text.to_owned());
+            let (field, text) = (field.to_owned(), matcher.quote(text, filter));
             filtered.reported = Some((v1::ReviewText { field, text }, filter.clone()));
         }
         filtered.is_masked |= verdict.masked.is_some();

@@ -13,6 +13,9 @@ use super::fold::Folded;
 use super::list::{FilterList, Key};
 use crate::intake::visible_text::TextClass;
 
+/// Maximum length of a quote before its match, in bytes.
+const QUOTE_LEAD_BYTES_MAX: usize = 256;
+
 /// Compiled filters.
 pub(crate) struct Matcher {
     automaton: AhoCorasick,
@@ -91,6 +94,20 @@ impl Matcher {
         }
         verdict.masked = (!is_masked.is_empty()).then(|| masked(&text, &is_masked));
         verdict
+    }
+
+    /// A text from shortly before the first match of a filter. A report keeps only the start of a
+    /// quote, so padding would otherwise hide the match.
+    pub fn quote(&self, text: &str, filter: &v1::Filter) -> String {
+        let folded = Folded::new(text);
+        let found = self
+            .matches(&folded)
+            .find(|(index, _)| self.filters[*index] == *filter);
+        let at = found.map_or(0, |(_, range)| range.start);
+        match text.floor_char_boundary(at.saturating_sub(QUOTE_LEAD_BYTES_MAX)) {
+            0 => text.to_owned(),
+            start => format!("…{}", &text[start..]),
+        }
     }
 
     /// Answers `TestFilters`.

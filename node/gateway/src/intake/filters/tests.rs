@@ -43,6 +43,19 @@ fn check(matcher: &Matcher, matching: &[&str], passing: &[&str]) {
 }
 
 #[test]
+fn padding_does_not_push_the_match_out_of_a_quote() {
+    let matcher = matcher(vec![word("casino", Action::Report)]);
+    let reported_by = matcher.judge("casino", TextClass::Prose).reported_by;
+    let filter = reported_by.expect("a match");
+    assert_eq!(matcher.quote("a casino", filter), "a casino");
+    let quote = matcher.quote(&format!("{} CASINO here", "ü".repeat(2_000)), filter);
+    assert!(
+        quote.len() < 300 && quote.ends_with(" CASINO here"),
+        "{quote}"
+    );
+}
+
+#[test]
 fn words_match_whole_or_in_scripts_without_spaces() {
     let words = [
         "ass",
