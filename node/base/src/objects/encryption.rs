@@ -1,20 +1,14 @@
 //! Server-side encryption of S3 buckets.
 //!
-//! `object_store` adds the headers to each write and copy. This module turns the configuration into
-//! its variables, checks them, and gives the same headers to the uploads of clients.
-
-use std::sync::OnceLock;
+//! `object_store` adds the headers to each write and copy. This module sets the configured
+//! encryption, checks the variables, and gives the same headers to the uploads of clients.
 
 use anyhow::{Context as _, bail};
-use carillon_config::{Config, EncryptionConfig, EncryptionMode};
+use carillon_config::Config;
 use http::{HeaderMap, HeaderValue};
 
-use crate::objects::settings::{ENCRYPTION, KMS_KEY_ID, Settings, Sources};
+use crate::objects::settings::{CONFIGURED, ENCRYPTION, KMS_KEY_ID, Settings, Sources};
 use crate::objects::{BACKUP_VARIABLES, COLD_VARIABLES, MEDIA_VARIABLES};
-
-/// The encryption of each purpose. Like the credentials, it belongs to the process: so no caller can
-/// open a store without it.
-static CONFIGURED: OnceLock<Vec<(&'static str, EncryptionConfig)>> = OnceLock::new();
 
 /// Sets the encryption for all stores that this process opens later. Only the first call counts.
 pub fn set_encryption(config: &Config) {
@@ -34,22 +28,6 @@ pub fn set_encryption(config: &Config) {
         .into_iter()
         .filter_map(|(purpose, own)| Some((purpose, own?)));
     CONFIGURED.get_or_init(|| all.collect());
-}
-
-pub(super) fn configured() -> Vec<(&'static str, EncryptionConfig)> {
-    CONFIGURED.get().cloned().unwrap_or_default()
-}
-
-/// The variables of `object_store` for an encryption.
-pub(super) fn variables(encryption: &EncryptionConfig) -> Vec<(String, String)> {
-    let kind = match encryption.mode {
-        EncryptionMode::S3 => "AES256",
-        EncryptionMode::Kms => "aws:kms",
-    };
-    let mut variables = vec![(ENCRYPTION.to_owned(), kind.to_owned())];
-    let key = encryption.kms_key_id.clone();
-    variables.extend(key.map(|id| (KMS_KEY_ID.to_owned(), id)));
-    variables
 }
 
 /// The headers that a write to the S3 bucket of these purposes must have; none without encryption.
@@ -85,6 +63,8 @@ pub(super) fn headers(settings: &Settings) -> anyhow::Result<HeaderMap> {
 
 #[cfg(test)]
 mod tests {
+    use carillon_config::{EncryptionConfig, EncryptionMode};
+
     use super::*;
 
     /// The values of the headers for backups.

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::str::FromStr;
+use std::sync::OnceLock;
 
 use anyhow::{Context as _, bail, ensure};
-use carillon_config::EncryptionConfig;
+use carillon_config::{EncryptionConfig, EncryptionMode};
 use object_store::{Certificate, ClientOptions};
-
-use crate::objects::encryption;
 
 /// After the prefix of a purpose: the variable for a directory with one file per variable.
 pub(super) const CREDENTIALS_DIR: &str = "CREDENTIALS_DIR";
@@ -30,6 +29,10 @@ const READS_MAX: usize = 3;
 const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
 const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
 const SESSION_TOKEN: &str = "AWS_SESSION_TOKEN";
+
+/// The encryption of each purpose. Like the credentials, it belongs to the process: so no caller can
+/// open a store without it.
+pub(super) static CONFIGURED: OnceLock<Vec<(&'static str, EncryptionConfig)>> = OnceLock::new();
 
 /// Names and values. A later variable overrides an earlier one.
 type Variables = Vec<(String, String)>;
@@ -150,7 +153,7 @@ impl Sources {
         Self {
             environment: environment.collect(),
             purposes: purposes.iter().map(|&purpose| purpose.to_owned()).collect(),
-            encryption: encryption::configured(),
+            encryption: CONFIGURED.get().cloned().unwrap_or_default(),
         }
     }
 
@@ -186,7 +189,7 @@ impl Sources {
                 .iter()
                 .find(|(of, _)| *of == purpose.as_str())
             {
-                settings.add_variables(encryption::variables(own));
+                settings.add_variables(encryption_variables(own));
             }
         }
         Ok(settings)
@@ -201,6 +204,18 @@ impl Sources {
             .find(|variable| variable.0 == wanted)?;
         (!value.is_empty()).then(|| Path::new(value))
     }
+}
+
+/// The variables of `object_store` for an encryption.
+fn encryption_variables(encryption: &EncryptionConfig) -> Variables {
+    let kind = match encryption.mode {
+        EncryptionMode::S3 => "AES256",
+        EncryptionMode::Kms => "aws:kms",
+    };
+    let mut variables = vec![(ENCRYPTION.to_owned(), kind.to_owned())];
+    let key = encryption.kms_key_id.clone();
+    variables.extend(key.map(|id| (KMS_KEY_ID.to_owned(), id)));
+    variables
 }
 
 /// Reads all files from the same version of a directory that is replaced through a symbolic link.

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::intake::Intake;
-use crate::intake::late_reviews::{LateReview, LateReviews};
+use crate::intake::late_reviews::{LateReview, LateReviews, Source};
 use crate::metrics::GatewayMetrics;
 
 /// Maximum number of reports that filters create about one user in a day.
@@ -39,13 +39,6 @@ pub(crate) struct FilterReports {
     waiting: Mutex<Option<mpsc::Receiver<Waiting>>>,
     pub(super) late: LateReviews,
     pub(super) metrics: Arc<GatewayMetrics>,
-}
-
-/// Where a text is.
-#[derive(Clone)]
-pub(super) struct Source {
-    pub user: UserId,
-    pub conversation: Option<ConversationId>,
 }
 
 /// Why a text is flagged.

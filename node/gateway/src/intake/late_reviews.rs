@@ -10,7 +10,7 @@ use std::collections::{HashMap, VecDeque};
 use carillon_base::clock::now;
 use carillon_base::error::Failure;
 use carillon_core::reports::ReportComment;
-use carillon_core::{Seq, UserId};
+use carillon_core::{ConversationId, Seq, UserId};
 use carillon_proto::{internal, v1};
 use carillon_webhooks::review::{Review, ReviewOutcome};
 use parking_lot::Mutex;
@@ -19,7 +19,6 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::intake::Intake;
-use crate::intake::filter_reports::Source;
 
 /// Maximum size of the texts that wait on a node, in bytes. Further ones get no review.
 const WAITING_BYTES_MAX: usize = 16 << 20;
@@ -27,6 +26,13 @@ const WAITING_BYTES_MAX: usize = 16 << 20;
 const SENDER_BYTES_MAX: usize = 512 << 10;
 /// The memory that a waiting text needs beside its request, in bytes.
 const OVERHEAD_BYTES: usize = 256;
+
+/// Where a text is.
+#[derive(Clone)]
+pub(super) struct Source {
+    pub user: UserId,
+    pub conversation: Option<ConversationId>,
+}
 
 /// A stored text that has had no review.
 pub(super) struct LateReview {
