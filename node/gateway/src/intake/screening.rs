@@ -114,10 +114,20 @@ impl Intake {
             .pay_filtering(actor.caller, actor.user, encoded.len())?;
         let mut message = decode(request, encoded)?;
         let filtered = filter(&matcher, &mut message)?;
+        let conversation = conversation_of(&message);
+        let mut flagged = self.flag(actor, conversation.as_ref(), filtered);
         if let Some(webhook) = self.webhook.as_ref().filter(|hook| hook.covers(kind)) {
-            reviews::ask_about_texts(webhook, actor.user, kind, &mut message).await?;
+            let unreviewed =
+                reviews::ask_about_texts(webhook, actor.user, kind, &mut message).await?;
+            if let Some(unreviewed) = unreviewed.filter(|_| flagged.is_none()) {
+                let conversation = conversation.as_ref();
+                flagged = Some(self.reports.flag_unreviewed(
+                    actor.user,
+                    conversation,
+                    unreviewed,
+                )?);
+            }
         }
-        let flagged = self.flag(actor, conversation_of(&message).as_ref(), filtered);
         Ok((message.encode_to_vec().into(), flagged))
     }
 
@@ -150,7 +160,7 @@ fn filter(matcher: &Matcher, message: &mut DynamicMessage) -> Result<Filtered, F
         if let Some(filter) = verdict.reported_by
             && filtered.reported.is_none()
         {
-            let (field, text) = (field.to_owned(), text.to_owned());
+            let (field, text) = (field.to_owned(), matcher.quote(text, filter));
             filtered.reported = Some((v1::ReviewText { field, text }, filter.clone()));
         }
         filtered.is_masked |= verdict.masked.is_some();
