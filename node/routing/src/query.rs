@@ -101,6 +101,8 @@ queries! {
             -> internal::SenderConversationsAnswer;
         63 Files: FilesQuery(urls) -> internal::FilesAnswer;
         65 Uploads: UploadsQuery(first_slot, last_slot) -> internal::UploadsAnswer;
+        99 FileHolders: FileHoldersQuery(first_slot, last_slot) -> internal::FileHoldersAnswer;
+        66 UsedSlots: UsedSlotsQuery(first_slot, last_slot) -> internal::UsedSlotsAnswer;
         80 AuditRecords: AuditRecordsQuery(first_slot, last_slot) -> internal::AuditRecordsAnswer;
         59 ColdTier: ColdTierQuery(first_slot, last_slot) -> internal::ColdTierAnswer;
         60 RewriteSegments: RewriteSegmentsQuery(first_slot, last_slot)
