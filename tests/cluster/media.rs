@@ -1,6 +1,7 @@
 //! Media files: uploaded and downloaded over HTTP with signed URLs, and referenced by messages, on
 //! any node.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -19,6 +20,11 @@ const FILE_BYTES_MAX: u64 = 100;
 const BYTES_PER_DAY: u64 = 2 * FILE_BYTES_MAX;
 const HTTP_LIMIT: Duration = Duration::from_secs(10);
 const PICTURE: &str = "image/png";
+
+/// The section `[media]` for files in a directory.
+pub(super) fn config(directory: &Path) -> String {
+    format!("\n[media]\nstore = \"file://{}\"\n", directory.display())
+}
 
 /// Starts a cluster, and returns it with the directory of its media files.
 async fn cluster() -> Result<(Cluster, TempDir)> {

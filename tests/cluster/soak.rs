@@ -105,6 +105,8 @@ async fn run(mut scenario: Scenario, plan: &Plan) -> Result<()> {
     let providers = FakeProviders::start().await?;
     scenario.cluster = options(plan, &bucket);
     scenario.cluster.extra_config += &providers.config(notifications::CONFIG);
+    let media = tempfile::tempdir()?;
+    scenario.cluster.extra_config += &super::media::config(media.path());
     if plan.has_heavy_load {
         scenario.load = LoadOptions::heavy(seed);
     }

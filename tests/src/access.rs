@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use carillon_proto::v1::chat_client::ChatClient;
+use carillon_proto::v1::moderation_client::ModerationClient;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -92,6 +93,12 @@ impl Target {
     pub fn chat(&self) -> Chat {
         let channel = self.endpoint.connect_lazy();
         ChatClient::with_interceptor(channel, self.authorization.clone())
+    }
+
+    /// Returns a client of the service `Moderation` that connects when it is first used.
+    pub fn moderation(&self) -> ModerationClient<InterceptedService<Channel, AuthorizationHeader>> {
+        let channel = self.endpoint.connect_lazy();
+        ModerationClient::with_interceptor(channel, self.authorization.clone())
     }
 
     /// Opens a connection, and returns a client that uses only this one.

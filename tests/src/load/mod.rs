@@ -4,11 +4,12 @@
 //! rate, with several in flight, and slows down while acknowledgements are slow. When its stream
 //! breaks, it connects to another node and retries unanswered messages with the same ids. It also
 //! reads timelines from any node, marks conversations as read, and fills gaps in its inbox. Some
-//! users have a further stream for live messages.
+//! users have a further stream for live messages. Further users report, send files and add filters.
 
 mod calls;
 mod device;
 mod inbox;
+mod moderation;
 mod plan;
 mod stream;
 mod watcher;
@@ -27,10 +28,11 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use crate::access::Target;
-use crate::history::{At, Clock, ConversationId, DeviceHistory, InboxSeq, Record, UserId};
+use crate::history::{At, Clock, ConversationId, DeviceHistory, Event, InboxSeq, Record, UserId};
 use crate::rpc::{self, Chat};
 
 use device::{Device, DeviceParts};
+use moderation::ModerationLoad;
 use plan::Plan;
 use watcher::Watcher;
 
@@ -143,6 +145,8 @@ pub struct Load {
     devices: Vec<JoinHandle<DeviceHistory>>,
     /// The watchers of the users of the first devices.
     watchers: Vec<JoinHandle<Vec<Record>>>,
+    /// Returns a violation.
+    moderation: JoinHandle<Option<String>>,
     positions: Vec<(UserId, watch::Receiver<Position>)>,
     clock: Clock,
     /// Time of the last reset, in microseconds of the clock.
@@ -196,12 +200,14 @@ impl Load {
             let watching = watcher.run(targets.clone(), number, phase_receiver.clone());
             watchers.push(tokio::spawn(watching));
         }
+        let moderation = tokio::spawn(ModerationLoad::new(targets, &options).run(phase_receiver));
         Ok(Self {
             plan,
             phase,
             progress,
             devices,
             watchers,
+            moderation,
             positions,
             clock,
             reset_at: AtomicU64::new(0),
@@ -343,6 +349,14 @@ impl Load {
             let records = watcher.await.context("a watcher of the load panicked")?;
             history.records.extend(records);
             history.records.sort_by_key(|record| record.at);
+        }
+        let violation = self
+            .moderation
+            .await
+            .context("the moderation of the load panicked")?;
+        if let Some((what, history)) = violation.zip(histories.first_mut()) {
+            let (at, event) = (self.clock.now(), Event::Anomaly { what });
+            history.records.push(Record { at, event });
         }
         Ok(histories)
     }
