@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use carillon_client::admin_proto as proto;
 use carillon_client::proto as v1;
-use carillon_client::{AdminClient, Api, ClientError, Range, text};
+use carillon_client::{AdminClient, Api, BackendClient, ClientError, Credentials, Range, text};
 use carillon_proto::HISTORY_GENERATION_METADATA_KEY;
 use carillon_tests::harness::{Cluster, ClusterOptions};
 use carillon_tests::push::{FakeProviders, Provider};
@@ -496,6 +496,30 @@ async fn wait_saved_as_lost(cluster: &Cluster, segment: &str) -> Result<()> {
     .await
 }
 
+/// Bo's conversation `victim` has a lost segment, and sorts before the one with his message.
+async fn check_deletion_passes_lost_segment(cluster: &Cluster) -> Result<()> {
+    let bo = api(cluster, "bo")?;
+    bo.create_group(Some("zoo".into()), "Zoo", &["cy"]).await?;
+    bo.send("zoo", text("spam")).await?;
+    let moderator = BackendClient::new(&cluster.client_addresses(), Credentials::default())?;
+    let mut request = v1::DeleteMessagesRequest {
+        sender_id: "bo".to_owned(),
+        since_ms: 1,
+        ..Default::default()
+    };
+    let (mut deleted, mut is_incomplete) = (0, false);
+    loop {
+        let page = moderator.call(request.clone()).await?;
+        deleted += page.deleted_messages;
+        is_incomplete |= page.incomplete;
+        if page.next_page_token.is_empty() {
+            assert_eq!((deleted, is_incomplete), (1, true));
+            return Ok(());
+        }
+        request.page_token = page.next_page_token;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_segment_is_named_stops_nothing_else_and_can_be_abandoned() -> Result<()> {
     let (store, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
@@ -541,6 +565,7 @@ async fn lost_segment_is_named_stops_nothing_else_and_can_be_abandoned() -> Resu
     );
     let erased = super::erasure::erase(&admin, "stranger", false).await?;
     ensure!(erased.ranges_lost > 0, "{erased:?}");
+    check_deletion_passes_lost_segment(&cluster).await?;
     // The nodes remember the loss: without the store they cannot find it again.
     tiers::make_unreachable(cold.path())?;
     wait_saved_as_lost(&cluster, name).await?;

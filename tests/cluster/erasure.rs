@@ -5,6 +5,7 @@
 mod markers;
 
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use carillon_client::admin_proto as proto;
@@ -15,13 +16,17 @@ use carillon_formats::backup::{ChunkError, ChunkName, Content};
 use carillon_formats::segment::Block;
 use carillon_proto::v1;
 use carillon_tests::eventually;
-use carillon_tests::harness::{Cluster, ClusterOptions};
+use carillon_tests::harness::{Cluster, ClusterOptions, is_simulated};
+use carillon_tests::push::FakeProviders;
 
 use super::backup::{address, files_in, try_backup};
 use super::tiers::{
     self, GROUP, MESSAGES, OFFLOAD_LIMIT, ORPHAN_TTL, admin, api, reactions, wait_offloaded,
 };
+use super::webhooks::ReceivedEvents;
 
+/// How long a node caches an account.
+const ACCOUNT_CACHE_TTL: Duration = Duration::from_secs(10);
 const PICTURE: &[u8] = b"a face";
 /// Groups with a few old messages each; many groups share a block of a segment. Cy wrote one
 /// message.
@@ -106,6 +111,29 @@ pub(super) async fn erase(
     Ok(last)
 }
 
+/// Erases a user in a source, and then from the disks of its standby.
+pub(super) async fn check_standby(source: &Cluster, standby: &Cluster) -> Result<()> {
+    api(source, "cy")?
+        .send("direct:cy,cy", text(CY_SAID))
+        .await?;
+    let marked = || -> Result<Vec<_>> {
+        let mut files = Vec::new();
+        for id in standby.node_ids() {
+            files.extend(markers::marked_files(standby.node(id).data_dir())?);
+        }
+        Ok(files)
+    };
+    let early = erase(&admin(standby)?, "cy", false).await;
+    let why = format!("{:#}", early.err().context("the standby erased a user")?);
+    ensure!(why.contains("in the primary cluster first"), "{why}");
+    ensure!(!marked()?.is_empty(), "the standby lacks the message");
+    erase(&admin(source)?, "cy", false).await?;
+    erase(&admin(standby)?, "cy", false).await?;
+    let left = marked()?;
+    ensure!(left.is_empty(), "these files have the marker: {left:?}");
+    Ok(())
+}
+
 /// Returns the sender of each message of a conversation, and whether the message has content.
 async fn said(cluster: &Cluster, user: &str, conversation: &str) -> Result<Vec<(String, bool)>> {
     let range = Range::forward_from(1);
@@ -123,7 +151,7 @@ async fn said(cluster: &Cluster, user: &str, conversation: &str) -> Result<Vec<(
 async fn erase_user_deletes_all_messages() -> Result<()> {
     let (cold, media) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let mut options = tiers::options(&cold);
-    let files = format!("\n[media]\nstore = \"file://{}\"\n", media.path().display());
+    let files = super::media::config(media.path());
     options.extra_config.push_str(&files);
     let mut cluster = Cluster::start(options).await?;
     tiers::import(&cluster).await?;
@@ -238,7 +266,11 @@ async fn erase_user_deletes_their_reactions_and_invitations() -> Result<()> {
     let before = reactions(&bo, "stayed", 2).await?;
     assert_eq!(before, [("🎉".into(), 1), ("👍".into(), 2)], "a dry run");
 
+    let started = Instant::now();
     erase(&admin, "al", false).await?;
+    // All nodes have confirmed, so the erasure need not wait for their caches.
+    let (took, is_virtual) = (started.elapsed(), is_simulated());
+    ensure!(!is_virtual || took < ACCOUNT_CACHE_TTL, "it took {took:?}");
     let request = v1::ListInvitationsRequest {
         conversation_id: "left".to_owned(),
         ..Default::default()
@@ -278,8 +310,14 @@ async fn erased_texts_leave_calls_disks_cold_tier_and_later_backups() -> Result<
     let config = options.extra_config.replace("compact_after = \"3s\"\n", "");
     let config = config.replace("scan_interval = \"1s\"", "scan_interval = \"5s\"");
     let config = config.replace("disk_cache_bytes = 0", "disk_cache_bytes = 10000000");
-    let files = format!("\n[media]\nstore = \"file://{}\"\n", media.path().display());
-    options.extra_config = config + ORPHAN_TTL + &files + "\n[search]\n";
+    let files = super::media::config(media.path());
+    let (backend, providers) = (
+        ReceivedEvents::listen().await?,
+        FakeProviders::start().await?,
+    );
+    let (webhooks, _secret) = backend.config(&["message_created", "notification_created"])?;
+    let push = providers.config("");
+    options.extra_config = config + ORPHAN_TTL + &files + &webhooks + &push + "\n[search]\n";
     let cluster = Cluster::start(ClusterOptions {
         shards: 1,
         ..options
@@ -293,7 +331,7 @@ async fn erased_texts_leave_calls_disks_cold_tier_and_later_backups() -> Result<
         "Cy's message was not offloaded"
     );
     let admin = admin(&cluster)?;
-    markers::write_everything(&cluster).await?;
+    markers::write_everything(&cluster, &providers).await?;
     // The scan also fills the disk cache.
     let written = erase(&admin, "cy", true).await?;
     markers::check_calls(&cluster, true).await?;

@@ -4,17 +4,20 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use carillon_client::{AdminClient, Api, text};
 use carillon_core::slots::SLOTS;
 use carillon_core::{Slot, UserId};
 use carillon_proto::admin::{NodeState, ProblemKind, ShardStatus, UpdateClusterSettingsRequest};
+use carillon_proto::v1;
 use carillon_proto::v1::disconnect::Reason;
-use carillon_tests::eventually;
+use carillon_tests::access::Access;
 use carillon_tests::harness::{Cluster, ClusterOptions, RESTART_LIMIT};
 use carillon_tests::load::Load;
 use carillon_tests::scenario::Scenario;
 use carillon_tests::session::Session;
+use carillon_tests::{eventually, rpc};
+use tokio::time::sleep;
 
 use super::tiers::api;
 
@@ -24,6 +27,11 @@ const PROGRESS_LIMIT: Duration = Duration::from_secs(20);
 const MOVES_LIMIT: Duration = Duration::from_secs(90);
 /// Time limit for the recovery of all shards, with nodes that crash meanwhile.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
+/// Time after which a holder has told a file of its first use.
+const USE_REPORTED_AFTER: Duration = Duration::from_secs(3);
+/// Number of uploads among which one is in a given half of the slots.
+const UPLOADS_MAX: usize = 30;
+const PICTURE: &[u8] = b"a picture";
 const SHARDS: u32 = 8;
 const REPLICAS: usize = 3;
 /// Failpoints of a node that recovers a shard.
@@ -188,11 +196,26 @@ fn names_in(shard: &ShardStatus) -> impl Iterator<Item = String> {
     names.filter(move |name| slots.contains(&u32::from(Slot::of(name.as_bytes()).0)))
 }
 
-/// The survivor of a group's shard lacks messages that inboxes in another shard have.
+/// Uploads files until one has its record in the shard. Returns its address.
+async fn upload_in(uploader: &Api, shard: &ShardStatus) -> Result<String> {
+    for _ in 0..UPLOADS_MAX {
+        let file = uploader.upload("a.png", "image/png", PICTURE.len() as u64, PICTURE);
+        let url = file.await?.url;
+        if (shard.slot_first..=shard.slot_last).contains(&u32::from(Slot::of(url.as_bytes()).0)) {
+            return Ok(url);
+        }
+    }
+    bail!("no upload is in shard {}", shard.shard_id)
+}
+
+/// The survivor of a group's shard lacks messages that inboxes in another shard have. It also lacks
+/// the only reference to a file, which a message in that other shard uses.
 #[tokio::test(flavor = "multi_thread")]
-async fn inboxes_follow_a_conversation_that_lost_messages() -> Result<()> {
+async fn inboxes_and_files_follow_a_shard_that_lost_commands() -> Result<()> {
+    let media = tempfile::tempdir()?;
     let mut cluster = Cluster::start(ClusterOptions {
         shards: 2,
+        extra_config: super::media::config(media.path()),
         ..scenario().cluster
     })
     .await?;
@@ -231,8 +254,17 @@ async fn inboxes_follow_a_conversation_that_lost_messages() -> Result<()> {
         ))
     };
     let kept = sender.send(group.as_str(), text("kept")).await?.seq;
+    let uploader = api(&cluster, "uploader")?;
+    let album = names_in(&shards[1]).nth(users.len()).context("no name")?;
+    let id = Some(album.as_str().into());
+    uploader.create_group(id, "album", &["viewer"]).await?;
+    let file = upload_in(&uploader, &shards[0]).await?;
     cluster.check_checksums(RECOVERY_LIMIT).await?;
     cluster.kill9(survivor).await?;
+    let picture = super::media::picture(&file, 0);
+    uploader.send(album.as_str(), picture).await?;
+    // Otherwise the album would still report its use after the recovery. No call shows that.
+    sleep(USE_REPORTED_AFTER).await;
     for _ in 0..3 {
         sender.send(group.as_str(), text("lost")).await?;
     }
@@ -255,7 +287,62 @@ async fn inboxes_follow_a_conversation_that_lost_messages() -> Result<()> {
         wait_row(user, (new, unread)).await?;
         assert_eq!(texts(user).await?, ["kept", "new"].map(text).map(Some));
     }
-    Ok(())
+    eventually(RECOVERY_LIMIT, async || {
+        let download = uploader.download(&file).await;
+        download
+            .map(drop)
+            .context("the file has lost its reference")
+    })
+    .await
+}
+
+/// The shard has a filter that the surviving replica of the meta group lacks.
+#[tokio::test(flavor = "multi_thread")]
+async fn recovered_meta_group_gets_the_latest_filters() -> Result<()> {
+    let mut cluster = Cluster::start(ClusterOptions {
+        shards: 1,
+        replication_factor: 1,
+        ..ClusterOptions::default()
+    })
+    .await?;
+    let survivor = nodes_of(&cluster.data_shards().await?[0]).pop_first();
+    let survivor = survivor.context("the shard has no replica")?;
+    for node in cluster.node_ids() {
+        if node != survivor {
+            cluster.kill9(node).await?;
+        }
+    }
+    cluster
+        .wait_problem(|problem| problem.kind() == ProblemKind::MetaGroupUnavailable)
+        .await?;
+    let address = &cluster.node(survivor).addresses().client;
+    let moderator = Access::default().target(address)?.moderation();
+    let filter = v1::Filter {
+        pattern: Some(v1::filter::Pattern::Word("ass".to_owned())),
+        action: v1::filter::Action::Reject.into(),
+    };
+    let request = v1::UpdateFiltersRequest {
+        filters: vec![filter],
+        ..Default::default()
+    };
+    let request = rpc::within(request, rpc::CALL_LIMIT);
+    let updated = moderator.clone().update_filters(request).await;
+    ensure!(updated.is_err(), "the meta group has published the filter");
+    recover(&cluster, &[0]).await?;
+    // Unlike `GetFilters`, this call publishes nothing.
+    eventually(RECOVERY_LIMIT, async || {
+        let request = v1::TestFiltersRequest {
+            text: "ass".to_owned(),
+            filters: Vec::new(),
+        };
+        let tested = moderator.clone().test_filters(request).await?.into_inner();
+        ensure!(
+            tested.rejected,
+            "the node has the old filters; the update had {updated:?}"
+        );
+        Ok(())
+    })
+    .await
 }
 
 /// Both lost nodes return with their disks at the same time. Together they are a majority of the

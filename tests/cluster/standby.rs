@@ -155,6 +155,7 @@ async fn follow(source: &Cluster, standby: &mut Cluster, store: &TempDir) -> Res
     standby.wait_split(SHARDS, FOLLOW_LIMIT).await?;
     let archive = window(&source_admin, &address(store)).await?;
     ensure!(archive.from_ms == from_ms, "the merge has left a gap");
+    super::erasure::check_standby(source, standby).await?;
     check_read_only(standby).await
 }
 

@@ -34,7 +34,7 @@ const EVENT_LIMIT: Duration = Duration::from_secs(60);
 /// An unexpected event would arrive within this time.
 const QUIET: Duration = Duration::from_secs(6);
 /// Text of messages that the backend always rejects.
-const POISON: &str = "poison";
+pub(super) const POISON: &str = "poison";
 /// Messages before a node is killed, and again before it restarts.
 const MESSAGES: u32 = 20;
 

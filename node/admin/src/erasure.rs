@@ -6,10 +6,13 @@
 //! compact the segments of the cold tier that still contain the user's messages, so that later
 //! backups do not have them. At last each node rewrites its own files. Has no state: a repeated call
 //! continues with what is left.
+//!
+//! A standby replays the erasure of its source, so only the last step remains for it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use carillon_base::clock::now;
 use carillon_base::error::{Failure, Reason};
 use carillon_control::map::{MetaState, NodeState};
 use carillon_core::command::{EraseConsentRecords, EraseFromReport, EraseMessage, EraseTexts};
@@ -17,13 +20,14 @@ use carillon_core::consent::RecordOwner;
 use carillon_core::files::MediaId;
 use carillon_core::ids::NodeId;
 use carillon_core::reports::ReportId;
-use carillon_core::{ConversationId, Seq, Slot, SlotRange, UserId};
+use carillon_core::{ConversationId, SLOTS, Seq, Slot, SlotRange, UserId};
 use carillon_gateway::{ACCOUNT_CACHE_TTL, Gateway};
 use carillon_proto::admin::{EraseUserRequest, EraseUserResponse};
 use carillon_proto::internal::{
     self, EraseFromDiskRequest, MessageRef, MessagesBySenderQuery, RewriteSegmentsQuery,
-    UploadsAnswer, UploadsQuery,
+    UploadsAnswer, UploadsQuery, UsedSlotsQuery,
 };
+use carillon_proto::v1::user::Restriction;
 use carillon_routing::calls::PeerCalls;
 use carillon_routing::cluster::Cluster;
 use carillon_routing::router::Router;
@@ -45,7 +49,9 @@ const PAGE_LIMIT: Duration = Duration::from_secs(30);
 const SLOTS_CONCURRENT_MAX: usize = 4;
 /// Maximum number of messages of a slot that are erased at the same time.
 const ERASED_CONCURRENT_MAX: usize = 16;
-/// Interval between two checks whether the segments are rewritten.
+/// How long a standby waits for the entries that its source has written before the call.
+const REPLAY_LIMIT: Duration = Duration::from_secs(120);
+/// Interval between two progress reports while the nodes rewrite their files.
 const REWRITE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of attempts to reach a node, one after each [`REWRITE_CHECK_INTERVAL`].
 const NODE_ATTEMPTS_MAX: u32 = 10;
@@ -60,6 +66,7 @@ struct Erasure {
     cluster: Arc<Cluster>,
     calls: Arc<PeerCalls>,
     user: UserId,
+    /// The passes only count.
     is_dry: bool,
     skips_compaction: bool,
 }
@@ -85,20 +92,25 @@ impl AdminService {
         request: EraseUserRequest,
     ) -> Result<Answers<EraseUserResponse>, Status> {
         check_cluster_exists(&self.jobs.cluster.meta())?;
-        check_primary(&self.jobs.cluster.meta())?;
+        let is_standby = self.jobs.cluster.meta().is_standby();
+        if !is_standby {
+            check_primary(&self.jobs.cluster.meta())?;
+        }
+        let follows_source = is_standby && !request.dry_run;
         let erasure = Erasure {
             gateway: self.gateway.clone(),
             router: self.jobs.router.clone(),
             cluster: self.jobs.cluster.clone(),
             calls: self.jobs.calls.clone(),
             user: UserId::parse(request.user_id).map_err(Failure::from)?,
-            is_dry: request.dry_run,
+            is_dry: request.dry_run || is_standby,
             skips_compaction: request.skip_compaction,
         };
         let (answers, receiver) = mpsc::channel(ANSWERS_AHEAD);
         tokio::spawn(async move {
             let done = tokio::select! {
-                done = erasure.run(&answers) => done,
+                done = erasure.run(&answers), if !follows_source => done,
+                done = erasure.run_on_standby(&answers), if follows_source => done,
                 () = answers.closed() => return,
             };
             // The client may have disconnected.
@@ -117,23 +129,26 @@ impl Erasure {
         let mut quiet_from = Instant::now();
         if !self.is_dry {
             let (accounts, deadline) = (self.gateway.accounts(), Instant::now() + PAGE_LIMIT);
-            accounts.erase_account(&self.user, deadline).await?;
-            // Until this time a node that was unreachable may still accept the user's messages.
-            quiet_from = Instant::now() + ACCOUNT_CACHE_TTL;
+            if !accounts.erase_account(&self.user, deadline).await? {
+                // Until this time a node that was unreachable may still accept the user's messages.
+                quiet_from = Instant::now() + ACCOUNT_CACHE_TTL;
+            }
         }
         while all.pass_number < PASSES_MAX {
             if all.pass_number > 0 {
                 sleep_until(quiet_from).await;
             }
-            let (before, is_quiet) = (all.messages, Instant::now() >= quiet_from);
+            // The first pass may overtake deliveries and reports that were still on their way.
+            let (before, is_quiet) = (all.messages, all.pass_number > 0);
+            let used = self.used_slots().await?;
             all = EraseUserResponse {
                 pass_number: all.pass_number + 1,
-                slots: 0,
+                slots: u32::from(SLOTS) - used.len() as u32,
                 entries: 0,
                 ranges_lost: 0,
                 ..all
             };
-            let slots = stream::iter(SlotRange::ALL.slots()).map(|slot| self.slot(slot));
+            let slots = stream::iter(used).map(|slot| self.slot(slot));
             let mut slots = std::pin::pin!(slots.buffer_unordered(SLOTS_CONCURRENT_MAX));
             while let Some(result) = slots.try_next().await? {
                 all.slots += 1;
@@ -173,8 +188,65 @@ impl Erasure {
         Err(Failure::new(Reason::StillWrites, message))
     }
 
+    /// Checks that a standby has replayed the erasure, and then rewrites the files of its nodes.
+    async fn run_on_standby(
+        &self,
+        answers: &mpsc::Sender<Result<EraseUserResponse, Status>>,
+    ) -> Result<EraseUserResponse, Failure> {
+        let failed = |why: &str| {
+            let user = &self.user;
+            let message = format!("this standby has not replayed an erasure of user {user}: {why}");
+            Failure::new(Reason::PreconditionFailed, message)
+        };
+        let (called_at, mut changes) = (now(), self.cluster.watch_meta());
+        let replayed = changes.wait_for(|meta| {
+            let standby = meta.standby.as_ref();
+            standby.is_some_and(|standby| standby.replayed_through >= Some(called_at))
+        });
+        let is_current = timeout(REPLAY_LIMIT, replayed)
+            .await
+            .is_ok_and(|meta| meta.is_ok());
+        if !is_current {
+            return Err(failed(
+                "it lags behind its source; see `carillon admin status`",
+            ));
+        }
+        let (user, deadline) = (
+            std::slice::from_ref(&self.user),
+            Instant::now() + PAGE_LIMIT,
+        );
+        let account = self.gateway.accounts().users(user, deadline).await?.pop();
+        let restriction = account.and_then(|account| account.restriction);
+        let not_erased = || failed("erase the user in the primary cluster first");
+        if !matches!(restriction, Some(Restriction::DeletedAtMs(_))) {
+            return Err(not_erased());
+        }
+        let mut all = self.run(answers).await?;
+        if all.messages > 0 || all.files > 0 {
+            return Err(not_erased());
+        }
+        all.done = false;
+        self.erase_from_disks(&mut all, answers).await?;
+        Ok(EraseUserResponse { done: true, ..all })
+    }
+
+    /// The slots that have keys. A small cluster has few.
+    async fn used_slots(&self) -> Result<Vec<Slot>, Failure> {
+        let deadline = Instant::now() + PAGE_LIMIT;
+        let ask = |slots: SlotRange| {
+            let query = UsedSlotsQuery {
+                first_slot: slots.first.0.into(),
+                last_slot: slots.last.0.into(),
+            };
+            self.gateway.query(slots.first, query, deadline)
+        };
+        let shards = self.router.ask_all(deadline, ask).await?;
+        let numbers = shards.into_iter().flat_map(|shard| shard.slots);
+        Ok(numbers.filter_map(carillon_routing::query::slot).collect())
+    }
+
     /// Rewrites the segments of the cold tier that have messages of the user, and waits until that
-    /// is done.
+    /// is done. A shard holds each query until then, or for a second.
     async fn rewrite_segments(
         &self,
         all: &mut EraseUserResponse,
@@ -200,7 +272,6 @@ impl Erasure {
             if all.shards_rewriting == 0 {
                 return Ok(());
             }
-            sleep(REWRITE_CHECK_INTERVAL).await;
         }
     }
 
@@ -221,15 +292,13 @@ impl Erasure {
             let _ = answers.try_send(Ok(*all));
             match timeout(REWRITE_CHECK_INTERVAL, running.next()).await {
                 Ok(None) => return result,
-                Ok(Some(Ok(is_warm))) => all.nodes_with_warm_tier += u32::from(is_warm),
                 Ok(Some(Err(failure))) => result = Err(failure),
-                Err(_) => {}
+                Ok(Some(Ok(()))) | Err(_) => {}
             }
         }
     }
 
-    /// Returns whether the node has a warm tier.
-    async fn erase_from_disk(&self, node: NodeId) -> Result<bool, Failure> {
+    async fn erase_from_disk(&self, node: NodeId) -> Result<(), Failure> {
         let failed = |reason: Reason, why: &str| {
             let user = &self.user;
             let message =
@@ -246,7 +315,7 @@ impl Erasure {
                 skip_compaction: self.skips_compaction,
             };
             let status = match client.erase_from_disk(request).await {
-                Ok(answer) => return Ok(answer.into_inner().has_warm_tier),
+                Ok(_) => return Ok(()),
                 Err(status) => status,
             };
             attempts += 1;

@@ -64,7 +64,7 @@ pub use self::filters::PublishFilters;
 pub use self::initial::{MapError, initial_map};
 pub use self::merges::{MERGES_MAX, Merge, MergeError, MergeReason, MergeStep};
 pub use self::moves::{Move, MoveId, MoveReason, MoveStep};
-pub use self::recovery::Recovery;
+pub use self::recovery::{AdvanceReferenceRebuild, Recovery};
 pub use self::registry::{
     DrainPurpose, DrainStart, JOIN_TOKEN_BYTES_MAX, JoinToken, NODE_TEXT_BYTES_MAX, NodeState,
 };

@@ -14,6 +14,9 @@
 //!
 //! Steps 2 and 3 carry no state between the shards, so they may repeat in any order. Each step that
 //! precedes a use voids the running check of its reference.
+//!
+//! A rewind can lose references or uses. Each of them then gets a [`FileChange::Recheck`], and until
+//! that is complete, the leaders postpone the deletion of files without a reference.
 
 mod contents;
 
@@ -220,7 +223,7 @@ pub enum FileChange {
     /// The object was deleted for the second time. Removes the record, if that is due.
     #[codec(tag = 7)]
     Remove,
-    /// The object of a deleted file cannot be deleted now.
+    /// The file or its object cannot be deleted now. Moves its timer, if it has one.
     #[codec(tag = 8)]
     Postpone {
         /// The time until the next attempt, in milliseconds.

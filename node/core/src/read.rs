@@ -55,7 +55,9 @@ pub use self::devices::devices;
 pub use self::erasure::record_owners;
 pub(crate) use self::erasure::{author, commented_support, removal_of_texts};
 pub use self::feed::{FeedPage, FeedQuery, feed};
-pub use self::files::{file, upload_count, uploads, uses_file};
+pub use self::files::{
+    FileHolders, file, referenced_files, upload_count, uploads, used_files, uses_file,
+};
 pub use self::filters::filters;
 pub use self::group_rules::{hides_members, hides_members_from};
 pub use self::invitations::{grantors, invitations, invite_code, offer};

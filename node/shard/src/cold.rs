@@ -60,7 +60,10 @@ async fn tiered_answer(
     // These queries serve many conversations at once, so they leave out lost messages.
     let skips_lost = matches!(
         **query,
-        Query::MessagesByRef(_) | Query::MessagesBySender(_) | Query::NotificationSources(_)
+        Query::MessagesByRef(_)
+            | Query::MessagesBySender(_)
+            | Query::SentSince(_)
+            | Query::NotificationSources(_)
     );
     let (mut rehydrated, mut ranges_lost) = (RehydratedRanges::default(), 0);
     let is_small = is_small(query);
@@ -79,8 +82,10 @@ async fn tiered_answer(
             tokio::task::spawn_blocking(read).await.map_err(failed)?
         };
         let Some(first) = missing.first() else {
-            if let Ok(AnswerKind::MessagesBySender(page)) = &mut answer.result {
-                page.ranges_lost = ranges_lost;
+            match &mut answer.result {
+                Ok(AnswerKind::MessagesBySender(page)) => page.ranges_lost = ranges_lost,
+                Ok(AnswerKind::SentSince(page)) => page.ranges_lost = ranges_lost,
+                _ => {}
             }
             return Ok(answer);
         };
@@ -190,9 +195,9 @@ impl Replica {
         done.await.map(|_| back(messages_lost)).map_err(failed)
     }
 
-    /// Requests the compaction of segments with deleted messages. The answer says whether it is
-    /// done.
-    pub(super) fn request_compaction(
+    /// Requests the compaction of segments with deleted messages. The answer says whether it was
+    /// done within a short wait.
+    pub(super) async fn request_compaction(
         &self,
         query: &Query,
         request: u64,
@@ -200,8 +205,10 @@ impl Replica {
         if !query.is_within(self.reader.slots()) {
             return Err(AttemptError::Moved);
         }
-        let cold = self.services.cold.as_ref();
-        let damaged = cold.map_or(Some(0), |cold| cold.request_compaction(self.shard, request));
+        let damaged = match &self.services.cold {
+            Some(cold) => cold.request_compaction(self.shard, request).await,
+            None => Some(0),
+        };
         Ok(Answer::of(AnswerKind::RewriteSegments(
             RewriteSegmentsAnswer {
                 done: damaged.is_some(),

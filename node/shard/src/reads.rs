@@ -82,7 +82,7 @@ impl Replica {
             Query::Rehydrate(query) => return self.rehydrate(query).await,
             Query::Offload(query) => return self.offload(query).await,
             Query::RewriteSegments(request) => {
-                return self.request_compaction(&query, request.request);
+                return self.request_compaction(&query, request.request).await;
             }
             Query::Search(query) => return self.search(query).await,
             _ => {}

@@ -13,7 +13,9 @@
 //! waiting code pairs the families with memtable ids in the order of a hash map. The crash tests of
 //! this crate found this bug and would detect it again.
 
+use std::ffi::c_char;
 use std::path::{Path, PathBuf};
+use std::ptr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -21,8 +23,9 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
+use librocksdb_sys as ffi;
 use rocksdb::{
-    BottommostLevelCompaction, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB,
+    AsRawPtr as _, BottommostLevelCompaction, ColumnFamily, ColumnFamilyDescriptor, DB,
     DBRawIterator, FlushOptions, IngestExternalFileOptions, ReadOptions, SnapshotWithThreadMode,
     WriteBatch, WriteOptions,
 };
@@ -60,6 +63,8 @@ pub(crate) enum WriteStallCause {
 pub(crate) struct Engine {
     db: DB,
     path: PathBuf,
+    /// With a warm tier: the size of the state that fits on the database's own disk, in bytes.
+    hot_bytes: Option<u64>,
     poisoned: AtomicBool,
     /// Whether writers will soon have to wait, as of the last write.
     write_stalled: AtomicBool,
@@ -108,6 +113,7 @@ impl Engine {
         Ok(Self {
             db,
             path: options.path.clone(),
+            hot_bytes: options.warm.as_ref().map(|warm| warm.hot_bytes),
             poisoned: AtomicBool::new(false),
             write_stalled: AtomicBool::new(false),
             compacts: AtomicBool::new(true),
@@ -354,16 +360,34 @@ impl Engine {
     }
 
     /// Rewrites each file with keys between these bounds. False if compactions are disabled.
+    #[expect(
+        unsafe_code,
+        reason = "the crate rocksdb cannot choose the disk of a manual compaction"
+    )]
     pub(crate) fn rewrite(&self, from: Option<[u8; 2]>, to: Option<[u8; 2]>) -> bool {
-        let is_enabled = self.compacts.load(Ordering::Relaxed);
-        if is_enabled {
-            let mut options = CompactOptions::default();
-            options.set_exclusive_manual_compaction(false);
-            // A file of the lowest level has the old values that a snapshot needed.
-            options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-            self.db.compact_range_opt(from, to, &options);
+        if !self.compacts.load(Ordering::Relaxed) {
+            return false;
         }
-        is_enabled
+        let table_bytes = self.property("rocksdb.live-sst-files-size");
+        let is_warm = self.hot_bytes.is_some_and(|fitting| table_bytes > fitting);
+        let bound = |key: Option<&[u8; 2]>| -> (*const c_char, usize) {
+            key.map_or((ptr::null(), 0), |key| (key.as_ptr().cast(), key.len()))
+        };
+        let ((first, first_bytes), (end, end_bytes)) = (bound(from.as_ref()), bound(to.as_ref()));
+        // A file of the lowest level has the old values that a snapshot needed.
+        let bottommost = BottommostLevelCompaction::ForceOptimized as u8;
+        // SAFETY: the database and both bounds outlive the calls, and a missing bound is null. Only
+        // this block has the options. The path 1 exists if there is a warm tier.
+        unsafe {
+            let options = ffi::rocksdb_compactoptions_create();
+            ffi::rocksdb_compactoptions_set_exclusive_manual_compaction(options, 0);
+            ffi::rocksdb_compactoptions_set_bottommost_level_compaction(options, bottommost);
+            ffi::rocksdb_compactoptions_set_target_path_id(options, is_warm.into());
+            let db = self.db.as_raw_ptr();
+            ffi::rocksdb_compact_range_opt(db, options, first, first_bytes, end, end_bytes);
+            ffi::rocksdb_compactoptions_destroy(options);
+        }
+        true
     }
 
     pub(crate) fn sequence(&self) -> u64 {

@@ -283,7 +283,7 @@ impl Store {
 
     /// Rewrites the table files of the slots from `first` to before `end` without their deleted and
     /// replaced values. Returns false if compactions are disabled. Blocks. The new files are on the
-    /// database's own disk, so do not use it with a warm tier.
+    /// warm disk, unless the whole state fits on the database's own disk.
     ///
     /// # Errors
     /// [`StoreError::Poisoned`]: the process must stop.

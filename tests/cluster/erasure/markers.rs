@@ -13,13 +13,17 @@ use carillon_proto::json::{CONTRACT, from_value};
 use carillon_proto::v1;
 use carillon_tests::eventually;
 use carillon_tests::harness::Cluster;
+use carillon_tests::push::{APP_ID, DeviceKeys, FakeProviders, Provider};
 use serde_json::{Value, json};
 
 use crate::backup::files_in;
 use crate::tiers::api;
+use crate::webhooks::POISON;
 
 /// No part of it occurs in other data, so LZ4 keeps its first occurrence in a block.
 pub(super) const MARKER: &str = "qzxjvkwqpzjxvqkz";
+/// The marker for a field that takes only hexadecimal digits.
+const HEX_MARKER: &str = "c7e1f09b5d3a86e24b19d0f7a3c5e8b2";
 const DIRECT: &str = "direct:bo,cy";
 /// The message that Cy edits in [`DIRECT`] has at most this seq.
 const EDITED_SEQ_MAX: u64 = 4;
@@ -56,15 +60,8 @@ const UNMARKED: &[&str] = &[
     // They have one of a few values.
     ".time_zone",
     ".CreateUploadRequest.mime_type",
-    // They need a push provider. The rule tests of the core show that no target is left.
-    ".Apns.token",
-    ".Fcm.fid",
-    ".Fcm.token",
-    ".SetPushTargetRequest.app_id",
-    ".SetPushTargetRequest.auth_secret",
+    // It must be a point of a curve. It is in one record with `auth_secret`.
     ".SetPushTargetRequest.public_key",
-    ".SetPushTargetRequest.web_push_url",
-    ".SetPushTargetRequest.webhook_token",
 ];
 
 /// The full names of the fields that have got the marker.
@@ -86,7 +83,9 @@ impl Marked {
                 for item in items {
                     self.add(part.full_name(), item)?;
                 }
-            } else if value.to_string().contains(MARKER) || *value == marked_bytes() {
+            } else if has_marker(&value.to_string())
+                || [marked_bytes(), marked_secret()].contains(value)
+            {
                 self.0.insert(field.full_name().to_owned());
             }
         }
@@ -123,6 +122,15 @@ impl Marked {
 /// 32 bytes with the marker, as JSON has them.
 fn marked_bytes() -> Value {
     STANDARD.encode(MARKER.repeat(2)).into()
+}
+
+/// The 16 bytes of the marker, as JSON has them.
+fn marked_secret() -> Value {
+    STANDARD.encode(MARKER).into()
+}
+
+fn has_marker(text: &str) -> bool {
+    text.contains(MARKER) || text.contains(HEX_MARKER)
 }
 
 /// The marker, with a word for searches. The audit log may keep their queries.
@@ -168,11 +176,12 @@ macro_rules! call {
     }};
 }
 
-pub(super) async fn write_everything(cluster: &Cluster) -> Result<()> {
+pub(super) async fn write_everything(cluster: &Cluster, providers: &FakeProviders) -> Result<()> {
     let mut marked = Marked::default();
     write_messages(cluster, &mut marked).await?;
     write_groups(cluster, &mut marked).await?;
     write_own_records(cluster, &mut marked).await?;
+    write_push_targets(cluster, providers, &mut marked).await?;
     marked.check_complete()
 }
 
@@ -233,6 +242,8 @@ async fn write_groups(cluster: &Cluster, marked: &mut Marked) -> Result<()> {
         "name": said, "avatar_url": link(), "announcement": said, "attributes": {MARKER: said},
     }}, marked);
     let pinned = cy.send("of-bo", text(said.clone())).await?.seq;
+    // The backend rejects its event, which becomes a dead letter.
+    cy.send("of-bo", text(format!("{POISON} {said}"))).await?;
     call!(bo, PinMessageRequest, {"conversation_id": "of-bo", "seq": pinned});
     call!(bo, CreateConversationRequest, {
         "conversation_id": "club", "name": "Club", "request_id": "r",
@@ -272,6 +283,39 @@ async fn write_own_records(cluster: &Cluster, marked: &mut Marked) -> Result<()>
     )
 }
 
+/// Call it last: a notification would end a target that its provider does not know.
+async fn write_push_targets(
+    cluster: &Cluster,
+    providers: &FakeProviders,
+    marked: &mut Marked,
+) -> Result<()> {
+    let cy = api(cluster, "cy")?;
+    let public_key = STANDARD.encode(DeviceKeys::new()?.public_key);
+    let endpoint = format!("{}/push/{MARKER}", providers.url(Provider::WebPush));
+    let transports = [
+        (APP_ID, "apns", json!({"token": HEX_MARKER})),
+        (APP_ID, "fcm", json!({"fid": format!("fid-{MARKER}")})),
+        (APP_ID, "fcm", json!({"token": format!("token-{MARKER}")})),
+        (MARKER, "web_push_url", json!(endpoint)),
+        (MARKER, "webhook_token", json!(MARKER)),
+    ];
+    for (number, (app_id, transport, address)) in transports.into_iter().enumerate() {
+        let mut target = json!({
+            "device_id": format!("device-{number}"), "app_id": app_id,
+            "public_key": public_key, "auth_secret": marked_secret(),
+        });
+        target[transport] = address;
+        marked.add("carillon.v1.SetPushTargetRequest", &target)?;
+        // Each target takes much of the user's budget.
+        eventually(STEP_LIMIT, async || {
+            call!(cy, SetPushTargetRequest, target);
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
 /// The answers to Bo and to the application backend, each of which has the marker before the
 /// erasure.
 async fn answers(cluster: &Cluster) -> Result<Vec<String>> {
@@ -304,6 +348,7 @@ async fn answers(cluster: &Cluster) -> Result<Vec<String>> {
     read!(backend, SearchUsersRequest, {"query": "secret"});
     read!(backend, SearchGroupsRequest, {"query": "secret"});
     read!(backend, ListReportsRequest, {});
+    read!(backend, ListDeadLettersRequest, {});
     read!(bo, ListFeedRequest, {"with_inbox": true, "page_size": 500});
     read!(bo, ListPinsRequest, {"conversation_id": "of-bo"});
     all.push(format!("{:?}", inbox(cluster).await?));
@@ -354,11 +399,11 @@ pub(super) async fn check_calls(cluster: &Cluster, is_marked: bool) -> Result<()
 }
 
 /// The files below a directory whose bytes have the marker.
-fn marked_files(directory: &Path) -> Result<Vec<PathBuf>> {
+pub(super) fn marked_files(directory: &Path) -> Result<Vec<PathBuf>> {
     let mut files = files_in(directory)?;
     // A file may just have been deleted.
     files.retain(|file| {
-        std::fs::read(file).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(MARKER))
+        std::fs::read(file).is_ok_and(|bytes| has_marker(&String::from_utf8_lossy(&bytes)))
     });
     Ok(files)
 }

@@ -117,6 +117,9 @@ fn apply(state: &mut MetaState, command: MetaCommand) -> Result<MetaReply, MetaC
         MetaCommand::RecoverShard(command) => execute(state, command, recovery::recover),
         MetaCommand::FinishRecovery(command) => execute(state, command, recovery::finish),
         MetaCommand::RecordRewind(command) => execute(state, command, recovery::record_rewind),
+        MetaCommand::AdvanceReferenceRebuild(command) => {
+            execute(state, command, recovery::advance_reference_rebuild)
+        }
         MetaCommand::UpdateStandby(command) => execute(state, command, roles::update_standby),
         MetaCommand::Promote(command) => execute(state, command, roles::promote),
         MetaCommand::Demote(command) => execute(state, command, roles::demote),
@@ -250,6 +253,7 @@ fn initial_state(command: CreateCluster) -> Result<MetaState, MetaCommandError> 
         merge_cancelled_at: TimestampMs(0),
         recoveries: BTreeMap::new(),
         rewound_at: TimestampMs(0),
+        reference_rebuild: None,
         events: VecDeque::new(),
     })
 }

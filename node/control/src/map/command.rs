@@ -21,6 +21,7 @@ pub use self::shards::{
 use super::canary::SetCanary;
 use super::events::Actor;
 use super::filters::PublishFilters;
+use super::recovery::AdvanceReferenceRebuild;
 use super::reply::{ClusterCreated, MetaReply, MetaStateUpdated, MoveStarted, NodeJoined};
 
 /// A command with its own type of reply.
@@ -136,6 +137,9 @@ pub enum MetaCommand {
     /// See [`RecordRewind`].
     #[codec(tag = 29)]
     RecordRewind(RecordRewind),
+    /// See [`AdvanceReferenceRebuild`].
+    #[codec(tag = 121)]
+    AdvanceReferenceRebuild(AdvanceReferenceRebuild),
 }
 
 /// A command that an operator requested. Its events record the operator's name.
@@ -222,6 +226,7 @@ replies! {
     UpdateDemotion -> MetaStateUpdated;
     FinalizeUpgrade -> MetaStateUpdated;
     RecordRewind -> MetaStateUpdated;
+    AdvanceReferenceRebuild -> MetaStateUpdated;
 }
 
 impl Record for MetaCommand {

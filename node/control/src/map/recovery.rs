@@ -10,7 +10,7 @@
 //! group; the other surviving replicas are retained until the new group has a leader.
 
 use carillon_codec::{Decode, Encode};
-use carillon_core::ids::{Replica, ShardId, TimestampMs};
+use carillon_core::ids::{Replica, ShardId, Slot, TimestampMs};
 
 /// A running recovery of a shard.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
@@ -25,4 +25,13 @@ pub struct Recovery {
     pub others: Vec<Replica>,
     /// When the recovery was requested.
     pub started_at: TimestampMs,
+}
+
+/// Stores the progress of the rebuild of file references that follows a rewind.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct AdvanceReferenceRebuild {
+    /// The rewind for which the work was done. After a later one the command changes nothing.
+    pub rewound_at: TimestampMs,
+    /// The first slot that remains; none if the rebuild is complete.
+    pub next: Option<Slot>,
 }

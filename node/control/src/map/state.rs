@@ -96,6 +96,9 @@ pub struct MetaState {
     pub recoveries: BTreeMap<ShardId, Recovery>,
     /// Identifies the last event that may have lost acknowledged data, by its time; 0: none.
     pub rewound_at: TimestampMs,
+    /// Set from a rewind until all files have their references again: the first slot that remains.
+    /// Meanwhile no file is deleted for lack of a reference.
+    pub reference_rebuild: Option<Slot>,
     /// The cluster events, oldest first; at most [`EVENTS_MAX`](super::EVENTS_MAX).
     pub events: VecDeque<ClusterEvent>,
 }

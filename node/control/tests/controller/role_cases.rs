@@ -2,10 +2,10 @@
 
 use carillon_control::controller::{Step, plan};
 use carillon_control::map::{
-    CancelDemotion, CommitMerge, Demote, DemotionStep, FinishMerge, FinishSplit, MetaCommand,
-    MetaReply, MetaState, NodeState, PlacementRule, PrepareMerge, Promote, PromotionMode,
-    PublishFilters, RecordRewind, SourceCheckpoint, SplitReason, Standby, StandbyStep, StartSplit,
-    UpdateDemotion, UpdateStandby, apply_meta,
+    AdvanceReferenceRebuild, CancelDemotion, CommitMerge, Demote, DemotionStep, FinishMerge,
+    FinishSplit, MetaCommand, MetaReply, MetaState, NodeState, PlacementRule, PrepareMerge,
+    Promote, PromotionMode, PublishFilters, RecordRewind, SourceCheckpoint, SplitReason, Standby,
+    StandbyStep, StartSplit, UpdateDemotion, UpdateStandby, apply_meta,
 };
 use carillon_core::records::{FiltersRecord, RoleEpoch, SourcePosition};
 use carillon_core::{NodeId, ShardId, Slot, SlotRange, TimestampMs};
@@ -329,5 +329,31 @@ fn standby_lacks_filters_until_the_latest_are_published() {
         assert!(accepts(&mut state, PublishFilters { filters }));
         let version = state.filters.as_ref().map(|filters| filters.version);
         assert_eq!((version, state.lacks_filters()), (Some(expected), false));
+    }
+}
+
+#[test]
+fn each_rewind_begins_the_rebuild_of_references_again() {
+    let mut state = cluster(3, 2, 3);
+    assert_eq!(state.reference_rebuild, None);
+    for at in [AT, TimestampMs(AT.0 + 1)] {
+        let (node_id, lost) = (NodeId(1), Vec::new());
+        assert!(accepts(&mut state, RecordRewind { node_id, lost, at }));
+        assert_eq!(state.reference_rebuild, Some(Slot(0)));
+        let earlier = TimestampMs(at.0 - 1);
+        for (rewound_at, next, expected) in [
+            (earlier, None, Some(0)),
+            (at, Some(64), Some(64)),
+            (at, Some(32), Some(64)),
+            (at, None, None),
+            (at, Some(128), None),
+        ] {
+            let next = next.map(Slot);
+            assert!(accepts(
+                &mut state,
+                AdvanceReferenceRebuild { rewound_at, next }
+            ));
+            assert_eq!(state.reference_rebuild, expected.map(Slot));
+        }
     }
 }

@@ -11,7 +11,8 @@ use carillon_control::map::{
     UpdateStandby, WithActor,
 };
 use carillon_control::map::{
-    CancelDemotion, Demote, DemotionStep, PromotionMode, StandbyStep, UpdateDemotion,
+    AdvanceReferenceRebuild, CancelDemotion, Demote, DemotionStep, PromotionMode, StandbyStep,
+    UpdateDemotion,
 };
 use carillon_control::placement::Zone;
 use carillon_core::ids::{Epoch, LogPosition, NodeId, ReplicaId, ShardId, Slot, TimestampMs};
@@ -200,6 +201,10 @@ fn commands() -> Vec<MetaCommand> {
             node_id: NodeId(3),
             lost: vec![NodeId(4)],
             at,
+        }),
+        MetaCommand::AdvanceReferenceRebuild(AdvanceReferenceRebuild {
+            rewound_at: at,
+            next: Some(Slot(300)),
         }),
         MetaCommand::WithActor(WithActor {
             actor: Actor("ann".to_owned()),

@@ -198,6 +198,7 @@ fn state(map: ShardMap) -> MetaState {
     rules.insert(rule());
     MetaState {
         rewound_at: TimestampMs(777),
+        reference_rebuild: Some(Slot(778)),
         cluster_version: ClusterVersion(2),
         cluster_id: "c1".to_owned(),
         cluster_name: "demo".to_owned(),

@@ -82,7 +82,7 @@ impl Apply for ChangeFile {
                 }
             }
             FileChange::Postpone { delay_ms } => {
-                if !file.record.is_stored() {
+                if file.record.delete_at.is_some() {
                     let at = later(cx, delay_ms);
                     file.set_timer(view, cx, Some(at));
                 }
@@ -214,8 +214,10 @@ impl OpenFile {
             }
         };
         self.set_reference(view, cx, holder, next);
-        if self.record.references == 0 {
-            self.delete(view, cx);
+        // Only the timer deletes, because its leader knows whether a rewind has lost references.
+        if self.record.references == 0 && self.record.is_stored() {
+            let at = cx.at;
+            self.set_timer(view, cx, Some(at));
         }
     }
 

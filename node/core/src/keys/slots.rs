@@ -84,6 +84,16 @@ impl SlotKeys {
         (self.prefix(SOURCE_ROLE), self.prefix(STAGED + 1))
     }
 
+    /// The references to all files of the slot.
+    pub fn all_file_references(&self) -> Table<(MediaId, Holder), ReferenceRecord> {
+        self.prefix(FILE_REFERENCE).into()
+    }
+
+    /// The uses of all holders of the slot.
+    pub fn all_file_uses(&self) -> Table<(Holder, (MediaId, FileUse)), ()> {
+        self.prefix(FILE_USE).into()
+    }
+
     /// The key of a job. It equals the key in [`Self::jobs`], but needs no copy of the job.
     pub fn job(&self, due: Due, job: &Job) -> Key<()> {
         self.prefix(JOB).with(&(due.priority, (due.at, job))).into()

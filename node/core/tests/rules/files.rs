@@ -1,5 +1,7 @@
 //! The life of uploaded files.
 
+mod sequences;
+
 use bytes::Bytes;
 use carillon_core::command::{
     ChangeAccount, ChangeFile, ChangeGroup, ChangeMessage, ChangeProfile, ChangeSchedule,
@@ -243,6 +245,7 @@ fn send_that_races_with_the_last_check_keeps_the_file_or_is_rejected() {
         if is_send_first {
             chat.assert_file_stays(PHOTO);
         } else {
+            chat.settle_files(0);
             let late = chat.refer_to_file(PHOTO, in_conversation(DIRECT), "al");
             assert_eq!(late, rejected(CommandError::FileNotFound { file: PHOTO }));
         }
@@ -270,6 +273,20 @@ fn message_whose_reference_was_lost_keeps_the_file() {
     chat.assert_file_stays(PHOTO);
     chat.set_file_message(DIRECT, "al", seq, None);
     chat.assert_file_goes(PHOTO);
+}
+
+#[test]
+fn postponed_deletion_leaves_time_to_restore_a_lost_reference() {
+    let mut chat = uploaded();
+    let postpone = || FileChange::Postpone { delay_ms: DAY_MS };
+    chat.change_file(PHOTO, postpone());
+    chat.settle_files(DELAY_MS);
+    chat.store_file_message(PHOTO, DIRECT, "al", "m1");
+    chat.assert_file_stays(PHOTO);
+    // A late command gives a used file no timer.
+    chat.change_file(PHOTO, postpone());
+    chat.settle_files(DAY_MS);
+    chat.assert_file_stays(PHOTO);
 }
 
 #[test]

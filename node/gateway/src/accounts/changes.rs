@@ -41,7 +41,7 @@ impl Accounts {
         Ok(())
     }
 
-    /// Applies a changed account on all reachable nodes.
+    /// Applies a changed account on all reachable nodes. Returns whether these were all nodes.
     ///
     /// # Errors
     /// DEADLINE_EXCEEDED when a node does not confirm in time. The caller may repeat the change.
@@ -49,12 +49,15 @@ impl Accounts {
         &self,
         account: &v1::User,
         deadline: Instant,
-    ) -> Result<(), Failure> {
+    ) -> Result<bool, Failure> {
         let meta = self.cluster.meta();
         let nodes = meta.map.nodes.iter().map(|node| node.node_id);
         let others = nodes.filter(|node| *node != self.node);
         let told = join_all(others.map(|node| self.tell(node, account)));
-        let applied = async { tokio::join!(self.update_account(account), told).0 };
+        let applied = async {
+            let (updated, told) = tokio::join!(self.update_account(account), told);
+            updated.map(|()| told.iter().all(|is_applied| *is_applied))
+        };
         timeout_at(deadline, applied).await.unwrap_or_else(|_| {
             let message = "the account is changed, but not all nodes have ended the user's streams \
                            and calls in time; repeat the call";
@@ -62,13 +65,13 @@ impl Accounts {
         })
     }
 
-    /// Tells another node of a changed account. Returns when the node has applied it, or is
-    /// unreachable.
-    async fn tell(&self, node: NodeId, account: &v1::User) {
+    /// Tells another node of a changed account. Returns true when the node has applied it, and
+    /// false if it is unreachable.
+    async fn tell(&self, node: NodeId, account: &v1::User) -> bool {
         while self.cluster.is_up(node) {
             // Otherwise the node has left the cluster.
             let Ok(mut client) = self.calls.client(node) else {
-                return;
+                return false;
             };
             let request = UpdateAccountRequest {
                 user: Some(account.clone()),
@@ -83,7 +86,7 @@ impl Accounts {
                 }
             };
             match answer {
-                Some(Ok(_)) => return,
+                Some(Ok(_)) => return true,
                 Some(Err(error)) => {
                     tracing::debug!(peer = node.0, %error, "cannot tell a node of a changed account; will retry");
                     sleep(RETRY_INTERVAL).await;
@@ -95,5 +98,6 @@ impl Accounts {
             peer = node.0,
             "node is unreachable; it learns of a changed account later"
         );
+        false
     }
 }

@@ -105,8 +105,8 @@ impl Accounts {
     }
 
     /// Erases a user's account data and bans the user permanently. Messages in conversations are
-    /// erased separately.
-    pub async fn erase_account(&self, user: &UserId, deadline: Instant) -> Result<(), Failure> {
+    /// erased separately. Returns whether all nodes have confirmed that they reject the user.
+    pub async fn erase_account(&self, user: &UserId, deadline: Instant) -> Result<bool, Failure> {
         let command = ChangeAccount {
             user: user.clone(),
             change: AccountChange::Erase,

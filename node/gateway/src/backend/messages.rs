@@ -12,6 +12,7 @@ use carillon_core::{ConversationId, SLOTS, Seq, Slot, TimestampMs, UserId};
 use carillon_proto::internal::moderated_messages_query::Start;
 use carillon_proto::v1::read_messages_request::Start as RequestedStart;
 use carillon_proto::{internal, v1};
+use futures_util::future::join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use tokio::time::Instant;
 
@@ -272,6 +273,35 @@ impl<'a> SenderDeletion<'a> {
         Ok((page.conversation_ids, next))
     }
 
+    /// Deletes the sender's reactions to messages, except to those in lost segments.
+    async fn delete_reactions(
+        &mut self,
+        conversation: &ConversationId,
+        seqs: Vec<u64>,
+    ) -> Result<(), Failure> {
+        for part in seqs.chunks(QUERIES_CONCURRENT_MAX) {
+            let mut deletions = Vec::with_capacity(part.len());
+            for seq in part {
+                let reactor = Some(&self.sender);
+                deletions.push(
+                    self.call
+                        .moderate_messages(conversation, vec![*seq], reactor),
+                );
+            }
+            let results = join_all(deletions).await;
+            for result in results {
+                match result {
+                    Ok(_) => self.response.deleted_reactions += 1,
+                    Err(failure) if failure.reason == Reason::SegmentLost => {
+                        self.response.incomplete = true;
+                    }
+                    Err(failure) => return Err(failure),
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Deletes in the conversation of a position. Returns the position at which the time is up;
     /// `None` if the conversation is complete before.
     async fn in_conversation(
@@ -294,9 +324,9 @@ impl<'a> SenderDeletion<'a> {
                 .gateway
                 .query(conversation.slot(), query, call.deadline)
                 .await?;
+            self.response.incomplete |= page.ranges_lost > 0;
             self.response.deleted_messages += page.seqs.len() as u32;
-            self.response.deleted_reactions += page.reacted_seqs.len() as u32;
-            call.moderate_messages(&conversation, page.reacted_seqs, Some(&self.sender))
+            self.delete_reactions(&conversation, page.reacted_seqs)
                 .await?;
             // A message that is not found was trimmed meanwhile.
             call.moderate_messages(&conversation, page.seqs, None)

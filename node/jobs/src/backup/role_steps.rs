@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use crate::backup::{BackupStore, DEMOTIONS};
 
 /// Timeout of one command to a shard or the meta group.
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A standby cannot continue from its position. Unlike after other errors, a base backup helps.
 #[derive(Debug, thiserror::Error)]

@@ -16,16 +16,20 @@ use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use carillon_base::clock::now;
 use carillon_control::map::{
-    MetaState, PromotionMode, SourceCheckpoint, Standby, StandbyStep, UpdateStandby,
+    MetaState, PromotionMode, PublishFilters, SourceCheckpoint, Standby, StandbyStep, UpdateStandby,
 };
 use carillon_core::command::RoleStep;
 use carillon_core::keys::SlotKeys;
 use carillon_core::offloading::SegmentId;
-use carillon_core::records::{Record as _, RoleEpoch, SourcePosition, SourceShard};
+use carillon_core::records::{
+    FILTERS_SLOT, FiltersRecord, Record as _, RoleEpoch, SourcePosition, SourceShard,
+};
 use carillon_core::{ShardId, Slot, SlotRange, TimestampMs};
 use carillon_formats::backup::{Checkpoint, Manifest, Part, Segment};
 use carillon_log::failpoint;
-use carillon_proto::internal::{CopySourceFileRequest, SourceFileKind};
+use carillon_proto::internal::{
+    CopySourceFileRequest, FiltersAnswer, FiltersQuery, SourceFileKind,
+};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -34,7 +38,7 @@ use crate::JobContext;
 use crate::backup::BackupStore;
 use crate::backup::log_archiver::name_of;
 use crate::backup::resolver::check;
-use crate::backup::role_steps::{NeedsBackup, propose, run_in_all, run_in_shard};
+use crate::backup::role_steps::{COMMAND_TIMEOUT, NeedsBackup, propose, run_in_all, run_in_shard};
 use crate::backup::source_files::copy_on_next_node;
 
 /// Maximum number of checkpoints in a round.
@@ -447,6 +451,14 @@ impl<'a> Follower<'a> {
         failpoint::hit("standby.discarded");
         run_in_all(router, meta, |_| RoleStep::Activate { clock }).await?;
         failpoint::hit("standby.activated");
+        // Before the first send is accepted, so that none has to wait for the filters.
+        let query = FiltersQuery {
+            slot: FILTERS_SLOT.0.into(),
+        };
+        let stored = router.query(FILTERS_SLOT, query, Instant::now() + COMMAND_TIMEOUT);
+        let FiltersAnswer { version, list } = stored.await??;
+        let filters = FiltersRecord { version, list };
+        propose(router, PublishFilters { filters }).await?;
         Ok(Next::Promoted)
     }
 }

@@ -51,18 +51,15 @@ impl Node {
             let erased = search.erase_sender(&request.user_id, compacts).await;
             erased.context("cannot remove the user from the search index")?;
         }
-        let has_warm_tier = self.config.store.warm_dir.is_some();
         if compacts {
             self.rewrite_log(&replicas).await?;
-            if !has_warm_tier {
-                self.rewrite_state().await?;
-            }
+            self.rewrite_state().await?;
             if let Some(cold) = self.services.cold.clone() {
                 let cleared = spawn_blocking(move || cold.clear_disk_cache()).await?;
                 cleared.context("cannot empty the disk cache of the cold tier")?;
             }
         }
-        Ok(EraseFromDiskResponse { has_warm_tier })
+        Ok(EraseFromDiskResponse {})
     }
 
     /// Waits until each replica here has applied what any node has. Returns them with that index.

@@ -1,9 +1,10 @@
-//! Deletes unreferenced uploaded files on the meta group's leader, for all nodes.
+//! Work on uploaded files that the meta group's leader does for all nodes: deletes unreferenced
+//! uploads, and rebuilds the references after a rewind.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, interval_at};
+use tokio::time::{Instant, interval_at, sleep};
 
 use crate::node::Node;
 
@@ -11,8 +12,39 @@ use crate::node::Node;
 const COLLECT_INTERVAL: Duration = Duration::from_secs(60 * 60);
 /// Delay of the first search after a start, for nodes that never run for an hour.
 const FIRST_DELAY: Duration = Duration::from_secs(60);
+/// Pause of a rebuild after a failed step, and between two checks whether this node leads.
+const REBUILD_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Node {
+    /// Runs the steps of each rebuild while this node leads the meta group, until the node stops.
+    pub(super) async fn rebuild_file_references(self: Arc<Self>) {
+        let mut changes = self.cluster().watch_meta();
+        loop {
+            let meta = changes.borrow_and_update().clone();
+            if let Some(first) = meta.reference_rebuild.filter(|_| !meta.is_read_only()) {
+                if self.meta_group_if_leader().await.is_none() {
+                    sleep(REBUILD_RETRY_DELAY).await;
+                    continue;
+                }
+                let files = self.gateway.files();
+                match files.rebuild_references(meta.rewound_at, first).await {
+                    Ok(None) => tracing::info!("rebuilt the references of files"),
+                    Ok(Some(next)) => {
+                        tracing::info!(slots_done = next.0, "rebuilding the references of files");
+                    }
+                    Err(error) => {
+                        tracing::info!(%error, "cannot rebuild the references of files; will retry");
+                        sleep(REBUILD_RETRY_DELAY).await;
+                        continue;
+                    }
+                }
+            }
+            if changes.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
     /// Deletes unreferenced files at each interval if this node leads the meta group, until the
     /// node stops.
     pub(super) async fn collect_media(self: Arc<Self>) {

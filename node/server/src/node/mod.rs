@@ -330,6 +330,7 @@ async fn run_until(
     tokio::spawn(node.clone().run_controller());
     tokio::spawn(node.clone().drain_clients());
     tokio::spawn(node.clone().collect_media());
+    tokio::spawn(node.clone().rebuild_file_references());
     tokio::spawn(node.clone().run_scrub());
     tokio::spawn(node.clone().save_findings());
     tokio::spawn(node.clone().compare_replicas());
@@ -392,7 +393,7 @@ impl Node {
             watermarks,
             local,
         } = data;
-        let rewind = rewind::read(&store)?;
+        let rewind = watch::Sender::new(rewind::read(&store)?);
         let data = &config.data_dir;
         let snapshots = prepare_directory(data).context("snapshots directory")?;
         let reserve = Reserve::new(&config.disk, &config.log, &config.store);
@@ -427,6 +428,7 @@ impl Node {
             media.clone(),
             router.clone(),
             cluster.clone(),
+            rewind.subscribe(),
             archive_retention,
         );
         let push = config.push.as_ref();
@@ -553,7 +555,7 @@ impl Node {
             connection_metrics,
             scrub_metrics: ScrubMetrics::register(&mut metrics),
             problems: ProblemState::register(&mut metrics),
-            rewind: watch::Sender::new(rewind),
+            rewind,
             page: MetricsPage::new(metrics),
             started: Instant::now(),
             stopping: AtomicBool::new(false),

@@ -59,6 +59,10 @@ impl Node {
         if meta.map.shards.is_empty() {
             return Some(format!("waiting for the shard map of cluster {cluster}"));
         }
+        // The gateway could accept no text.
+        if meta.lacks_filters() && !meta.is_read_only() {
+            return Some("waiting for the restored filters in the shard of slot 0".to_owned());
+        }
         if !self.confirmed.load(Ordering::Acquire) {
             return Some("waiting for the meta group to confirm the shard map".to_owned());
         }

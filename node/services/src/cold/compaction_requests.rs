@@ -4,15 +4,19 @@
 //! shard adds them, and the background job that compacts segments completes them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use carillon_core::ShardId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
 
 use crate::cold::ColdTier;
 
 /// Maximum number of stored requests.
 const REQUESTS_MAX: usize = 4_096;
+/// How long a call waits for its request to be done.
+const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Requests to compact all segments with deleted messages now, by shard and request number. When a
 /// request is done: the number of segments that could not be compacted because they are damaged.
@@ -20,6 +24,7 @@ const REQUESTS_MAX: usize = 4_096;
 pub struct CompactionRequests {
     by: Mutex<BTreeMap<(ShardId, u64), Option<u32>>>,
     is_new: Notify,
+    is_done: Notify,
 }
 
 impl CompactionRequests {
@@ -35,6 +40,18 @@ impl CompactionRequests {
         by.insert((shard, request), None);
         self.is_new.notify_one();
         None
+    }
+
+    async fn request_and_wait(&self, shard: ShardId, request: u64) -> Option<u32> {
+        let deadline = Instant::now() + WAIT_MAX;
+        let mut done = self.is_done.notified();
+        let mut damaged = self.request_one(shard, request);
+        while damaged.is_none() {
+            timeout_at(deadline, done).await.ok()?;
+            done = self.is_done.notified();
+            damaged = self.by.lock().get(&(shard, request)).copied().flatten();
+        }
+        damaged
     }
 
     /// Waits for a request that was added since the last call. Cancel-safe.
@@ -57,14 +74,16 @@ impl CompactionRequests {
         for request in requests {
             by.insert((shard, *request), Some(damaged));
         }
+        self.is_done.notify_waiters();
     }
 }
 
 impl ColdTier {
-    /// Requests the compaction of all segments of a shard with deleted messages. Returns `None`
-    /// until it is done, then the number of damaged segments that still have such messages. The
-    /// caller repeats the call with the same number.
-    pub fn request_compaction(&self, shard: ShardId, request: u64) -> Option<u32> {
-        self.compaction_requests.request_one(shard, request)
+    /// Requests the compaction of all segments of a shard with deleted messages. Returns the number
+    /// of damaged segments that still have such messages; `None` if it is not done within a second.
+    /// The caller then repeats the call with the same number.
+    pub async fn request_compaction(&self, shard: ShardId, request: u64) -> Option<u32> {
+        let requests = &self.compaction_requests;
+        requests.request_and_wait(shard, request).await
     }
 }

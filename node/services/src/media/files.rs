@@ -10,18 +10,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::QUERIES_CONCURRENT_MAX;
-use carillon_control::map::MetaState;
+use carillon_control::map::{AdvanceReferenceRebuild, MetaState, RecordRewind};
 use carillon_core::command::{ChangeFile, RunTimer};
 use carillon_core::files::{FileChange, FileInfo, FileName, FileTimer, Holder, MediaId};
 use carillon_core::records::{FileRecord, FileState, Record as _};
 use carillon_core::timers::Timer;
-use carillon_core::{Slot, TimestampMs, UserId};
-use carillon_proto::internal::{FileUseQuery, FilesQuery};
+use carillon_core::{SLOTS, Slot, TimestampMs, UserId};
+use carillon_proto::internal::{FileHolder, FileHoldersQuery, FileUseQuery, FilesQuery};
 use carillon_routing::cluster::Cluster;
 use carillon_routing::router::Router;
 use carillon_routing::scatter_gather::in_order;
 use futures_util::future::{join_all, try_join_all};
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::media::{Media, Upload};
@@ -34,6 +35,10 @@ const TIMERS_RUNNING_MAX: usize = 1_024;
 const STORE_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// Time until a node looks again whether it may delete an object.
 const FOREIGN_RETRY_INTERVAL: Duration = Duration::from_secs(60 * 60);
+/// Time until a node looks again whether the references are rebuilt.
+const REBUILD_RETRY_INTERVAL: Duration = Duration::from_secs(5 * 60);
+/// Maximum number of slots in a step of that rebuild. The meta group stores the end of each step.
+const REBUILD_STEP_SLOTS_MAX: u16 = 64;
 /// The deletion delay on a node without `[media]`.
 const DELAY_DEFAULT: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -51,6 +56,8 @@ pub struct Files {
     media: Option<Arc<Media>>,
     router: Arc<Router>,
     cluster: Arc<Cluster>,
+    /// The rewind that this node has caused, until the meta group has recorded it.
+    rewind: watch::Receiver<Option<RecordRewind>>,
     /// Time from the release of a reference to its removal.
     deletion_delay: Duration,
     running: Mutex<BTreeSet<Vec<u8>>>,
@@ -76,6 +83,7 @@ impl Files {
         media: Option<Arc<Media>>,
         router: Arc<Router>,
         cluster: Arc<Cluster>,
+        rewind: watch::Receiver<Option<RecordRewind>>,
         archive_retention: Option<Duration>,
     ) -> Arc<Self> {
         let orphan_ttl = media.as_ref().map(|media| media.config.orphan_ttl);
@@ -84,6 +92,7 @@ impl Files {
             media,
             router,
             cluster,
+            rewind,
             deletion_delay: orphan_ttl.max(archive_retention.unwrap_or_default()),
             running: Mutex::default(),
         })
@@ -239,6 +248,11 @@ impl Files {
                 self.change(file, change, shard_deadline()).await?;
             }
             FileTimer::Delete(file) => {
+                if self.may_lack_references(file).await? {
+                    let delay_ms = millis(REBUILD_RETRY_INTERVAL);
+                    let change = FileChange::Postpone { delay_ms };
+                    return self.change(file, change, shard_deadline()).await;
+                }
                 self.router.command(&run, shard_deadline()).await??;
                 let delay_ms = match self.purge(file).await {
                     Ok(Purge::Done) => return Ok(()),
@@ -248,6 +262,68 @@ impl Files {
                 let change = FileChange::Postpone { delay_ms };
                 self.change(file, change, shard_deadline()).await?;
             }
+        }
+        Ok(())
+    }
+
+    /// Whether a file is not yet deleted, and a rewind may have lost its references.
+    async fn may_lack_references(&self, file: MediaId) -> Result<bool, Failure> {
+        let is_rewinding = self.rewind.borrow().is_some();
+        if !is_rewinding && self.cluster.meta().reference_rebuild.is_none() {
+            return Ok(false);
+        }
+        let records = self.records(&[file], shard_deadline()).await?;
+        Ok(records.iter().flatten().any(FileRecord::is_stored))
+    }
+
+    /// Runs the step of the rebuild after a rewind that begins with the slot `first`. Each use in
+    /// its slots gets its reference back, and each reference is checked. Returns the next slot.
+    ///
+    /// # Errors
+    /// When a shard or the meta group does not answer. The step can be repeated.
+    pub async fn rebuild_references(
+        &self,
+        rewound_at: TimestampMs,
+        first: Slot,
+    ) -> Result<Option<Slot>, Failure> {
+        let shard = self.router.shard_of(first);
+        let end_max = SLOTS.min(first.0 + REBUILD_STEP_SLOTS_MAX);
+        let end = (first.0 + 1..end_max).find(|slot| self.router.shard_of(Slot(*slot)) != shard);
+        let end = end.unwrap_or(end_max);
+        for of_references in [false, true] {
+            let mut query = FileHoldersQuery {
+                first_slot: first.0.into(),
+                last_slot: (end - 1).into(),
+                of_references,
+                ..FileHoldersQuery::default()
+            };
+            loop {
+                let page = self.router.query(first, query.clone(), shard_deadline());
+                let page = page.await??;
+                self.recheck(&page.holders).await?;
+                if page.next_after_key.is_empty() {
+                    break;
+                }
+                query.after_key = page.next_after_key;
+            }
+        }
+        let next = (end < SLOTS).then_some(Slot(end));
+        let command = AdvanceReferenceRebuild { rewound_at, next };
+        let reply = self.router.meta(command, shard_deadline()).await?;
+        reply.map_err(|error| Failure::internal(error.to_string()))?;
+        Ok(next)
+    }
+
+    async fn recheck(&self, holders: &[FileHolder]) -> Result<(), Failure> {
+        for part in holders.chunks(QUERIES_CONCURRENT_MAX) {
+            let mut changes = Vec::with_capacity(part.len());
+            for FileHolder { url, holder } in part {
+                let parsed = MediaId::parse(url).zip(Holder::decode(holder).ok());
+                let (file, holder) =
+                    parsed.ok_or_else(|| Failure::internal("a shard named an invalid holder"))?;
+                changes.push(self.change(file, FileChange::Recheck(holder), shard_deadline()));
+            }
+            try_join_all(changes).await?;
         }
         Ok(())
     }

@@ -98,6 +98,7 @@ fn disposition(mime_type: &str, name: &str) -> String {
     let misleads = |character: char| {
         character.is_control()
             || matches!(character, '/' | '\\' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+            || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}')
     };
     let name = name.replace(misleads, "_");
     let needs_encoding = |character: char| !character.is_ascii() || matches!(character, '"' | '%');
@@ -154,6 +155,8 @@ mod tests {
             assert_eq!(disposition(active, ""), "attachment");
         }
         assert_eq!(disposition("video/mp4", ""), "inline");
+        let marked = disposition("text/plain", "a\u{200f}.exe");
+        assert!(marked.ends_with("''a_.exe"), "{marked}");
         assert_eq!(
             disposition("image/png", "../ä\"\r\n\u{202e} 1.png"),
             "inline; filename=\"..______ 1.png\"; filename*=UTF-8''.._%C3%A4%22___%201.png"

@@ -3,14 +3,17 @@
 use carillon_core::files::{Holder, MediaId};
 use carillon_core::records::Record as _;
 use carillon_core::view::ReadView;
-use carillon_core::{SlotRange, UserId, read};
+use carillon_core::{UserId, read};
 use carillon_proto::internal;
 use carillon_routing::query::slot;
 
+use crate::query::moderation::slot_range;
 use crate::query::{Answerable, QueryError};
 
 /// Maximum number of a user's uploads in an answer.
 const UPLOADS_MAX: usize = 256;
+/// Maximum number of uses or references that one page reads.
+const HOLDERS_MAX: usize = 256;
 
 fn media_id(url: &str) -> Result<MediaId, QueryError> {
     MediaId::parse(url).ok_or(QueryError::Malformed)
@@ -40,13 +43,30 @@ impl Answerable for internal::FileUseQuery {
     }
 }
 
+impl Answerable for internal::FileHoldersQuery {
+    fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        let slots = slot_range(self.first_slot, self.last_slot)?;
+        let page = if self.of_references {
+            read::referenced_files(reader, slots, &self.after_key, HOLDERS_MAX)
+        } else {
+            read::used_files(reader, slots, &self.after_key, HOLDERS_MAX)
+        };
+        let holders = page.holders.iter();
+        let holders = holders.map(|(file, holder)| internal::FileHolder {
+            url: file.to_string(),
+            holder: holder.encoded(),
+        });
+        Ok(internal::FileHoldersAnswer {
+            holders: holders.collect(),
+            next_after_key: page.next_after_key.into(),
+        })
+    }
+}
+
 impl Answerable for internal::UploadsQuery {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let uploader = UserId::copied(&self.user_id)?;
-        let slots = SlotRange {
-            first: slot(self.first_slot).ok_or(QueryError::Malformed)?,
-            last: slot(self.last_slot).ok_or(QueryError::Malformed)?,
-        };
+        let slots = slot_range(self.first_slot, self.last_slot)?;
         let mut answer = internal::UploadsAnswer::default();
         if self.is_count {
             answer.count = read::upload_count(reader, slots, &uploader) as u64;

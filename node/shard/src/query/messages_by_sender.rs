@@ -6,6 +6,7 @@ use carillon_core::view::ReadView;
 use carillon_core::{ConversationId, Seq, UserId};
 use carillon_proto::internal;
 
+use crate::query::moderation::slot_range;
 use crate::query::{Answerable, QueryError};
 use carillon_routing::query::slot;
 
@@ -65,6 +66,16 @@ impl Answerable for internal::MessagesBySenderQuery {
             next_conversation_id,
             next_seq,
             ranges_lost: 0,
+        })
+    }
+}
+
+impl Answerable for internal::UsedSlotsQuery {
+    fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        let slots = slot_range(self.first_slot, self.last_slot)?;
+        let used = read::used_slots(reader, slots, slots.first);
+        Ok(internal::UsedSlotsAnswer {
+            slots: used.map(|slot| u32::from(slot.0)).collect(),
         })
     }
 }

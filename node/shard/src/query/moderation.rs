@@ -117,11 +117,12 @@ impl Answerable for internal::SentSinceQuery {
             reacted_seqs: reacted.into_iter().map(Seq::get).collect(),
             messages_before: messages_before.0,
             reactions_before: reactions_before.0,
+            ranges_lost: 0,
         })
     }
 }
 
-fn slot_range(first: u32, last: u32) -> Result<SlotRange, QueryError> {
+pub(super) fn slot_range(first: u32, last: u32) -> Result<SlotRange, QueryError> {
     match (slot(first), slot(last)) {
         (Some(first), Some(last)) if first <= last => Ok(SlotRange { first, last }),
         _ => Err(QueryError::Malformed),

@@ -1,9 +1,9 @@
 //! The warm tier: a second disk for rarely read data.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use carillon_core::ids::ShardId;
+use carillon_core::ids::{SLOTS, ShardId};
 use carillon_core::{ReadView as _, View as _, keys};
 use carillon_store::{Store, StoreOptions, WarmTier};
 
@@ -88,4 +88,32 @@ fn compacted_data_moves_to_warm_tier_and_is_readable() {
         let found = shard.reader().get(&key(0, keys::MESSAGE, n));
         assert_eq!(found.as_deref(), Some(&n.to_be_bytes()[..]));
     }
+}
+
+#[test]
+fn rewrite_replaces_the_files_of_both_disks_and_does_not_fill_the_first() {
+    let (hot, warm) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let options = options(hot.path(), warm.path(), Duration::from_secs(60 * 60));
+    let store = Store::open(&options).unwrap();
+    let mut shard = store.shard(SHARD, slots(0, 9)).unwrap();
+    let warm_state = warm.path().join("state");
+    let mut old_files: Vec<PathBuf> = Vec::new();
+    for (n, is_stored) in [(1_u64, true), (2, false)] {
+        let mut batch = shard.begin();
+        batch.put(&key(0, keys::MESSAGE, n), b"stays");
+        if is_stored {
+            batch.put(&key(0, keys::MESSAGE, 0), b"erased");
+        } else {
+            batch.delete(&key(0, keys::MESSAGE, 0));
+        }
+        batch.commit(&n.to_be_bytes(), clock(n)).unwrap();
+        store.flush().unwrap();
+        assert!(store.rewrite(0, SLOTS).unwrap());
+        assert_eq!((tables(store.path()), tables(&warm_state)), (0, 1));
+        assert!(!old_files.iter().any(|file| file.exists()), "{old_files:?}");
+        let files = std::fs::read_dir(&warm_state).unwrap();
+        old_files = files.map(|file| file.unwrap().path()).collect();
+    }
+    let kept = shard.reader().get(&key(0, keys::MESSAGE, 1));
+    assert_eq!(kept.as_deref(), Some(&b"stays"[..]));
 }

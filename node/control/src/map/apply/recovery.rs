@@ -1,12 +1,12 @@
 //! Commands about recoveries of shards that lost quorum.
 
-use carillon_core::ids::{Replica, ReplicaId, TimestampMs};
+use carillon_core::ids::{Replica, ReplicaId, Slot, TimestampMs};
 
 use crate::map::command::{FinishRecovery, RecordRewind, RecoverShard};
 use crate::map::error::MetaCommandError;
 use crate::map::events::ClusterEventKind;
 use crate::map::merges::MergeStep;
-use crate::map::recovery::Recovery;
+use crate::map::recovery::{AdvanceReferenceRebuild, Recovery};
 use crate::map::registry::NodeState;
 use crate::map::reply::MetaStateUpdated;
 use crate::map::splits::SplitError;
@@ -95,6 +95,7 @@ pub(super) fn recover(
     state.rewound_at = command
         .at
         .max(TimestampMs(state.rewound_at.0.saturating_add(1)));
+    state.reference_rebuild = Some(Slot(0));
     state.record(
         command.at,
         ClusterEventKind::RecoveryStarted {
@@ -138,6 +139,7 @@ pub(super) fn record_rewind(
         return Ok(state.updated(false));
     }
     state.rewound_at = at;
+    state.reference_rebuild = Some(Slot(0));
     for node in &mut state.map.nodes {
         if lost.contains(&node.node_id) {
             REVOKED_IDENTITY.clone_into(&mut node.identity);
@@ -151,4 +153,17 @@ pub(super) fn record_rewind(
     state.record(at, ClusterEventKind::HistoryRewound { node_id, lost });
     state.next_epoch();
     Ok(state.updated(true))
+}
+
+/// Keeps the epoch, because no plan depends on the rebuild.
+pub(super) fn advance_reference_rebuild(
+    state: &mut MetaState,
+    AdvanceReferenceRebuild { rewound_at, next }: AdvanceReferenceRebuild,
+) -> Result<MetaStateUpdated, MetaCommandError> {
+    let is_later = |reached: Slot| next.is_none_or(|next| next > reached);
+    let changed = rewound_at == state.rewound_at && state.reference_rebuild.is_some_and(is_later);
+    if changed {
+        state.reference_rebuild = next;
+    }
+    Ok(state.updated(changed))
 }

@@ -2,7 +2,8 @@
 //!
 //! A change is first stored in a shard, so that backups and standbys have it. Then it is published
 //! in the meta group, from which each node compiles its [`Matcher`]. So no send depends on that
-//! shard. A restored or promoted cluster publishes the filters that it finds in the shard.
+//! shard. A restored cluster publishes the filters that it finds in the shard. So does each node
+//! after a rewind, because a recovery of the meta group can lose its latest filters.
 //!
 //! - [`list`]: checks and changes the list. [`matcher`]: finds matches. [`fold`]: normalizes texts.
 //!
@@ -20,6 +21,7 @@ use carillon_base::clock::now;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::CONTENT_BYTES_MAX;
 use carillon_control::map::PublishFilters;
+use carillon_core::TimestampMs;
 use carillon_core::command::SaveFilters;
 use carillon_core::records::{FILTERS_SLOT, FiltersRecord};
 use carillon_proto::{internal, v1};
@@ -33,7 +35,7 @@ use crate::shards::Shards;
 
 /// Maximum number of attempts of a change that other changes overtake.
 const UPDATE_ATTEMPTS_MAX: u64 = 16;
-/// Time limit of an attempt to publish restored filters, and the pause after a failed one.
+/// Time limit of an attempt to publish stored filters, and the pause after a failed one.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 const PUBLISH_RETRY_DELAY: Duration = Duration::from_millis(250);
 
@@ -79,20 +81,39 @@ impl Filters {
         }
     }
 
-    /// Follows the filters of the meta group, until the node stops.
+    /// Keeps the filters of this node and of the meta group current, until the node stops.
     pub async fn run(&self) {
+        tokio::join!(self.follow(), self.republish());
+    }
+
+    /// Compiles each version that the meta group gets.
+    async fn follow(&self) {
         let mut changes = self.cluster.watch_meta();
         loop {
             let meta = changes.borrow_and_update().clone();
             if !meta.lacks_filters() && meta.exists() {
                 self.load(meta.filters.clone().unwrap_or_default()).await;
-            } else if meta.lacks_filters()
-                && !meta.is_read_only()
-                && let Err(error) = self.current(Instant::now() + PUBLISH_TIMEOUT).await
-            {
-                tracing::debug!(%error, "cannot publish the restored filters; will retry");
-                sleep(PUBLISH_RETRY_DELAY).await;
-                continue;
+            }
+            if changes.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Publishes the filters of the shard after a restore, and after each rewind.
+    async fn republish(&self) {
+        let mut changes = self.cluster.watch_meta();
+        let mut compared_after = TimestampMs(0);
+        loop {
+            let meta = changes.borrow_and_update().clone();
+            let may_differ = meta.lacks_filters() || meta.rewound_at != compared_after;
+            if may_differ && !meta.is_read_only() {
+                if let Err(error) = self.current(Instant::now() + PUBLISH_TIMEOUT).await {
+                    tracing::debug!(%error, "cannot publish the stored filters; will retry");
+                    sleep(PUBLISH_RETRY_DELAY).await;
+                    continue;
+                }
+                compared_after = meta.rewound_at;
             }
             if changes.changed().await.is_err() {
                 return;

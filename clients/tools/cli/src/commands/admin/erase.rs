@@ -120,12 +120,8 @@ fn report_remains(last: &proto::EraseUserResponse, skip_compaction: bool) -> any
             "the files of the nodes have the deleted bytes until you erase a user without \
              --skip-compaction",
         )?;
-    } else if last.nodes_with_warm_tier > 0 {
-        output::line(
-            "nodes with store.warm_dir have the deleted bytes until their periodic compactions \
-             have rewritten all table files",
-        )?;
     }
+    output::line("the files of a standby have the deleted bytes until you run this command there")?;
     if last.segments_damaged > 0 || last.ranges_lost > 0 {
         output::line(
             "lost cold-tier segments may still have data of the user; repair or abandon them as \

@@ -208,6 +208,7 @@ async fn delete_from(
         })?;
         total.deleted_messages += page.deleted_messages;
         total.deleted_reactions += page.deleted_reactions;
+        total.incomplete |= page.incomplete;
         if page.next_page_token.is_empty() {
             progress.finish_and_clear();
             return output::result(output, &totals(&total), &to_value(&total));
@@ -217,8 +218,13 @@ async fn delete_from(
 }
 
 fn totals(total: &v1::DeleteMessagesResponse) -> String {
+    let left_out = if total.incomplete {
+        "; lost cold-tier segments may have more, so repeat the command after their repair"
+    } else {
+        ""
+    };
     format!(
-        "deleted {}, and the reactions to {}",
+        "deleted {}, and the reactions to {}{left_out}",
         counted(total.deleted_messages, "message"),
         counted(total.deleted_reactions, "message")
     )
