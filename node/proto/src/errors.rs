@@ -65,7 +65,12 @@ reasons! {
         InvalidReaction = "INVALID_REACTION": InvalidArgument, No,
             "a reaction that is empty, longer than 64 bytes, or has control characters";
         InvalidFilter = "INVALID_FILTER": InvalidArgument, No,
-            "an unknown filter of the conversation or contact list";
+            "an unknown filter of the conversation or contact list; or a \
+             [filter or order of a search](../chat/attributes.md) that is incomplete, or does not \
+             suit the attribute's type";
+        InvalidAttribute = "INVALID_ATTRIBUTE": InvalidArgument, No,
+            "the value of a [declared attribute](../chat/attributes.md) does not have its type \
+             (`attribute`)";
         SeqsRequired = "SEQS_REQUIRED": InvalidArgument, No,
             "the request names no messages";
         InvalidTimeZone = "INVALID_TIME_ZONE": InvalidArgument, No,
@@ -185,6 +190,13 @@ reasons! {
             "the cluster has no object store for [files](../chat/files.md)";
         SearchNotConfigured = "SEARCH_NOT_CONFIGURED": FailedPrecondition, No,
             "the cluster has no full-text search";
+        AttributeNotDeclared = "ATTRIBUTE_NOT_DECLARED": FailedPrecondition, No,
+            "a search filters or sorts by an attribute that the cluster does not \
+             [declare](../chat/attributes.md) (`attribute`)";
+        AttributeNotIndexed = "ATTRIBUTE_NOT_INDEXED": FailedPrecondition,
+            Once("the nodes have indexed the old messages"),
+            "a search filters or sorts by an attribute whose \
+             [declaration](../chat/attributes.md) is new or has changed (`attribute`)";
         PushNotConfigured = "PUSH_NOT_CONFIGURED": FailedPrecondition, No,
             "the cluster sends no notifications, or has no [key](../operate/push.md) for this \
              transport and app";
