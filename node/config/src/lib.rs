@@ -62,7 +62,7 @@ pub use crate::log_archive::LogArchiveConfig;
 pub use crate::media::{MediaConfig, UploadBudget};
 pub use crate::raft::RaftConfig;
 pub use crate::restore::RestoreConfig;
-pub use crate::search::SearchConfig;
+pub use crate::search::{AttributeType, SearchConfig};
 pub use crate::security::{AuthConfig, ClientCertificate, TlsConfig};
 pub use crate::storage::{DiskConfig, LogConfig, StoreConfig};
 pub use crate::web::WebConfig;

@@ -1,11 +1,17 @@
 //! `[search]`: the full-text index of messages.
 
+use std::collections::BTreeMap;
+
 use serde::Deserialize;
 
 use crate::ConfigError;
 
 /// The index needs at least this much memory to write segments of a useful size.
 pub(super) const MEMORY_BYTES_MIN: usize = 15_000_000;
+/// Maximum number of declared attributes.
+const ATTRIBUTES_MAX: usize = 32;
+/// Maximum length of the name of a declared attribute, in bytes.
+const ATTRIBUTE_NAME_BYTES_MAX: usize = 64;
 
 /// Full-text search. The same on all nodes.
 #[derive(Debug, Clone, Deserialize)]
@@ -18,6 +24,23 @@ pub struct SearchConfig {
     /// least 15000000. Default: 33554432.
     #[serde(default = "default_memory_bytes")]
     pub memory_bytes: usize,
+    /// The types of the attributes of messages by which searches filter and sort. Default: none.
+    #[serde(default)]
+    pub attributes: BTreeMap<String, AttributeType>,
+}
+
+/// The type of a declared attribute.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AttributeType {
+    /// A short text that is compared byte by byte.
+    Keyword,
+    /// A text that is searched by its words.
+    Text,
+    /// A decimal number.
+    Number,
+    /// An RFC 3339 time, or milliseconds since 1970.
+    Time,
 }
 
 fn default_enabled() -> bool {
@@ -39,6 +62,30 @@ impl SearchConfig {
                 ),
             });
         }
-        Ok(())
+        self.validate_attributes()
+    }
+
+    fn validate_attributes(&self) -> Result<(), ConfigError> {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte);
+        let is_invalid = |name: &&String| {
+            !(1..=ATTRIBUTE_NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_allowed)
+        };
+        let problem = match (
+            self.attributes.keys().find(is_invalid),
+            self.attributes.len(),
+        ) {
+            (Some(name), _) => format!(
+                "has the name {name:?}; use 1 to {ATTRIBUTE_NAME_BYTES_MAX} letters, digits, '_', \
+                 '-' and '.'"
+            ),
+            (None, count) if count > ATTRIBUTES_MAX => {
+                format!("has {count} entries, must have at most {ATTRIBUTES_MAX}")
+            }
+            (None, _) => return Ok(()),
+        };
+        Err(ConfigError::Invalid {
+            field: "search.attributes",
+            problem,
+        })
     }
 }

@@ -65,6 +65,7 @@ use carillon_routing::query::TypedQuery;
 use carillon_routing::router::Router;
 use carillon_routing::sessions::Sessions;
 use carillon_services::media::{Files, Media};
+use carillon_services::search::Attributes;
 use carillon_webhooks::review::Review;
 use carillon_webhooks::transient::TransientEvents;
 use tokio::sync::{Semaphore, watch};
@@ -103,6 +104,8 @@ pub struct GatewayOptions {
     pub audit: AuditConfig,
     /// The configured features.
     pub features: Features,
+    /// The attributes of messages that the configuration declares.
+    pub attributes: Attributes,
     /// Sends commands and queries to the shards.
     pub router: Arc<Router>,
     /// The cluster as this node knows it.
@@ -185,6 +188,7 @@ impl Gateway {
             limits,
             audit,
             features,
+            attributes,
             router,
             cluster,
             calls,
@@ -221,6 +225,7 @@ impl Gateway {
             media,
             files,
             has_search: features.is_configured("search"),
+            attributes,
         });
         let sessions = Arc::new(SessionTable::new(
             node_id,

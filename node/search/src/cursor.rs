@@ -10,20 +10,20 @@ use crate::top::Rank;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Cursor {
     pub last: Rank,
-    /// Whether hits are sorted by relevance.
-    pub is_scored: bool,
+    /// Identifies what [`Rank::value`] is: nothing, a score, or the value of a certain attribute.
+    pub order: u32,
 }
 
 /// The first byte of every cursor: the version of its format.
-const FORMAT: u8 = 2;
+const FORMAT: u8 = 3;
 
 impl Cursor {
     pub fn encode(&self) -> String {
         let mut bytes = vec![FORMAT];
-        bytes.extend(self.last.score.to_be_bytes());
+        bytes.extend(self.last.value.to_be_bytes());
         bytes.extend(self.last.sent_at_ms.to_be_bytes());
         bytes.extend(self.last.seq.to_be_bytes());
-        bytes.push(u8::from(self.is_scored));
+        bytes.extend(self.order.to_be_bytes());
         bytes.extend(self.last.conversation.as_bytes());
         URL_SAFE_NO_PAD.encode(bytes)
     }
@@ -36,18 +36,18 @@ impl Cursor {
 
     fn read(bytes: &[u8]) -> Option<Self> {
         let bytes = bytes.strip_prefix(&[FORMAT])?;
-        let (score, rest) = bytes.split_first_chunk()?;
+        let (value, rest) = bytes.split_first_chunk()?;
         let (sent_at_ms, rest) = rest.split_first_chunk()?;
         let (seq, rest) = rest.split_first_chunk()?;
-        let (is_scored, conversation) = rest.split_first()?;
+        let (order, conversation) = rest.split_first_chunk()?;
         Some(Self {
             last: Rank {
-                score: u32::from_be_bytes(*score),
+                value: i128::from_be_bytes(*value),
                 sent_at_ms: i64::from_be_bytes(*sent_at_ms),
                 seq: u64::from_be_bytes(*seq),
                 conversation: str::from_utf8(conversation).ok()?.to_owned(),
             },
-            is_scored: *is_scored != 0,
+            order: u32::from_be_bytes(*order),
         })
     }
 }

@@ -8,13 +8,16 @@ use tantivy::schema::{
 use tantivy::tokenizer::TokenizerManager;
 use tantivy::{IndexSettings, IndexSortByField, Order, TantivyDocument, Term};
 
+use crate::attributes::AttributeType;
 use crate::query::ContentKind;
 use crate::tokenizer::MessageTokenizer;
-use crate::{Document, SlotRange};
+use crate::words::words;
+use crate::{Definition, Document, SlotRange};
 
 pub(crate) const CONVERSATION_KEY: &str = "conversation";
 pub(crate) const SEQ: &str = "seq";
 pub(crate) const SENT: &str = "sent";
+pub(crate) const VALUES: &str = "values";
 const TOKENIZER: &str = "message";
 
 /// Maximum length of an exact value in bytes: a sender, or an attribute with its value. The rest is
@@ -31,6 +34,8 @@ pub(crate) struct Fields {
     conversation_key: Field,
     seq: Field,
     sent: Field,
+    /// The keys of the values of declared attributes.
+    values: Field,
 }
 
 impl Fields {
@@ -47,6 +52,7 @@ impl Fields {
                 .add_bytes_field(CONVERSATION_KEY, BytesOptions::default().set_fast()),
             seq: schema.add_u64_field(SEQ, number.clone()),
             sent: schema.add_i64_field(SENT, number),
+            values: schema.add_bytes_field(VALUES, BytesOptions::default().set_fast()),
         };
         (schema.build(), fields)
     }
@@ -68,7 +74,7 @@ impl Fields {
         tokenizers
     }
 
-    pub fn document(&self, document: &Document) -> TantivyDocument {
+    pub fn document(&self, document: &Document, definition: &Definition) -> TantivyDocument {
         let mut fields = TantivyDocument::new();
         fields.add_text(self.text, &document.text);
         for name in &document.file_names {
@@ -83,6 +89,7 @@ impl Fields {
         for (name, value) in &document.attributes {
             tag(Tag::Attribute(name, value));
         }
+        self.add_declared(&mut fields, document, definition);
         fields.add_bytes(
             self.conversation_key,
             &conversation_key(document.slot, &document.conversation),
@@ -90,6 +97,28 @@ impl Fields {
         fields.add_u64(self.seq, document.seq);
         fields.add_i64(self.sent, document.sent_at_ms);
         fields
+    }
+
+    /// Adds the values of declared attributes. A value of another type is left out.
+    fn add_declared(
+        &self,
+        fields: &mut TantivyDocument,
+        document: &Document,
+        definition: &Definition,
+    ) {
+        for (name, value) in &document.attributes {
+            let Some(attribute) = definition.attributes.get(name) else {
+                continue;
+            };
+            if let Some(key) = attribute.key(value) {
+                fields.add_bytes(self.values, &key);
+            }
+            if attribute.kind == AttributeType::Text {
+                for word in words(value) {
+                    fields.add_bytes(self.tag, &Tag::AttributeWord(name, &word.text).bytes());
+                }
+            }
+        }
     }
 
     pub fn word(&self, word: &str) -> Term {
@@ -110,6 +139,8 @@ pub(crate) enum Tag<'a> {
     Sender(&'a str),
     Has(ContentKind),
     Attribute(&'a str, &'a str),
+    /// A word of an attribute that is declared as a text.
+    AttributeWord(&'a str, &'a str),
     Withheld,
 }
 
@@ -118,7 +149,9 @@ impl Tag<'_> {
         let mut bytes = match self {
             Tag::Sender(sender) => format!("s{sender}"),
             Tag::Has(has) => format!("h{}", has.name()),
-            Tag::Attribute(name, value) => format!("a{name}={value}"),
+            // Names and values may have any character, so only a length separates them.
+            Tag::Attribute(name, value) => format!("a{}:{name}{value}", name.len()),
+            Tag::AttributeWord(name, word) => format!("t{}:{name}{word}", name.len()),
             Tag::Withheld => "w".to_owned(),
         }
         .into_bytes();

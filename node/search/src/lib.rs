@@ -1,21 +1,25 @@
 //! The full-text index of a node's messages.
 //!
 //! The index is derived data: if it is lost, the node reads the timelines again. It stores the
-//! positions of words but no texts. Callers read the messages of the hits and omit those that no
+//! positions of words and the values of attributes, but no texts. Callers read the messages of the hits and omit those that no
 //! longer exist.
 //!
 //! [`open`] returns the only [`Writer`], and an [`Index`] for any number of searches. Invariant: a
 //! commit stores the messages and the caller's watermark atomically.
 
+mod attributes;
 mod calendar;
 mod cursor;
+mod definition;
 mod directory;
 mod doc_ranges;
 mod fields;
+mod filter;
 mod highlight;
 mod letters;
 mod open;
 mod parse;
+mod parse_attribute;
 mod plan;
 mod query;
 mod scope;
@@ -23,18 +27,23 @@ mod search;
 mod segment;
 mod tokenizer;
 mod top;
+mod values;
 mod word_segmenter;
 mod words;
 mod writer;
 
 use std::ops::RangeInclusive;
 
+pub use self::attributes::{Attribute, AttributeType, Attributes, KEYWORD_BYTES_MAX};
 pub use self::calendar::Calendar;
+pub use self::definition::{Definition, Part};
+pub use self::filter::{Comparison, FILTER_DEPTH_MAX, FILTER_PARTS_MAX, Filter};
 pub use self::highlight::Snippet;
 pub use self::open::{OpenIndex, Options, open};
+pub use self::parse::QueryInput;
 pub use self::query::{
     ContentKind, PREFIX_CHARACTERS_MIN, QUERY_CHARACTERS_MAX, QUERY_DEPTH_MAX, QUERY_WORDS_MAX,
-    Query, QueryLimitError,
+    Query, QueryError, QueryLimitError,
 };
 pub use self::scope::Scope;
 pub use self::search::{
@@ -65,7 +74,8 @@ pub struct Document {
     pub file_names: Vec<String>,
     /// The kinds of content other than text.
     pub has: Vec<ContentKind>,
-    /// Names and values, searched with `attr:name=value`.
+    /// Names and values, searched with `attr:name=value`. Those that the [`Definition`] declares
+    /// are also indexed by their type.
     pub attributes: Vec<(String, String)>,
     /// Of all users only its sender may find it: see [`Scope::for_reader`].
     pub is_withheld: bool,

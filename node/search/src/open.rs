@@ -15,9 +15,9 @@ use crate::directory::{Files, InUseMarker};
 use crate::fields::Fields;
 use crate::segment::Segments;
 use crate::writer::{configure, watermark};
-use crate::{Index, SearchError, Writer};
+use crate::{Definition, Index, SearchError, Writer};
 
-/// Resource limits of the index.
+/// The content and the resource limits of the index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     /// Memory of each thread for uncommitted messages, in bytes. When it is full, the thread writes
@@ -27,6 +27,8 @@ pub struct Options {
     /// Number of threads that split texts into words. One thread can process far more messages than
     /// a node receives.
     pub threads: usize,
+    /// What the index stores of the messages that are put.
+    pub definition: Definition,
 }
 
 impl Options {
@@ -40,6 +42,7 @@ impl Default for Options {
         Self {
             memory_bytes: 64 << 20,
             threads: 1,
+            definition: Definition::default(),
         }
     }
 }
@@ -126,6 +129,7 @@ fn open_as_is(directory: &Path, options: &Options) -> Result<(Writer, Index), Se
         reader,
         segments: Arc::new(Segments::default()),
         fields,
+        definition: options.definition.clone(),
         _in_use: in_use,
     };
     writer.reload()?;

@@ -1,45 +1,108 @@
 //! Parses queries. People type and paste any text, so brackets, quotes, emoticons and minus signs
 //! are operators only where they form a valid one. Elsewhere they are words or punctuation. Only
-//! the length of a query is limited.
+//! the length of a query and an invalid condition after `attr:` are errors.
 
 use std::ops::Range;
 use std::vec::IntoIter;
 
+use crate::attributes::{Attribute, AttributeType, Attributes};
+use crate::filter::{Comparison, FILTER_DEPTH_MAX, FILTER_PARTS_MAX, Filter, declared};
+use crate::parse_attribute::attribute_condition;
 use crate::query::{
     Condition, ContentKind, PREFIX_CHARACTERS_MIN, Phrase, QUERY_CHARACTERS_MAX, QUERY_DEPTH_MAX,
-    QUERY_WORDS_MAX, Query, QueryLimitError,
+    QUERY_WORDS_MAX, Query, QueryError, QueryLimitError, is_quote, quoted,
 };
 use crate::word_segmenter::whole_words;
 use crate::words::typed_words;
 
+/// What a caller searches for.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct QueryInput<'a> {
+    /// The text that a user has typed. With a filter or an attribute to sort by, it may be empty.
+    pub text: &'a str,
+    /// A further condition.
+    pub filter: Option<&'a Filter>,
+    /// The number or time by which [`Order::Ascending`](crate::Order::Ascending) and its reverse
+    /// sort. Only messages that have it match.
+    pub order_attribute: Option<&'a str>,
+}
+
 impl Query {
-    /// Parses a user's text. `period` returns the period of a day, month or year in milliseconds
-    /// since 1970, or `None` for any other text, as [`Calendar::period`](crate::Calendar::period)
-    /// does. A text without words and filters matches no message.
+    /// Parses a user's text, without declared attributes: see [`Query::new`].
     ///
     /// # Errors
-    /// [`QueryLimitError`], with a text for the user.
+    /// [`QueryError`], with a text for the user.
     pub fn parse(
         text: &str,
+        period: impl FnMut(&str) -> Option<Range<i64>>,
+    ) -> Result<Self, QueryError> {
+        let input = QueryInput {
+            text,
+            ..QueryInput::default()
+        };
+        Self::new(input, &Attributes::default(), period)
+    }
+
+    /// Parses and checks a search. `period` returns the period of a day, month or year in
+    /// milliseconds since 1970, or `None` for any other text, as
+    /// [`Calendar::period`](crate::Calendar::period) does. A text without words and filters matches
+    /// no message.
+    ///
+    /// # Errors
+    /// [`QueryError`], with a text for the user.
+    pub fn new(
+        input: QueryInput<'_>,
+        attributes: &Attributes,
         mut period: impl FnMut(&str) -> Option<Range<i64>>,
-    ) -> Result<Self, QueryLimitError> {
-        let actual = text.chars().count();
-        if actual > QUERY_CHARACTERS_MAX {
-            return Err(QueryLimitError::Characters { actual });
-        }
+    ) -> Result<Self, QueryError> {
+        check_size(input)?;
         let mut lexer = Lexer {
             period: &mut period,
+            attributes,
+            words: 0,
+            error: None,
         };
-        let tokens = paired(lexer.tokens(text));
-        let condition = if tokens.is_empty() {
-            Condition::Any(Vec::new())
-        } else {
-            Parser(tokens.into_iter()).any()
-        };
-        match count(&condition) {
-            actual if actual > QUERY_WORDS_MAX => Err(QueryLimitError::Words { actual }),
-            _ => Ok(Self(condition)),
+        let mut all = Vec::new();
+        if let Some(filter) = input.filter {
+            all.push(lexer.condition_of(filter)?);
         }
+        let sorted_by = input.order_attribute.map(|name| sortable(attributes, name));
+        let sorted_by = sorted_by.transpose()?;
+        all.extend(sorted_by.map(|by| Condition::Values(by.clone(), by.keys())));
+        if all.is_empty() || !input.text.trim().is_empty() {
+            all.push(lexer.query(input.text)?);
+        }
+        match lexer.words {
+            actual if actual > QUERY_WORDS_MAX => Err(QueryLimitError::Words { actual }.into()),
+            _ => Ok(Self(one_or(all, Condition::All), sorted_by.cloned())),
+        }
+    }
+}
+
+/// Checks the limits that need no parsing.
+fn check_size(input: QueryInput<'_>) -> Result<(), QueryLimitError> {
+    let (parts, depth) = input.filter.map(Filter::size).unwrap_or_default();
+    let actual = input.text.chars().count() + input.filter.map_or(0, Filter::characters);
+    if parts > FILTER_PARTS_MAX {
+        Err(QueryLimitError::FilterParts { actual: parts })
+    } else if depth > FILTER_DEPTH_MAX {
+        Err(QueryLimitError::FilterDepth { actual: depth })
+    } else if actual > QUERY_CHARACTERS_MAX {
+        Err(QueryLimitError::Characters { actual })
+    } else {
+        Ok(())
+    }
+}
+
+/// Returns the declared number or time with this name.
+fn sortable<'a>(attributes: &'a Attributes, name: &str) -> Result<&'a Attribute, QueryError> {
+    let attribute = declared(attributes, name)?;
+    match attribute.kind {
+        AttributeType::Number | AttributeType::Time => Ok(attribute),
+        kind => Err(QueryError::Invalid(format!(
+            "cannot sort by the attribute {name}, which is a {}; sort by a number or a time",
+            kind.name()
+        ))),
     }
 }
 
@@ -58,9 +121,52 @@ enum Token<'a> {
 /// Splits a query into tokens.
 struct Lexer<'p> {
     period: &'p mut dyn FnMut(&str) -> Option<Range<i64>>,
+    attributes: &'p Attributes,
+    /// The number of words and filters in all queries so far.
+    words: usize,
+    /// The first invalid condition on an attribute.
+    error: Option<QueryError>,
 }
 
 impl Lexer<'_> {
+    /// Parses one text.
+    fn query(&mut self, text: &str) -> Result<Condition, QueryError> {
+        let tokens = paired(self.tokens(text));
+        let condition = if tokens.is_empty() {
+            Condition::Any(Vec::new())
+        } else {
+            Parser(tokens.into_iter()).any()
+        };
+        self.words += count(&condition);
+        self.error.take().map_or(Ok(condition), Err)
+    }
+
+    /// Converts a structured filter.
+    fn condition_of(&mut self, filter: &Filter) -> Result<Condition, QueryError> {
+        Ok(match filter {
+            Filter::AllOf(all) => Condition::All(self.conditions_of(all)?),
+            Filter::AnyOf(any) => Condition::Any(self.conditions_of(any)?),
+            Filter::NoneOf(any) => {
+                Condition::Not(Box::new(Condition::Any(self.conditions_of(any)?)))
+            }
+            Filter::Attribute(name, comparison) => {
+                let attribute = declared(self.attributes, name)?;
+                let condition = comparison.condition(attribute, &mut |_| None)?;
+                if matches!(comparison, Comparison::Words(_)) {
+                    self.words += count(&condition);
+                }
+                condition
+            }
+            Filter::Query(text) => self.query(text)?,
+            Filter::Sender(sender) => Condition::From(sender.clone()),
+            Filter::Sent(period) => Condition::Sent(period.clone()),
+        })
+    }
+
+    fn conditions_of(&mut self, filters: &[Filter]) -> Result<Vec<Condition>, QueryError> {
+        filters.iter().map(|one| self.condition_of(one)).collect()
+    }
+
     fn tokens<'a>(&mut self, text: &'a str) -> Vec<Token<'a>> {
         let (mut tokens, mut rest) = (Vec::new(), text);
         // Operators begin after a space or another operator. So `:-(`, `5"` and `f(x)` have none.
@@ -110,6 +216,17 @@ impl Lexer<'_> {
     /// Reads a filter such as `from:ann`. Returns `None` if its value is invalid.
     fn filter(&mut self, text: &str) -> Option<(Condition, usize)> {
         let (name, after) = text.split_once(':')?;
+        if name.eq_ignore_ascii_case("attr") {
+            // Like `on: sale`, this is prose.
+            after.chars().next().filter(|next| !next.is_whitespace())?;
+            return match attribute_condition(after, self.attributes, &mut *self.period) {
+                Ok((condition, length)) => Some((condition, name.len() + 1 + length)),
+                Err(error) => {
+                    self.error.get_or_insert(error);
+                    None
+                }
+            };
+        }
         let (value, length) = if after.starts_with(is_quote) {
             quoted(after)?
         } else {
@@ -124,13 +241,6 @@ impl Lexer<'_> {
                 let mut all = ContentKind::ALL.iter();
                 let (has, _) = all.find(|(_, name)| value.eq_ignore_ascii_case(name))?;
                 Condition::Has(*has)
-            }
-            "attr" => {
-                let (name, value) = value.split_once('=')?;
-                if name.is_empty() {
-                    return None;
-                }
-                Condition::Attribute(name.to_owned(), value.to_owned())
             }
             "before" => Condition::Sent(i64::MIN..(self.period)(value)?.start),
             "after" => Condition::Sent((self.period)(value)?.end..i64::MAX),
@@ -176,20 +286,6 @@ fn excluded_word(text: &str) -> Option<(Condition, usize)> {
 fn run(text: &str) -> &str {
     let is_end = |letter: char| letter.is_whitespace() || "()".contains(letter) || is_quote(letter);
     &text[..text.find(is_end).unwrap_or(text.len())]
-}
-
-/// Whether the character is a quote. Phones insert typographic ones.
-fn is_quote(letter: char) -> bool {
-    "\"“”„".contains(letter)
-}
-
-/// Returns the text between quotes, and its length in bytes with them.
-fn quoted(text: &str) -> Option<(&str, usize)> {
-    let inner = text.strip_prefix(is_quote)?;
-    let begin = text.len() - inner.len();
-    let mut letters = inner.char_indices();
-    let (length, end) = letters.find(|(_, letter)| is_quote(*letter))?;
-    Some((&inner[..length], begin + length + end.len_utf8()))
 }
 
 /// Returns an id without the mark that users may type before it. Returns `None` for a text that is

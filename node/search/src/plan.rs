@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use tantivy::query::doc_predicate_query::{DocPredicateQuery, FunctionPredicate};
@@ -18,6 +19,7 @@ use crate::fields::{Fields, SENT, Tag};
 use crate::query::{Condition, Phrase};
 use crate::scope::Scope;
 use crate::segment::{Segments, hash};
+use crate::values::ValuesQuery;
 use crate::words::Word;
 
 /// Maximum number of words that a prefix such as `wor*` matches: the most frequent ones in the
@@ -40,6 +42,8 @@ pub(crate) struct Planner<'a> {
     pub until: Option<Instant>,
     /// False once the time limit has cut off the words of a prefix.
     pub is_complete: Cell<bool>,
+    /// See [`ValuesQuery::is_cut_off`].
+    pub is_cut_off: Arc<AtomicBool>,
 }
 
 type PlanResult = tantivy::Result<Box<dyn Query>>;
@@ -74,6 +78,18 @@ impl Planner<'_> {
             Condition::From(sender) => self.tag(Tag::Sender(sender)),
             Condition::Has(has) => self.tag(Tag::Has(*has)),
             Condition::Attribute(name, value) => self.tag(Tag::Attribute(name, value)),
+            Condition::AttributeWord(attribute, word) => {
+                self.tag(Tag::AttributeWord(&attribute.name, word))
+            }
+            Condition::Values(_, keys) => Box::new(ValuesQuery {
+                keys: keys.clone(),
+                scope: self.scope.selector.clone().map(|selector| DocRangeQuery {
+                    segments: self.segments.clone(),
+                    selector,
+                }),
+                until: self.until,
+                is_cut_off: self.is_cut_off.clone(),
+            }),
             Condition::In(conversation) => {
                 let conversation = (hash(conversation.as_bytes()), 0);
                 self.within(Arc::new(DocSelector::Conversations(vec![conversation])))

@@ -3,10 +3,14 @@
 //! A message must have all words of the query. `"several words"` matches them in this order, and
 //! `wor*` matches the start of a word. `OR`, `-word` or `NOT word`, and parentheses combine
 //! conditions. The filters are `from:ann`, `in:team`, `has:image`, `attr:order=42`,
-//! `before:2026-03-01`, `after:2026-03` and `on:today`. Any other text is searched as words.
+//! `attr:price>=10`, `before:2026-03-01`, `after:2026-03` and `on:today`. Any other text is searched
+//! as words.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use crate::attributes::Attribute;
+use crate::filter::{FILTER_DEPTH_MAX, FILTER_PARTS_MAX};
 use crate::words::Word;
 
 /// Maximum length of a query in characters.
@@ -85,6 +89,10 @@ pub(crate) enum Condition {
     Has(ContentKind),
     /// The message has this attribute with exactly this value.
     Attribute(String, String),
+    /// The key of the attribute's value is in this range.
+    Values(Attribute, Range<Vec<u8>>),
+    /// The attribute is a text with this word.
+    AttributeWord(Attribute, String),
     /// The message was sent in this period, in milliseconds since 1970.
     Sent(Range<i64>),
 }
@@ -98,11 +106,72 @@ pub(crate) struct Phrase {
     pub whole: Vec<Word>,
 }
 
-/// A parsed query.
+/// A parsed query, and the attribute by which its hits can be sorted.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Query(pub(crate) Condition);
+pub struct Query(pub(crate) Condition, pub(crate) Option<Attribute>);
 
-/// Why a query is rejected. The text tells the user what to type instead.
+impl Query {
+    /// Returns the declarations with which the messages must have been indexed.
+    pub fn attributes(&self) -> BTreeSet<&Attribute> {
+        let (mut found, mut rest) = (BTreeSet::new(), vec![&self.0]);
+        while let Some(condition) = rest.pop() {
+            match condition {
+                Condition::All(several) | Condition::Any(several) => rest.extend(several),
+                Condition::Not(one) => rest.push(one),
+                Condition::Values(attribute, _) | Condition::AttributeWord(attribute, _) => {
+                    found.insert(attribute);
+                }
+                _ => {}
+            }
+        }
+        found
+    }
+
+    /// Whether a message with these attributes belongs where the hit with this
+    /// [`value`](crate::Hit::value) is. It does not if the index has not read its last edit yet.
+    pub fn is_in_order(&self, value: i128, attributes: &BTreeMap<String, String>) -> bool {
+        self.1.as_ref().is_none_or(|by| {
+            let present = attributes.get(&by.name);
+            present.and_then(|present| by.kind.ordinal(present)) == Some(value)
+        })
+    }
+}
+
+/// Whether the character is a quote. Phones insert typographic ones.
+pub(crate) fn is_quote(letter: char) -> bool {
+    "\"“”„".contains(letter)
+}
+
+/// Returns the text between quotes, and its length in bytes with them.
+pub(crate) fn quoted(text: &str) -> Option<(&str, usize)> {
+    let inner = text.strip_prefix(is_quote)?;
+    let begin = text.len() - inner.len();
+    let mut letters = inner.char_indices();
+    let (length, end) = letters.find(|(_, letter)| is_quote(*letter))?;
+    Some((&inner[..length], begin + length + end.len_utf8()))
+}
+
+/// Why a query is rejected. The text tells the caller what to write instead.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum QueryError {
+    /// The query is too large.
+    #[error(transparent)]
+    Limit(#[from] QueryLimitError),
+    /// A condition or the order needs the type of an attribute.
+    #[error(
+        "the attribute {name:?} is not declared; declare it in search.attributes of the cluster, or \
+         search for a whole value with the query attr:NAME=\"VALUE\""
+    )]
+    NotDeclared {
+        /// The start of its name.
+        name: String,
+    },
+    /// A condition on an attribute is malformed, or does not suit its type.
+    #[error("{0}")]
+    Invalid(String),
+}
+
+/// The limit that a query exceeds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QueryLimitError {
     /// The query has more than [`QUERY_CHARACTERS_MAX`] characters.
@@ -115,6 +184,18 @@ pub enum QueryLimitError {
     #[error("the query has {actual} words; type at most {QUERY_WORDS_MAX}")]
     Words {
         /// The number of words and filters.
+        actual: usize,
+    },
+    /// The filter has more than [`FILTER_PARTS_MAX`] parts.
+    #[error("the filter has {actual} parts; use at most {FILTER_PARTS_MAX}")]
+    FilterParts {
+        /// The number of parts.
+        actual: usize,
+    },
+    /// The filter is nested deeper than [`FILTER_DEPTH_MAX`].
+    #[error("the filter is nested {actual} deep; use at most {FILTER_DEPTH_MAX} levels")]
+    FilterDepth {
+        /// The number of levels.
         actual: usize,
     },
 }

@@ -4,13 +4,16 @@ use std::cell::Cell;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use tantivy::query::{Bm25StatisticsProvider, EnableScoring, Weight};
 use tantivy::schema::Field;
 use tantivy::{IndexReader, SegmentReader, TERMINATED, Term};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::SearchError;
+use crate::attributes::Attribute;
 use crate::cursor::Cursor;
 use crate::fields::Fields;
 pub use crate::plan::PREFIX_WORDS_MAX;
@@ -19,6 +22,7 @@ use crate::query::Query;
 use crate::scope::Scope;
 use crate::segment::{Segment, Segments};
 use crate::top::Top;
+use crate::values::Values;
 
 /// Maximum number of hits on a page.
 pub const HITS_MAX: usize = 200;
@@ -45,6 +49,10 @@ pub enum Order {
     /// scripts without spaces, messages that have the search text as a whole word come before the
     /// others.
     Relevant,
+    /// The lowest value of the query's attribute first, and of equal values the oldest message.
+    Ascending,
+    /// The reverse of [`Order::Ascending`]. Each of the two accepts the other's [`Hit::after`].
+    Descending,
 }
 
 /// The requested page of hits.
@@ -83,8 +91,12 @@ pub struct Hit {
     pub seq: u64,
     /// The time at which the message was sent, in milliseconds since 1970.
     pub sent_at_ms: i64,
-    /// The relevance of the message, or 0 if hits are sorted by time.
+    /// The relevance of the message, or 0 if hits are not sorted by it.
     pub score: f32,
+    /// The number that sorts the hits before their time does: see [`Query::is_in_order`].
+    pub value: i128,
+    /// Higher for an earlier hit. It is the same in every node's index.
+    pub key: Vec<u8>,
     /// [`Page::after`] for a page that starts after this hit. It is valid in every node's index.
     pub after: String,
 }
@@ -124,10 +136,14 @@ impl Index {
         let searcher = self.reader.searcher();
         let after = page.after.as_deref().map(Cursor::decode).transpose()?;
         let is_scored = page.order == Order::Relevant;
-        if after
-            .as_ref()
-            .is_some_and(|after| after.is_scored != is_scored)
-        {
+        let is_ascending = page.order == Order::Ascending;
+        let is_by_attribute = is_ascending || page.order == Order::Descending;
+        let sorted_by = query.1.clone().filter(|_| is_by_attribute);
+        let order = match &sorted_by {
+            Some(attribute) => xxh3_64(&attribute.keys().start) as u32 | 2,
+            None => u32::from(is_scored),
+        };
+        if after.as_ref().is_some_and(|after| after.order != order) {
             return Err(SearchError::Cursor);
         }
         let planner = Planner {
@@ -138,6 +154,7 @@ impl Index {
             scope,
             until: Instant::now().checked_add(page.time_max),
             is_complete: Cell::new(true),
+            is_cut_off: Arc::default(),
         };
         let weight = planner.plan_in_scope(&query.0)?.weight(if is_scored {
             EnableScoring::enabled_from_statistics_provider(&FixedStatistics, &searcher)
@@ -147,8 +164,12 @@ impl Index {
         let limit = page.limit.clamp(1, HITS_MAX);
         let mut search = Search {
             is_scored,
+            is_ascending,
+            sorted_by,
+            order,
             until: planner.until,
-            top: Top::new(limit + 1, after.map(|after| after.last)),
+            is_cut_off: planner.is_cut_off.clone(),
+            top: Top::new(limit + 1, after.map(|after| after.last), is_ascending),
             total: 0,
             counts: (page.conversations > 0).then(HashMap::new),
             is_complete: planner.is_complete.get(),
@@ -156,7 +177,7 @@ impl Index {
         let mut segments = Vec::new();
         for reader in searcher.segment_readers() {
             segments.push(self.segments.get(reader)?);
-            search.visit(&*weight, reader, &segments)?;
+            search.visit_in_order(&*weight, reader, &segments)?;
         }
         let conversations = page.conversations.min(TOP_CONVERSATIONS_MAX);
         search.end(limit, conversations, &segments)
@@ -166,7 +187,13 @@ impl Index {
 /// The state of a search.
 struct Search {
     is_scored: bool,
+    is_ascending: bool,
+    sorted_by: Option<Attribute>,
+    /// See [`Cursor::order`].
+    order: u32,
     until: Option<Instant>,
+    /// Whether the time limit has ended a condition on values.
+    is_cut_off: Arc<AtomicBool>,
     top: Top,
     total: u64,
     /// For each conversation, by its hash: the number of hits, a segment with the conversation, and
@@ -179,12 +206,39 @@ struct Search {
 const SCORE_PARTS: f32 = 256.0;
 
 impl Search {
-    /// Searches the last of `segments`.
+    /// Searches the last of `segments`. Reads the values that sort the hits only for the first hits
+    /// of the segment.
+    fn visit_in_order(
+        &mut self,
+        weight: &dyn Weight,
+        reader: &SegmentReader,
+        segments: &[Arc<Segment>],
+    ) -> tantivy::Result<()> {
+        let Some(attribute) = &self.sorted_by else {
+            return self.visit(weight, reader, segments, None);
+        };
+        let Some(values) = Values::open(reader, &attribute.keys())? else {
+            return Ok(());
+        };
+        let place_of = |value| values.place_of_value(attribute, value);
+        let by_place = self.top.converted(place_of)?;
+        let by_value = std::mem::replace(&mut self.top, by_place);
+        self.visit(weight, reader, segments, Some(&values))?;
+        for rank in std::mem::replace(&mut self.top, by_value).end() {
+            let numbers = (values.value_at(rank.value)?, rank.sent_at_ms, rank.seq);
+            self.top
+                .push(numbers, || tantivy::Result::Ok(rank.conversation))?;
+        }
+        Ok(())
+    }
+
+    /// Collects the hits of the last of `segments`; with `values`, by their places.
     fn visit(
         &mut self,
         weight: &dyn Weight,
         reader: &SegmentReader,
         segments: &[Arc<Segment>],
+        values: Option<&Values>,
     ) -> tantivy::Result<()> {
         let at = segments.len() - 1;
         let segment = &segments[at];
@@ -194,7 +248,7 @@ impl Search {
         // conversation are consecutive.
         let (mut number, mut messages, mut count) = (0, 0..0, 0);
         let mut message = matches.doc();
-        while message != TERMINATED {
+        while message != TERMINATED && !self.is_cut_off.load(Ordering::Relaxed) {
             if removed.is_none_or(|removed| removed.is_alive(message)) {
                 if !messages.contains(&message) {
                     self.count(at, segment, number, count);
@@ -203,13 +257,13 @@ impl Search {
                 }
                 count += 1;
                 self.total += 1;
-                let score = if self.is_scored {
-                    (matches.score() * SCORE_PARTS) as u32
-                } else {
-                    0
+                let value = match values {
+                    Some(values) => values.place_of(message),
+                    None if self.is_scored => i128::from((matches.score() * SCORE_PARTS) as u32),
+                    None => 0,
                 };
                 let sent_at_ms = segment.sent.get_val(message);
-                let rank = (score, sent_at_ms, segment.seqs.get_val(message));
+                let rank = (value, sent_at_ms, segment.seqs.get_val(message));
                 self.top.push(rank, || segment.conversation(number))?;
                 if self.total.is_multiple_of(HITS_BETWEEN) && self.is_timed_out() {
                     break;
@@ -247,8 +301,8 @@ impl Search {
         let has_more = ranks.len() > limit;
         ranks.truncate(limit);
         let last = ranks.last().filter(|_| has_more).cloned();
-        let is_scored = self.is_scored;
-        let cursor = |last| Cursor { last, is_scored };
+        let (is_scored, is_ascending, order) = (self.is_scored, self.is_ascending, self.order);
+        let cursor = |last| Cursor { last, order };
         let next = last.map(|last| cursor(last).encode());
         let mut counts: Vec<_> = self.counts.unwrap_or_default().into_values().collect();
         counts.sort_unstable_by(|one, other| other.cmp(one));
@@ -266,16 +320,22 @@ impl Search {
                 .into_iter()
                 .map(|rank| Hit {
                     after: cursor(rank.clone()).encode(),
+                    key: rank.key(is_ascending),
                     conversation: rank.conversation,
                     seq: rank.seq,
                     sent_at_ms: rank.sent_at_ms,
-                    score: rank.score as f32 / SCORE_PARTS,
+                    score: if is_scored {
+                        rank.value as f32 / SCORE_PARTS
+                    } else {
+                        0.0
+                    },
+                    value: rank.value,
                 })
                 .collect(),
             next,
             total: self.total,
             conversations,
-            is_complete: self.is_complete,
+            is_complete: self.is_complete && !self.is_cut_off.load(Ordering::Relaxed),
         })
     }
 }

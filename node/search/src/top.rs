@@ -1,63 +1,123 @@
 //! Collects the first hits of a search.
 
-use std::cmp::Reverse;
+use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
-/// The rank of a hit. The highest rank comes first. Ranks are unique.
+use crate::attributes::ordered_bytes;
+
+/// The rank of a hit. Ranks are unique.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank {
-    /// 0 if hits are sorted by time.
-    pub score: u32,
+    /// The score, or the value of the attribute that sorts the hits; 0 if they are sorted by time.
+    pub value: i128,
     pub sent_at_ms: i64,
     pub seq: u64,
     pub conversation: String,
 }
 
 impl Rank {
-    fn numbers(&self) -> (u32, i64, u64) {
-        (self.score, self.sent_at_ms, self.seq)
+    fn numbers(&self) -> (i128, i64, u64) {
+        (self.value, self.sent_at_ms, self.seq)
+    }
+
+    /// Returns bytes that are higher for an earlier hit.
+    pub fn key(&self, is_ascending: bool) -> Vec<u8> {
+        let mut key = ordered_bytes(self.value).to_vec();
+        key.extend((self.sent_at_ms ^ i64::MIN).to_be_bytes());
+        key.extend(self.seq.to_be_bytes());
+        key.extend(self.conversation.as_bytes());
+        // So that the inversion also reverses an id and a longer one that starts with it.
+        key.push(0);
+        if is_ascending {
+            key.iter_mut().for_each(|byte| *byte = !*byte);
+        }
+        key
     }
 }
 
-/// The highest ranks after a given one.
+/// Compares two hits: the earlier one is less.
+fn compare<T: Ord>(one: &T, other: &T, is_ascending: bool) -> Ordering {
+    if is_ascending {
+        one.cmp(other)
+    } else {
+        other.cmp(one)
+    }
+}
+
+/// A rank in the order of the hits.
+#[derive(PartialEq, Eq)]
+struct Listed {
+    rank: Rank,
+    is_ascending: bool,
+}
+
+impl Ord for Listed {
+    fn cmp(&self, other: &Self) -> Ordering {
+        compare(&self.rank, &other.rank, self.is_ascending)
+    }
+}
+
+impl PartialOrd for Listed {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+/// The first ranks after a given one.
 pub(crate) struct Top {
     limit: usize,
     after: Option<Rank>,
-    /// The lowest rank is on top.
-    ranks: BinaryHeap<Reverse<Rank>>,
+    /// Whether the lowest rank comes first, instead of the highest.
+    is_ascending: bool,
+    /// The last rank is on top.
+    ranks: BinaryHeap<Listed>,
 }
 
 impl Top {
-    pub fn new(limit: usize, after: Option<Rank>) -> Self {
+    pub fn new(limit: usize, after: Option<Rank>, is_ascending: bool) -> Self {
         Self {
             limit,
             after,
+            is_ascending,
             ranks: BinaryHeap::with_capacity(limit + 1),
         }
+    }
+
+    /// Returns an empty collector for the same page, whose ranks have other values in the same
+    /// order.
+    pub fn converted<E>(&self, convert: impl FnOnce(i128) -> Result<i128, E>) -> Result<Self, E> {
+        let mut after = self.after.clone();
+        if let Some(after) = &mut after {
+            after.value = convert(after.value)?;
+        }
+        Ok(Self::new(self.limit, after, self.is_ascending))
     }
 
     /// Adds a hit if it is one of the first. Reads its conversation only if the other values are
     /// not sufficient to decide.
     pub fn push<E>(
         &mut self,
-        (score, sent_at_ms, seq): (u32, i64, u64),
+        numbers: (i128, i64, u64),
         conversation: impl FnOnce() -> Result<String, E>,
     ) -> Result<(), E> {
-        let numbers = (score, sent_at_ms, seq);
-        let is_before = |after: &Rank| numbers > after.numbers();
-        let lowest = self.ranks.peek().filter(|_| self.ranks.len() == self.limit);
-        let is_below = |lowest: &Reverse<Rank>| numbers < lowest.0.numbers();
-        if self.after.as_ref().is_some_and(is_before) || lowest.is_some_and(is_below) {
+        let is_ascending = self.is_ascending;
+        let compared_to = |rank: &Rank| compare(&numbers, &rank.numbers(), is_ascending);
+        let last = self.ranks.peek().filter(|_| self.ranks.len() == self.limit);
+        let after = self.after.as_ref();
+        if after.is_some_and(|after| compared_to(after).is_lt())
+            || last.is_some_and(|last| compared_to(&last.rank).is_gt())
+        {
             return Ok(());
         }
+        let (value, sent_at_ms, seq) = numbers;
         let rank = Rank {
-            score,
+            value,
             sent_at_ms,
             seq,
             conversation: conversation()?,
         };
-        if self.after.as_ref().is_none_or(|after| rank < *after) {
-            self.ranks.push(Reverse(rank));
+        if after.is_none_or(|after| compare(&rank, after, is_ascending).is_gt()) {
+            self.ranks.push(Listed { rank, is_ascending });
             if self.ranks.len() > self.limit {
                 self.ranks.pop();
             }
@@ -65,9 +125,9 @@ impl Top {
         Ok(())
     }
 
-    /// Returns the hits, the highest rank first.
+    /// Returns the hits in their order.
     pub fn end(self) -> Vec<Rank> {
         let sorted = self.ranks.into_sorted_vec();
-        sorted.into_iter().map(|Reverse(rank)| rank).collect()
+        sorted.into_iter().map(|listed| listed.rank).collect()
     }
 }

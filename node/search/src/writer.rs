@@ -15,7 +15,7 @@ use crate::directory::{CloseGuard, InUseMarker};
 use crate::doc_ranges::{DocRangeQuery, DocSelector};
 use crate::fields::{Fields, Tag};
 use crate::segment::{Segments, hash};
-use crate::{Document, SearchError, SlotRange};
+use crate::{Definition, Document, SearchError, SlotRange};
 
 /// Number of segments of similar size that are merged into one.
 const MERGED_MIN: usize = 8;
@@ -40,6 +40,7 @@ pub struct Writer {
     pub(crate) reader: IndexReader,
     pub(crate) segments: Arc<Segments>,
     pub(crate) fields: Fields,
+    pub(crate) definition: Definition,
     /// Must be dropped last.
     pub(crate) _in_use: InUseMarker,
 }
@@ -63,7 +64,8 @@ impl Writer {
         for (at, document) in documents.iter().enumerate() {
             let conversation = hash(document.conversation.as_bytes());
             if last.get(&(conversation, document.seq)) == Some(&at) {
-                self.writer.add_document(self.fields.document(document))?;
+                let fields = self.fields.document(document, &self.definition);
+                self.writer.add_document(fields)?;
             }
         }
         Ok(())
@@ -248,7 +250,7 @@ pub(crate) fn configure(writer: &IndexWriter) -> tantivy::Result<()> {
 
 /// The format of the index. An index with another format is rebuilt. Increase it whenever
 /// [`crate::words`] or the fields change.
-const FORMAT: &str = "3:";
+const FORMAT: &str = "4:";
 
 fn payload(watermark: &[u8]) -> String {
     format!("{FORMAT}{}", STANDARD.encode(watermark))

@@ -3,11 +3,11 @@
 //!
 //! Has no state.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use carillon_core::read::{self, HiddenMessages, Membership};
-use carillon_core::{CommandError, ConversationId, Seq, Slot, UserId};
+use carillon_core::{CommandError, ConversationId, Slot, UserId};
 use carillon_proto::internal::{
     MessageRef, MessagesByRefQuery, SearchAnswer, SearchHit, SearchQuery, SearchRank,
 };
@@ -50,12 +50,12 @@ impl Replica {
         if !ids.iter().all(|id| slots.contains(id.slot())) {
             return Err(AttemptError::Moved);
         }
-        let gaps = search.slots_with_gaps();
-        let has_gap = if request.user_id.is_empty() && ids.is_empty() {
-            gaps.iter().any(|slot| slots.contains(*slot))
-        } else {
-            ids.iter().any(|id| gaps.contains(&id.slot()))
-        };
+        let is_whole_shard = request.user_id.is_empty() && ids.is_empty();
+        let searched: BTreeSet<Slot> = ids.iter().map(|id| id.slot()).collect();
+        let is_searched =
+            |slot: Slot| searched.contains(&slot) || is_whole_shard && slots.contains(slot);
+        let has_gap = search.slots_with_gaps().into_iter().any(is_searched)
+            || search.lacks_general_part(is_searched);
         let scope = match request.user_id.as_str() {
             "" if ids.is_empty() => {
                 let ends = [request.first_slot, request.last_slot].map(u16::try_from);
@@ -74,12 +74,19 @@ impl Replica {
             Ok(scope) => scope,
             Err(rejection) => return Ok(Answer::rejected(rejection)),
         };
-        let parsed = parse_query(&request.query, &request.periods).map_err(failed)?;
+        let parsed = parse_query(request).map_err(failed)?;
+        if let Some(unindexed_attribute) = search.unindexed_attribute(&parsed, is_searched) {
+            return Ok(Answer::of(AnswerKind::Search(SearchAnswer {
+                unindexed_attribute,
+                ..SearchAnswer::default()
+            })));
+        }
         let page = Page {
-            order: if request.by_relevance {
-                Order::Relevant
-            } else {
-                Order::Newest
+            order: match request.order() {
+                v1::SearchOrder::Unspecified | v1::SearchOrder::Newest => Order::Newest,
+                v1::SearchOrder::Relevance => Order::Relevant,
+                v1::SearchOrder::AttributeAscending => Order::Ascending,
+                v1::SearchOrder::AttributeDescending => Order::Descending,
             },
             limit: request.limit as usize,
             after: (!request.after.is_empty()).then(|| request.after.clone()),
@@ -109,6 +116,9 @@ impl Replica {
         let hits = result.hits.iter().filter_map(|hit| {
             let message = messages.get(&(hit.conversation.as_str(), hit.seq))?;
             let content = message.content()?;
+            if !parsed.is_in_order(hit.value, &content.attributes) {
+                return None;
+            }
             let shown = parsed.highlight(&text_of(content), SNIPPET_CHARACTERS_MAX);
             let ranges = shown.ranges.iter().map(|range| v1::TextRange {
                 start: range.start as u32,
@@ -120,6 +130,7 @@ impl Replica {
                     message: Some(message.clone()),
                     snippet: shown.text.clone(),
                     ranges: ranges.collect(),
+                    page_token: hit.after.clone(),
                 }),
             })
         });
@@ -135,7 +146,7 @@ impl Replica {
                 })
                 .collect(),
             is_incomplete: has_gap || !result.is_complete,
-            is_off: false,
+            ..SearchAnswer::default()
         })))
     }
 
@@ -199,13 +210,7 @@ impl Replica {
 
 fn search_rank(hit: &Hit) -> SearchRank {
     SearchRank {
-        score: (hit.score * SCORE_PARTS) as u32,
-        sent_at_ms: hit.sent_at_ms,
-        seq: Seq(hit.seq).0,
-        conversation_id: hit.conversation.clone(),
+        key: hit.key.clone().into(),
         after: hit.after.clone(),
     }
 }
-
-/// Scores are multiplied by this and rounded, so that they can be compared exactly.
-const SCORE_PARTS: f32 = 256.0;

@@ -6,7 +6,7 @@
 //! | in | step | applies to |
 //! |---|---|---|
 //! | [`Draft`] | 1. the ids, the expiry and the time to send | all |
-//! | [`Intake::check`] | 2. the size and the form of the [`content`] | all |
+//! | [`Intake::check`] | 2. the size and the form of the [`content`], and the types of declared attributes | all |
 //! | | 3. the conversation: its rate limit, and no user writes to a broadcast | sent and scheduled messages |
 //! | [`Intake::review`] | 4. the prices of indexing a long text, and of files | all but imports |
 //! | | 5. the [`filters`]; `check` already passes a short text without a match | all but imports and the backend's own messages |
@@ -15,7 +15,8 @@
 //!
 //! So a content that the first three steps reject costs no request to another system. The files
 //! come before the webhook, so that they cannot change after it. A content that the webhook
-//! replaces takes steps 2 and 6 again. Add a rule for all content to `check` if it needs no I/O,
+//! replaces takes steps 2 and 6 again, and a masked one step 2 for its attributes.
+//! Add a rule for all content to `check` if it needs no I/O,
 //! and else to `review`.
 //!
 //! The sender's own rate limits come before all steps: see [`crate::admission`]. An overloaded shard
@@ -54,8 +55,11 @@ use carillon_base::error::Failure;
 use carillon_config::ReviewKind;
 use carillon_core::files::{CONTENT_FILES_MAX, named_files};
 use carillon_core::{CommandError, UserId};
+use carillon_proto::v1;
 use carillon_services::media::{Files, Media};
+use carillon_services::search::{Attributes, check_attributes};
 use carillon_webhooks::review::Review;
+use prost::Message as _;
 
 use crate::admission::Admission;
 use crate::admission::work::INDEXED_BYTES_FREE;
@@ -96,6 +100,8 @@ pub struct Intake {
     pub(crate) files: Arc<Files>,
     /// Whether texts are indexed for the search.
     pub(crate) has_search: bool,
+    /// The declared attributes.
+    pub(crate) attributes: Attributes,
 }
 
 impl Intake {
@@ -109,6 +115,7 @@ impl Intake {
         draft: Draft<'a, P>,
     ) -> Result<Checked<'a, P>, Failure> {
         content::check(&draft.content)?;
+        self.check_attributes(&draft.content)?;
         if P::HAS_CONVERSATION_LIMIT {
             let caller = draft.actor.caller;
             if draft.conversation.is_broadcast() && matches!(caller, Caller::User(_)) {
@@ -158,12 +165,14 @@ impl Intake {
             self.admission.pay_files(caller, user, files)?;
         }
         self.filter_draft(&mut draft).await?;
+        self.check_attributes(&draft.content)?;
         let (holder, user) = (draft.holder(), draft.actor.user);
         self.store_media(&holder, user, &draft.content).await?;
         if let Some(webhook) = self.webhook_for(&draft)
             && let Some(replacement) = reviews::ask(webhook, &draft).await?
         {
             content::check(&replacement)?;
+            self.check_attributes(&replacement)?;
             self.store_media(&holder, user, &replacement).await?;
             draft.content = replacement;
         }
@@ -173,6 +182,15 @@ impl Intake {
     /// What happens to messages and why, while the review webhook does not work.
     pub fn review_outage(&self) -> Option<String> {
         self.webhook.as_ref()?.outage()
+    }
+
+    /// Checks the types of the declared attributes in a content whose form is checked.
+    fn check_attributes(&self, encoded: &[u8]) -> Result<(), Failure> {
+        if self.attributes.is_empty() || content::is_plain(encoded) {
+            return Ok(());
+        }
+        let content = v1::Content::decode(encoded).unwrap_or_default();
+        check_attributes(&self.attributes, &content.attributes)
     }
 
     /// Whether the content is so long that indexing its text may have a price.

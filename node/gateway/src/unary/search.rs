@@ -14,7 +14,7 @@ use crate::unary::Call;
 use carillon_base::clock::now;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::pages::{invalid_page_token, page_entries};
-use carillon_services::search::resolve_periods;
+use carillon_services::search::search_query;
 
 /// Default number of hits on a page.
 const HITS_DEFAULT: u32 = 20;
@@ -69,18 +69,15 @@ impl Call {
 impl Gateway {
     /// Builds the query that all shards get.
     pub(crate) fn search_query(&self, request: &v1::SearchRequest) -> Result<SearchQuery, Failure> {
-        let periods = resolve_periods(&request.query, &request.time_zone, now().0)?;
+        let query = search_query(request, &self.intake.attributes, now().0)?;
         if request.page_token.len() > TOKEN_BYTES_MAX {
             return Err(invalid_page_token());
         }
         Ok(SearchQuery {
-            query: request.query.clone(),
-            periods,
-            by_relevance: request.order() == v1::SearchOrder::Relevance,
             limit: page_entries(request.page_size, HITS_DEFAULT).min(HITS_MAX),
             after: request.page_token.clone(),
             conversations: CONVERSATIONS_MAX as u32,
-            ..SearchQuery::default()
+            ..query
         })
     }
 
@@ -107,7 +104,8 @@ impl Gateway {
                         Reason::SearchNotConfigured,
                         "search is not configured: set the section [search] on all nodes",
                     )),
-                    answer => Ok(answer),
+                    answer if answer.unindexed_attribute.is_empty() => Ok(answer),
+                    answer => Err(not_indexed(&answer.unindexed_attribute)),
                 }
             }
         };
@@ -120,16 +118,12 @@ impl Gateway {
     }
 }
 
-/// The sort key of a hit; the highest one comes first.
-fn order_of(rank: &SearchRank) -> (u32, i64, u64, &str) {
-    let SearchRank {
-        score,
-        sent_at_ms,
-        seq,
-        conversation_id,
-        ..
-    } = rank;
-    (*score, *sent_at_ms, *seq, conversation_id)
+fn not_indexed(attribute: &str) -> Failure {
+    let why = format!(
+        "the attribute {attribute} is not indexed yet: a node still reads old messages, or does not \
+         have the same declaration; try again later. `carillon admin status` shows the progress"
+    );
+    Failure::new(Reason::AttributeNotIndexed, why).with("attribute", attribute)
 }
 
 /// Merges the best hits of all shards.
@@ -143,9 +137,7 @@ fn merge(answers: Vec<SearchAnswer>, limit: usize) -> v1::SearchResponse {
         hits.extend(answer.hits);
         // A shard may have more hits after its last one.
         if let Some(last) = answer.last
-            && end
-                .as_ref()
-                .is_none_or(|end| order_of(end) < order_of(&last))
+            && end.as_ref().is_none_or(|end| end.key < last.key)
         {
             end = Some(last);
         }
@@ -157,9 +149,9 @@ fn merge(answers: Vec<SearchAnswer>, limit: usize) -> v1::SearchResponse {
         .into_iter()
         .filter_map(|hit| Some((hit.rank?, hit.hit?)))
         .collect();
-    hits.sort_by(|(one, _), (other, _)| order_of(other).cmp(&order_of(one)));
+    hits.sort_by(|(one, _), (other, _)| other.key.cmp(&one.key));
     if let Some(end) = &end {
-        hits.retain(|(rank, _)| order_of(rank) >= order_of(end));
+        hits.retain(|(rank, _)| rank.key >= end.key);
     }
     let next = match hits.get(limit - 1) {
         Some((last, _)) if hits.len() > limit || end.is_some() => Some(last),
@@ -178,9 +170,8 @@ mod tests {
 
     fn rank_at(at: i64) -> SearchRank {
         SearchRank {
-            sent_at_ms: at,
+            key: at.to_be_bytes().to_vec().into(),
             after: at.to_string(),
-            ..SearchRank::default()
         }
     }
 

@@ -75,7 +75,7 @@ use carillon_routing::router::Router;
 use carillon_routing::watermarks::Watermarks;
 use carillon_services::cold::ColdTier;
 use carillon_services::media::{Files, Media};
-use carillon_services::search::Search;
+use carillon_services::search::{Search, declared_attributes};
 use carillon_shard::Services;
 use carillon_shard::conversation_list_cache::ConversationListCache;
 use carillon_shard::events::{Observers, ShardObserver};
@@ -439,6 +439,7 @@ impl Node {
             limits: limits(&config)?,
             audit: config.audit.clone(),
             features: Features::configured(&config),
+            attributes: declared_attributes(config.search.as_ref()),
             router: router.clone(),
             cluster: cluster.clone(),
             calls: calls.clone(),

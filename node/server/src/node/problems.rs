@@ -12,7 +12,7 @@ use carillon_base::failing::FailureStreak;
 use carillon_base::grid;
 use carillon_core::ids::ShardId;
 use carillon_proto::admin::ProblemKind as Kind;
-use carillon_proto::admin::Severity::{Critical, Warning};
+use carillon_proto::admin::Severity::{Critical, Info, Warning};
 use carillon_proto::admin::{Problem, ReplicaChecksum};
 use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelSet;
@@ -176,6 +176,7 @@ impl Node {
         let node = self.config.node_id;
         let of_node = self.node_problems().into_iter().chain(self.job_problems());
         let mut problems: Vec<Problem> = of_node.flatten().collect();
+        problems.extend(self.reindexing());
         problems.extend(self.push_problems());
         problems.extend(self.key_fetchers.problems());
         problems
@@ -346,6 +347,28 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
                 )
             }),
         ]
+    }
+
+    fn reindexing(&self) -> Option<Problem> {
+        let progress = self.services.search.as_ref()?.reindexing()?;
+        let message = format!(
+            "node {} indexes old messages for {}: {}% of its slots are done, {} entries read",
+            self.config.node_id,
+            progress.parts.join(", "),
+            progress.percent,
+            progress.entries
+        );
+        Some(match progress.error {
+            None => {
+                let action = "wait; to cancel, undo the change of [search]";
+                Problem::new(Kind::SearchReindexing, Info, message, action)
+            }
+            Some(error) => {
+                let message = format!("{message}; it cannot continue: {error}");
+                let action = "read the node's log, and check the cold tier";
+                Problem::new(Kind::SearchIndexLagging, Warning, message, action)
+            }
+        })
     }
 
     fn push_problems(&self) -> Vec<Problem> {

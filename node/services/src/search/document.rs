@@ -28,7 +28,8 @@ pub(super) fn entry(conversation: &ConversationId, seq: Seq, record: &MessageRec
     let content = v1::Content::decode(record.content.clone()).unwrap_or_default();
     let mut read = Read::default();
     read.content(&content);
-    if read.texts.is_empty() && read.names.is_empty() && read.has.is_empty() {
+    let is_empty = read.texts.is_empty() && read.names.is_empty() && read.has.is_empty();
+    if is_empty && content.attributes.is_empty() {
         return Entry::Remove;
     }
 
@@ -44,6 +45,15 @@ pub(super) fn entry(conversation: &ConversationId, seq: Seq, record: &MessageRec
         attributes: content.attributes.into_iter().collect(),
         is_withheld: record.is_withheld,
     })
+}
+
+/// Whether an entry is a message that has an attribute with one of these names.
+pub(super) fn has_attribute(record: &MessageRecord, names: &[&str]) -> bool {
+    let has_one = |content: v1::Content| {
+        let mut names = names.iter();
+        names.any(|name| content.attributes.contains_key(*name))
+    };
+    record.countable && v1::Content::decode(record.content.clone()).is_ok_and(has_one)
 }
 
 /// All readable text of a message, for the snippets of search hits and the price of indexing.

@@ -4,8 +4,11 @@
 //! many changes were recorded, the indexer reads each conversation backward from its end to the
 //! watermark. It reads a new shard completely, including its messages in the cold tier. It skips
 //! lost segments, and reads their slots again once they are repaired or abandoned.
+//! After a change of the index's definition it also reads old messages again ([`reindex`]).
 //!
 //! Owner of the state: the index's writer and its watermark, which change together.
+
+mod reindex;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +23,7 @@ use carillon_core::read::{self, Direction, MessagesQuery};
 use carillon_core::records::{MessageRecord, Record as _};
 use carillon_core::{ConversationId, Seq, ShardId, Slot, SlotRange, TimestampMs};
 use carillon_log::failpoint;
-use carillon_search::{Document, Index, Options, SearchError, Writer, open};
+use carillon_search::{Document, Index, Options, Part, SearchError, Writer, open};
 use carillon_store::{ShardReader, ShardSnapshot, Store};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -31,7 +34,7 @@ use crate::search::backlog::{Backlog, DeferredMessage};
 use crate::search::changes::{ChangeSet, Conversations, SenderErasure};
 use crate::search::document::{Entry, entry};
 use crate::search::watermark::IndexWatermark;
-use crate::search::{Changes, Metrics, ShardReaders};
+use crate::search::{Changes, Metrics, Progress, ShardReaders};
 
 /// Minimum time between two commits, unless messages are deferred.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
@@ -58,8 +61,8 @@ pub(super) struct Sources {
     pub shards: Arc<dyn ShardReaders>,
     pub cold: Option<Arc<ColdTier>>,
     pub changes: Arc<Changes>,
-    /// The slots in which the committed index has a gap.
-    pub gaps: Arc<Mutex<BTreeSet<Slot>>>,
+    /// What the committed index lacks.
+    pub progress: Arc<Mutex<Progress>>,
     pub metrics: Arc<Metrics>,
 }
 
@@ -85,6 +88,12 @@ pub(super) struct Indexer {
     sources: Sources,
     writer: Writer,
     watermark: IndexWatermark,
+    /// The parts of the index's definition.
+    parts: Vec<Part>,
+    /// When and why the reindexing has failed, until it is tried again.
+    reindex_failure: Option<(Instant, String)>,
+    /// The last pass had no time for the rest of the reindexing.
+    is_reindexing: bool,
     /// The shards whose changes have all been recorded since the last pass. Other shards may have
     /// unrecorded changes, for example from before the start.
     caught_up: BTreeMap<ShardId, ShardPosition>,
@@ -147,22 +156,41 @@ impl Indexer {
         if let Some(why) = opened.rebuild_reason {
             tracing::warn!(reason = why, "rebuilding search index");
         }
-        let indexer = Self {
+        let mut indexer = Self {
             sources,
             watermark: committed_watermark(&opened.writer)?,
             writer: opened.writer,
+            parts: options.definition.parts(),
+            reindex_failure: None,
+            is_reindexing: false,
             caught_up: BTreeMap::new(),
             backlog: Backlog::default(),
             documents: Vec::new(),
             is_dirty: false,
             has_write_failed: false,
         };
-        indexer.publish_gaps();
+        indexer.define();
+        indexer.publish();
         Ok((indexer, opened.index))
     }
 
-    fn publish_gaps(&self) {
-        *self.sources.gaps.lock() = self.watermark.gaps.keys().copied().collect();
+    /// Records the definition in a watermark that was read from the index.
+    fn define(&mut self) {
+        let indexed = self.watermark.slots();
+        self.is_dirty |= self.watermark.coverage.define(&self.parts, &indexed);
+    }
+
+    /// Tells searches what the index lacks. All changes of the index must be committed.
+    fn publish(&self) {
+        let coverage = self.watermark.coverage.clone();
+        let remaining = coverage.lacking_slots().len();
+        self.sources.metrics.reindex_slots.set(remaining as i64);
+        *self.sources.progress.lock() = Progress {
+            gaps: self.watermark.gaps.keys().copied().collect(),
+            coverage,
+            slots: self.watermark.slot_count(),
+            reindex_error: self.reindex_failure.clone().map(|(_, error)| error),
+        };
     }
 
     fn run(mut self, runtime: &Handle) {
@@ -171,6 +199,7 @@ impl Indexer {
             let erasures = self.sources.changes.take_erasures();
             let passed = self.pass(runtime);
             let idle = match passed.and_then(|()| self.erase(erasures)) {
+                Ok(()) if self.is_reindexing => Duration::ZERO,
                 Ok(()) if self.backlog.waits_since().is_some() => Duration::ZERO,
                 Ok(()) => CHECK_INTERVAL,
                 Err(error) => {
@@ -221,6 +250,7 @@ impl Indexer {
         self.watermark = committed_watermark(&self.writer)?;
         self.documents.clear();
         (self.is_dirty, self.has_write_failed) = (false, false);
+        self.define();
         Ok(())
     }
 
@@ -274,13 +304,14 @@ impl Indexer {
             }
         }
         self.fill_gaps(&readers, runtime)?;
+        self.is_reindexing = self.reindex(&readers, runtime)?;
         self.prune(&here)?;
         if self.is_dirty {
             failpoint::hit_io("search.commit")?;
             self.writer.commit(&self.watermark.encode())?;
             self.is_dirty = false;
-            self.publish_gaps();
         }
+        self.publish();
         self.sources.changes.confirm(self.backlog.waits_since());
         Ok(())
     }
@@ -535,7 +566,16 @@ impl Indexer {
 
     fn index_ranges(
         &mut self,
+        ranges: Vec<OffloadedRange>,
+        runtime: &Handle,
+    ) -> anyhow::Result<()> {
+        self.index_ranges_where(ranges, &|_| true, runtime)
+    }
+
+    fn index_ranges_where(
+        &mut self,
         mut ranges: Vec<OffloadedRange>,
+        condition: &dyn Fn(&MessageRecord) -> bool,
         runtime: &Handle,
     ) -> anyhow::Result<()> {
         while !ranges.is_empty() {
@@ -556,7 +596,9 @@ impl Indexer {
                 };
                 for value in values.into_iter().filter(|value| value.part == 0) {
                     let record = MessageRecord::decode(&value.value)?;
-                    self.entry(&range.conversation, value.seq, &record, Deferral::Never)?;
+                    if condition(&record) {
+                        self.entry(&range.conversation, value.seq, &record, Deferral::Never)?;
+                    }
                 }
             }
         }
@@ -574,7 +616,8 @@ impl Indexer {
         let entry = entry(conversation, seq, record);
         if let (Entry::Put(document), Deferral::BeyondShare(stored_at)) = (&entry, deferral) {
             let names = document.file_names.iter().map(String::len);
-            let text_bytes = document.text.len() + names.sum::<usize>();
+            let values = document.attributes.iter().map(|(_, value)| value.len());
+            let text_bytes = document.text.len() + names.chain(values).sum::<usize>();
             if !self.backlog.admit(&record.sender, text_bytes) {
                 let message = DeferredMessage {
                     conversation: conversation.clone(),
@@ -634,6 +677,9 @@ impl Indexer {
             self.watermark.set(only, None);
             self.is_dirty = true;
         }
+        let indexed = self.watermark.slots();
+        let coverage = &mut self.watermark.coverage;
+        coverage.finish(|slot| !indexed.contains(&slot));
         Ok(())
     }
 }

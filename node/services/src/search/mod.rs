@@ -8,8 +8,10 @@
 //! Owner of the state: the directory `search/` of the data directory. If it is lost, the node
 //! rebuilds it.
 
+mod attributes;
 mod backlog;
 mod changes;
+mod coverage;
 mod document;
 mod indexer;
 mod names;
@@ -23,24 +25,29 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use carillon_core::Slot;
-use carillon_search::{Index, Options, Page, Query, Scope, SearchError, SearchResults};
+pub use carillon_search::Attributes;
+use carillon_search::{
+    Definition, Index, Options, Page, Part, Query, Scope, SearchError, SearchResults,
+};
 use carillon_store::{ShardReader, Store};
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::{Registry, Unit};
 use tokio::sync::{oneshot, watch};
 
 use crate::cold::ColdTier;
+pub use crate::search::attributes::{check_attributes, declared_attributes};
 pub use crate::search::changes::Changes;
 use crate::search::changes::SenderErasure;
+use crate::search::coverage::Coverage;
 pub use crate::search::document::text_of;
 pub use crate::search::names::{NameQuery, check_name_query};
 use crate::search::places::Places;
 pub use crate::search::places::{SearchPlace, SearchQueueFull};
-pub use crate::search::query::{parse_query, resolve_periods};
+pub use crate::search::query::{parse_query, search_query};
 use carillon_config::SearchConfig;
 
 const DIRECTORY: &str = "search";
@@ -57,6 +64,32 @@ const CLOSE_MAX: Duration = Duration::from_secs(5);
 struct Metrics {
     indexed: Counter,
     searches: Counter,
+    reindex_slots: Gauge,
+    reindex_entries: Counter,
+}
+
+/// What the committed index lacks.
+#[derive(Debug, Default)]
+struct Progress {
+    /// The slots that lack messages.
+    gaps: BTreeSet<Slot>,
+    coverage: Coverage,
+    /// The number of slots in the index.
+    slots: usize,
+    reindex_error: Option<String>,
+}
+
+/// The progress of reading old messages again for a changed definition of the index.
+#[derive(Debug, Clone)]
+pub struct Reindexing {
+    /// What the old messages lack, such as `attribute price as number`.
+    pub parts: Vec<String>,
+    /// The share of the node's slots that is done, from 0 to 99.
+    pub percent: usize,
+    /// The number of timeline entries that were read since the node's start.
+    pub entries: u64,
+    /// Why the last attempt has failed.
+    pub error: Option<String>,
 }
 
 /// Reports the lag at each scrape, so that it also grows while the indexer gets no processor time.
@@ -86,7 +119,9 @@ pub struct Search {
     /// Empty until the index is open.
     index: Arc<OnceLock<Index>>,
     changes: Arc<Changes>,
-    gaps: Arc<Mutex<BTreeSet<Slot>>>,
+    /// The parts of the index's definition.
+    parts: Vec<Part>,
+    progress: Arc<Mutex<Progress>>,
     places: Arc<Places>,
     metrics: Arc<Metrics>,
     /// True once the indexer's thread has ended.
@@ -117,21 +152,36 @@ impl Search {
             "Searches in the index of this node",
             metrics.searches.clone(),
         );
+        registry.register(
+            "search_reindex_remaining_slots",
+            "Slots whose old messages the search index must still read for a changed definition",
+            metrics.reindex_slots.clone(),
+        );
+        registry.register(
+            "search_reindex_entries_read",
+            "Timeline entries that the search index has read again for a changed definition",
+            metrics.reindex_entries.clone(),
+        );
+        let definition = Definition {
+            attributes: declared_attributes(Some(config)),
+        };
+        let parts = definition.parts();
         let options = Options {
             memory_bytes: config.memory_bytes,
+            definition,
             ..Options::default()
         };
         let changes = Arc::<Changes>::default();
         registry.register_collector(Box::new(LagMetric(changes.clone())));
         let (closes, closed) = watch::channel(false);
         let index = Arc::<OnceLock<Index>>::default();
-        let gaps = Arc::new(Mutex::new(BTreeSet::new()));
+        let progress = Arc::<Mutex<Progress>>::default();
         let sources = indexer::Sources {
             store: store.clone(),
             shards,
             cold,
             changes: changes.clone(),
-            gaps: gaps.clone(),
+            progress: progress.clone(),
             metrics: metrics.clone(),
         };
         let directory = data_dir.join(DIRECTORY);
@@ -139,7 +189,8 @@ impl Search {
         Ok(Arc::new(Self {
             index,
             changes,
-            gaps,
+            parts,
+            progress,
             places: Places::new(SEARCHES_CONCURRENT_MAX),
             metrics,
             closed,
@@ -158,7 +209,42 @@ impl Search {
 
     /// The slots in which the index lacks messages, because their segments were lost.
     pub fn slots_with_gaps(&self) -> BTreeSet<Slot> {
-        self.gaps.lock().clone()
+        self.progress.lock().gaps.clone()
+    }
+
+    /// An attribute of the query that the index cannot answer for in the searched slots: this node
+    /// does not declare it so, or has not read their old messages yet. The index must be open.
+    pub fn unindexed_attribute(
+        &self,
+        query: &Query,
+        is_searched: impl Fn(Slot) -> bool,
+    ) -> Option<String> {
+        let progress = self.progress.lock();
+        let unindexed = query.attributes().into_iter().find(|attribute| {
+            let part = Part::Attribute((*attribute).clone());
+            progress.coverage.lacks(&part, &is_searched)
+        });
+        unindexed.map(|attribute| attribute.name.clone())
+    }
+
+    /// Whether old messages in the searched slots still lack a part that applies to all messages.
+    /// Any search may miss some of them.
+    pub fn lacks_general_part(&self, is_searched: impl Fn(Slot) -> bool) -> bool {
+        let progress = self.progress.lock();
+        let mut general = self.parts.iter().filter(|part| part.attribute().is_none());
+        general.any(|part| progress.coverage.lacks(part, &is_searched))
+    }
+
+    /// The progress of the reindexing, while there is one.
+    pub fn reindexing(&self) -> Option<Reindexing> {
+        let progress = self.progress.lock();
+        let remaining = progress.coverage.lacking_slots().len();
+        (remaining > 0).then(|| Reindexing {
+            parts: progress.coverage.lacking_parts(),
+            percent: 100 * progress.slots.saturating_sub(remaining) / progress.slots.max(1),
+            entries: self.metrics.reindex_entries.get(),
+            error: progress.reindex_error.clone(),
+        })
     }
 
     /// Whether the index is open. After a crash, opening it may take a while.

@@ -1,9 +1,16 @@
-//! Parses search queries. The gateway resolves the days in a query, such as `on:yesterday`, in the
-//! caller's time zone. So all shards search the same period.
+//! Parses searches. The gateway resolves the days in a query, such as `on:yesterday`, in the
+//! caller's time zone, and adds its own declarations of attributes. So all shards search for the
+//! same, also while nodes have different configurations.
 
-use carillon_proto::internal::QueryPeriod;
-use carillon_search::{Calendar, QUERY_CHARACTERS_MAX, QUERY_WORDS_MAX, Query, QueryLimitError};
+use carillon_proto::internal::{DeclaredAttribute, QueryPeriod, SearchQuery};
+use carillon_proto::v1;
+use carillon_proto::v1::SearchOrder;
+use carillon_search::{
+    AttributeType, Attributes, Calendar, FILTER_DEPTH_MAX, FILTER_PARTS_MAX, QUERY_CHARACTERS_MAX,
+    QUERY_WORDS_MAX, Query, QueryError, QueryInput, QueryLimitError,
+};
 
+use crate::search::attributes::filter_of;
 use carillon_base::error::{Failure, Reason};
 
 /// Time zone of callers who name none.
@@ -11,23 +18,43 @@ const TIME_ZONE_DEFAULT: &str = "UTC";
 /// Maximum number of characters of an unknown time zone in the error about it.
 const TIME_ZONE_CHARACTERS_SHOWN: usize = 64;
 
-/// Checks a query, and returns the period of each day, month and year in it. `time_zone` is a name
-/// of the IANA database, or empty for UTC.
+/// Checks what a request searches for, and returns it as a query for the shards, without a scope
+/// and a page.
 ///
 /// # Errors
-/// If the time zone is unknown or the query is too long.
-pub fn resolve_periods(
-    text: &str,
-    time_zone: &str,
+/// If the time zone is unknown, or the query, the filter or the order is invalid or too large.
+pub fn search_query(
+    request: &v1::SearchRequest,
+    attributes: &Attributes,
     now_ms: i64,
-) -> Result<Vec<QueryPeriod>, Failure> {
-    let name = match time_zone {
+) -> Result<SearchQuery, Failure> {
+    let name = match request.time_zone.as_str() {
         "" => TIME_ZONE_DEFAULT,
         name => name,
     };
     let calendar = Calendar::new(name, now_ms).ok_or_else(|| unknown_time_zone(name))?;
+    let is_by_attribute = matches!(
+        request.order(),
+        SearchOrder::AttributeAscending | SearchOrder::AttributeDescending
+    );
+    if is_by_attribute == request.order_attribute.is_empty() {
+        let why = "order_attribute and an order by attribute need each other; set both or neither";
+        return Err(Failure::new(Reason::InvalidFilter, why));
+    }
+    let declared = attributes.iter().map(|attribute| DeclaredAttribute {
+        name: attribute.name.clone(),
+        type_name: attribute.kind.name().to_owned(),
+    });
+    let mut query = SearchQuery {
+        query: request.query.clone(),
+        filter: request.filter.clone(),
+        order: request.order,
+        order_attribute: request.order_attribute.clone(),
+        attributes: declared.collect(),
+        ..SearchQuery::default()
+    };
     let mut periods = Vec::new();
-    let parsed = Query::parse(text, |typed| {
+    parse(&query, attributes, |typed| {
         let period = calendar.period(typed)?;
         periods.push(QueryPeriod {
             text: typed.to_owned(),
@@ -35,19 +62,44 @@ pub fn resolve_periods(
             end_ms: period.end,
         });
         Some(period)
-    });
-    parsed.map_err(too_long)?;
-    Ok(periods)
+    })?;
+    query.periods = periods;
+    Ok(query)
 }
 
-/// Parses a query with the periods that [`resolve_periods`] has returned for it.
+/// Parses a query that [`search_query`] has returned.
 ///
 /// # Errors
-/// If the query is too long.
-pub fn parse_query(text: &str, periods: &[QueryPeriod]) -> Result<Query, QueryLimitError> {
-    Query::parse(text, |typed| {
-        let period = periods.iter().find(|period| period.text == typed)?;
+/// If the query is invalid.
+pub fn parse_query(query: &SearchQuery) -> Result<Query, Failure> {
+    let declared = query.attributes.iter();
+    let declared = declared.filter_map(|attribute| {
+        let kind = AttributeType::named(&attribute.type_name)?;
+        Some((attribute.name.clone(), kind))
+    });
+    parse(query, &declared.collect::<Attributes>(), |typed| {
+        let period = query.periods.iter().find(|period| period.text == typed)?;
         Some(period.start_ms..period.end_ms)
+    })
+}
+
+fn parse(
+    query: &SearchQuery,
+    attributes: &Attributes,
+    period: impl FnMut(&str) -> Option<std::ops::Range<i64>>,
+) -> Result<Query, Failure> {
+    let filter = query.filter.as_ref().map(filter_of).transpose()?;
+    let input = QueryInput {
+        text: &query.query,
+        filter: filter.as_ref(),
+        order_attribute: Some(query.order_attribute.as_str()).filter(|name| !name.is_empty()),
+    };
+    Query::new(input, attributes, period).map_err(|error| match &error {
+        QueryError::Limit(limit) => too_long(*limit),
+        QueryError::NotDeclared { name } => {
+            Failure::new(Reason::AttributeNotDeclared, error.to_string()).with("attribute", name)
+        }
+        QueryError::Invalid(why) => Failure::new(Reason::InvalidFilter, why.as_str()),
     })
 }
 
@@ -63,6 +115,8 @@ fn too_long(error: QueryLimitError) -> Failure {
             ("query_characters_max", QUERY_CHARACTERS_MAX, actual)
         }
         QueryLimitError::Words { actual } => ("query_words_max", QUERY_WORDS_MAX, actual),
+        QueryLimitError::FilterParts { actual } => ("filter_parts_max", FILTER_PARTS_MAX, actual),
+        QueryLimitError::FilterDepth { actual } => ("filter_depth_max", FILTER_DEPTH_MAX, actual),
     };
     Failure {
         message: error.to_string(),
@@ -78,21 +132,30 @@ mod tests {
     const WINTER_MS: i64 = 1_768_478_400_000;
     const HOUR_MS: i64 = 3_600_000;
 
+    fn typed(text: &str, time_zone: &str) -> Result<SearchQuery, Failure> {
+        let request = v1::SearchRequest {
+            query: text.to_owned(),
+            time_zone: time_zone.to_owned(),
+            ..v1::SearchRequest::default()
+        };
+        search_query(&request, &Attributes::default(), WINTER_MS)
+    }
+
     #[test]
     fn periods_are_those_of_the_time_zone() {
         let text = "on:2026-07-01 -after:yesterday on:soon";
-        let utc = resolve_periods(text, "", WINTER_MS).expect("UTC");
-        let typed: Vec<&str> = utc.iter().map(|period| period.text.as_str()).collect();
-        assert_eq!(typed, ["2026-07-01", "yesterday"]);
-        let berlin = resolve_periods(text, "Europe/Berlin", WINTER_MS).expect("a time zone");
-        let ahead = |at: usize| utc[at].start_ms - berlin[at].start_ms;
+        let utc = typed(text, "").expect("UTC");
+        let days = utc.periods.iter().map(|period| period.text.as_str());
+        assert_eq!(Vec::from_iter(days), ["2026-07-01", "yesterday"]);
+        let berlin = typed(text, "Europe/Berlin").expect("a time zone");
+        let ahead = |at: usize| utc.periods[at].start_ms - berlin.periods[at].start_ms;
         assert_eq!([ahead(0), ahead(1)], [2 * HOUR_MS, HOUR_MS]);
-        assert_ne!(parse_query(text, &berlin), parse_query(text, &utc));
+        assert_ne!(parse_query(&berlin).ok(), parse_query(&utc).ok());
     }
 
     #[test]
     fn errors_name_time_zone_and_limit() {
-        let unknown = resolve_periods("a", "Europe/Atlantis", WINTER_MS);
+        let unknown = typed("a", "Europe/Atlantis");
         let unknown = unknown.expect_err("no such time zone");
         assert_eq!(unknown.reason, Reason::InvalidTimeZone);
         assert!(unknown.message.contains("Europe/Atlantis"), "{unknown}");
@@ -100,7 +163,7 @@ mod tests {
             ("a".repeat(501), "query_characters_max"),
             ("a ".repeat(65), "query_words_max"),
         ] {
-            let failure = resolve_periods(&text, "", WINTER_MS).expect_err("too long");
+            let failure = typed(&text, "").expect_err("too long");
             assert_eq!(failure.reason, Reason::TooLarge);
             assert_eq!(failure.metadata[0], ("limit", limit.to_owned()));
         }

@@ -11,6 +11,8 @@ use carillon_core::offloading::SegmentId;
 use carillon_core::slots::SLOTS;
 use carillon_core::{Slot, SlotRange, TimestampMs};
 
+use crate::search::coverage::Coverage;
+
 /// Maximum number of segments that a gap names. Reading its slot again finds the others.
 const GAP_SEGMENTS_MAX: usize = 8;
 
@@ -21,6 +23,7 @@ pub(super) struct IndexWatermark {
     times: Vec<Option<TimestampMs>>,
     /// The slots with a gap, each with its lost segments.
     pub gaps: BTreeMap<Slot, Vec<SegmentId>>,
+    pub coverage: Coverage,
 }
 
 /// Successive slots with the same time.
@@ -36,6 +39,7 @@ struct SlotRun {
 struct WatermarkRecord {
     runs: Vec<SlotRun>,
     gaps: BTreeMap<Slot, Vec<SegmentId>>,
+    coverage: Coverage,
 }
 
 impl Record for WatermarkRecord {
@@ -47,6 +51,7 @@ impl Default for IndexWatermark {
         Self {
             times: vec![None; SLOTS.into()],
             gaps: BTreeMap::new(),
+            coverage: Coverage::default(),
         }
     }
 }
@@ -93,6 +98,11 @@ impl IndexWatermark {
         indexed.map(|(slot, _)| Slot(slot as u16)).collect()
     }
 
+    /// The number of slots that have been indexed.
+    pub fn slot_count(&self) -> usize {
+        self.times.iter().flatten().count()
+    }
+
     pub fn encode(&self) -> Bytes {
         let runs = self.times.chunk_by(|one, next| one == next);
         let runs = runs.map(|run| SlotRun {
@@ -100,17 +110,31 @@ impl IndexWatermark {
             through: run[0],
         });
         let (runs, gaps) = (runs.collect(), self.gaps.clone());
-        WatermarkRecord { runs, gaps }.encoded()
+        let coverage = self.coverage.clone();
+        WatermarkRecord {
+            runs,
+            gaps,
+            coverage,
+        }
+        .encoded()
     }
 
     /// Returns `None` for damaged data.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let WatermarkRecord { runs, gaps } = WatermarkRecord::decode_slice(bytes).ok()?;
+        let WatermarkRecord {
+            runs,
+            gaps,
+            coverage,
+        } = WatermarkRecord::decode_slice(bytes).ok()?;
         let mut all = Vec::new();
         for SlotRun { slots, through } in runs {
             all.extend(std::iter::repeat_n(through, slots.into()));
         }
-        (all.len() == usize::from(SLOTS)).then_some(Self { times: all, gaps })
+        (all.len() == usize::from(SLOTS)).then_some(Self {
+            times: all,
+            gaps,
+            coverage,
+        })
     }
 }
 

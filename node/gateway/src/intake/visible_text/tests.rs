@@ -48,6 +48,14 @@ const NOT_VISIBLE: &[&str] = &[
     "CreateReportRequest.comment",
     "UnverifiedText.text",
     // They select something, and are not stored.
+    "AttributeFilter.equals",
+    "AttributeFilter.name",
+    "AttributeFilter.prefix",
+    "AttributeFilter.words",
+    "AttributeRange.gt",
+    "AttributeRange.gte",
+    "AttributeRange.lt",
+    "AttributeRange.lte",
     "DeleteReactionRequest.reaction",
     "GetMediaUrlsRequest.urls",
     "Hello.zone",
@@ -55,6 +63,8 @@ const NOT_VISIBLE: &[&str] = &[
     "ListReactionsRequest.reaction",
     "RoundTrip.zone",
     "SearchConversationsRequest.query",
+    "SearchFilter.query",
+    "SearchRequest.order_attribute",
     "SearchRequest.query",
     "SearchRequest.time_zone",
     // Only programs read them.

@@ -1,0 +1,47 @@
+//! What the index stores of each message, beyond its words.
+
+use std::fmt;
+
+use crate::attributes::{Attribute, Attributes};
+
+/// The configurable content of the index. It applies to the messages that are put from now on. After
+/// a change, the caller must put the old messages again for each new [`Part`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Definition {
+    /// The declared attributes.
+    pub attributes: Attributes,
+}
+
+/// A part of a [`Definition`]. Invariant: the terms of a part mean nothing to other parts, so the
+/// removal of a part needs no work. Its text identifies it, also on disk.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Part {
+    /// The values of an attribute.
+    Attribute(Attribute),
+}
+
+impl fmt::Display for Part {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Attribute(attribute) => write!(formatter, "{attribute}"),
+        }
+    }
+}
+
+impl Part {
+    /// The attribute that a message must have for this part to add anything to it. `None` if the
+    /// part applies to all messages.
+    pub fn attribute(&self) -> Option<&Attribute> {
+        match self {
+            Self::Attribute(attribute) => Some(attribute),
+        }
+    }
+}
+
+impl Definition {
+    /// Returns all parts.
+    pub fn parts(&self) -> Vec<Part> {
+        let attributes = self.attributes.iter().cloned();
+        attributes.map(Part::Attribute).collect()
+    }
+}
