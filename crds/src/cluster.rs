@@ -32,8 +32,8 @@ pub use security::{
     TokenIssuer,
 };
 pub use spec::{
-    ClientService, ImCluster, ImClusterSpec, Monitoring, NodeConfig, PerMember, Resources, Search,
-    ServiceType, Spread, Topology, TrafficPolicy,
+    AttributeType, ClientService, ImCluster, ImClusterSpec, Monitoring, NodeConfig, PerMember,
+    Resources, Search, SearchAttribute, ServiceType, Spread, Topology, TrafficPolicy,
 };
 pub use status::{
     BackupsStatus, CertificateStatus, Condition, ImClusterStatus, MemberState, MemberStatus,

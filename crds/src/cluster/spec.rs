@@ -359,6 +359,31 @@ pub struct Search {
     /// restarts the nodes one by one.
     #[serde(default)]
     pub enabled: bool,
+    /// Attributes of messages by which searches filter and sort. A change restarts the nodes one by
+    /// one. They then index old messages in the background, and status.problems shows the progress.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
+    pub attributes: Vec<SearchAttribute>,
+}
+
+/// A declared attribute of messages.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct SearchAttribute {
+    /// Its name in the content of a message.
+    #[schemars(regex(pattern = r"^[A-Za-z0-9_.-]+$"), length(max = 64))]
+    pub name: String,
+    /// The nodes reject new values of another type. Keyword: a short text that is compared exactly.
+    /// Text: searched by its words. Number: a decimal. Time: RFC 3339, or milliseconds since 1970.
+    pub r#type: AttributeType,
+}
+
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AttributeType {
+    Keyword,
+    Text,
+    Number,
+    Time,
 }
 
 /// The Service for clients.

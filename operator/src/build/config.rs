@@ -4,8 +4,8 @@
 
 use carillon_crds::cluster::spec::Section;
 use carillon_crds::cluster::{
-    ColdTier, FailurePolicy, ImClusterSpec, Media, NodeConfig, Review, ReviewKind, WebhookEvent,
-    Webhooks,
+    AttributeType, ColdTier, FailurePolicy, ImClusterSpec, Media, NodeConfig, Review, ReviewKind,
+    SearchAttribute, WebhookEvent, Webhooks,
 };
 use carillon_crds::quantity;
 use carillon_operator_plan::MemberName;
@@ -159,10 +159,11 @@ fn common(context: &Context<'_>) -> Map<String, Value> {
         set("auth", Value::Object(table));
     }
     if spec.search.enabled {
-        set(
-            "search",
-            merged(&spec.config.search, json!({"enabled": true})),
-        );
+        let mut search = merged(&spec.config.search, json!({"enabled": true}));
+        if !spec.search.attributes.is_empty() {
+            search["attributes"] = attributes(&spec.search.attributes);
+        }
+        set("search", search);
     }
     if let Some(webhooks) = &spec.webhooks {
         set("webhooks", self::webhooks(webhooks));
@@ -206,6 +207,19 @@ fn merged(section: &Section, own: Value) -> Value {
     let mut all = without_nulls(section);
     all.extend(own.as_object().cloned().unwrap_or_default());
     Value::Object(all)
+}
+
+fn attributes(declared: &[SearchAttribute]) -> Value {
+    let entries = declared.iter().map(|attribute| {
+        let kind = match attribute.r#type {
+            AttributeType::Keyword => "keyword",
+            AttributeType::Text => "text",
+            AttributeType::Number => "number",
+            AttributeType::Time => "time",
+        };
+        (attribute.name.clone(), json!(kind))
+    });
+    Value::Object(entries.collect())
 }
 
 fn webhooks(webhooks: &Webhooks) -> Value {

@@ -342,9 +342,15 @@ fn node_accepts_the_generated_configuration() {
         config["tracing"] = tracing.clone();
         config["search"] = json!({"memory_bytes": 20_000_000});
         config["cold"] = json!({"cache_bytes": 1_000_000});
+        object["spec"]["search"]["attributes"] = json!([{"name": "shop.id", "type": "Number"}]);
     });
     let files = files(&context(&cluster));
-    for setting in ["[tracing]", "memory_bytes", "cache_bytes"] {
+    for setting in [
+        "[tracing]",
+        "memory_bytes",
+        "cache_bytes",
+        "\"shop.id\" = \"number\"",
+    ] {
         assert!(files.join.contains(setting), "{}", files.join);
     }
     let folder = tempfile::tempdir().expect("a folder");

@@ -3,7 +3,7 @@
 use anyhow::Context as _;
 use carillon_client::proto as v1;
 use carillon_client::{Api, ConversationId};
-use carillon_proto::json::to_value;
+use carillon_proto::json::{from_value, to_value};
 use clap::{Args, ValueEnum};
 
 use crate::arguments::{Actor, Cluster, Output};
@@ -27,10 +27,18 @@ pub struct SearchArguments {
     /// Order of the results
     #[arg(long, value_enum, default_value_t = Sort::Newest)]
     sort: Sort,
+    /// Attribute for --sort ascending and descending
+    #[arg(long, value_name = "ATTRIBUTE", required_if_eq_any = [("sort", "ascending"), ("sort", "descending")])]
+    by: Option<String>,
+    /// Structured filter, in JSON
+    ///
+    /// For example: {"attribute": {"name": "price", "range": {"lt": "50"}}}
+    #[arg(long, value_name = "JSON")]
+    filter: Option<String>,
     /// Words and filters, such as from:ann or has:image
     ///
-    /// More filters: after:2026-03-01, -without, "an exact phrase".
-    #[arg(required = true, allow_hyphen_values = true)]
+    /// More filters: after:2026-03-01, -without, "an exact phrase", 'attr:price>=10'.
+    #[arg(required_unless_present_any = ["by", "filter"], allow_hyphen_values = true)]
     query: Vec<String>,
 }
 
@@ -40,6 +48,20 @@ enum Sort {
     Newest,
     /// Best match first
     Relevance,
+    /// Lowest value of --by first
+    Ascending,
+    /// Highest value of --by first
+    Descending,
+}
+
+fn parse_filter(json: &str) -> anyhow::Result<v1::SearchFilter> {
+    let filter = serde_json::from_str(json).and_then(from_value);
+    filter.context("--filter is no SearchFilter in JSON")
+}
+
+/// Whether the shell may have removed the quotes of `attr:city="New York"`.
+fn has_lost_quotes(argument: &str) -> bool {
+    argument.starts_with("attr:") && argument.contains(' ') && !argument.contains('"')
 }
 
 pub async fn run(
@@ -58,7 +80,11 @@ pub async fn run(
         order: match arguments.sort {
             Sort::Relevance => v1::SearchOrder::Relevance.into(),
             Sort::Newest => v1::SearchOrder::Newest.into(),
+            Sort::Ascending => v1::SearchOrder::AttributeAscending.into(),
+            Sort::Descending => v1::SearchOrder::AttributeDescending.into(),
         },
+        order_attribute: arguments.by.unwrap_or_default(),
+        filter: arguments.filter.as_deref().map(parse_filter).transpose()?,
         page_size: arguments.limit,
         page_token: String::new(),
         time_zone: format::time_zone(),
@@ -69,7 +95,11 @@ pub async fn run(
         return Ok(output::json(&to_value(&found))?);
     }
     if found.hits.is_empty() {
-        return Ok(output::line("no messages found")?);
+        output::line("no messages found")?;
+        if arguments.query.iter().any(|part| has_lost_quotes(part)) {
+            output::line("To keep a value with spaces together, write 'attr:NAME=\"TWO WORDS\"'.")?;
+        }
+        return Ok(());
     }
     let paint = Paint::for_stdout();
     let mut table = output::table(&["day", "time", "conversation", "seq", "from", "message"]);
