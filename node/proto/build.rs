@@ -42,6 +42,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".carillon.v1.InboxEntry.contact");
     config.boxed(".carillon.internal.v1.InboxRef.state");
     config.boxed(".carillon.internal.v1.InboxRef.contact");
+    config.boxed(".carillon.internal.v1.SearchQuery.filter");
     config.boxed(".carillon.internal.v1.TopicState.restricted_user");
     config.boxed(".carillon.v1.WebhookEvent.event.message_missed");
     config.boxed(".carillon.v1.WebhookEvent.event.message_created");

@@ -51,7 +51,7 @@ kinds=$(sed -n 's/^ *PROBLEM_KIND_\([A-Z_]*\) = [1-9].*/\L_\1/p' node/proto/prot
 alerts=$(sed -n 's/^ *- {\?alert: \(\w*\).*/\1/p' $chart/files/alerts.yaml)
 # These kinds only inform.
 WITHOUT_ALERT=' CarillonMixedReleases CarillonRebalancingOff '
-WITHOUT_ALERT+='CarillonPlacementRuleUnmet CarillonReplicationFactorRising '
+WITHOUT_ALERT+='CarillonPlacementRuleUnmet CarillonReplicationFactorRising CarillonSearchReindexing '
 for name in $kinds $alerts; do
     [ -s "docs/operate/runbooks/$name.md" ] && grep -q "($name.md)" docs/operate/runbooks/README.md || {
         echo "error: $name has no runbook in docs/operate/runbooks, or the README.md there does not list it" >&2

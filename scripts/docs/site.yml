@@ -25,6 +25,7 @@ nav:
           - chat/retention.md
           - chat/scheduled-messages.md
           - chat/search.md
+          - chat/attributes.md
       - Conversations:
           - chat/conversation-list.md
           - chat/conversation-state.md

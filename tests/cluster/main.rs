@@ -1,6 +1,7 @@
 //! Clusters under faults, changes and upgrades. Each test starts its own cluster.
 
 mod archive;
+mod attributes;
 mod audit;
 mod backup;
 mod bans;

@@ -23,8 +23,10 @@ NEXT_PAGE = re.compile(r"^\d+\. \[.*\]\((.*)\)$", re.MULTILINE)
 BLOCK = re.compile(r"^```jsonc\n(.*?)^```", re.DOTALL | re.MULTILINE)
 LABEL = re.compile(r"^// (\w+)(?: (?:from|to) (\w+))?.*\n", re.MULTILINE)
 TIMES = ("_at_ms",)
-# Inboxes follow their conversations a moment later, so these calls are repeated until they match.
-INBOX_READS = ("ListConversations", "Sync")
+# Inboxes and the search index follow their conversations a moment later, so these calls are
+# repeated until they match.
+INBOX_READS = ("ListConversations", "Search", "Sync")
+DECLARATIONS = re.compile(r"^```toml\n(\[search\.attributes\]\n.*?)^```", re.DOTALL | re.MULTILINE)
 
 
 class Example(NamedTuple):
@@ -130,7 +132,8 @@ def test_first_page_lists_all_pages_with_examples():
 
 
 def test_node_answers_as_the_examples_show():
-    with Cluster(nodes=1, shards=2) as cluster, contextlib.ExitStack() as opened:
+    declared = DECLARATIONS.search((DOCS / "chat/attributes.md").read_text(encoding="utf-8"))[1]
+    with Cluster(nodes=1, shards=2, extra=declared) as cluster, contextlib.ExitStack() as opened:
         story = Story(cluster.nodes[0].web, opened)
         remaining = examples()
         for example in remaining:

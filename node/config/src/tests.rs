@@ -258,6 +258,19 @@ fn errors_do_not_repeat_secrets() {
 }
 
 #[test]
+fn declared_attributes_keep_their_names_and_are_checked() {
+    let declared = |lines: &str| load(&format!("{MINIMAL}\n[search.attributes]\n{lines}"));
+    let config = declared("'shop.orderId' = 'number'").expect("valid");
+    let expected = [("shop.orderId".to_owned(), AttributeType::Number)];
+    let attributes = config.search.expect("configured").attributes;
+    assert_eq!(Vec::from_iter(attributes), expected);
+    let many = Vec::from_iter((0..33).map(|number| format!("a{number} = 'text'"))).join("\n");
+    for lines in ["price = 'float'", "'a=b' = 'text'", many.as_str()] {
+        assert!(declared(lines).is_err(), "{lines}");
+    }
+}
+
+#[test]
 fn caches_and_streams_fit_under_memory_limit() {
     const MIB: usize = 1 << 20;
     let fitted = |memory_mib: usize| {

@@ -6,10 +6,6 @@ use crate::attributes::{AFTER_CHARACTERS, Attribute, AttributeType, Attributes};
 use crate::query::{Condition, QueryError};
 use crate::words::typed_words;
 
-/// Maximum number of parts of a filter.
-pub const FILTER_PARTS_MAX: usize = 64;
-/// Maximum nesting depth of a filter.
-pub const FILTER_DEPTH_MAX: usize = 8;
 /// Maximum number of characters of a name or a value in an error.
 const SHOWN_CHARACTERS_MAX: usize = 64;
 

@@ -37,13 +37,13 @@ use std::ops::RangeInclusive;
 pub use self::attributes::{Attribute, AttributeType, Attributes, KEYWORD_BYTES_MAX};
 pub use self::calendar::Calendar;
 pub use self::definition::{Definition, Part};
-pub use self::filter::{Comparison, FILTER_DEPTH_MAX, FILTER_PARTS_MAX, Filter};
+pub use self::filter::{Comparison, Filter};
 pub use self::highlight::Snippet;
 pub use self::open::{OpenIndex, Options, open};
 pub use self::parse::QueryInput;
 pub use self::query::{
-    ContentKind, PREFIX_CHARACTERS_MIN, QUERY_CHARACTERS_MAX, QUERY_DEPTH_MAX, QUERY_WORDS_MAX,
-    Query, QueryError, QueryLimitError,
+    ContentKind, FILTER_DEPTH_MAX, FILTER_PARTS_MAX, PREFIX_CHARACTERS_MIN, QUERY_CHARACTERS_MAX,
+    QUERY_DEPTH_MAX, QUERY_WORDS_MAX, Query, QueryError, QueryLimitError,
 };
 pub use self::scope::Scope;
 pub use self::search::{

@@ -6,11 +6,12 @@ use std::ops::Range;
 use std::vec::IntoIter;
 
 use crate::attributes::{Attribute, AttributeType, Attributes};
-use crate::filter::{Comparison, FILTER_DEPTH_MAX, FILTER_PARTS_MAX, Filter, declared};
+use crate::filter::{Comparison, Filter, declared};
 use crate::parse_attribute::attribute_condition;
 use crate::query::{
-    Condition, ContentKind, PREFIX_CHARACTERS_MIN, Phrase, QUERY_CHARACTERS_MAX, QUERY_DEPTH_MAX,
-    QUERY_WORDS_MAX, Query, QueryError, QueryLimitError, is_quote, quoted,
+    Condition, ContentKind, FILTER_DEPTH_MAX, FILTER_PARTS_MAX, PREFIX_CHARACTERS_MIN, Phrase,
+    QUERY_CHARACTERS_MAX, QUERY_DEPTH_MAX, QUERY_WORDS_MAX, Query, QueryError, QueryLimitError,
+    is_quote, quoted,
 };
 use crate::word_segmenter::whole_words;
 use crate::words::typed_words;

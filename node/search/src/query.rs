@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::attributes::Attribute;
-use crate::filter::{FILTER_DEPTH_MAX, FILTER_PARTS_MAX};
 use crate::words::Word;
 
 /// Maximum length of a query in characters.
@@ -20,6 +19,10 @@ pub const QUERY_CHARACTERS_MAX: usize = 500;
 pub const QUERY_WORDS_MAX: usize = 64;
 /// Maximum nesting depth of parentheses. Deeper ones are ignored.
 pub const QUERY_DEPTH_MAX: usize = 8;
+/// Maximum number of parts of a filter.
+pub const FILTER_PARTS_MAX: usize = 64;
+/// Maximum nesting depth of a filter.
+pub const FILTER_DEPTH_MAX: usize = 8;
 /// Minimum number of characters before a `*`. After fewer, the `*` is ignored.
 pub const PREFIX_CHARACTERS_MIN: usize = 2;
 

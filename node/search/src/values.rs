@@ -142,12 +142,14 @@ struct Matches {
 impl Matches {
     /// Moves to the first match from the current message on.
     fn find(&mut self) {
-        while self.message != TERMINATED && self.values.number_of(self.message).is_none() {
+        while self.message != TERMINATED {
             self.tests += 1;
             let is_late = |until: Instant| Instant::now() > until;
             if self.tests.is_multiple_of(TESTS_BETWEEN) && self.until.is_some_and(is_late) {
                 self.is_cut_off.store(true, Ordering::Relaxed);
                 self.message = TERMINATED;
+            } else if self.values.number_of(self.message).is_some() {
+                return;
             } else {
                 self.message = self.candidates.advance();
             }

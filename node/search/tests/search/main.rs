@@ -1,5 +1,6 @@
 //! Tests of the complete index.
 
+mod filters;
 mod highlights;
 mod opening;
 mod oracle;
@@ -9,7 +10,7 @@ mod queries;
 mod tokens;
 
 use carillon_search::{
-    Calendar, Document, Index, Options, Page, Query, QueryLimitError, Scope, SearchResults, open,
+    Calendar, Document, Index, Options, Page, Query, QueryError, Scope, SearchResults, open,
 };
 use jiff::Timestamp;
 use rand::{SeedableRng, rngs::StdRng};
@@ -28,7 +29,7 @@ fn ms(time: &str) -> i64 {
 }
 
 /// Parses the query of a user in Berlin, in winter.
-fn parse(text: &str) -> Result<Query, QueryLimitError> {
+fn parse(text: &str) -> Result<Query, QueryError> {
     let calendar = Calendar::new("Europe/Berlin", ms("2026-03-10T12:00:00+01:00"));
     let calendar = calendar.expect("the time zone exists");
     Query::parse(text, |day| calendar.period(day))

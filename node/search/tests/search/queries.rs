@@ -24,7 +24,7 @@ fn long_queries_are_rejected() {
         ("in:a ".repeat(QUERY_WORDS_MAX) + "(x)", words),
     ];
     for (text, expected) in rows {
-        assert_eq!(parse(&text), Err(expected), "{text}");
+        assert_eq!(parse(&text), Err(expected.into()), "{text}");
     }
     assert_eq!(words.to_string(), "the query has 65 words; type at most 64");
     query(&"é".repeat(QUERY_CHARACTERS_MAX));
@@ -44,7 +44,7 @@ fn pasted_message_finds_itself() {
         "¯\\_(ツ)_/¯",
         "C++ & C#, and/or: --verbose -> ok",
         "on: sale from: here",
-        "on:sale has:cats before:2026-02-30 attr:order",
+        "on:sale has:cats before:2026-02-30 attr: order",
         "TO BE OR",
         "AND THEN NOT",
         "a* **bold**",
@@ -163,6 +163,15 @@ const PIECES: [&str; 32] = [
     "\u{200D}", "ﷺ", "\0", "\n",
 ];
 
+/// Parses a query. Only a condition on an attribute may be invalid.
+fn unless_invalid_attribute(text: &str) -> Option<carillon_search::Query> {
+    if text.contains("attr:") {
+        parse(text).ok()
+    } else {
+        Some(query(text))
+    }
+}
+
 #[test]
 fn random_queries_never_fail() {
     let mut random = random("random_queries_never_fail");
@@ -173,7 +182,10 @@ fn random_queries_never_fail() {
         let text: String = (0..count)
             .map(|_| PIECES[random.random_range(0..PIECES.len())])
             .collect();
-        let found = index.search(&query(&text), &Scope::everything(), &Page::default());
+        let Some(query) = unless_invalid_attribute(&text) else {
+            continue;
+        };
+        let found = index.search(&query, &Scope::everything(), &Page::default());
         assert!(found.is_ok(), "{text}: {found:?}");
     }
 }
@@ -190,6 +202,8 @@ proptest! {
         length in 0..20_usize,
     ) {
         let text = pieces.concat();
-        query(&text).highlight(&text, length);
+        if let Some(query) = unless_invalid_attribute(&text) {
+            query.highlight(&text, length);
+        }
     }
 }

@@ -40,7 +40,7 @@ pub fn check_attributes(
         {
             let (kind, expected) = (attribute.kind.name(), attribute.kind.expected());
             let why = format!(
-                "the attribute {name} is declared as a {kind}, but its value is none; send \
+                "the attribute {name} is declared as a {kind}, but its value has another type; send \
                  {expected}, or leave the attribute out"
             );
             return Err(Failure::new(Reason::InvalidAttribute, why).with("attribute", name));

@@ -90,7 +90,7 @@ pub(super) struct Indexer {
     watermark: IndexWatermark,
     /// The parts of the index's definition.
     parts: Vec<Part>,
-    /// When and why the reindexing has failed, until it is tried again.
+    /// When and why the reindexing has failed, until it is retried.
     reindex_failure: Option<(Instant, String)>,
     /// The last pass had no time for the rest of the reindexing.
     is_reindexing: bool,

@@ -47,7 +47,7 @@ pub fn search_query(
     });
     let mut query = SearchQuery {
         query: request.query.clone(),
-        filter: request.filter.clone(),
+        filter: request.filter.clone().map(Box::new),
         order: request.order,
         order_attribute: request.order_attribute.clone(),
         attributes: declared.collect(),
@@ -88,7 +88,7 @@ fn parse(
     attributes: &Attributes,
     period: impl FnMut(&str) -> Option<std::ops::Range<i64>>,
 ) -> Result<Query, Failure> {
-    let filter = query.filter.as_ref().map(filter_of).transpose()?;
+    let filter = query.filter.as_deref().map(filter_of).transpose()?;
     let input = QueryInput {
         text: &query.query,
         filter: filter.as_ref(),
