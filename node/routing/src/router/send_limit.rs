@@ -6,7 +6,8 @@
 //! gives the limit: the rate of answers, times the latency that the lane allows.
 //!
 //! A distant leader or a slow disk makes all sends slow, too, and rejections would not help. So the
-//! lane also allows a multiple of the latency of sends that found no queue, as TCP Vegas does.
+//! lane also allows a multiple of the latency of sends that found no queue, as TCP Vegas does. And
+//! only periods with a queue start a limit: on a busy machine the latency varies without one.
 //!
 //! Owner of the state: the lane's mutex.
 
@@ -55,6 +56,8 @@ struct Period {
     began_at: Instant,
     answers: u32,
     latency_min: Duration,
+    /// One of the answered sends has found a queue.
+    had_queue: bool,
 }
 
 impl Period {
@@ -63,6 +66,7 @@ impl Period {
             began_at: now,
             answers: 0,
             latency_min: Duration::MAX,
+            had_queue: false,
         }
     }
 }
@@ -163,6 +167,7 @@ impl SendLimit {
         self.unqueued_latency = self.unqueued_latency.min(latency);
         self.period.answers = self.period.answers.saturating_add(1);
         self.period.latency_min = self.period.latency_min.min(latency);
+        self.period.had_queue |= start.found_queue;
         if now >= self.period.began_at + PERIOD && !self.latency_target.is_zero() {
             self.end_period(now);
         }
@@ -175,7 +180,7 @@ impl SendLimit {
         let is_slow = period.latency_min > allowed;
         let is_draining = period.latency_min + DRAIN_MIN <= self.previous_latency_min;
         self.previous_latency_min = period.latency_min;
-        self.slow_periods = if is_slow && !is_draining {
+        self.slow_periods = if is_slow && period.had_queue && !is_draining {
             self.slow_periods.saturating_add(1)
         } else {
             0
@@ -356,6 +361,19 @@ mod tests {
         shard.distance = 600 * MS;
         shard.offer(1, 30_000);
         assert_eq!(shard.offer(1, 60_000).rejected, [0, 0]);
+    }
+
+    #[test]
+    fn few_sends_on_a_busy_machine_are_not_rejected() {
+        let mut shard = Shard::new(TARGET);
+        shard.offer(0, 1_000);
+        // Five sends a second, each slower than the last. At most seven others are in flight.
+        for number in 0..=20 {
+            shard.distance = MS * (300 + 100 * number);
+            let outcome = shard.offer_each_ms(&[SendPriority::Low], 1);
+            assert_eq!(outcome.rejected, [0, 0], "send {number}");
+            shard.offer(0, 199);
+        }
     }
 
     #[test]
