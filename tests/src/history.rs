@@ -258,6 +258,11 @@ pub enum Event {
         sent_at_ms: i64,
         duplicate: bool,
     },
+    /// An attempt has ended without an acknowledgement. The device repeats it.
+    SendFailed {
+        client_message_id: ClientMessageId,
+        reason: String,
+    },
     /// The server has rejected the message permanently.
     SendRejected {
         conversation: ConversationId,

@@ -6,6 +6,9 @@ use std::time::Duration;
 
 use crate::history::{At, DeviceHistory, Event};
 
+/// Maximum number of messages whose failures are kept.
+const EXPLAINED_MAX: usize = 20;
+
 /// Statistics about acknowledged messages.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Sends {
@@ -15,6 +18,8 @@ pub struct Sends {
     pub tried_twice: usize,
     /// Number of messages that needed more than two attempts.
     pub tried_more: usize,
+    /// For some of these, a line with the time and the reason of each failed attempt.
+    pub failures: Vec<String>,
     /// Times from the first attempt to the acknowledgement, in ascending order.
     latencies: Vec<Duration>,
 }
@@ -25,6 +30,7 @@ impl Sends {
         let mut sends = Self::default();
         for device in devices {
             let mut open = HashMap::new();
+            let mut failures: HashMap<_, Vec<String>> = HashMap::new();
             for record in &device.records {
                 match &record.event {
                     Event::SendStarted {
@@ -33,13 +39,27 @@ impl Sends {
                         let (_, tries) = open.entry(client_message_id).or_insert((record.at, 0));
                         *tries += 1;
                     }
+                    Event::SendFailed {
+                        client_message_id,
+                        reason,
+                    } => {
+                        let at = Duration::from_micros(record.at.0);
+                        let of_message = failures.entry(client_message_id).or_default();
+                        of_message.push(format!("at {at:.3?}: {reason}"));
+                    }
                     Event::SendAcked {
                         client_message_id, ..
                     } => {
+                        let failed = failures.remove(client_message_id).unwrap_or_default();
                         if let Some((started, tries)) = open.remove(client_message_id)
                             && started >= from
                         {
                             sends.acknowledged(started, record.at, tries);
+                            if tries > 2 && sends.failures.len() < EXPLAINED_MAX {
+                                let (user, id) = (device.user.as_str(), client_message_id.as_str());
+                                let failed = failed.join("; ");
+                                sends.failures.push(format!("{user} {id} {failed}"));
+                            }
                         }
                     }
                     _ => {}

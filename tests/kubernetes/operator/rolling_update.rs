@@ -326,8 +326,11 @@ async fn ca_rotation_does_not_interrupt_cluster() -> anyhow::Result<()> {
         .await?;
     let (report, sends) = chat.check(load).await?;
     println!("{test}: {report}; {sends}");
-    let tried = sends.tried_more;
-    ensure!(tried == 0, "{tried} messages needed more than two attempts");
+    let (tried, failures) = (sends.tried_more, sends.failures.join("\n"));
+    ensure!(
+        tried == 0,
+        "{tried} messages needed more than two attempts:\n{failures}"
+    );
     chat.remove().await
 }
 

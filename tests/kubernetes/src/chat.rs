@@ -526,8 +526,9 @@ impl Test {
         );
         ensure!(
             self.kind == Kind::Failure || sends.tried_more == 0,
-            "{} messages needed more than two attempts: {sends}",
-            sends.tried_more
+            "{} messages needed more than two attempts: {sends}\n{}",
+            sends.tried_more,
+            sends.failures.join("\n")
         );
         let events = measurement::events(&chat.namespace).await?;
         measurement::record(name, took, &sends, (&events_before, &events))?;

@@ -172,6 +172,7 @@ impl Device {
                 Ok((open, welcome)) => {
                     self.welcomed(&welcome);
                     self.serve(open).await;
+                    self.fail_attempts("the stream was closed or full");
                     // Like calls that have failed, they may have taken effect.
                     self.marks.clear();
                 }
@@ -255,7 +256,6 @@ impl Device {
 
     async fn serve(&mut self, mut open: OpenStream) {
         for outgoing in &mut self.outstanding {
-            outgoing.request = None;
             outgoing.retry_at = Instant::now();
         }
         if self.resend_due(&open) == StreamDecision::Reconnect {
@@ -306,6 +306,7 @@ impl Device {
         if !calls::is_transient(status.code()) {
             self.anomaly(format!("the stream ended with {status}"));
         }
+        self.fail_attempts(&format!("the stream ended with {status}"));
         StreamDecision::Reconnect
     }
 }

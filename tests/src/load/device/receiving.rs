@@ -45,6 +45,7 @@ impl Device {
                 if !crate::load::stream::asks_to_reconnect(&disconnect) {
                     self.anomaly(format!("disconnected: {disconnect:?}"));
                 }
+                self.fail_attempts(&format!("disconnected: {}", disconnect.message));
                 return StreamDecision::Reconnect;
             }
             Some(

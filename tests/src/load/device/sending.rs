@@ -120,6 +120,7 @@ impl Device {
             tried.is_some_and(|elapsed| elapsed > ANSWER_LIMIT)
         };
         if self.last_frame_at.elapsed() > STREAM_TIMEOUT || self.outstanding.iter().any(late) {
+            self.fail_attempts("no frame or no answer in time");
             return StreamDecision::Reconnect;
         }
         let nonce = self.requests;
@@ -178,16 +179,36 @@ impl Device {
         let Some(index) = self.answered(error.request_id) else {
             return;
         };
+        let reason = format!("{} {}: {}", error.code, error.reason, error.message);
         if calls::is_transient(Code::from_i32(error.code)) {
             let outgoing = &mut self.outstanding[index];
             outgoing.request = None;
             outgoing.retry_at = Instant::now() + RETRY_AFTER;
+            let client_message_id = outgoing.client_message_id.clone();
+            self.record(Event::SendFailed {
+                client_message_id,
+                reason,
+            });
         } else if let Some(outgoing) = self.outstanding.remove(index) {
             self.record(Event::SendRejected {
                 conversation: outgoing.conversation,
                 client_message_id: outgoing.client_message_id,
-                reason: format!("{} {}: {}", error.code, error.reason, error.message),
+                reason,
             });
+        }
+    }
+
+    /// Records why the unanswered attempts on the current stream have failed.
+    pub(super) fn fail_attempts(&mut self, reason: &str) {
+        for index in 0..self.outstanding.len() {
+            let outgoing = &mut self.outstanding[index];
+            if outgoing.request.take().is_some() {
+                let client_message_id = outgoing.client_message_id.clone();
+                self.record(Event::SendFailed {
+                    client_message_id,
+                    reason: reason.to_owned(),
+                });
+            }
         }
     }
 }
