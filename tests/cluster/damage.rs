@@ -1,11 +1,13 @@
 //! Nodes start with damaged data. None votes with less than it has promised.
 //! docs/operate/damaged-data.md has the table of these cases.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use carillon_proto::admin::replica_status::Role;
 use carillon_proto::admin::{Event, ProblemKind};
 use carillon_tests::harness::{
     Cluster, ClusterOptions, RESTART_LIMIT, copy_files, require_simulation,
@@ -276,9 +278,25 @@ async fn node_with_truncated_log_forms_no_majority_and_keeps_its_data() {
     run.await;
 }
 
+/// Waits until a running node leads each shard, and returns the term of each.
+async fn terms(cluster: &Cluster) -> Result<BTreeMap<u32, u64>> {
+    eventually(RESTART_LIMIT, async || {
+        let mut terms = BTreeMap::new();
+        for shard in cluster.shards_seen_by(2).await? {
+            let mut replicas = shard.replicas.iter();
+            let leader = replicas.find(|replica| replica.role() == Role::Leader);
+            let leader = leader.with_context(|| format!("no leader: {shard:?}"))?;
+            terms.insert(shard.shard_id, leader.term);
+        }
+        Ok(terms)
+    })
+    .await
+}
+
 /// The one case that nothing detects in time: all nodes that know of the loss are down.
 #[tokio::test(flavor = "multi_thread")]
 async fn node_stops_when_its_leader_lacks_committed_entries() -> Result<()> {
+    const STARTS_MAX: u32 = 10;
     let mut cluster = Cluster::start(ClusterOptions::default()).await?;
     let say = async |cluster: &Cluster, text: &str, count| {
         let address = &cluster.node(2).addresses().client;
@@ -293,10 +311,25 @@ async fn node_stops_when_its_leader_lacks_committed_entries() -> Result<()> {
     cluster.kill9(3).await?;
     let copy = snapshot(&mut cluster, 2)?;
     say(&cluster, "lost", 40).await?;
+    let lost = terms(&cluster).await?;
     cluster.kill_all().await?;
     Damage::Older.inflict(cluster.node(2).data_dir(), "", copy.path())?;
-    cluster.spawn(3)?;
-    cluster.restart(2).await?;
+    // The copy may be from before the elections that replaced node 3. A leader of the same term
+    // could lose against node 1, or repeat the ids of its entries. Each start raises the terms.
+    for starts in 1.. {
+        cluster.spawn(3)?;
+        cluster.restart(2).await?;
+        let new = terms(&cluster).await?;
+        if lost.iter().all(|(shard, term)| new.get(shard) > Some(term)) {
+            break;
+        }
+        ensure!(
+            starts < STARTS_MAX,
+            "the terms {new:?} are not above {lost:?}"
+        );
+        cluster.kill9(2).await?;
+        cluster.kill9(3).await?;
+    }
     say(&cluster, "new", 1).await?;
     cluster.spawn(1)?;
     for (id, reason) in [(1, "has replaced committed entries"), (2, "is an old copy")] {

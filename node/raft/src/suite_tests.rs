@@ -16,7 +16,7 @@ use crate::machine::{CommittedEntry, FlushJob, Machine, SnapshotContent, StateMa
 use crate::types::TypeConfig;
 
 #[derive(Default)]
-struct InMemoryMachine(Arc<Mutex<Option<Bytes>>>);
+pub(crate) struct InMemoryMachine(Arc<Mutex<Option<Bytes>>>);
 
 impl Machine for InMemoryMachine {
     fn applied(&self) -> Option<Bytes> {
