@@ -71,6 +71,14 @@ async fn make_calls(cluster: &Cluster, secured: &ClusterCredentials, key: &str) 
     };
     // The cluster has no search index. The attempt is recorded nevertheless.
     ensure!(backend.call(search).await.is_err());
+    // So is an invalid import.
+    let imported = vec![v1::ImportedMessage::default()];
+    ensure!(
+        backend
+            .import_messages("archive", 1, imported)
+            .await
+            .is_err()
+    );
 
     let of_alice = secured.anonymous().token(secured.token("alice")?);
     let alice = as_alice(of_alice).api()?;
@@ -105,6 +113,7 @@ async fn calls_are_recorded_before_they_run_and_repairs_need_no_quorum() -> Resu
         "api-key/tests Chat.ListMessages conversation/direct:alice,bob OK=1",
         "api-key/tests Chat.Connect user/alice OK=",
         "api-key/tests Backend.SearchMessages cluster ",
+        "api-key/tests Backend.ImportMessages conversation/archive ",
         "unauthenticated Chat.ListConversations cluster CREDENTIAL_INVALID=10",
         "user/eve Chat.Connect user/alice NOT_ALLOWED=1",
         "viewer/vera Admin.ListAuditRecords cluster NOT_ALLOWED=1",

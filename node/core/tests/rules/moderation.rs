@@ -30,6 +30,25 @@ fn react(chat: &mut Chat, actor: &str, seq: u64) {
 }
 
 #[test]
+fn moderator_deletes_direct_message_of_any_age() {
+    const YEAR_MS: i64 = 365 * 86_400_000;
+    let mut chat = Chat::new();
+    let (direct, eve) = (conversation("direct:bob,eve"), user("eve"));
+    let sender = (&eve, chat.now);
+    let seq = Seq(chat.sent("direct:bob,eve", "eve", "insult").0);
+    let left = |chat: &Chat| read::sent_since(&chat.view, &direct, sender, NEWEST).0;
+    chat.now = chat.now.later(YEAR_MS);
+    assert_eq!(left(&chat), [seq]);
+    let deletion = ModerateMessage {
+        conversation: direct.clone(),
+        seq,
+        reactor: None,
+    };
+    assert_eq!(chat.apply(deletion).reply, Reply::Done);
+    assert!(left(&chat).is_empty());
+}
+
+#[test]
 fn scans_find_what_sender_wrote_edited_or_reacted_to_since_a_time() {
     let mut chat = Chat::new();
     let (team, eve) = (conversation("team"), user("eve"));
