@@ -31,6 +31,7 @@ nav:
           - chat/groups.md
           - chat/large-groups.md
           - chat/channels.md
+          - chat/feeds.md
           - chat/rooms.md
           - chat/broadcasts.md
           - chat/support.md

@@ -83,6 +83,7 @@ impl Device {
             conversation_ids: open.collect(),
             user_ids: Vec::new(),
             live_messages: true,
+            feed: false,
         };
         session.request(client_frame::Frame::Watch(watch)).await?;
         let is_ack = |frame: &server_frame::Frame| {

@@ -14,6 +14,7 @@ mod damage;
 mod disk_full;
 mod erasure;
 mod faults;
+mod feeds;
 mod filters;
 mod issuers;
 mod large_groups;

@@ -20,6 +20,7 @@ pub async fn try_watch(
         conversation_ids: owned(conversations),
         user_ids: owned(users),
         live_messages: false,
+        feed: false,
     };
     let request_id = session.request(FromClient::Watch(watch)).await?;
     let answer = session.expect("the answer to a Watch", |frame| match frame {

@@ -9,7 +9,7 @@ use crate::fixtures::{Cast, body, change};
 
 impl Cast {
     /// Returns the texts of a user's feed, and reads it in pages of `page_size`.
-    async fn feed(&self, user: &str, page_size: u32, with_inbox: bool) -> Result<Vec<String>> {
+    pub async fn feed(&self, user: &str, page_size: u32, with_inbox: bool) -> Result<Vec<String>> {
         let (mut said, mut page_token) = (Vec::new(), String::new());
         loop {
             let request = v1::ListFeedRequest {

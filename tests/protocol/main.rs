@@ -11,6 +11,7 @@ mod contacts;
 mod content;
 mod conversation_list;
 mod devices;
+mod feeds;
 mod fixtures;
 mod frames;
 mod group_rules;

@@ -219,6 +219,7 @@ impl Session {
             conversation_ids: owned(conversations),
             user_ids: owned(users),
             live_messages: false,
+            feed: false,
         };
         let request = self.request(client_frame::Frame::Watch(watch)).await?;
         let answer = self.expect("a WatchAck", |frame| match frame {

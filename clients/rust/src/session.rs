@@ -423,7 +423,7 @@ impl Session {
             ServerFrame::EphemeralEvent(event) if self.session_events.is_empty() => {
                 self.push_event(Event::Ephemeral(event));
             }
-            ServerFrame::EphemeralEvent(_) => {}
+            ServerFrame::EphemeralEvent(_) | ServerFrame::FeedChanged(_) => {}
             ServerFrame::WatchAck(ack) => self.watch.acknowledged(ack),
             ServerFrame::MessagesUpdated(update) => self.watch.events.update_messages(update),
             ServerFrame::LiveMessage(message) => self.watch.events.add_live_message(message),

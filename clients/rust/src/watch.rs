@@ -121,6 +121,7 @@ impl Watch {
             conversation_ids: lists.conversations.into_iter().collect(),
             user_ids: lists.users,
             live_messages,
+            ..Default::default()
         };
         Some((request_id, frame))
     }

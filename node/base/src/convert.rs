@@ -409,6 +409,7 @@ pub fn conversation_kind(kind: ConversationKind) -> v1::ConversationKind {
         ConversationKind::SupportTeam => v1::ConversationKind::SupportTeam,
         ConversationKind::Support => v1::ConversationKind::Support,
         ConversationKind::Broadcast => v1::ConversationKind::Broadcast,
+        ConversationKind::Posts => v1::ConversationKind::Posts,
     }
 }
 

@@ -117,7 +117,7 @@ impl Kind {
         match kind {
             ConversationKind::Direct => Some(Kind::Direct),
             ConversationKind::Group => Some(Kind::Group),
-            ConversationKind::Channel => Some(Kind::Channel),
+            ConversationKind::Channel | ConversationKind::Posts => Some(Kind::Channel),
             ConversationKind::SupportTeam => Some(Kind::Team),
             ConversationKind::Support => Some(Kind::Support),
             ConversationKind::Broadcast => Some(Kind::Broadcast),

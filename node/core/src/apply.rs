@@ -21,6 +21,8 @@ mod expiry;
 mod file_uses;
 mod files;
 mod filters;
+mod followers;
+mod following;
 mod grants;
 mod group_moderation;
 mod group_rules;
@@ -315,6 +317,8 @@ pub enum SideEffect {
         size: Option<GroupSize>,
         /// The entry begins or ends invitations.
         changes_invitations: bool,
+        /// The entry adds users to a channel, or removes them.
+        changes_feeds: bool,
         /// The new inbox entries. Users who already had the entry are omitted.
         deliveries: Vec<Delivery>,
     },
@@ -352,6 +356,11 @@ pub enum SideEffect {
         unread: u32,
         /// The number of unread messages that mention the user.
         mentions: u32,
+    },
+    /// The feeds of users have changed. The streams that watch them can be notified.
+    FeedsChanged {
+        /// The users.
+        users: Vec<UserId>,
     },
     /// A user's presence or status changed. Watchers can be notified.
     PresenceChanged {

@@ -10,6 +10,7 @@
 mod audit;
 mod batch;
 mod borrowed;
+mod feeds;
 mod files;
 mod filters;
 mod groups;
@@ -29,6 +30,7 @@ pub use self::batch::{
     offloaded, push_command, pushed_bytes,
 };
 pub use self::borrowed::{DeliverRef, SendMessageRef};
+pub use self::feeds::{ChangeFollowers, UpdateFollow};
 pub use self::files::ChangeFile;
 pub use self::filters::{SaveFilters, SpendFilterReportBudget};
 pub use self::groups::{
@@ -231,6 +233,8 @@ commands! {
         13 ChangeAccount(user) -> Box<UserRecord>;
         14 JoinGroup(conversation) -> Option<GroupChanged>;
         15 RejectJoinRequests(conversation) -> GroupChanged;
+        100 ChangeFollowers(author) -> GroupChanged;
+        101 UpdateFollow(user) -> ();
         16 ChangeSupport(conversation) -> Box<SupportRecord>;
         17 ChangeSchedule(user) -> Option<Box<ScheduledRecord>>;
         18 ImportMessage(conversation) -> MessageSent;

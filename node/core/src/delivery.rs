@@ -4,6 +4,7 @@ use bytes::Bytes;
 use carillon_codec::{Decode, DecodeError, Encode, Reader};
 
 use crate::consent::InvitationChange;
+use crate::feeds::FeedDelivery;
 use crate::ids::{MessageId, Seq, UserId};
 use crate::records::{LastMessage, MessageRecord};
 use crate::settings::GroupSize;
@@ -119,6 +120,8 @@ pub struct DeliveryInfo {
     pub contact_link: Option<ContactLink>,
     /// The entry changes the invitations of those recipients who are no members after it.
     pub invitation: Option<InvitationChange>,
+    /// What the entry changes in feeds. It depends on the state: see [`crate::read::feed_delivery`].
+    pub feed: Option<FeedDelivery>,
 }
 
 impl DeliveryInfo {
@@ -131,6 +134,7 @@ impl DeliveryInfo {
         size: None,
         contact_link: None,
         invitation: None,
+        feed: None,
     };
 
     /// A copy that mentions only users in `users`; none when the entry does not mention individual
@@ -154,7 +158,7 @@ impl DeliveryInfo {
         })
     }
 
-    /// The info of a stored entry.
+    /// The info of a stored entry, without `feed`.
     pub fn of(record: &MessageRecord) -> DeliveryInfo {
         let (mentions, size, is_mutual, invitation) = if record.countable {
             (Mentions::of(&record.content), None, None, None)
@@ -173,6 +177,7 @@ impl DeliveryInfo {
             last_message: record.last_message,
             size,
             invitation,
+            feed: None,
             contact_link: is_mutual.map(|is_mutual| ContactLink {
                 version: record.message_id,
                 is_mutual,

@@ -16,7 +16,7 @@ use bytes::{Bytes, BytesMut};
 use carillon_codec::{Decode, DecodeError, Encode, Reader};
 use thiserror::Error;
 
-use crate::slots::{PAIR_SEPARATOR, SUPPORT_PREFIX, split_pair};
+use crate::slots::{PAIR_SEPARATOR, POSTS_PREFIX, SUPPORT_PREFIX, split_pair};
 pub use crate::slots::{SLOTS, Slot, SlotRange};
 
 /// The maximum length of a user id, in bytes.
@@ -56,9 +56,9 @@ pub enum ParseIdError {
         /// The allowed characters.
         allowed: &'static str,
     },
-    /// The id contains a ':' but is not `direct:a,b`, `support:team,a` or `broadcast:tag`.
+    /// The id contains a ':' but is not `direct:a,b`, `support:team,a`, `posts:a` or `broadcast:tag`.
     #[error(
-        "the conversation id has a ':' but is not of the form direct:<user>,<user>, support:<team>,<user> or broadcast:<tag>; choose an id without ':'"
+        "the conversation id has a ':' but is not of the form direct:<user>,<user>, support:<team>,<user>, posts:<user> or broadcast:<tag>; choose an id without ':'"
     )]
     NotDirect,
     /// The two users are not in ascending order, as in `direct:b,a`.
@@ -264,7 +264,8 @@ text_id!(
 );
 text_id!(
     /// A conversation: a name of at most 64 bytes without ':', `direct:a,b` with `a ≤ b`,
-    /// `support:team,a`, or `broadcast:tag`. `direct:a,a` has the notes of a user to themselves.
+    /// `support:team,a`, `posts:a`, or `broadcast:tag`.
+    /// `direct:a,a` has the notes of a user to themselves.
     ConversationId, "conversation id", CONVERSATION_ID_BYTES_MAX,
     check_conversation
 );
@@ -280,6 +281,9 @@ fn check_conversation(id: &[u8]) -> Result<(), ParseIdError> {
     }
     if let Some(tag) = id.strip_prefix(BROADCAST_PREFIX.as_bytes()) {
         return OTHER_CHARACTERS.check("tag", tag, ID_BYTES_MAX);
+    }
+    if let Some(author) = id.strip_prefix(POSTS_PREFIX.as_bytes()) {
+        return check_user(author);
     }
     if let Some((team, customer)) = split_pair(id, SUPPORT_PREFIX) {
         check_group(team)?;
@@ -365,6 +369,24 @@ impl ConversationId {
     #[inline]
     pub fn is_broadcast(&self) -> bool {
         self.0.starts_with(BROADCAST_PREFIX.as_bytes())
+    }
+
+    /// The conversation with the posts of a user.
+    pub fn posts(author: &UserId) -> Self {
+        ConversationId([POSTS_PREFIX.as_bytes(), author.as_bytes()].concat().into())
+    }
+
+    /// True for `posts:a`.
+    #[inline]
+    pub fn is_posts(&self) -> bool {
+        self.0.starts_with(POSTS_PREFIX.as_bytes())
+    }
+
+    /// The user whose posts the conversation has; none for other conversations.
+    #[inline]
+    pub fn author(&self) -> Option<UserId> {
+        let author = self.0.strip_prefix(POSTS_PREFIX.as_bytes())?;
+        UserId::from_stored(self.0.slice_ref(author))
     }
 
     /// A customer's conversation with a support team. None when `team` is not a group id.
@@ -649,6 +671,8 @@ mod tests {
             ("support:desk,alice", None),
             ("support:desk,f:1:alice", None),
             ("broadcast:everyone", None),
+            ("posts:f:1:alice", None),
+            ("posts:", empty("user id", USER_ID_BYTES_MAX)),
             ("broadcast:a:b", character("tag", 1, &OTHER_CHARACTERS)),
             ("support:desk", Some(ParseIdError::NotDirect)),
             (

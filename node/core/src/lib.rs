@@ -33,6 +33,7 @@
 //! - [`system_message`]: the contents of system messages.
 //! - [`settings`]: a group's profile and rules, and changes to them.
 //! - [`joining`]: limits of join requests.
+//! - [`feeds`]: posts, followers and feeds.
 //! - [`support`]: support conversations between customers and a team.
 //! - [`reports`]: what users report to moderators.
 //! - [`files`]: uploaded files, and what keeps them.
@@ -65,6 +66,7 @@ pub mod decision;
 pub mod delivery;
 pub mod devices;
 pub mod error;
+pub mod feeds;
 pub mod files;
 pub mod ids;
 pub mod joining;

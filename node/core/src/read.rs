@@ -18,6 +18,7 @@ mod erasure;
 mod feed;
 mod files;
 mod filters;
+mod followers;
 mod group_rules;
 mod invitations;
 mod jobs;
@@ -54,9 +55,13 @@ pub use self::dead_letters::dead_letters;
 pub use self::devices::devices;
 pub use self::erasure::record_owners;
 pub(crate) use self::erasure::{author, commented_support, removal_of_texts};
-pub use self::feed::{FeedPage, FeedQuery, feed};
+pub use self::feed::{FeedPage, FeedQuery, FeedSources, channels, feed, feed_sources};
 pub use self::files::{file, upload_count, uploads, uses_file};
 pub use self::filters::filters;
+pub use self::followers::{
+    feed_delivery, follow_counts, follow_of, follow_state, following_page, hides_posts,
+    is_blocked_by, posts_head,
+};
 pub use self::group_rules::{hides_members, hides_members_from};
 pub use self::invitations::{grantors, invitations, invite_code, offer};
 pub use self::jobs::{DueJobs, JobPlan, due_jobs, job_plan};
@@ -99,7 +104,7 @@ use crate::records::{
     MemberRecord, MessageRecord,
 };
 use crate::reply::ConversationSummary;
-use crate::settings::Role;
+use crate::settings::{JoinRule, Role};
 use crate::view::ReadView;
 
 /// An upper bound for the protobuf overhead of a message, in bytes: three numbers, and the tags and
@@ -339,6 +344,10 @@ fn head_and_member(
     let head = keys.head().get(view)?;
     // If the conversation was created after the first read, read the member again.
     let member = head.find_member(stored.or_else(member));
+    if member.is_none() && conversation.is_posts() && head.rules.join_rule == JoinRule::Public {
+        // A user who can follow at once can also read without following.
+        return Some((head, Some(MemberRecord::joined(Role::Member, Seq(0)))));
+    }
     let pair = conversation.support_pair();
     let Some((team, _)) = pair.filter(|(_, customer)| customer != user) else {
         return Some((head, member));

@@ -12,6 +12,7 @@ mod consent;
 mod contacts;
 mod conversation;
 mod devices;
+mod feeds;
 mod files;
 mod filters;
 mod inbox;
@@ -41,6 +42,7 @@ pub use self::conversation::{
     MembershipPeriod, MessageChanges, MessageRecord, OutboxRecord, OwnerRecord, ReaderRecord,
 };
 pub use self::devices::DeviceRecord;
+pub use self::feeds::{FollowCounts, FollowRecord, FollowState};
 pub use self::files::{FileRecord, FileState, ReferenceRecord};
 pub use self::filters::{FILTERS_SLOT, FiltersRecord};
 pub use self::inbox::{
@@ -106,6 +108,8 @@ records! {
     ExpiredRecord: "inbox expiry position";
     FileRecord: "file";
     FiltersRecord: "filters";
+    FollowCounts: "follow counts", plain: true;
+    FollowRecord: "follow", plain: true;
     InboxEntry: "inbox entry";
     InboxRecord: "inbox entry";
     InvitationRecord: "invitation";

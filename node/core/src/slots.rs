@@ -14,6 +14,8 @@ pub const SLOTS: u16 = 4096;
 /// The prefix of support conversation ids. [`Slot::of`] puts these conversations into the slot of
 /// their team.
 pub(crate) const SUPPORT_PREFIX: &str = "support:";
+/// The prefix of the conversations with posts. [`Slot::of`] puts them into the slot of their author.
+pub(crate) const POSTS_PREFIX: &str = "posts:";
 /// Separates the two ids in a conversation id. No other id contains it.
 pub(crate) const PAIR_SEPARATOR: u8 = b',';
 
@@ -29,9 +31,14 @@ impl Slot {
         self.0
     }
 
-    /// The slot of an id. A support conversation, `support:team,a`, is in the slot of its team.
+    /// The slot of an id. A support conversation, `support:team,a`, is in the slot of its team, and
+    /// `posts:a` in that of its author.
     #[inline]
-    pub fn of(id: &[u8]) -> Slot {
+    pub fn of(mut id: &[u8]) -> Slot {
+        // A user id can have the prefix, too.
+        while let Some(author) = id.strip_prefix(POSTS_PREFIX.as_bytes()) {
+            id = author;
+        }
         let id = split_pair(id, SUPPORT_PREFIX).map_or(id, |(team, _)| team);
         Slot((xxh3_64(id) % u64::from(SLOTS)) as u16)
     }
@@ -183,6 +190,8 @@ mod tests {
         assert_eq!(Slot::of(b"alice"), Slot(1712));
         assert_eq!(Slot::of(b"direct:alice,bob"), Slot(3122));
         assert_eq!(Slot::of(b"support:alice,bob"), Slot(1712));
+        assert_eq!(Slot::of(b"posts:alice"), Slot(1712));
+        assert_eq!(Slot::of(b"posts:posts:alice"), Slot(1712));
         assert_eq!(SlotRange::ALL.key_end(), [0x10, 0x00]);
         assert!(SlotRange::ALL.contains(Slot(4095)));
     }

@@ -8,8 +8,9 @@ use carillon_core::version::ClusterVersion;
 /// call or field that older releases lack needs a new row, so that applications can ask for it.
 type Feature = (&'static str, ClusterVersion, fn(&Config) -> bool);
 
-static FEATURES: [Feature; 11] = [
+static FEATURES: [Feature; 12] = [
     ("consent", ClusterVersion::V1, |_| true),
+    ("feeds", ClusterVersion::V1, |_| true),
     ("filters", ClusterVersion::V1, |_| true),
     ("history_generation", ClusterVersion::V1, |_| true),
     ("live_messages", ClusterVersion::V1, |_| true),

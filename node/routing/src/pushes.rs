@@ -13,6 +13,7 @@
 //! - live message: `LIVE` (u8), id of the conversation, revision (u64), length (u32) and encoded
 //!   message; then the id of each user
 //! - presence: `PRESENCE` (u8), and the bytes of the user's id
+//! - feed: `FEED` or `FEED_SOURCE` (u8), and the bytes of the id of the user or conversation
 //!
 //! Has no state.
 
@@ -53,6 +54,29 @@ const PRESENCE: u8 = 6;
 const REVISION: u8 = 8;
 /// The first byte of a push with a live message.
 const LIVE: u8 = 9;
+/// The first byte of a push about a user's feed.
+const FEED: u8 = 11;
+/// The first byte of a push about a source of feeds.
+const FEED_SOURCE: u8 = 12;
+
+/// Something whose changes a stream needs while it watches its feed.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum FeedTopic {
+    /// What is delivered to a user: posts of ordinary authors, follows, blocks and channels.
+    User(UserId),
+    /// The messages of a channel, or posts that are not delivered.
+    Source(ConversationId),
+}
+
+impl FeedTopic {
+    /// The id of the user or the conversation.
+    pub fn id(&self) -> &str {
+        match self {
+            FeedTopic::User(user) => user.as_str(),
+            FeedTopic::Source(conversation) => conversation.as_str(),
+        }
+    }
+}
 
 impl EntryKind {
     /// Decodes the number that nodes use for a kind.
@@ -207,6 +231,8 @@ pub enum Push<'a> {
     Live(&'a LiveMessage),
     /// The presence of the user with this id may have changed.
     Presence(&'a [u8]),
+    /// A part of feeds has changed.
+    Feed(&'a FeedTopic),
 }
 
 impl Push<'_> {
@@ -271,6 +297,13 @@ impl Push<'_> {
                     put_id(buffer, user.as_bytes());
                 }
             }
+            Push::Feed(topic) => {
+                buffer.put_u8(match topic {
+                    FeedTopic::User(_) => FEED,
+                    FeedTopic::Source(_) => FEED_SOURCE,
+                });
+                buffer.put_slice(topic.id().as_bytes());
+            }
             Push::Presence(user) => {
                 buffer.put_u8(PRESENCE);
                 buffer.put_slice(user);
@@ -316,6 +349,8 @@ pub enum ReceivedPush {
     Live(LiveMessage),
     /// The id of a user whose presence may have changed.
     Presence(Bytes),
+    /// A part of feeds that has changed.
+    Feed(FeedTopic),
 }
 
 impl ReceivedPush {
@@ -331,6 +366,8 @@ impl ReceivedPush {
             }),
             LIVE => ReceivedPush::Live(read_live_message(body)?),
             PRESENCE => ReceivedPush::Presence(body),
+            FEED => ReceivedPush::Feed(FeedTopic::User(UserId::parse(body).ok()?)),
+            FEED_SOURCE => ReceivedPush::Feed(FeedTopic::Source(ConversationId::parse(body).ok()?)),
             number => {
                 let kind = EntryKind::numbered(number)?;
                 let length = body.try_get_u32_le().ok()? as usize;
@@ -362,6 +399,7 @@ impl ReceivedPush {
             ReceivedPush::Revision(update) => Push::Revision(update),
             ReceivedPush::Live(live) => Push::Live(live),
             ReceivedPush::Presence(user) => Push::Presence(user),
+            ReceivedPush::Feed(topic) => Push::Feed(topic),
         }
     }
 }

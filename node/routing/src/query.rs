@@ -51,6 +51,10 @@ queries! {
             -> ListSupportConversationsResponse, after (TimestampMs, UserId);
         108 ListEditsRequest(request.conversation_id: ConversationId)
             -> ListEditsResponse;
+        111 ListFollowersRequest(user_id: UserId)
+            -> ListFollowersResponse, after UserId, for list_followers;
+        112 ListFollowingRequest(user_id: UserId)
+            -> ListFollowingResponse, after UserId, for list_following;
     }
     // `tag Kind: Message(the fields that select the shard) -> Answer`; query.proto has the messages.
     of_one_slot {
@@ -67,6 +71,8 @@ queries! {
         10 ConversationList: ConversationListQuery(user_id) -> internal::ConversationListAnswer;
         11 ConversationIds: ConversationIdsQuery(user_id) -> internal::ConversationIdsAnswer;
         12 LargeGroups: LargeGroupsQuery(user_id) -> internal::LargeGroupsAnswer;
+        86 FeedSources: FeedSourcesQuery(user_id) -> internal::FeedSourcesAnswer;
+        87 Author: AuthorQuery(user_id) -> internal::AuthorAnswer;
         13 Settings: SettingsQuery(user_id) -> v1::UserSettings;
         73 Filters: FiltersQuery(slot) -> internal::FiltersAnswer;
         14 Delivered: DeliveredQuery(user_id) -> internal::DeliveredAnswer;

@@ -47,7 +47,7 @@ impl Replica {
             _ => false,
         };
         // Every user counts as a member of a broadcast.
-        if is_unwanted || conversation.is_broadcast() || !is_allowed {
+        if is_unwanted || conversation.is_broadcast() || conversation.is_posts() || !is_allowed {
             return Vec::new();
         }
         // Receipts would show the members who only read.

@@ -218,6 +218,7 @@ impl Machine for ShardMachine {
                         event @ (SideEffect::Delivered { .. }
                         | SideEffect::ConversationStateChanged { .. }
                         | SideEffect::ContactChanged { .. }
+                        | SideEffect::FeedsChanged { .. }
                         | SideEffect::Revised { .. }
                         | SideEffect::PresenceChanged { .. }
                         | SideEffect::DevicesDisconnected { .. }

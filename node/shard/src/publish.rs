@@ -2,7 +2,7 @@
 //! inboxes and of timelines, revisions, and changes of presence. Devices that are not reached read
 //! the entries later.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use carillon_core::annotations::Revision;
@@ -25,7 +25,8 @@ use carillon_base::convert::{
 };
 use carillon_base::limits::DEVICE_REPORT_INTERVAL;
 use carillon_routing::pushes::{
-    EntryKind, Push, RemainingMembers, RevisionUpdate, Target, Targets, TimelineUpdate, send_push,
+    EntryKind, FeedTopic, Push, RemainingMembers, RevisionUpdate, Target, Targets, TimelineUpdate,
+    send_push,
 };
 
 /// A device counts as offline if it was not reported as connected for this time, in milliseconds.
@@ -40,6 +41,7 @@ impl Replica {
                     deliveries,
                     size,
                     changes_invitations,
+                    changes_feeds,
                     ..
                 },
                 Origin::Deliver { message, .. },
@@ -47,6 +49,9 @@ impl Replica {
                 for observer in self.services.observers.iter() {
                     let mut users = deliveries.iter().map(|delivery| &delivery.user);
                     observer.delivered(self.shard, &mut users);
+                }
+                if *changes_feeds {
+                    self.notify_feeds(deliveries.iter().map(|delivery| &delivery.user));
                 }
                 let kind = match size {
                     Some(GroupSize::Large) => EntryKind::Enlarging,
@@ -93,6 +98,8 @@ impl Replica {
                 };
                 let subject = contact(other, record).encode_to_vec();
                 self.push_entry(EntryKind::Contact, &subject.into(), [target].into_iter());
+                // A block hides posts.
+                self.notify_feeds([user]);
             }
             (SideEffect::Reported { report }, _) => {
                 for observer in self.services.observers.iter() {
@@ -112,6 +119,7 @@ impl Replica {
                 },
                 _,
             ) => self.notify_watchers(conversation, *revision, reactor.as_ref()),
+            (SideEffect::FeedsChanged { users }, _) => self.notify_feeds(users),
             (SideEffect::PresenceChanged { user }, _) => self.notify_presence(user.as_bytes()),
             (SideEffect::DevicesDisconnected { user, devices }, _) => {
                 self.notify_presence(user.as_bytes());
@@ -250,6 +258,7 @@ impl Replica {
                 self.notify_watchers(conversation, changed.revision, None);
             }
         }
+        self.notify_feed_sources(entries);
         // Most shards have no such subscribers.
         if self.subscribers.timelines.lock().is_empty() {
             return;
@@ -297,6 +306,10 @@ impl Replica {
             is_watched,
         }
         .encoded();
+        if conversation.is_posts() {
+            // Followers read posts in their feeds.
+            return out.into();
+        }
         match self.with_changed_message(conversation, seq, record) {
             Some(entry) => entry.encode_raw(&mut out),
             None => encode_message(conversation, seq, record, &mut out),
@@ -320,7 +333,7 @@ impl Replica {
         record: &MessageRecord,
         users: impl Iterator<Item = &'a UserId>,
     ) -> BTreeMap<UserId, Bytes> {
-        if !self.conceals_members(group, record) {
+        if group.is_posts() || !self.conceals_members(group, record) {
             return BTreeMap::new();
         }
         let encode = |message: &v1::Message| {
@@ -382,6 +395,47 @@ impl Replica {
         };
         for node in nodes {
             self.push(node, Push::Revision(&update));
+        }
+    }
+
+    /// Notifies the nodes with streams that watch the feeds of these users.
+    fn notify_feeds<'a>(&self, users: impl IntoIterator<Item = &'a UserId>) {
+        let mut pushes: Vec<(NodeId, FeedTopic)> = Vec::new();
+        {
+            let feeds = self.subscribers.feeds.lock();
+            for user in users {
+                let nodes = feeds.nodes(user.as_bytes());
+                pushes.extend(nodes.map(|node| (node, FeedTopic::User(user.clone()))));
+            }
+        }
+        for (node, topic) in pushes {
+            self.push(node, Push::Feed(&topic));
+        }
+    }
+
+    /// Notifies the nodes whose watched feeds have these entries without a delivery, and authors of
+    /// changes of their followers.
+    fn notify_feed_sources(&self, entries: &[(ConversationId, Seq, MessageRecord)]) {
+        let mut pushes: BTreeSet<(NodeId, &ConversationId)> = BTreeSet::new();
+        let mut authors: BTreeSet<UserId> = BTreeSet::new();
+        {
+            let sources = self.subscribers.feed_sources.lock();
+            for (id, _, record) in entries {
+                if record.countable
+                    || record.changed.is_some()
+                    || system_message::is_trimming(&record.content)
+                {
+                    pushes.extend(sources.nodes(id.as_bytes()).map(|node| (node, id)));
+                } else {
+                    authors.extend(id.author());
+                }
+            }
+        }
+        for (node, id) in pushes {
+            self.push(node, Push::Feed(&FeedTopic::Source(id.clone())));
+        }
+        if !authors.is_empty() {
+            self.notify_feeds(&authors);
         }
     }
 

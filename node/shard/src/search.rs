@@ -151,7 +151,7 @@ impl Replica {
         let visible = move || {
             let mut visible = Vec::new();
             for id in ids {
-                let member = match read::membership(&reader, &id, &user) {
+                let member = match crate::query::membership(&reader, &id, &user) {
                     Membership::Member(member) => member,
                     // The user may have left some of their earlier conversations.
                     _ if !is_one => continue,

@@ -126,6 +126,10 @@ pub struct Subscribers {
     pub timelines: Mutex<TopicSubscribers<u32>>,
     /// The presence of users: the nodes with streams that watch a user.
     pub presence: Mutex<TopicSubscribers>,
+    /// The feeds of users.
+    pub feeds: Mutex<TopicSubscribers>,
+    /// The conversations whose messages are not delivered to the feeds that have them.
+    pub feed_sources: Mutex<TopicSubscribers>,
     /// Watched conversations.
     pub watchers: Mutex<TopicSubscribers<NodeWatchers>>,
 }
@@ -140,6 +144,8 @@ impl Subscribers {
                 timelines.update(query, |topic| topic.participant_count);
             }
             TopicKind::Presence => self.presence.lock().update(query, |_| ()),
+            TopicKind::Feed => self.feeds.lock().update(query, |_| ()),
+            TopicKind::FeedSource => self.feed_sources.lock().update(query, |_| ()),
             TopicKind::Watchers => self.watchers.lock().update(query, |topic| NodeWatchers {
                 count: topic.participant_count,
                 users: topic
@@ -226,6 +232,8 @@ impl Subscribers {
         self.timelines.lock().clear();
         self.presence.lock().clear();
         self.watchers.lock().clear();
+        self.feeds.lock().clear();
+        self.feed_sources.lock().clear();
     }
 
     /// Keeps only the topics in these slots, after a split.
@@ -234,6 +242,8 @@ impl Subscribers {
         self.timelines.lock().retain_slots(slots);
         self.presence.lock().retain_slots(slots);
         self.watchers.lock().retain_slots(slots);
+        self.feeds.lock().retain_slots(slots);
+        self.feed_sources.lock().retain_slots(slots);
     }
 
     /// Removes a node whose link is lost. It subscribes again when it is back. Returns the users
@@ -241,6 +251,8 @@ impl Subscribers {
     pub fn remove_node(&self, node: NodeId) -> Vec<Bytes> {
         self.timelines.lock().remove_node(node);
         self.watchers.lock().remove_node(node);
+        self.feeds.lock().remove_node(node);
+        self.feed_sources.lock().remove_node(node);
         let mut watched: Vec<Bytes> = {
             let mut presence = self.presence.lock();
             presence.remove_node(node);

@@ -34,7 +34,7 @@ const MEMORY_INTERVAL: Duration = Duration::from_millis(200);
 const SERVED_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns the number in an environment variable.
-fn variable(name: &str, default: u32) -> Result<u32> {
+pub(crate) fn variable(name: &str, default: u32) -> Result<u32> {
     let Ok(text) = std::env::var(name) else {
         return Ok(default);
     };

@@ -195,6 +195,7 @@ pub fn kind(kind: v1::ConversationKind) -> &'static str {
         v1::ConversationKind::SupportTeam => "team",
         v1::ConversationKind::Support => "support",
         v1::ConversationKind::Broadcast => "broadcast",
+        v1::ConversationKind::Posts => "posts",
         v1::ConversationKind::Unspecified => "unknown",
     }
 }

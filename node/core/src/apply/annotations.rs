@@ -42,6 +42,9 @@ impl Apply for AnnotateMessage {
         let mut head = head.ok_or(CommandError::ConversationNotFound)?;
         let member = current_member(view, &keys, &head, &self.actor)?;
         support::may_act(view, &self.conversation, &self.actor)?;
+        if crate::read::hides_posts(view, &self.conversation, &self.actor, cx.at) {
+            return Err(CommandError::NotAMember);
+        }
         if head.is_broadcast {
             // Every user could annotate a broadcast, and no admin moderates it.
             return Err(CommandError::InsufficientRole);

@@ -12,7 +12,7 @@
 use super::inbox::append_state_entry;
 use super::notifications::{self, Change};
 use super::timeline::{NewEntry, append, create_direct};
-use super::{Apply, ApplyContext, SideEffect};
+use super::{Apply, ApplyContext, SideEffect, following};
 use crate::command::{ChangeRelation, UpdateBlocker, UpdateContact};
 use crate::consent::{Who, is_recent};
 use crate::contacts::{
@@ -315,10 +315,14 @@ impl Apply for UpdateContact {
 
 impl Apply for UpdateBlocker {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
-        let key = UserKeys::new(&self.user).blockers().key(&self.blocker);
+        let keys = UserKeys::new(&self.user);
+        let key = keys.blockers().key(&self.blocker);
         let stored = key.get(view);
         if stored.is_none_or(|stored| stored.version < self.record.version) {
             cx.save(view, &key, &self.record);
+            if keys.follows().get(view, &self.blocker).is_some() {
+                following::report(cx, vec![self.user.clone()]);
+            }
         }
         Ok(())
     }

@@ -9,10 +9,11 @@ use super::inbox::{CachedInbox, plan_expiry};
 use super::notifications::{self, Delivered};
 use super::rewind::rewind;
 use super::unread::{add, clear_read_timeline_only, discount, leave, read_through};
-use super::{Apply, ApplyContext, Delivery, SideEffect, contacts, webhooks};
+use super::{Apply, ApplyContext, Delivery, SideEffect, contacts, following, webhooks};
 use crate::command::Deliver;
 use crate::consent::InvitationChange;
 use crate::error::CommandError;
+use crate::feeds::FeedDelivery;
 use crate::ids::{InboxSeq, Seq};
 use crate::keys::{BlockKind, UserKeys};
 use crate::records::{ALL_TIMELINE_ONLY, InboxRecord, SKIP_STRIDES, Skips};
@@ -22,6 +23,12 @@ use crate::view::View;
 
 impl Apply for Deliver {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        if let Some(author) = self.conversation.author() {
+            following::deliver(view, cx, &author, self);
+            return Ok(());
+        }
+        let is_channel = self.delivery_info.feed == Some(FeedDelivery::Channel);
+        let mut changes_feeds = false;
         let capacity = if cx.with_deliveries {
             self.users.len()
         } else {
@@ -96,6 +103,15 @@ impl Apply for Deliver {
                 view.put(&keys.large().key(&record.conversation), b"");
                 clear_read_timeline_only(view, &keys, &record.conversation, &mut row);
             }
+            if is_channel && was_outside != is_outside {
+                changes_feeds = true;
+                let key = keys.channels().key(&record.conversation);
+                if is_outside {
+                    view.delete(&key);
+                } else {
+                    view.put(&key, b"");
+                }
+            }
             row.left = is_outside;
             if row.left {
                 leave(view, &keys, &record.conversation, &mut row);
@@ -163,6 +179,7 @@ impl Apply for Deliver {
             seq: self.seq,
             size: self.delivery_info.size,
             changes_invitations: self.delivery_info.invitation.is_some(),
+            changes_feeds,
             deliveries,
         });
         Ok(())

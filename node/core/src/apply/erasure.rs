@@ -5,7 +5,7 @@
 
 use super::members::remove_request;
 use super::open_group::{Author, OpenGroup};
-use super::{Apply, ApplyContext, grants, invitations};
+use super::{Apply, ApplyContext, followers, grants, invitations};
 use crate::command::EraseConsentRecords;
 use crate::consent::RecordOwner;
 use crate::error::CommandError;
@@ -37,6 +37,10 @@ fn erase_in_group(
     outsider: &UserId,
     erased: &UserId,
 ) -> Result<(), CommandError> {
+    if let Some(author) = group.author() {
+        followers::erase(view, cx, &author, erased);
+        return Ok(());
+    }
     let keys = ConversationKeys::new(group);
     let mut head = OpenGroup::find(view, group)?.head;
     let invitation = keys.invitations().get(view, outsider);

@@ -45,7 +45,10 @@ impl Apply for CreateGroup {
         } = self;
         let is_fixed = matches!(
             kind,
-            ConversationKind::Direct | ConversationKind::Support | ConversationKind::Broadcast
+            ConversationKind::Direct
+                | ConversationKind::Support
+                | ConversationKind::Broadcast
+                | ConversationKind::Posts
         );
         if !conversation.is_group() || is_fixed {
             return Err(CommandError::NotAGroup);

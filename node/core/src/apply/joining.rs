@@ -33,6 +33,9 @@ impl Apply for JoinGroup {
             message,
             invite_code,
         } = self;
+        if conversation.is_posts() {
+            return Err(CommandError::NotAGroup);
+        }
         let keys = ConversationKeys::new(&conversation);
         let group = OpenGroup::find(view, &conversation)?;
         if read::offer(view, &conversation, &user).is_some() {

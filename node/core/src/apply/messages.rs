@@ -12,7 +12,9 @@ use bytes::Bytes;
 use super::contacts::is_change_shadow_blocked;
 use super::group_rules::has_forbidden_mention;
 use super::revisions::{annotations_of, next_revision, revise_record};
-use super::timeline::{NewEntry, append, classify, current_member, may_write, visible_message};
+use super::timeline::{
+    NewEntry, append, classify, current_member, may_write, remove_from_feeds, visible_message,
+};
 use super::{Apply, ApplyContext, annotations, file_uses, jobs, large, offloading, support, texts};
 use crate::command::{ChangeMessage, EraseMessage, ModerateMessage};
 use crate::error::CommandError;
@@ -242,6 +244,7 @@ fn clear_content(
     }
     let before = annotations::clear(view, cx, keys, seq);
     classify(view, cx, keys, EntryClass::Deleted, seq);
+    remove_from_feeds(view, keys, head, (seq, &*message));
     message.content = Bytes::new();
     let changes = message.changes_mut();
     changes.revision = next_revision(view, cx, keys, head, seq, before);

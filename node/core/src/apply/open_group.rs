@@ -59,9 +59,10 @@ impl OpenGroup {
         let mut group = OpenGroup::find(view, conversation)?;
         group.actor_role = current_member(view, &keys, &group.head, actor)?.role;
         match group.info.kind {
-            ConversationKind::Direct | ConversationKind::Support | ConversationKind::Broadcast => {
-                Err(CommandError::NotAGroup)
-            }
+            ConversationKind::Direct
+            | ConversationKind::Support
+            | ConversationKind::Broadcast
+            | ConversationKind::Posts => Err(CommandError::NotAGroup),
             _ => Ok(group),
         }
     }

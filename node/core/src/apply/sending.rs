@@ -7,7 +7,8 @@ use std::ops::ControlFlow;
 use super::contacts::RecipientPolicy;
 use super::timeline::{NewEntry, append, create_direct, current_member, may_write};
 use super::{
-    Apply, ApplyContext, DEDUP_PRUNE_ENTRIES_MAX, DEDUP_PRUNE_EVERY, contacts, group_rules, support,
+    Apply, ApplyContext, DEDUP_PRUNE_ENTRIES_MAX, DEDUP_PRUNE_EVERY, contacts, followers,
+    group_rules, support,
 };
 use crate::command::SendMessage;
 use crate::consent::Who;
@@ -45,9 +46,12 @@ impl Apply for SendMessage {
                 duplicate: true,
             });
         }
-        // No other user reads notes to oneself, so their lifetime starts at once.
+        // No other user reads notes to oneself, and posts have no read positions. So their lifetime
+        // starts at once.
         let expiry = expiry.map(|expiry| Expiry {
-            starts_on_read: expiry.starts_on_read && !conversation.is_notes(),
+            starts_on_read: expiry.starts_on_read
+                && !conversation.is_notes()
+                && !conversation.is_posts(),
             ..expiry
         });
         let (mut head, recipient_policy) =
@@ -78,6 +82,8 @@ impl Apply for SendMessage {
         if is_new && head.is_broadcast {
             let info = ConversationInfo::new(ConversationKind::Broadcast, message.at);
             cx.save(view, &keys.info(), &info);
+        } else if is_new && conversation.is_posts() {
+            followers::create(view, cx, &keys, &message.sender, message.at);
         } else if conversation.is_support() {
             let sent = (&message.sender, head.last_seq, message.at);
             support::written(view, cx, &conversation, sent, is_new);
@@ -136,6 +142,9 @@ fn writable(
         None if conversation.is_direct() => ConversationHead::direct(conversation),
         None if conversation.is_broadcast() => {
             return Ok((ConversationHead::broadcast(), RecipientPolicy::default()));
+        }
+        None if conversation.author().as_ref() == Some(sender) => {
+            return Ok((ConversationHead::posts(), RecipientPolicy::default()));
         }
         None if conversation.is_support() => {
             let head = support::begin(view, conversation, sender)?;

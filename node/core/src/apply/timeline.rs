@@ -72,8 +72,8 @@ pub(super) fn append(
     let is_resizing = head.resized_seq == seq;
     let message = MessageRecord {
         is_unlisted: !countable
-            && !is_resizing
-            && system_message::is_unlisted(&entry.content, head.size()),
+            && (keys.is_posts()
+                || (!is_resizing && system_message::is_unlisted(&entry.content, head.size()))),
         changed: entry.changed,
         last_message: (is_resizing && !head.is_large).then_some(head.last_message),
         message_id,
@@ -128,13 +128,34 @@ pub(super) fn append(
     head.last_seq = seq;
     head.last_at = head.last_at.max(at);
     head.last_message_id = message_id;
-    if head.is_large {
+    if countable && is_in_feeds(keys, head) {
+        view.put(&keys.feed_messages().key((message_id, seq)), b"");
+    }
+    // Posts never count as unread, and notify no user.
+    if head.is_large && !keys.is_posts() {
         large::index(view, cx, keys, head, &message);
     }
     if head.rules.retention != Retention::default() {
         retention::plan(view, cx, keys, head, &message);
     }
     message
+}
+
+#[inline]
+fn is_in_feeds(keys: &ConversationKeys<'_>, head: &ConversationHead) -> bool {
+    head.is_channel || keys.is_posts()
+}
+
+/// Removes a deleted or trimmed message from all feeds.
+pub(super) fn remove_from_feeds(
+    view: &mut impl View,
+    keys: &ConversationKeys<'_>,
+    head: &ConversationHead,
+    (seq, message): (Seq, &MessageRecord),
+) {
+    if is_in_feeds(keys, head) {
+        view.delete(&keys.feed_messages().key((message.message_id, seq)));
+    }
 }
 
 /// Adds an entry to the bitmap of a class.

@@ -9,7 +9,7 @@
 use std::ops::ControlFlow;
 
 use super::retention::TRIM_EVERY_MS;
-use super::timeline::{NewEntry, append};
+use super::timeline::{NewEntry, append, remove_from_feeds};
 use super::{
     ApplyContext, DEDUP_WINDOW_MIN_MS, annotations, file_uses, jobs, large, offloading, retention,
 };
@@ -153,5 +153,6 @@ fn delete(
     }
     if message.countable {
         large::trim(view, cx, keys, seq, message);
+        remove_from_feeds(view, keys, head, (seq, message));
     }
 }

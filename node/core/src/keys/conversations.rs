@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{Key, KeyRange, Keys, ParsePart, Part, RawKey, SharedErasure, Table};
 use crate::annotations::{Reaction, Revision};
-use crate::ids::{ClientMessageId, ConversationId, Seq, TimestampMs, UserId};
+use crate::ids::{ClientMessageId, ConversationId, MessageId, Seq, TimestampMs, UserId};
 use crate::records::{
     AnnotationRecord, AuthorRecord, ConversationHead, ConversationInfo, DedupRecord,
     DepartureRecord, EditRecord, InvitationRecord, InviteCodeRecord, JoinRecord, MemberRecord,
@@ -13,6 +13,7 @@ use crate::records::{
     WebhookRecord,
 };
 use crate::settings::GroupText;
+use crate::slots::POSTS_PREFIX;
 use crate::support::SupportState;
 use crate::text::Text;
 use crate::timers::Timer;
@@ -55,6 +56,9 @@ crate::kinds! {
     /// The [`TIMELINE_ONLY`] messages that mention a user, or with none, all members.
     TIMELINE_ONLY_MENTIONS = 14:
         timeline_only_mentions(user: Option<&UserId>) -> Table<u64, SeqBlock>, erase: Keep;
+    /// The posts, or the messages of a channel, that are not deleted. They stay in the state when the
+    /// messages are offloaded.
+    FEED_MESSAGE = 101: feed_messages() -> Table<(MessageId, Seq), ()>, erase: WithMessages;
     /// The relation between the users of a direct conversation.
     RELATION = 15: relation() -> Key<Relation>, erase: Keep;
     /// The marker that exists while the conversation has unsent webhook events.
@@ -98,6 +102,12 @@ impl<'a> ConversationKeys<'a> {
     pub fn conversation(&self) -> ConversationId {
         ConversationId::from_stored(Bytes::copy_from_slice(self.id))
             .expect("the id came from a conversation")
+    }
+
+    /// Whether the conversation has the posts of a user.
+    #[inline]
+    pub fn is_posts(&self) -> bool {
+        self.id.starts_with(POSTS_PREFIX.as_bytes())
     }
 
     /// All reactions of each member to a message. They are [`REACTION`] keys with an empty reaction.

@@ -94,6 +94,8 @@ fn conversation_keys_keep_their_stored_bytes() {
     check(&keys.departures().key(&al), 44, "team\0al");
     check(&keys.invite_code(), 45, "team\0");
     check(&keys.owner(), 82, "team\0");
+    let post = keys.feed_messages().key((crate::MessageId(9), seq));
+    check(&post, 101, "team\0#\x09#\x07");
     check(&keys.members_marker(), 54, "team\0");
 }
 
@@ -113,6 +115,12 @@ fn user_keys_keep_their_stored_bytes() {
     check(&block(BlockKind::Mentioned), 21, "al\0team\0#\x02");
     check(&keys.drafts().key(&team), 22, "al\0team");
     check(&keys.large().key(&team), 23, "al\0team");
+    check(&keys.channels().key(&team), 100, "al\0team");
+    check(&keys.follows().key(&bo), 95, "al\0bo");
+    check(&keys.follow_counts(), 96, "al\0");
+    let newest = keys.newest_posts().key((crate::MessageId(9), bo.clone()));
+    check(&newest, 97, "al\0#\x09bo");
+    check(&keys.popular().key(&bo), 98, "al\0bo");
     check(&keys.contacts().key(&bo), 24, "al\0bo");
     check(&keys.devices().key(&device), 25, "al\0d1");
     check(&keys.webhook(), 27, "al\0");

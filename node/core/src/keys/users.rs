@@ -1,13 +1,15 @@
 //! The keys of a user.
 
 use super::{Key, KeyRange, Keys, ParsePart, Part, RawKey, Table};
-use crate::ids::{ClientMessageId, ConversationId, DeviceId, InboxSeq, TimestampMs, UserId};
+use crate::ids::{
+    ClientMessageId, ConversationId, DeviceId, InboxSeq, MessageId, TimestampMs, UserId,
+};
 use crate::notifications::Subject;
 use crate::records::{
     BlockedUsers, BlockerRecord, BudgetRecord, ContactRecord, ContactedRecord, ConversationRow,
-    CursorRecord, DeviceRecord, DraftRecord, ExpiredRecord, InboxEntry, InboxRecord,
-    NotificationRecord, PushDevices, PushTargetRecord, ReportBudgetRecord, ScheduledRecord,
-    SeqBlock, UploadBudgetRecord, UserRecord, WebhookRecord,
+    CursorRecord, DeviceRecord, DraftRecord, ExpiredRecord, FollowCounts, FollowRecord, InboxEntry,
+    InboxRecord, NotificationRecord, PushDevices, PushTargetRecord, ReportBudgetRecord,
+    ScheduledRecord, SeqBlock, UploadBudgetRecord, UserRecord, WebhookRecord,
 };
 use crate::timers::Timer;
 use crate::user_settings::UserSettings;
@@ -55,6 +57,16 @@ crate::kinds! {
     DRAFT = 22: drafts() -> Table<ConversationId, DraftRecord>, erase: DeleteDrafts;
     /// The conversations with messages that are in the timeline only.
     LARGE = 23: large() -> Table<ConversationId, ()>, erase: Keep;
+    /// The channels that the user is in.
+    CHANNEL = 100: channels() -> Table<ConversationId, ()>, erase: Keep;
+    /// The authors whom the user follows, has asked, or has followed.
+    FOLLOW = 95: follows() -> Table<UserId, FollowRecord>, cached: true, erase: Delete;
+    /// The numbers of these authors.
+    FOLLOW_COUNTS = 96: follow_counts() -> Key<FollowCounts>, erase: Delete;
+    /// The followed authors, by their newest delivered post.
+    NEWEST_POST = 97: newest_posts() -> Table<(MessageId, UserId), ()>, erase: Delete;
+    /// The followed authors who are popular.
+    POPULAR = 98: popular() -> Table<UserId, ()>, erase: Delete;
     /// The contact list.
     CONTACT = 24: contacts() -> Table<UserId, ContactRecord>, erase: Delete;
     /// The devices.

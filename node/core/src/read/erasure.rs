@@ -1,9 +1,10 @@
 //! Finds the consent records that name an erased user, and their texts outside of timelines.
 
+use super::follow_state;
 use crate::consent::RecordOwner;
 use crate::ids::{ConversationId, ConversationName, Slot, UserId};
 use crate::keys::{ConversationKeys, UserKeys};
-use crate::records::{ConversationInfo, SupportRecord};
+use crate::records::{ConversationInfo, FollowState, SupportRecord};
 use crate::settings::{GroupText, SettingsChange};
 use crate::text::Text;
 use crate::view::ReadView;
@@ -33,6 +34,15 @@ pub fn record_owners(
         let inviters = entry.record().inviters;
         let is_inviter = inviters.iter().any(|inviter| inviter.user == *user);
         in_group(entry.id(), is_inviter)
+    }));
+    let heads = ConversationKeys::in_slot(slot, ConversationKeys::head).all();
+    owners.extend(heads.select(view, limit - owners.len(), |entry| {
+        let (id, ()) = entry.id();
+        let is_follower = id.is_posts() && follow_state(view, &id, user) == FollowState::Following;
+        is_follower.then(|| RecordOwner::Group {
+            group: id,
+            outsider: user.clone(),
+        })
     }));
     let contacted = UserKeys::in_slot(slot, UserKeys::contacted).all();
     owners.extend(contacted.select(view, limit - owners.len(), |entry| of_user(entry.id())));

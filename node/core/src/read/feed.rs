@@ -1,16 +1,70 @@
-//! The newest messages of many channels or other large groups, ordered by message id and therefore
-//! by time.
+//! The newest messages of many conversations, ordered by message id and therefore by time.
 //!
-//! A large group has a bitmap block for each part of its timeline that has messages. So system
-//! messages cost nothing, and each channel reads only one message more than it shows.
+//! The reader's shard names the conversations ([`feed_sources`]), and their shards have the messages
+//! ([`feed`]). Posts and the messages of channels have an index by id, so a page reads only those
+//! that it shows, also in the cold tier. Other large groups have a bitmap block for each part of
+//! their timeline that has messages, and each reads one message more than it shows.
 
+use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::ops::ControlFlow;
 
-use super::{HiddenMessages, Membership, membership, message, visible_from};
-use crate::ids::{ConversationId, MessageId, Seq, UserId};
-use crate::keys::ConversationKeys;
-use crate::records::{ConversationKind, MessageRecord, SeqBlock};
+use super::{HiddenMessages, first_visible, hides_posts, message};
+use crate::feeds::FEED_CHANNELS_MAX;
+use crate::ids::{ConversationId, MessageId, Seq, TimestampMs, UserId};
+use crate::keys::{ConversationKeys, UserKeys};
+use crate::records::{ConversationHead, MessageRecord, SeqBlock};
 use crate::view::ReadView;
+
+/// The conversations with posts that a page of a feed must read.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FeedSources {
+    /// The conversations, each once.
+    pub conversations: Vec<ConversationId>,
+    /// They have all delivered posts from this id on; 0: all.
+    pub floor: MessageId,
+}
+
+/// The conversations that may have the `limit` newest posts before `before` of a user's feed. With
+/// the limit 0, only those whose posts are not delivered: the user's own, and those of popular authors.
+pub fn feed_sources(
+    view: &impl ReadView,
+    user: &UserId,
+    before: Option<MessageId>,
+    limit: usize,
+) -> FeedSources {
+    let keys = UserKeys::new(user);
+    // The popular authors are read first: one who becomes ordinary meanwhile is in the index by then.
+    let mut authors = keys.popular().all().ids(view, usize::MAX);
+    authors.push(user.clone());
+    let (mut floor, mut left) = (MessageId(0), limit);
+    if limit > 0 {
+        // An author with a post on an earlier page may have older ones on this page.
+        let newest_first = keys.newest_posts().all().reversed(true);
+        newest_first.scan(view, |entry| {
+            let (post, author) = entry.id();
+            if left == 0 {
+                floor = MessageId(post.0 + 1);
+                return ControlFlow::Break(());
+            }
+            left -= usize::from(before.is_none_or(|before| post < before));
+            authors.push(author);
+            ControlFlow::Continue(())
+        });
+    }
+    authors.sort_unstable();
+    authors.dedup();
+    FeedSources {
+        conversations: authors.iter().map(ConversationId::posts).collect(),
+        floor,
+    }
+}
+
+/// The channels that a user is in, of any size.
+pub fn channels(view: &impl ReadView, user: &UserId) -> Vec<ConversationId> {
+    let all = UserKeys::new(user).channels().all();
+    all.ids(view, FEED_CHANNELS_MAX)
+}
 
 /// A query for one page of a feed.
 #[derive(Clone, Copy, Debug)]
@@ -19,12 +73,16 @@ pub struct FeedQuery<'a> {
     pub user: &'a UserId,
     /// Return only messages before this one; none: start with the newest.
     pub before: Option<MessageId>,
+    /// Return only messages from this id on.
+    pub floor: MessageId,
     /// The maximum number of messages.
     pub limit: usize,
-    /// The maximum size of the contents, in bytes. A page has at least one message.
+    /// The size of the contents with which the page ends, in bytes.
     pub bytes_max: usize,
-    /// Include only channels; otherwise all large groups except rooms.
+    /// Besides posts, include only channels; otherwise all messages that are in no inbox.
     pub channels_only: bool,
+    /// The present time, which tells whether the ban of an author has ended.
+    pub now: TimestampMs,
 }
 
 /// A page of a feed.
@@ -32,45 +90,97 @@ pub struct FeedQuery<'a> {
 pub struct FeedPage {
     /// The messages, newest first.
     pub messages: Vec<(ConversationId, Seq, MessageRecord)>,
-    /// True if there are older messages.
-    pub more: bool,
+    /// The other messages from the floor on are before this id; none if there are none.
+    pub rest_before: Option<MessageId>,
 }
 
-/// Reads a page of messages from these channels, without hidden and deleted messages. Skips
-/// conversations of other kinds, and those that the reader is not in.
-pub fn feed(view: &impl ReadView, channels: &[ConversationId], query: &FeedQuery<'_>) -> FeedPage {
-    let channels = channels.iter();
-    let mut channels: Vec<_> = channels
-        .filter_map(|channel| BackwardIterator::of(view, channel, query))
-        .collect();
-    // The id of the next message of each channel. The message itself is in
-    // `BackwardIterator::next`.
-    let mut newest = BinaryHeap::with_capacity(channels.len());
-    for (index, channel) in channels.iter_mut().enumerate() {
-        newest.extend(channel.advance().map(|id| (id, index)));
+/// A message that a page may show: its id, the index of its conversation, and its position.
+type Candidate = (MessageId, usize, Seq);
+
+/// The newest candidates so far.
+struct Newest {
+    oldest_first: BinaryHeap<Reverse<Candidate>>,
+    limit: usize,
+    /// Candidates before this id are not needed.
+    floor: MessageId,
+}
+
+impl Newest {
+    /// Adds a candidate. Returns `Break` if it and all older ones are not needed.
+    fn add(&mut self, candidate: Candidate) -> ControlFlow<()> {
+        if candidate.0 < self.floor {
+            return ControlFlow::Break(());
+        }
+        self.oldest_first.push(Reverse(candidate));
+        if self.oldest_first.len() > self.limit
+            && let Some(Reverse((dropped, ..))) = self.oldest_first.pop()
+        {
+            self.floor = dropped;
+        }
+        ControlFlow::Continue(())
     }
-    let mut page = FeedPage::default();
-    let mut bytes = 0;
-    while let Some((_, index)) = newest.pop() {
-        let channel = &mut channels[index];
-        let Some((seq, message)) = channel.next.take() else {
+}
+
+/// Reads a page of messages from these conversations, without hidden and deleted messages. Skips
+/// conversations of other kinds, and those that the reader is not in or may not see now.
+pub fn feed(view: &impl ReadView, sources: &[ConversationId], query: &FeedQuery<'_>) -> FeedPage {
+    let mut newest = Newest {
+        oldest_first: BinaryHeap::new(),
+        // One more tells where the next page starts.
+        limit: query.limit + 1,
+        floor: query.floor,
+    };
+    let mut groups = Vec::new();
+    for (index, id) in sources.iter().enumerate() {
+        let head = ConversationKeys::new(id).head().get(view);
+        let Some(head) = head.filter(|head| head.last_message_id >= newest.floor) else {
             continue;
         };
-        bytes += message.content.len();
-        let is_full = page.messages.len() >= query.limit || bytes > query.bytes_max;
-        if is_full && !page.messages.is_empty() {
-            page.more = true;
+        let is_indexed = id.is_posts() || (query.channels_only && head.is_channel);
+        if !is_indexed && (query.channels_only || head.is_room) {
+            continue;
+        }
+        match Source::of(view, id, &head, query) {
+            Some(source) if is_indexed => source.read_index(index, query.before, &mut newest),
+            Some(source) => groups.push((index, BackwardIterator::of(source, query.before))),
+            None => {}
+        }
+    }
+    merge_groups(&mut groups, &mut newest);
+    let (mut page, mut bytes) = (FeedPage::default(), 0);
+    let candidates = newest.oldest_first.into_sorted_vec().into_iter();
+    for (position, Reverse((message_id, index, seq))) in candidates.enumerate() {
+        if position >= query.limit || bytes >= query.bytes_max {
+            page.rest_before = Some(MessageId(message_id.0 + 1));
             break;
         }
-        let id = channel.id.clone();
-        page.messages.push((id, seq, message));
-        newest.extend(channel.advance().map(|id| (id, index)));
+        // It may have been deleted since the index was read.
+        let found = message(view, &sources[index], seq);
+        if let Some(record) = found.filter(|record| record.changes().deleted.is_none()) {
+            bytes += record.content.len();
+            page.messages.push((sources[index].clone(), seq, record));
+        }
     }
     page
 }
 
-/// Iterates over the messages of one channel that the reader can see, newest first.
-struct BackwardIterator<'a, V> {
+/// Adds the newest messages of large groups. Each group has the index of its conversation.
+fn merge_groups<V: ReadView>(groups: &mut [(usize, BackwardIterator<'_, V>)], newest: &mut Newest) {
+    let mut next = BinaryHeap::with_capacity(groups.len());
+    for (at, (_, group)) in groups.iter_mut().enumerate() {
+        next.extend(group.advance().map(|(id, seq)| (id, at, seq)));
+    }
+    while let Some((id, at, seq)) = next.pop() {
+        let (index, group) = &mut groups[at];
+        if newest.add((id, *index, seq)).is_break() {
+            break;
+        }
+        next.extend(group.advance().map(|(id, seq)| (id, at, seq)));
+    }
+}
+
+/// The part of a conversation that the reader can see.
+struct Source<'a, V> {
     view: &'a V,
     id: &'a ConversationId,
     hidden: HiddenMessages<'a, V>,
@@ -78,75 +188,101 @@ struct BackwardIterator<'a, V> {
     first: Seq,
     /// The last entry to return.
     last: Seq,
+}
+
+impl<'a, V: ReadView> Source<'a, V> {
+    /// None if the reader is not in the conversation, or may not see it now.
+    fn of(
+        view: &'a V,
+        id: &'a ConversationId,
+        head: &ConversationHead,
+        query: &FeedQuery<'_>,
+    ) -> Option<Self> {
+        let stored = ConversationKeys::new(id).members().get(view, query.user);
+        let member = head.find_member(stored)?;
+        if hides_posts(view, id, query.user, query.now) {
+            return None;
+        }
+        let hidden = HiddenMessages::of(view, id, query.user);
+        let first = first_visible(head, &member).max(hidden.begins());
+        Some(Source {
+            view,
+            id,
+            hidden,
+            first: first.max(head.trimmed_through.next()),
+            last: head.last_seq,
+        })
+    }
+
+    /// Adds the newest messages from the index of a conversation.
+    fn read_index(mut self, index: usize, before: Option<MessageId>, newest: &mut Newest) {
+        let (view, keys) = (self.view, ConversationKeys::new(self.id));
+        let end = before.unwrap_or(MessageId(u64::MAX));
+        if newest.floor >= end {
+            return;
+        }
+        let range = keys
+            .feed_messages()
+            .range((newest.floor, Seq(0)), (end, Seq(0)));
+        range.reversed(true).scan(view, |entry| {
+            let (id, seq) = entry.id();
+            if seq < self.first {
+                ControlFlow::Break(())
+            } else if seq > self.last || self.hidden.contains(seq) {
+                ControlFlow::Continue(())
+            } else {
+                newest.add((id, index, seq))
+            }
+        });
+    }
+}
+
+/// Iterates over the messages of a large group that are in no inbox, newest first.
+struct BackwardIterator<'a, V> {
+    source: Source<'a, V>,
     /// Blocks from this one on were already read.
     blocks_from: u64,
     /// The remaining messages of the current block, in order.
     seqs: Vec<Seq>,
-    next: Option<(Seq, MessageRecord)>,
 }
 
 impl<'a, V: ReadView> BackwardIterator<'a, V> {
-    /// None if the conversation is of another kind, or the reader is not in it.
-    fn of(view: &'a V, id: &'a ConversationId, query: &FeedQuery<'_>) -> Option<Self> {
-        let keys = ConversationKeys::new(id);
-        let info = keys.info().get(view)?;
-        let head = keys.head().get(view)?;
-        let Membership::Member(member) = membership(view, id, query.user) else {
-            return None;
-        };
-        let is_included = if query.channels_only {
-            info.kind == ConversationKind::Channel
-        } else {
-            !head.is_room
-        };
-        if !is_included {
-            return None;
+    fn of(mut source: Source<'a, V>, before: Option<MessageId>) -> Self {
+        if let Some(before) = before {
+            source.last = last_before(source.view, source.id, source.first, source.last, before);
         }
-        let hidden = HiddenMessages::of(view, id, query.user);
-        let first = visible_from(view, id, &member).max(hidden.begins());
-        let first = first.max(head.trimmed_through.next());
-        let last = match query.before {
-            None => head.last_seq,
-            Some(before) => last_before(view, id, first, head.last_seq, before),
-        };
-        Some(BackwardIterator {
-            view,
-            id,
-            hidden,
-            first,
-            last,
-            blocks_from: SeqBlock::of(last) + 1,
+        BackwardIterator {
+            blocks_from: SeqBlock::of(source.last) + 1,
             seqs: Vec::new(),
-            next: None,
-        })
+            source,
+        }
     }
 
-    /// Reads the next message and returns its id.
-    fn advance(&mut self) -> Option<MessageId> {
+    /// Reads the next message, and returns its id and its position.
+    fn advance(&mut self) -> Option<(MessageId, Seq)> {
         loop {
             let Some(seq) = self.seqs.pop() else {
                 self.read_block()?;
                 continue;
             };
-            if seq > self.last || self.hidden.contains(seq) {
-                continue;
-            }
-            if seq < self.first {
+            let source = &mut self.source;
+            if seq < source.first {
                 return None;
             }
-            if let Some(message) = message(self.view, self.id, seq) {
-                let id = message.message_id;
-                self.next = Some((seq, message));
-                return Some(id);
+            if seq > source.last || source.hidden.contains(seq) {
+                continue;
+            }
+            if let Some(message) = message(source.view, source.id, seq) {
+                return Some((message.message_id, seq));
             }
         }
     }
 
     /// Reads the previous block; none if there is no more.
     fn read_block(&mut self) -> Option<()> {
-        let blocks = ConversationKeys::new(self.id).timeline_only();
+        let blocks = ConversationKeys::new(self.source.id).timeline_only();
         let earlier = blocks.range(0, self.blocks_from).reversed(true);
-        let (number, block) = earlier.records(self.view, 1).pop()?;
+        let (number, block) = earlier.records(self.source.view, 1).pop()?;
         self.blocks_from = number;
         self.seqs = block.seqs(number);
         Some(())

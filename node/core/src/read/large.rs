@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use carillon_codec::{Decode, Encode, Record};
 
-use super::{message, offer, row};
+use super::{followers, message, offer, row};
 use crate::consent::InvitationChange;
 use crate::ids::{ConversationId, Seq, UserId};
 use crate::keys::{ConversationKeys, UserKeys};
@@ -29,6 +29,10 @@ pub fn recipients(
     seq: Seq,
 ) -> Vec<(UserId, bool)> {
     let entry = message(view, conversation, seq);
+    if conversation.is_posts() {
+        let of = |entry: MessageRecord| followers::recipients(view, conversation, seq, &entry);
+        return entry.map(of).unwrap_or_default();
+    }
     let system_message = entry.as_ref().filter(|entry| !entry.countable);
     let invitations = system_message.and_then(|entry| system_message::invitations(&entry.content));
     let mut recipients = receiving_members(view, conversation, seq, entry);

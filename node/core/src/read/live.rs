@@ -30,6 +30,7 @@ impl<'a> LiveAudience<'a> {
         let head = keys.head().get(view)?;
         let is_live =
             message.countable && seq > head.imported_through && head.is_for_all_inboxes(seq);
+        let is_live = is_live && !conversation.is_posts();
         is_live.then_some(LiveAudience {
             revision: head.revision,
             keys,

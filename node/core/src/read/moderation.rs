@@ -1,9 +1,10 @@
 //! What moderators read: pages of any timeline, and what a user has written since some time.
 //!
 //! No index by sender exists. A user can have written only in conversations of which they have a
-//! row, in rooms and broadcasts, in groups that have their join request, and in conversations with
-//! undelivered entries. Read the rows last: a conversation whose entries were delivered meanwhile
-//! has its row by then.
+//! row, in their own posts and those that they have followed, in rooms and broadcasts, in groups that
+//! have their join request, and in conversations with undelivered entries.
+//!
+//! Read the rows last: a conversation whose entries were delivered meanwhile has its row by then.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -81,6 +82,7 @@ pub fn conversations_without_row(
         if may_write
             && is_active
             && (head.is_open()
+                || conversation.author().as_ref() == Some(user)
                 || outbox_marker(view, &conversation).is_some()
                 || has_join_request())
         {
@@ -93,14 +95,23 @@ pub fn conversations_without_row(
     }
 }
 
-/// The conversations of which a user has a row. A row stays when its user leaves.
+/// The conversations of which a user has a row, or whose author the user has followed. Both records
+/// stay when the user leaves.
 pub fn conversations_with_row(
     view: &impl ReadView,
     user: &UserId,
     after: Option<&ConversationId>,
 ) -> SenderConversations {
-    let rows = UserKeys::new(user).rows().after(after);
-    let (conversations, more) = rows.page(view, CONVERSATIONS_MAX, |entry| Some(entry.id()));
+    let keys = UserKeys::new(user);
+    let mut conversations = keys.rows().after(after).ids(view, CONVERSATIONS_MAX + 1);
+    let follows = keys.follows().all();
+    conversations.extend(follows.select(view, CONVERSATIONS_MAX + 1, |entry| {
+        let posts = ConversationId::posts(&entry.id());
+        after.is_none_or(|after| posts > *after).then_some(posts)
+    }));
+    conversations.sort_unstable();
+    let more = conversations.len() > CONVERSATIONS_MAX;
+    conversations.truncate(CONVERSATIONS_MAX);
     SenderConversations {
         next_after: conversations.last().filter(|_| more).cloned(),
         conversations,

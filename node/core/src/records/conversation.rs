@@ -12,7 +12,7 @@ use crate::ids::{
     UserId,
 };
 use crate::settings::{
-    GroupPermission, GroupRules, GroupSize, HistoryVisibility, Profile, Retention, Role,
+    GroupPermission, GroupRules, GroupSize, HistoryVisibility, JoinRule, Profile, Retention, Role,
 };
 
 /// The kind of a conversation.
@@ -34,6 +34,8 @@ pub enum ConversationKind {
     /// Messages from the application backend to many users. It has no members, and its recipients
     /// can read it.
     Broadcast = 7,
+    /// The posts of a user, whose followers are the other members ([`crate::feeds`]).
+    Posts = 8,
 }
 
 /// The description of a conversation.
@@ -179,6 +181,22 @@ impl ConversationHead {
                     days: BROADCAST_DAYS,
                     entries: 0,
                 },
+                ..GroupRules::default()
+            },
+            ..ConversationHead::default()
+        }
+    }
+
+    /// The head of a user's posts before their first entry.
+    pub(crate) fn posts() -> ConversationHead {
+        ConversationHead {
+            member_count: 1,
+            rules: GroupRules {
+                send_permission: GroupPermission::Admins,
+                add_members_permission: GroupPermission::Admins,
+                list_members_permission: GroupPermission::Admins,
+                history_visibility: HistoryVisibility::FromStart,
+                join_rule: JoinRule::Public,
                 ..GroupRules::default()
             },
             ..ConversationHead::default()

@@ -231,6 +231,7 @@ fn any_delivery_info() -> impl Strategy<Value = DeliveryInfo> {
                     is_mutual,
                 }),
                 invitation: None,
+                feed: None,
             },
         )
 }

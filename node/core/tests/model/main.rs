@@ -2,7 +2,7 @@
 //! few users in a few conversations, and compares both after every command. A simulated fan-out
 //! crashes, restarts from the outbox and repeats deliveries. Simulated devices apply the changes of
 //! messages and of conversation lists. A busy group has its own test, and so have support
-//! conversations, rooms and broadcasts, consent, the rules of groups, and notifications.
+//! conversations, rooms and broadcasts, consent, the rules of groups, feeds, and notifications.
 //!
 //! If a test fails, proptest prints the smallest failing case and its seed.
 
@@ -12,6 +12,7 @@ mod consent;
 mod contacts;
 mod conversation_state;
 mod driver;
+mod feeds;
 mod group_rules;
 mod groups;
 mod lists;

@@ -251,6 +251,7 @@ fn add_states(forms: &mut Forms) {
         ConversationKind::SupportTeam,
         ConversationKind::Support,
         ConversationKind::Broadcast,
+        ConversationKind::Posts,
     ]);
     forms.add_variants(&[Role::Member, Role::Owner, Role::Admin]);
     forms.add_variants(&[GroupPermission::Everyone, GroupPermission::Admins]);

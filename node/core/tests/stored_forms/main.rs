@@ -7,6 +7,7 @@ mod audit;
 mod changes;
 mod commands;
 mod consent;
+mod feeds;
 mod files;
 mod fixture;
 mod push;
@@ -46,6 +47,7 @@ fn binary_forms_are_unchanged() {
     files::add(&mut forms);
     audit::add(&mut forms);
     consent::add(&mut forms);
+    feeds::add(&mut forms);
     reports::add(&mut forms);
     push::add(&mut forms);
     forms.compare();

@@ -43,6 +43,7 @@ use crate::intake::retry_order::RetryOrder;
 use crate::intake::{Intake, direct};
 use crate::live::Live;
 use crate::live::ephemeral::EPHEMERAL_EVENT_RATE;
+use crate::live::feeds::FeedWatch;
 use crate::live::presence::Watch;
 use crate::live::registry::Listener;
 use crate::metrics::GatewayMetrics;
@@ -128,6 +129,7 @@ pub(super) fn connect(
         ephemeral_events: Bucket::full(EPHEMERAL_EVENT_RATE, now),
         reported_at: now,
         presence: None,
+        feed: None,
         watched: Vec::new(),
         gets_live_messages: false,
         has_broadcasts: false,
@@ -168,6 +170,8 @@ struct Reader {
     reported_at: Instant,
     /// The users that the stream watches, if any.
     presence: Option<Arc<Watch>>,
+    /// Created when the stream first watches its feed.
+    feed: Option<Arc<FeedWatch>>,
     /// The conversations that the stream watches.
     watched: Vec<ConversationId>,
     /// The stream has asked for the live messages of these conversations.
@@ -241,6 +245,9 @@ impl Reader {
         let rooms = self.session.leave_rooms();
         if let Some(presence) = &self.presence {
             presence.end();
+        }
+        if let Some(feed) = &self.feed {
+            feed.end();
         }
         self.set_watched(&identity.user, Vec::new());
         let mut is_elsewhere = false;

@@ -24,7 +24,7 @@ impl Reader {
     /// Replaces what the stream watches, and answers the frame. Later frames of this stream wait,
     /// as they do for a review.
     pub(super) async fn watch(&mut self, identity: &Identity, request_id: u64, watch: v1::Watch) {
-        let is_live = watch.live_messages;
+        let (is_live, has_feed) = (watch.live_messages, watch.feed);
         let checked = match self.check_watch(identity, watch).await {
             Ok(checked) => checked,
             Err(failure) => {
@@ -65,6 +65,10 @@ impl Reader {
         self.streams
             .live
             .watch_presence(&self.session, &mut self.presence, user, checked.users);
+        let stream = (self.number, &self.session);
+        self.streams
+            .live
+            .watch_feed(stream, &mut self.feed, user, has_feed);
     }
 
     /// Replaces the watched conversations, and leaves the rooms among the old ones.

@@ -6,6 +6,7 @@
 //!   inbox.
 //! - [`watchers`]: the streams that watch conversations, and their changes and live messages.
 //! - [`presence`]: which users are online, and the streams that watch them.
+//! - [`feeds`]: the streams that watch their feed.
 //! - [`own_rows`]: commands that wait for a delivery to their user's inbox.
 //! - [`ephemeral`]: ephemeral events, such as typing.
 //! - [`push_rounds`]: wakes the streams of a burst of pushes together.
@@ -13,6 +14,7 @@
 //! Owner of the state: [`Live`] holds these parts, and each has its own locks.
 
 pub(crate) mod ephemeral;
+pub(crate) mod feeds;
 mod own_rows;
 pub(crate) mod presence;
 mod push_rounds;
@@ -231,6 +233,7 @@ impl Sessions for Live {
                 let queued = self.subscriptions.on_live_message(live);
                 self.metrics.live_messages.inc_by(queued);
             }
+            Push::Feed(topic) => self.subscriptions.on_feed(topic),
             Push::Presence(user) => {
                 if let Ok(user) = UserId::parse(Bytes::copy_from_slice(user)) {
                     self.subscriptions.on_presence(user);

@@ -98,8 +98,8 @@ impl Live {
         Ok(check.delivered_through >= check.last_seq)
     }
 
-    /// Whether deliveries give the user a row of the conversation. Visitors of a room, and agents
-    /// who only read a support conversation, get none.
+    /// Whether deliveries give the user a row of the conversation. Followers, visitors of a room, and
+    /// agents who only read a support conversation, get none.
     async fn gets_row(
         &self,
         user: &UserId,
@@ -115,7 +115,10 @@ impl Live {
                 let status = conversation.support;
                 customer == *user || status.is_some_and(|status| status.agent_id == user.as_str())
             }
-            None => conversation.kind() != ConversationKind::Room,
+            None => !matches!(
+                conversation.kind(),
+                ConversationKind::Room | ConversationKind::Posts
+            ),
         })
     }
 }

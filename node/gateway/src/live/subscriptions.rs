@@ -11,7 +11,8 @@
 //!
 //! The meaning of a topic is elsewhere: [`crate::live::registry`] has the listeners of inboxes,
 //! [`crate::live::timelines`] the members of groups and the participants of rooms,
-//! [`crate::live::watchers`] the streams that watch conversations, and
+//! [`crate::live::watchers`] the streams that watch conversations,
+//! [`crate::live::feeds`] those that watch their feed, and
 //! [`crate::live::presence`] the streams that watch users.
 //!
 //! Owner of the state: the mutex around the marks. A task ends when no topic is marked.
@@ -27,6 +28,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 use crate::accounts::cache::AccountCache;
+use crate::live::feeds::FeedWatches;
 use crate::live::presence::Watches;
 use crate::live::push_rounds::PushRounds;
 use crate::live::registry::Registry;
@@ -36,7 +38,7 @@ use crate::session::Session;
 use carillon_base::error::Failure;
 use carillon_base::limits::SUBSCRIBE_TOPICS_MAX;
 use carillon_routing::operation::OperationError;
-use carillon_routing::pushes::{LiveMessage, RevisionUpdate, TimelineUpdate};
+use carillon_routing::pushes::{FeedTopic, LiveMessage, RevisionUpdate, TimelineUpdate};
 use carillon_routing::router::Router;
 
 /// Time limit of a query before it is retried.
@@ -64,6 +66,8 @@ enum Topic {
     Presence(UserId),
     /// The revisions, live messages and ephemeral events of a conversation.
     Watchers(ConversationId),
+    /// A part of a watched feed.
+    Feed(FeedTopic),
 }
 
 impl Topic {
@@ -74,6 +78,8 @@ impl Topic {
             Topic::Timeline(_) => TopicKind::Timeline,
             Topic::Presence(_) => TopicKind::Presence,
             Topic::Watchers(_) => TopicKind::Watchers,
+            Topic::Feed(FeedTopic::User(_)) => TopicKind::Feed,
+            Topic::Feed(FeedTopic::Source(_)) => TopicKind::FeedSource,
         }
     }
 
@@ -81,6 +87,7 @@ impl Topic {
         match self {
             Topic::Inbox(user) | Topic::LargeGroups(user) | Topic::Presence(user) => user.slot(),
             Topic::Timeline(id) | Topic::Watchers(id) => id.slot(),
+            Topic::Feed(topic) => Slot::of(topic.id().as_bytes()),
         }
     }
 
@@ -88,6 +95,7 @@ impl Topic {
         let id = match self {
             Topic::Inbox(user) | Topic::LargeGroups(user) | Topic::Presence(user) => user.as_str(),
             Topic::Timeline(id) | Topic::Watchers(id) => id.as_str(),
+            Topic::Feed(topic) => topic.id(),
         };
         id.to_owned()
     }
@@ -127,6 +135,8 @@ pub(crate) struct Subscriptions {
     accounts: Arc<AccountCache>,
     watches: Arc<Watches>,
     timelines: Timelines,
+    /// The streams that watch their feed.
+    pub feeds: FeedWatches,
     watchers: Arc<Watchers>,
     /// The marked topics of each running task.
     tasks: Mutex<HashMap<Task, PendingChanges>>,
@@ -193,6 +203,7 @@ impl Subscriptions {
             accounts,
             watches,
             watchers,
+            feeds: FeedWatches::default(),
             tasks: Mutex::default(),
             delayed: Mutex::default(),
             myself: myself.clone(),
@@ -319,6 +330,19 @@ impl Subscriptions {
         }
     }
 
+    /// Marks a topic of feeds that the first stream needs, or the last one no longer does.
+    pub fn feed_watchers_changed(&self, topic: FeedTopic) {
+        self.mark(Topic::Feed(topic));
+    }
+
+    /// Tells the streams that need a topic of feeds that it has changed.
+    pub fn on_feed(&self, topic: &FeedTopic) {
+        if !self.feeds.mark(topic) {
+            // The leader does not know that no stream needs the topic.
+            self.mark(Topic::Feed(topic.clone()));
+        }
+    }
+
     /// Marks all topics of a shard with a new leader, which does not know this node's
     /// subscriptions.
     pub fn leader_changed(&self, shard: ShardId) {
@@ -340,6 +364,9 @@ impl Subscriptions {
         }
         for id in self.watchers.reset(is_there) {
             self.mark(Topic::Watchers(id));
+        }
+        for topic in self.feeds.topics_of(is_there) {
+            self.mark(Topic::Feed(topic));
         }
         for user in self.watches.users_of(is_there) {
             self.mark(Topic::Presence(user));
@@ -486,6 +513,7 @@ impl Subscriptions {
             }
             Topic::Watchers(id) => return self.watchers.request(id).map(Details::Watchers),
             Topic::Presence(user) => self.watches.contains(user),
+            Topic::Feed(topic) => self.feeds.contains(topic),
         };
         is_needed.then_some(Details::None)
     }
@@ -542,6 +570,9 @@ impl Subscriptions {
                         self.watchers
                             .apply_answer(&id, request.number, state.last_entry);
                     }
+                }
+                Topic::Feed(topic) => {
+                    self.feeds.mark(&topic);
                 }
                 Topic::Presence(user) => {
                     self.watches.enqueue(&user);

@@ -46,7 +46,8 @@ impl Call {
             Ok(
                 v1::ConversationKind::Direct
                 | v1::ConversationKind::Support
-                | v1::ConversationKind::Broadcast,
+                | v1::ConversationKind::Broadcast
+                | v1::ConversationKind::Posts,
             )
             | Err(_) => {
                 let message = format!("conversations of kind {} cannot be created", request.kind);
@@ -136,7 +137,8 @@ fn first_settings(
         ConversationKind::Direct
         | ConversationKind::Group
         | ConversationKind::Support
-        | ConversationKind::Broadcast => given,
+        | ConversationKind::Broadcast
+        | ConversationKind::Posts => given,
         // Each member reads the conversations of all customers.
         ConversationKind::SupportTeam => SettingsChange {
             add_members_permission: given

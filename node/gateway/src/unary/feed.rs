@@ -1,9 +1,10 @@
-//! `ListFeed`: the newest messages of the caller's channels, or of all conversations of the caller
-//! (home timeline).
+//! `ListFeed`: the newest posts and messages of channels for the caller, or the newest messages of all
+//! conversations of the caller (home timeline).
 //!
-//! Each shard returns the newest messages of its channels; the results are merged. A home timeline
-//! also merges the inbox, read backward. A message is either in the inbox or in a large group, and
-//! the page token has a position for each. So no message is repeated or left out.
+//! The caller's shard names the conversations to read. Each shard returns the newest messages of its
+//! conversations; the results are merged. A home timeline also merges the inbox, read backward. A
+//! message is either in the inbox or not, and the page token has a position for each. So no message is
+//! repeated or left out.
 
 use carillon_core::Slot;
 use carillon_proto::internal::{self, FeedMessage, MessageRef};
@@ -21,12 +22,15 @@ use carillon_base::pages::page_entries;
 /// messages.
 const INBOX_PAGES_MAX: usize = 4;
 
-/// Messages of large groups.
+/// Maximum number of rounds for one page. One fills it, unless the newest posts are deleted or hidden.
+const ROUNDS_MAX: usize = 4;
+
+/// Messages that are read from their conversations.
 struct Groups {
     /// Newest first.
     messages: Vec<FeedMessage>,
-    /// Whether older messages follow.
-    more: bool,
+    /// The messages before this id have not been read; 0 if there are none.
+    rest_before: u64,
 }
 
 /// Messages of an inbox.
@@ -62,15 +66,45 @@ impl Call {
         })
     }
 
-    /// Reads the newest messages of the caller's channels, or of all large groups of the caller.
+    /// Reads the newest posts, and messages of the caller's channels or of all large groups.
     async fn groups_before(
         &self,
         before_message_id: u64,
         limit: u32,
         all_groups: bool,
     ) -> Result<Groups, Failure> {
-        let groups = self.known_large_groups().await?.into_iter();
-        let ids: Vec<String> = groups.map(|group| group.conversation_id).collect();
+        let mut groups = self.round(before_message_id, limit, all_groups).await?;
+        for _ in 1..ROUNDS_MAX {
+            let missing = limit.saturating_sub(groups.messages.len() as u32);
+            if missing == 0 || groups.rest_before == 0 {
+                break;
+            }
+            let bytes: usize = groups.messages.iter().map(FeedMessage::encoded_len).sum();
+            if bytes > PAGE_BYTES_MAX as usize / 2 {
+                break;
+            }
+            let older = self.round(groups.rest_before, missing, all_groups).await?;
+            groups.messages.extend(older.messages);
+            groups.rest_before = older.rest_before;
+        }
+        Ok(groups)
+    }
+
+    /// Sends one query to the caller's shard, and then one to each shard with conversations to read.
+    async fn round(
+        &self,
+        before_message_id: u64,
+        limit: u32,
+        all_groups: bool,
+    ) -> Result<Groups, Failure> {
+        let query = internal::FeedSourcesQuery {
+            user_id: self.user_id(),
+            before_message_id,
+            limit,
+            all_groups,
+        };
+        let sources = self.query(self.user.slot(), query).await?;
+        let floor_message_id = sources.floor_message_id;
         let ask = |slot, conversation_ids| async move {
             let query = internal::FeedQuery {
                 user_id: self.user_id(),
@@ -78,6 +112,7 @@ impl Call {
                 before_message_id,
                 limit,
                 all_groups,
+                floor_message_id,
             };
             self.query(slot, query).await
         };
@@ -85,11 +120,12 @@ impl Call {
         let slot_of = |id: &String| Slot::of(id.as_bytes());
         let answers = gateway
             .router
-            .ask_shards(&ids, slot_of, self.deadline, ask)
+            .ask_shards(&sources.conversation_ids, slot_of, self.deadline, ask)
             .await?;
         let parts = answers.into_iter().map(|(_, part)| part);
         Ok(merge(
             parts.collect(),
+            floor_message_id,
             limit as usize,
             PAGE_BYTES_MAX as usize,
         ))
@@ -181,7 +217,7 @@ fn page(
             (Some(one), Some((_, other))) => other.message_id > one.message_id,
             // Stop when a source has unread messages: they may be newer than the other source's
             // next one.
-            (None, Some(_)) if !groups.more => true,
+            (None, Some(_)) if groups.rest_before == 0 => true,
             (Some(_), None) if inbox.rest_before == 0 => false,
             _ => break,
         };
@@ -207,19 +243,23 @@ fn page(
             };
         }));
     }
+    if in_groups.peek().is_none() && groups.rest_before > 0 {
+        // Also after a page without messages, the next one must start further on.
+        before.message_id = groups.rest_before;
+    }
     before.inbox_seq = match in_inbox.peek() {
         Some((inbox_seq, _)) => inbox_seq + 1,
         None => inbox.rest_before,
     };
-    let more = groups.more || in_groups.peek().is_some() || before.inbox_seq > 0;
+    let more = groups.rest_before > 0 || in_groups.peek().is_some() || before.inbox_seq > 0;
     (messages, more.then_some(before))
 }
 
-/// Merges the newest messages of the shards. The result ends where the first incomplete part ends.
-fn merge(parts: Vec<internal::FeedAnswer>, limit: usize, bytes_max: usize) -> Groups {
-    let cut = parts.iter().filter(|part| part.more);
-    let lasts = cut.filter_map(|part| part.messages.last().map(|last| last.message_id));
-    let complete_from = lasts.max().unwrap_or(0);
+/// Merges the newest messages of the shards, which have none before `floor`. The result ends where the
+/// first incomplete part ends.
+fn merge(parts: Vec<internal::FeedAnswer>, floor: u64, limit: usize, bytes_max: usize) -> Groups {
+    let rests = parts.iter().map(|part| part.rest_before);
+    let complete_from = rests.fold(floor, u64::max);
     let mut messages: Vec<_> = parts.into_iter().flat_map(|part| part.messages).collect();
     messages.sort_unstable_by_key(|message| std::cmp::Reverse(message.message_id));
     let mut bytes = 0;
@@ -234,9 +274,12 @@ fn merge(parts: Vec<internal::FeedAnswer>, limit: usize, bytes_max: usize) -> Gr
         .enumerate()
         .take_while(|entry| fits(*entry))
         .count();
-    let more = complete_from > 0 || shown < messages.len();
+    let after_next = messages.get(shown).map_or(0, |next| next.message_id + 1);
     messages.truncate(shown);
-    Groups { messages, more }
+    Groups {
+        messages,
+        rest_before: after_next.max(complete_from),
+    }
 }
 
 #[cfg(test)]
@@ -250,10 +293,10 @@ mod tests {
         }
     }
 
-    fn part(ids: &[u64], more: bool) -> internal::FeedAnswer {
+    fn part(ids: &[u64], rest_before: u64) -> internal::FeedAnswer {
         internal::FeedAnswer {
             messages: ids.iter().copied().map(message).collect(),
-            more,
+            rest_before,
         }
     }
 
@@ -263,22 +306,34 @@ mod tests {
 
     #[test]
     fn merged_feed_ends_with_first_incomplete_shard_page() {
-        let merged = |parts, limit| {
-            let groups = merge(parts, limit, usize::MAX);
-            (ids(&groups.messages), groups.more)
+        let merged = |parts, floor, limit| {
+            let groups = merge(parts, floor, limit, usize::MAX);
+            (ids(&groups.messages), groups.rest_before)
         };
-        let parts = || vec![part(&[9, 7], true), part(&[8, 3], false), part(&[], false)];
-        assert_eq!(merged(parts(), 10), (vec![9, 8, 7], true));
-        assert_eq!(merged(parts(), 2), (vec![9, 8], true));
-        let all = vec![part(&[9, 7], false), part(&[8, 3], false)];
-        assert_eq!(merged(all, 10), (vec![9, 8, 7, 3], false));
-        assert_eq!(merged(Vec::new(), 10), (vec![], false));
-        let groups = merge(vec![part(&[9, 7], false)], 10, 1);
+        let parts = || vec![part(&[9, 7], 6), part(&[8, 3], 0), part(&[], 0)];
+        assert_eq!(merged(parts(), 0, 10), (vec![9, 8, 7], 6));
+        assert_eq!(merged(parts(), 0, 2), (vec![9, 8], 8));
+        let all = || vec![part(&[9, 7], 0), part(&[8, 3], 0)];
+        assert_eq!(merged(all(), 0, 10), (vec![9, 8, 7, 3], 0));
+        assert_eq!(merged(all(), 2, 10), (vec![9, 8, 7, 3], 2));
+        assert_eq!(merged(Vec::new(), 0, 10), (vec![], 0));
+        let groups = merge(vec![part(&[9, 7], 0)], 0, 10, 1);
         assert_eq!(
-            (groups.messages.len(), groups.more),
-            (1, true),
+            (groups.messages.len(), groups.rest_before),
+            (1, 8),
             "at least one"
         );
+    }
+
+    #[test]
+    fn page_without_messages_moves_the_position() {
+        let at = |message_id| FeedPosition {
+            message_id,
+            inbox_seq: 0,
+        };
+        let groups = merge(vec![part(&[], 0)], 5, 10, usize::MAX);
+        let (messages, next) = page(at(9), groups, Inbox::default(), 10);
+        assert_eq!((messages.len(), next), (0, Some(at(5))));
     }
 
     /// Reads all pages of `limit` messages, from the given groups and inbox. Both are read in steps
@@ -292,10 +347,10 @@ mod tests {
         loop {
             let is_left = |id: &&u64| before.message_id == 0 || **id < before.message_id;
             let left: Vec<u64> = groups.iter().filter(is_left).copied().collect();
-            let (now, more) = (left.len().min(read), left.len() > read);
+            let now = left.len().min(read);
             let in_groups = Groups {
                 messages: left[..now].iter().copied().map(message).collect(),
-                more,
+                rest_before: left.get(now).map_or(0, |next| next + 1),
             };
             let first = before.inbox_seq.saturating_sub(read as u64).max(1);
             let positions = (first..before.inbox_seq.max(1)).rev();

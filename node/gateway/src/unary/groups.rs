@@ -27,6 +27,10 @@ impl Call {
     ) -> Result<v1::UpdateConversationResponse, Failure> {
         let id = ConversationId::parse(request.conversation_id)?;
         let change = settings(request.update.unwrap_or_default())?;
+        if let Some(author) = id.author() {
+            let conversation = Some(self.change_follow_rules(author, &change).await?);
+            return Ok(v1::UpdateConversationResponse { conversation });
+        }
         let picture = change.avatar_url.as_ref();
         let (intake, holder) = (&self.gateway.intake, Holder::Conversation(id.clone()));
         intake.store_picture(holder, &self.user, picture).await?;

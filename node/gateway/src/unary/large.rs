@@ -17,7 +17,7 @@ impl Call {
     }
 
     /// Reads the caller's large groups from the caller's shard only. Some may no longer be large.
-    pub(super) async fn known_large_groups(&self) -> Result<Vec<v1::ConversationState>, Failure> {
+    async fn known_large_groups(&self) -> Result<Vec<v1::ConversationState>, Failure> {
         let query = internal::LargeGroupsQuery {
             user_id: self.user_id(),
         };

@@ -11,6 +11,7 @@ mod conversation_list;
 mod conversations;
 mod devices;
 mod feed;
+mod followers;
 pub(crate) mod groups;
 mod invitations;
 mod join_requests;

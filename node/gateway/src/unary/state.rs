@@ -115,6 +115,7 @@ impl Call {
         conversation: ConversationId,
         seqs: Vec<u64>,
     ) -> Result<v1::ConversationState, Failure> {
+        check_not_posts(&conversation)?;
         let mut seqs: Vec<Seq> = seqs.into_iter().map(Seq).collect();
         seqs.sort_unstable();
         seqs.dedup();
@@ -146,6 +147,7 @@ impl Call {
         through: Seq,
         hides_conversation: bool,
     ) -> Result<v1::ConversationState, Failure> {
+        check_not_posts(&conversation)?;
         let command = HideMessages {
             conversation: conversation.clone(),
             user: self.user.clone(),
@@ -173,6 +175,15 @@ impl Call {
             state: Some(self.hide_history(conversation, all, true).await?),
         })
     }
+}
+
+/// Posts have no row that could report what is hidden.
+fn check_not_posts(conversation: &ConversationId) -> Result<(), Failure> {
+    if conversation.is_posts() {
+        let message = "posts cannot be hidden; unfollow or block their author";
+        return Err(Failure::new(Reason::InvalidRequest, message));
+    }
+    Ok(())
 }
 
 fn draft(draft: v1::Draft) -> Result<Draft, Failure> {

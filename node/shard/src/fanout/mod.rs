@@ -14,8 +14,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use carillon_core::command::{AdvanceOutbox, TypedCommand as _};
+use carillon_core::delivery::DeliveryInfo;
 use carillon_core::ids::{ConversationId, NodeId, Seq, ShardId, UserId};
 use carillon_core::notifications::Wakeup;
+use carillon_core::read;
 use carillon_core::records::MessageRecord;
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
@@ -318,6 +320,20 @@ impl Source for Fanout {
             shards[index].1.push(user);
         }
         Some(Recipients { shards })
+    }
+
+    fn delivery_info(
+        &self,
+        shard: ShardId,
+        conversation: &ConversationId,
+        record: &MessageRecord,
+    ) -> Option<DeliveryInfo> {
+        let mut info = DeliveryInfo::of(record);
+        if !record.countable || conversation.is_posts() {
+            let replica = self.replicas.get(shard)?;
+            info.feed = read::feed_delivery(replica.reader(), conversation, record);
+        }
+        Some(info)
     }
 
     fn encode(

@@ -47,6 +47,15 @@ pub trait Source {
         conversation: &ConversationId,
         seq: Seq,
     ) -> Option<Recipients>;
+    /// The [`DeliveryInfo`] of an entry; `None` if the shard is gone.
+    fn delivery_info(
+        &self,
+        _shard: ShardId,
+        _conversation: &ConversationId,
+        record: &MessageRecord,
+    ) -> Option<DeliveryInfo> {
+        Some(DeliveryInfo::of(record))
+    }
     /// The envelope and the encoded `v1.Message` of an entry; `None` if the shard is gone.
     fn encode(
         &self,
@@ -342,7 +351,9 @@ impl FanoutState {
         let Some(concealed) = concealed else {
             return false;
         };
-        let traits = DeliveryInfo::of(record);
+        let Some(traits) = source.delivery_info(conversation.shard, id, record) else {
+            return false;
+        };
         let (generation, mut items) = (conversation.generation, 0);
         for (shard, users, leaving) in &recipients.shards {
             let destination = self.destinations.entry(*shard).or_default();

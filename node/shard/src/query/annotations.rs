@@ -90,6 +90,10 @@ impl Answerable for internal::ReceiptsQuery {
         let request = self.request.as_ref().ok_or(QueryError::Malformed)?;
         let conversation = ConversationId::copied(&request.conversation_id)?;
         check_may_list_members(reader, &conversation, &self.user_id)?;
+        if conversation.is_posts() {
+            // Followers have no read positions, and may be too many to count.
+            return Err(CommandError::NotAGroup.into());
+        }
         let seq = match request.seq {
             0 => {
                 let summary = read::conversation(reader, &conversation);

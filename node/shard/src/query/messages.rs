@@ -15,7 +15,7 @@ use carillon_proto::v1::list_messages_request::Start;
 use carillon_proto::v1::{self, deletion};
 
 use super::viewer::{Viewer, own_reactions};
-use super::{Answerable, QueryError};
+use super::{Answerable, QueryError, membership};
 
 /// The maximum size of the changes in one frame. It fits into the queue of a stream.
 const UPDATE_LIMIT: PageLimit = PageLimit {
@@ -28,10 +28,12 @@ impl Answerable for MessagesQuery {
         let request = self.request.as_ref().ok_or(QueryError::Malformed)?;
         let conversation = ConversationId::copied(&request.conversation_id)?;
         let user = UserId::copied(&self.user_id)?;
-        let member = match read::membership(reader, &conversation, &user) {
+        let member = match membership(reader, &conversation, &user) {
             Membership::Member(member) => member,
-            // A direct conversation needs no creation.
-            Membership::NoConversation if Side::of(&conversation, &user).is_some() => {
+            // A direct conversation and the posts of a user need no creation.
+            Membership::NoConversation
+                if conversation.is_posts() || Side::of(&conversation, &user).is_some() =>
+            {
                 let reset = matches!(request.start, Some(Start::ChangedAfterRevision(1..)));
                 let page = Some(v1::ListMessagesResponse {
                     first_seq: 1,
@@ -246,7 +248,7 @@ fn view(
     messages: &[v1::Message],
 ) -> Result<WatcherView, QueryError> {
     let user = UserId::copied(&watcher.user_id)?;
-    let Membership::Member(member) = read::membership(reader, conversation, &user) else {
+    let Membership::Member(member) = membership(reader, conversation, &user) else {
         return Ok(WatcherView {
             is_member: Side::of(conversation, &user).is_some(),
             ..WatcherView::default()

@@ -19,6 +19,7 @@ mod devices;
 mod feed;
 mod files;
 mod filters;
+mod followers;
 mod invitations;
 mod join_requests;
 mod large;
@@ -38,6 +39,7 @@ mod sync;
 mod users;
 mod viewer;
 
+use carillon_base::clock::now;
 use carillon_core::read::{self, Membership};
 use carillon_core::records::{MemberRecord, MessageRecord};
 use carillon_core::view::ReadView;
@@ -89,13 +91,25 @@ fn answer_to<Q: Answerable>(reader: &impl ReadView, query: &Q) -> Result<AnswerK
     query.answer(reader).map(Q::answer_kind)
 }
 
+/// Whether a user may read a conversation now.
+pub(crate) fn membership(
+    reader: &impl ReadView,
+    conversation: &ConversationId,
+    user: &UserId,
+) -> Membership {
+    if conversation.is_posts() && read::hides_posts(reader, conversation, user, now()) {
+        return Membership::NotAMember;
+    }
+    read::membership(reader, conversation, user)
+}
+
 /// Returns the caller's membership, or the error if the caller may not see the conversation.
 fn member(
     reader: &impl ReadView,
     conversation: &ConversationId,
     user: &str,
 ) -> Result<MemberRecord, QueryError> {
-    match read::membership(reader, conversation, &UserId::copied(user)?) {
+    match membership(reader, conversation, &UserId::copied(user)?) {
         Membership::Member(member) => Ok(member),
         Membership::NotAMember => Err(CommandError::NotAMember.into()),
         Membership::NoConversation => Err(CommandError::ConversationNotFound.into()),

@@ -19,7 +19,9 @@ impl Answerable for SubscribeQuery {
         let topics = self.topics.iter().map(|topic| match kind {
             TopicKind::Inbox => inbox(reader, topic),
             TopicKind::Timeline => timeline(reader, topic),
-            TopicKind::Presence => Ok(TopicState::default()),
+            TopicKind::Presence | TopicKind::Feed | TopicKind::FeedSource => {
+                Ok(TopicState::default())
+            }
             TopicKind::Watchers => Ok(TopicState {
                 last_entry: read::revision(reader, &ConversationId::copied(&topic.id)?).0,
                 ..TopicState::default()

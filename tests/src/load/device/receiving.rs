@@ -53,6 +53,7 @@ impl Device {
                 | server_frame::Frame::WatchAck(_)
                 | server_frame::Frame::MessagesUpdated(_)
                 | server_frame::Frame::LiveMessage(_)
+                | server_frame::Frame::FeedChanged(_)
                 | server_frame::Frame::EphemeralEvent(_)
                 | server_frame::Frame::RoomMessagesSkipped(_)
                 | server_frame::Frame::Presence(_),

@@ -360,7 +360,7 @@ fn described(conversation: v1::Conversation, mut members: Vec<v1::Member>) -> Co
     let kind = match conversation.kind() {
         v1::ConversationKind::Direct => Kind::Direct,
         v1::ConversationKind::Group | v1::ConversationKind::Unspecified => Kind::Group,
-        v1::ConversationKind::Channel => Kind::Channel,
+        v1::ConversationKind::Channel | v1::ConversationKind::Posts => Kind::Channel,
         v1::ConversationKind::Room => Kind::Room,
         v1::ConversationKind::SupportTeam => Kind::SupportTeam,
         v1::ConversationKind::Support => Kind::Support,

@@ -1,0 +1,268 @@
+//! The author's side of feeds: the conversation with the posts, and its followers.
+//!
+//! Each change is an unlisted system message, whose delivery updates the followers' shards. Unlike in
+//! a group, a departure deletes the member's record at once: a former follower needs no earlier entry.
+//!
+//! Invariants: `head.member_count` is the number of followers plus the author; `head.join_requests` is
+//! the number of pending requests; no follower has a request.
+
+use bytes::Bytes;
+
+use super::members::{distinct, remove_request, within_limit};
+use super::timeline::{NewEntry, append};
+use super::{Apply, ApplyContext, count, large};
+use crate::command::ChangeFollowers;
+use crate::contacts::{BlockMode, RequestMessage};
+use crate::error::CommandError;
+use crate::feeds::{FOLLOWERS_MAX, FollowersChange};
+use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
+use crate::joining::{JOIN_REQUESTS_MAX, REJOIN_AFTER_MS};
+use crate::keys::ConversationKeys;
+use crate::records::{
+    ConversationHead, ConversationInfo, ConversationKind, FollowState, JoinRecord, MemberRecord,
+};
+use crate::reply::{ConversationSummary, GroupChanged};
+use crate::settings::{JoinRule, Role, SettingsChange};
+use crate::view::View;
+use crate::{read, system_message};
+
+impl Apply for ChangeFollowers {
+    fn apply(
+        self,
+        view: &mut impl View,
+        cx: &mut ApplyContext<'_>,
+    ) -> Result<GroupChanged, CommandError> {
+        let author = self.author;
+        let mut posts = Posts::open(view, &author);
+        let changed = match self.change {
+            FollowersChange::Follow(user) => posts.follow(view, cx, user)?,
+            FollowersChange::Unfollow(user) => posts.remove(view, cx, &user, vec![user.clone()]),
+            FollowersChange::Approve(mut users) => {
+                users.retain(|user| posts.state(view, user) == FollowState::Requested);
+                posts.add(view, cx, &author, users)?
+            }
+            FollowersChange::Add(users) => posts.add(view, cx, &author, users)?,
+            FollowersChange::Remove(users) => posts.remove(view, cx, &author, users),
+            FollowersChange::Rules {
+                join_rule,
+                large_group_threshold,
+            } => {
+                posts.change_rules(view, cx, join_rule, large_group_threshold);
+                Vec::new()
+            }
+        };
+        let info = ConversationKeys::new(&posts.id).info().get(view);
+        let info = info.unwrap_or_else(|| new_info(&author, cx.at));
+        Ok(GroupChanged {
+            changed,
+            invited: Vec::new(),
+            summary: ConversationSummary::new(&posts.id, info, &posts.head),
+        })
+    }
+}
+
+fn new_info(author: &UserId, at: TimestampMs) -> ConversationInfo {
+    ConversationInfo {
+        creator: Some(author.clone()),
+        ..ConversationInfo::new(ConversationKind::Posts, at)
+    }
+}
+
+/// Writes the info and the first member, together with the first entry.
+pub(super) fn create(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    author: &UserId,
+    at: TimestampMs,
+) {
+    cx.save(view, &keys.info(), &new_info(author, at));
+    let record = MemberRecord::joined(Role::Owner, Seq(1));
+    cx.save(view, &keys.members().key(author), &record);
+}
+
+/// Removes an erased user from the followers of an author, and from the requests.
+pub(super) fn erase(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    author: &UserId,
+    user: &UserId,
+) {
+    let mut posts = Posts::open(view, author);
+    posts.remove(view, cx, user, vec![user.clone()]);
+    view.delete(&ConversationKeys::new(&posts.id).join_requests().key(user));
+}
+
+/// The conversation of an author. It is stored with its first entry.
+struct Posts<'a> {
+    author: &'a UserId,
+    id: ConversationId,
+    head: ConversationHead,
+}
+
+impl<'a> Posts<'a> {
+    fn open(view: &impl View, author: &'a UserId) -> Self {
+        let id = ConversationId::posts(author);
+        let head = ConversationKeys::new(&id).head().get(view);
+        let head = head.unwrap_or_else(ConversationHead::posts);
+        Posts { author, id, head }
+    }
+
+    fn state(&self, view: &impl View, user: &UserId) -> FollowState {
+        read::follow_state(view, &self.id, user)
+    }
+
+    /// Returns the user if they are a new follower.
+    fn follow(
+        &mut self,
+        view: &mut impl View,
+        cx: &mut ApplyContext<'_>,
+        user: UserId,
+    ) -> Result<Vec<UserId>, CommandError> {
+        let state = self.state(view, &user);
+        if user == *self.author || state == FollowState::Following {
+            return Ok(Vec::new());
+        }
+        if read::is_blocked_by(view, self.author, &user) {
+            return Err(CommandError::RecipientBlocked);
+        }
+        if read::contact(view, self.author, &user).block_mode == Some(BlockMode::Reject) {
+            return Err(CommandError::BlockedByRecipient);
+        }
+        let key = ConversationKeys::new(&self.id).join_requests().key(&user);
+        let rejected_until = key.get(view).and_then(|known| known.rejected_until);
+        if let Some(until) = rejected_until.filter(|until| cx.at < *until) {
+            return Err(CommandError::JoinRequestRejected { until });
+        }
+        match self.head.rules.join_rule {
+            JoinRule::Invite => Err(CommandError::NotAMember),
+            JoinRule::Public => self.add(view, cx, &user, vec![user.clone()]),
+            JoinRule::OnRequest if state == FollowState::Requested => Ok(Vec::new()),
+            JoinRule::OnRequest if self.head.join_requests >= JOIN_REQUESTS_MAX => {
+                let max = JOIN_REQUESTS_MAX;
+                Err(CommandError::JoinRequestsLimit { max })
+            }
+            JoinRule::OnRequest => {
+                self.head.join_requests += 1;
+                cx.save(view, &key, &join_record(cx.at, None));
+                let content = system_message::join_requested(&user, &RequestMessage::default());
+                self.announce(view, cx, &user, &content);
+                Ok(Vec::new())
+            }
+        }
+    }
+
+    /// Returns the new followers.
+    fn add(
+        &mut self,
+        view: &mut impl View,
+        cx: &mut ApplyContext<'_>,
+        actor: &UserId,
+        users: Vec<UserId>,
+    ) -> Result<Vec<UserId>, CommandError> {
+        let keys = ConversationKeys::new(&self.id);
+        let mut users = distinct(users);
+        users.retain(|user| user != self.author && keys.members().get(view, user).is_none());
+        if users.is_empty() {
+            return Ok(users);
+        }
+        let member_count = self.head.member_count.saturating_add(count(users.len()));
+        within_limit(member_count - 1, FOLLOWERS_MAX)?;
+        self.head.member_count = member_count;
+        let record = MemberRecord::joined(Role::Member, self.head.last_seq.next());
+        for user in &users {
+            cx.save(view, &keys.members().key(user), &record);
+            remove_request(view, &keys, &mut self.head, user);
+        }
+        self.announce(
+            view,
+            cx,
+            actor,
+            &system_message::members_added(actor, &users),
+        );
+        Ok(users)
+    }
+
+    /// Returns the users who followed or had asked. If the author removes them, they must wait.
+    fn remove(
+        &mut self,
+        view: &mut impl View,
+        cx: &mut ApplyContext<'_>,
+        actor: &UserId,
+        users: Vec<UserId>,
+    ) -> Vec<UserId> {
+        let keys = ConversationKeys::new(&self.id);
+        let mut removed = Vec::new();
+        for user in distinct(users) {
+            match self.state(view, &user) {
+                FollowState::NotFollowing => continue,
+                FollowState::Requested => remove_request(view, &keys, &mut self.head, &user),
+                FollowState::Following => {
+                    view.delete(&keys.members().key(&user));
+                    self.head.member_count -= 1;
+                }
+            }
+            if actor == self.author {
+                let record = join_record(cx.at, Some(cx.at.later(REJOIN_AFTER_MS)));
+                cx.save(view, &keys.join_requests().key(&user), &record);
+            }
+            removed.push(user);
+        }
+        if !removed.is_empty() {
+            let content = system_message::members_removed(actor, &removed, None);
+            self.announce(view, cx, actor, &content);
+        }
+        removed
+    }
+
+    fn change_rules(
+        &mut self,
+        view: &mut impl View,
+        cx: &mut ApplyContext<'_>,
+        join_rule: Option<JoinRule>,
+        threshold: Option<u32>,
+    ) {
+        let rules = &mut self.head.rules;
+        let change = SettingsChange {
+            join_rule: join_rule.filter(|new| *new != rules.join_rule),
+            large_group_threshold: threshold.filter(|new| *new != rules.large_group_threshold),
+            ..SettingsChange::default()
+        };
+        if change == SettingsChange::default() {
+            return;
+        }
+        rules.join_rule = join_rule.unwrap_or(rules.join_rule);
+        rules.large_group_threshold = threshold.unwrap_or(rules.large_group_threshold);
+        let author = self.author;
+        self.announce(view, cx, author, &system_message::updated(author, &change));
+    }
+
+    /// Appends the system message about a change, and saves the head.
+    fn announce(
+        &mut self,
+        view: &mut impl View,
+        cx: &mut ApplyContext<'_>,
+        actor: &UserId,
+        content: &Bytes,
+    ) {
+        let keys = ConversationKeys::new(&self.id);
+        // The deliveries of posts depend only on the present size, so a change waits for none.
+        let size = large::resize(&mut self.head, Seq(u64::MAX));
+        let entry =
+            NewEntry::system_message(actor.clone(), |_| system_message::with_size(content, size));
+        let message = append(view, cx, &keys, &mut self.head, entry);
+        if self.head.last_seq == Seq(1) {
+            create(view, cx, &keys, self.author, message.at);
+        }
+        cx.save(view, &keys.head(), &self.head);
+        cx.report_stored(self.id.clone(), self.head.last_seq, message);
+    }
+}
+
+fn join_record(at: TimestampMs, rejected_until: Option<TimestampMs>) -> JoinRecord {
+    JoinRecord {
+        at,
+        request_message: RequestMessage::default(),
+        rejected_until,
+    }
+}

@@ -1,0 +1,67 @@
+//! Posts, followers and feeds.
+//!
+//! The posts of a user are the conversation `posts:<user>`, in the user's slot. Its members are the
+//! author and the followers. So one shard knows who may read a post: it has the followers, and the
+//! author's account and blocks.
+//!
+//! A follower's shard only knows which authors to ask. Each post of an ordinary author moves that
+//! author up in an index of each follower. A popular author, whose conversation is large, is asked
+//! for each page.
+
+use carillon_codec::{Decode, Encode};
+
+use crate::ids::{MessageId, UserId};
+use crate::records::FollowRecord;
+use crate::settings::JoinRule;
+
+/// The maximum number of users whom a user follows or has asked. The application backend can add more.
+pub const FOLLOWS_MAX: u32 = 10_000;
+/// The maximum number of followers of a user.
+pub const FOLLOWERS_MAX: u32 = 100_000_000;
+/// The maximum number of channels in a feed.
+pub const FEED_CHANNELS_MAX: usize = 10_000;
+
+/// A change of an author's followers, or of the rules for them.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub enum FollowersChange {
+    /// The user follows, or asks to.
+    #[codec(tag = 1)]
+    Follow(UserId),
+    /// The user stops following, or withdraws the request.
+    #[codec(tag = 2)]
+    Unfollow(UserId),
+    /// The author approves the requests of these users.
+    #[codec(tag = 3)]
+    Approve(Vec<UserId>),
+    /// The application backend adds these users.
+    #[codec(tag = 4)]
+    Add(Vec<UserId>),
+    /// The author removes these users, or rejects their requests.
+    #[codec(tag = 5)]
+    Remove(Vec<UserId>),
+    /// The author changes the rules. Those that are none stay.
+    #[codec(tag = 6)]
+    Rules {
+        /// How users follow.
+        join_rule: Option<JoinRule>,
+        /// With more members than this, the author is popular.
+        large_group_threshold: Option<u32>,
+    },
+}
+
+/// What the delivery of an entry changes in the feeds of its recipients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
+pub enum FeedDelivery {
+    /// The entry is a system message of a channel, which may add or remove recipients.
+    #[codec(tag = 1)]
+    Channel,
+    /// The entry is the post with this id.
+    #[codec(tag = 2)]
+    Post(MessageId),
+    /// The entry reports an edit or a deletion of a post.
+    #[codec(tag = 3)]
+    PostChanged,
+    /// The new record of each recipient whom the entry does not remove.
+    #[codec(tag = 4)]
+    Follow(FollowRecord),
+}

@@ -1,0 +1,216 @@
+//! The streams that watch their feed.
+//!
+//! Level-triggered: a push only says that a topic has changed, and marks the streams that need it. The
+//! task of a stream then sends one `FeedChanged`, and its client reads the feed. So each read checks
+//! what the user may see, and a slow stream needs no queue.
+//!
+//! A stream needs the topic of its user, and one for each channel and popular author. Ordinary authors
+//! cost nothing here. [`crate::live::subscriptions`] marks each topic when its leader has accepted the
+//! subscription, so no change is lost before that, or with a leader.
+//!
+//! Owner of the state: the task of each stream has its topics; [`FeedWatches`] finds streams by topic.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use carillon_base::error::Failure;
+use carillon_core::{ConversationId, Slot, UserId};
+use carillon_proto::v1::server_frame::Frame;
+use carillon_proto::{internal, v1};
+use carillon_routing::pushes::FeedTopic;
+use hashbrown::HashMap;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::live::Live;
+use crate::session::Session;
+
+/// Minimum time between two frames to a stream.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A stream that watches its feed, or has watched it.
+pub(crate) struct FeedWatch {
+    user: UserId,
+    /// The number of the stream on this node.
+    stream: u64,
+    is_on: AtomicBool,
+    has_ended: AtomicBool,
+    /// The user's channels and popular authors may have changed.
+    has_stale_topics: AtomicBool,
+    pending: Notify,
+}
+
+impl FeedWatch {
+    fn mark(&self, has_stale_topics: bool) {
+        self.has_stale_topics
+            .fetch_or(has_stale_topics, Ordering::AcqRel);
+        self.pending.notify_one();
+    }
+
+    /// Ends the watch, because the stream has ended.
+    pub fn end(&self) {
+        self.has_ended.store(true, Ordering::Release);
+        self.pending.notify_one();
+    }
+}
+
+/// The watching streams of this node, by topic and stream.
+#[derive(Default)]
+pub(crate) struct FeedWatches(Mutex<HashMap<FeedTopic, HashMap<u64, Arc<FeedWatch>>>>);
+
+impl FeedWatches {
+    /// Adds a stream that needs a topic. Returns true if it is the first one.
+    fn add(&self, topic: &FeedTopic, watch: &Arc<FeedWatch>) -> bool {
+        let mut all = self.0.lock();
+        let watches = all.entry(topic.clone()).or_default();
+        watches.insert(watch.stream, watch.clone());
+        watches.len() == 1
+    }
+
+    /// Removes a stream that needed a topic. Returns true if it was the last one.
+    fn remove(&self, topic: &FeedTopic, watch: &FeedWatch) -> bool {
+        let mut all = self.0.lock();
+        let is_last = all.get_mut(topic).is_some_and(|watches| {
+            watches.remove(&watch.stream);
+            watches.is_empty()
+        });
+        if is_last {
+            all.remove(topic);
+        }
+        is_last
+    }
+
+    /// Whether a stream needs the topic.
+    pub fn contains(&self, topic: &FeedTopic) -> bool {
+        self.0.lock().contains_key(topic)
+    }
+
+    /// Marks the streams that need a topic. Returns false if there are none.
+    pub fn mark(&self, topic: &FeedTopic) -> bool {
+        let all = self.0.lock();
+        let Some(watches) = all.get(topic) else {
+            return false;
+        };
+        for watch in watches.values() {
+            watch.mark(matches!(topic, FeedTopic::User(_)));
+        }
+        true
+    }
+
+    /// The needed topics whose slot is selected.
+    pub fn topics_of(&self, slots: impl Fn(Slot) -> bool) -> Vec<FeedTopic> {
+        let all = self.0.lock();
+        let topics = all.keys();
+        let selected = topics.filter(|topic| slots(Slot::of(topic.id().as_bytes())));
+        selected.cloned().collect()
+    }
+}
+
+impl Live {
+    /// Sets whether a stream watches its feed. One task serves the stream until it ends, so that
+    /// switching on and off causes no more work than [`REPORT_INTERVAL`] allows.
+    pub(crate) fn watch_feed(
+        self: &Arc<Self>,
+        (stream, session): (u64, &Arc<Session>),
+        watch: &mut Option<Arc<FeedWatch>>,
+        user: &UserId,
+        is_on: bool,
+    ) {
+        if watch.is_none() && !is_on {
+            return;
+        }
+        let watch = watch.get_or_insert_with(|| {
+            let started = Arc::new(FeedWatch {
+                user: user.clone(),
+                stream,
+                is_on: AtomicBool::new(false),
+                has_ended: AtomicBool::new(false),
+                has_stale_topics: AtomicBool::new(false),
+                pending: Notify::new(),
+            });
+            let session = Arc::downgrade(session);
+            tokio::spawn(self.clone().report_feed(session, started.clone()));
+            started
+        });
+        if watch.is_on.swap(is_on, Ordering::AcqRel) != is_on {
+            watch.mark(true);
+        }
+    }
+
+    /// Tells a stream of the changes of its feed, until it ends.
+    async fn report_feed(self: Arc<Self>, session: Weak<Session>, watch: Arc<FeedWatch>) {
+        let mut topics = BTreeSet::new();
+        loop {
+            watch.pending.notified().await;
+            if watch.has_ended.load(Ordering::Acquire) {
+                break;
+            }
+            if watch.is_on.load(Ordering::Acquire) {
+                if watch.has_stale_topics.swap(false, Ordering::AcqRel)
+                    && let Err(failure) = self.renew_feed_topics(&watch, &mut topics).await
+                {
+                    tracing::debug!(error = %failure, "cannot query a feed's sources; will retry");
+                    watch.mark(true);
+                }
+                let Some(session) = session.upgrade() else {
+                    break;
+                };
+                if !session.try_push(Frame::FeedChanged(v1::FeedChanged {})) {
+                    watch.mark(false);
+                }
+            } else {
+                self.set_feed_topics(&watch, &mut topics, BTreeSet::new());
+            }
+            tokio::time::sleep(REPORT_INTERVAL).await;
+        }
+        self.set_feed_topics(&watch, &mut topics, BTreeSet::new());
+    }
+
+    async fn renew_feed_topics(
+        &self,
+        watch: &Arc<FeedWatch>,
+        topics: &mut BTreeSet<FeedTopic>,
+    ) -> Result<(), Failure> {
+        let mut needed = BTreeSet::from([FeedTopic::User(watch.user.clone())]);
+        if topics.is_empty() {
+            // A change of the sources after the query must mark the stream.
+            self.set_feed_topics(watch, topics, needed.clone());
+        }
+        let query = internal::FeedSourcesQuery {
+            user_id: watch.user.as_str().to_owned(),
+            ..Default::default()
+        };
+        let deadline = Instant::now() + self.limits.op_timeout;
+        let sources = self
+            .shards
+            .query(watch.user.slot(), query, deadline)
+            .await?;
+        let ids = sources.conversation_ids.into_iter();
+        needed.extend(ids.flat_map(ConversationId::parse).map(FeedTopic::Source));
+        self.set_feed_topics(watch, topics, needed);
+        Ok(())
+    }
+
+    fn set_feed_topics(
+        &self,
+        watch: &Arc<FeedWatch>,
+        topics: &mut BTreeSet<FeedTopic>,
+        needed: BTreeSet<FeedTopic>,
+    ) {
+        let subscriptions = &self.subscriptions;
+        for topic in topics.difference(&needed) {
+            if subscriptions.feeds.remove(topic, watch) {
+                subscriptions.feed_watchers_changed(topic.clone());
+            }
+        }
+        for topic in needed.difference(topics) {
+            if subscriptions.feeds.add(topic, watch) {
+                subscriptions.feed_watchers_changed(topic.clone());
+            }
+        }
+        *topics = needed;
+    }
+}

@@ -1,0 +1,155 @@
+//! `Follow`, `Unfollow`, `AddFollowers`, `RemoveFollowers` and `GetAuthor`.
+//!
+//! The author's shard decides, and its fan-out tells the shards of the followers. A user who follows or
+//! unfollows does not wait for that: the call also writes the result to the user's shard.
+
+use carillon_auth::caller::Caller;
+use carillon_base::convert::conversation;
+use carillon_base::error::{Failure, Reason};
+use carillon_core::UserId;
+use carillon_core::command::{ChangeFollowers, UpdateFollow};
+use carillon_core::feeds::{FOLLOWS_MAX, FollowersChange};
+use carillon_core::records::{FollowRecord, Record as _};
+use carillon_core::reply::GroupChanged;
+use carillon_core::settings::SettingsChange;
+use carillon_proto::{internal, v1};
+
+use crate::intake::consent::user_ids;
+use crate::unary::Call;
+use crate::unary::members::{admit_members, named_users};
+
+impl Call {
+    pub(super) async fn follow(
+        self,
+        request: v1::FollowRequest,
+    ) -> Result<v1::FollowResponse, Failure> {
+        let author = self.other_user(request.user_id)?;
+        let follows = self.author(&self.user).await?.follows;
+        if follows >= FOLLOWS_MAX {
+            // A retry of the last follow must succeed.
+            let known = self.author(&author).await?.author.unwrap_or_default();
+            if known.state() == v1::FollowState::Unspecified {
+                let (max, actual) = (u64::from(FOLLOWS_MAX), u64::from(follows) + 1);
+                return Err(Failure::quota_reached("follows_max", max, actual));
+            }
+        }
+        let change = FollowersChange::Follow(self.user.clone());
+        let author = self.change_follow(author, change).await?;
+        Ok(v1::FollowResponse { author })
+    }
+
+    pub(super) async fn unfollow(
+        self,
+        request: v1::UnfollowRequest,
+    ) -> Result<v1::UnfollowResponse, Failure> {
+        let author = self.other_user(request.user_id)?;
+        let change = FollowersChange::Unfollow(self.user.clone());
+        let author = self.change_follow(author, change).await?;
+        Ok(v1::UnfollowResponse { author })
+    }
+
+    pub(super) async fn add_followers(
+        self,
+        request: v1::AddFollowersRequest,
+    ) -> Result<v1::AddFollowersResponse, Failure> {
+        let users = named_users(request.user_ids)?;
+        admit_members(users.len())?;
+        // No user can put their posts into the feed of another one.
+        let change = if matches!(self.caller, Caller::User(_)) {
+            FollowersChange::Approve(users)
+        } else {
+            FollowersChange::Add(users)
+        };
+        let added_ids = user_ids(&self.change_followers(change).await?.changed);
+        Ok(v1::AddFollowersResponse { added_ids })
+    }
+
+    pub(super) async fn remove_followers(
+        self,
+        request: v1::RemoveFollowersRequest,
+    ) -> Result<v1::RemoveFollowersResponse, Failure> {
+        let users = named_users(request.user_ids)?;
+        admit_members(users.len())?;
+        let reply = self.change_followers(FollowersChange::Remove(users));
+        let removed_ids = user_ids(&reply.await?.changed);
+        Ok(v1::RemoveFollowersResponse { removed_ids })
+    }
+
+    pub(super) async fn get_author(
+        self,
+        request: v1::GetAuthorRequest,
+    ) -> Result<v1::GetAuthorResponse, Failure> {
+        let author = self.author(&UserId::parse(request.user_id)?).await?.author;
+        Ok(v1::GetAuthorResponse { author })
+    }
+
+    /// `UpdateConversation` for the posts of an author.
+    pub(super) async fn change_follow_rules(
+        &self,
+        author: UserId,
+        change: &SettingsChange,
+    ) -> Result<v1::Conversation, Failure> {
+        if author != self.user {
+            let message = "only the author changes the rules of their posts; name your own posts";
+            return Err(Failure::new(Reason::InsufficientRole, message));
+        }
+        let (join_rule, large_group_threshold) = (change.join_rule, change.large_group_threshold);
+        let allowed = SettingsChange {
+            join_rule,
+            large_group_threshold,
+            ..SettingsChange::default()
+        };
+        if *change != allowed {
+            let message =
+                "posts have no such setting; set only join_rule and large_group_threshold";
+            return Err(Failure::new(Reason::NotAGroup, message));
+        }
+        let change = FollowersChange::Rules {
+            join_rule,
+            large_group_threshold,
+        };
+        Ok(conversation(&self.change_followers(change).await?.summary))
+    }
+
+    fn other_user(&self, id: String) -> Result<UserId, Failure> {
+        let user = UserId::parse(id)?;
+        if user == self.user {
+            let message = "a user's feed always has their own posts; name another user";
+            return Err(Failure::new(Reason::InvalidId, message).with("field", "user id"));
+        }
+        Ok(user)
+    }
+
+    async fn author(&self, author: &UserId) -> Result<internal::AuthorAnswer, Failure> {
+        let query = internal::AuthorQuery {
+            user_id: author.as_str().to_owned(),
+            reader_id: self.user_id(),
+        };
+        self.query(author.slot(), query).await
+    }
+
+    /// Changes the followers of the caller.
+    async fn change_followers(&self, change: FollowersChange) -> Result<GroupChanged, Failure> {
+        let author = self.user.clone();
+        self.execute(&ChangeFollowers { author, change }).await
+    }
+
+    /// Changes whether the caller follows an author, in the shards of both.
+    async fn change_follow(
+        &self,
+        author: UserId,
+        change: FollowersChange,
+    ) -> Result<Option<v1::Author>, Failure> {
+        let command = ChangeFollowers { author, change };
+        self.execute(&command).await?;
+        let answer = self.author(&command.author).await?;
+        let record = FollowRecord::decode(&answer.follow);
+        let command = UpdateFollow {
+            user: self.user.clone(),
+            author: command.author,
+            record: record.map_err(|error| Failure::internal(error.to_string()))?,
+        };
+        self.execute(&command).await?;
+        Ok(answer.author)
+    }
+}
