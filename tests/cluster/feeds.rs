@@ -86,7 +86,7 @@ fn median(name: &str, mut times: Vec<Duration>) -> Duration {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "measures figures; needs a release build and an idle machine"]
+#[ignore = "a measurement: see docs/internals/measured-operations.md"]
 async fn post_to_many_followers() -> Result<()> {
     let followers = variable("CARILLON_TEST_FOLLOWERS", 1_000_000)?;
     ensure!(followers > 0, "CARILLON_TEST_FOLLOWERS must not be 0");
@@ -125,7 +125,7 @@ async fn post_to_many_followers() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "measures figures; needs a release build and an idle machine"]
+#[ignore = "a measurement: see docs/internals/measured-operations.md"]
 async fn first_page_of_many_authors() -> Result<()> {
     let cluster = start().await?;
     for round in 0..POSTS_OF_EACH {
