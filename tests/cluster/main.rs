@@ -15,6 +15,7 @@ mod damage;
 mod disk_full;
 mod erasure;
 mod faults;
+mod feeds;
 mod filters;
 mod issuers;
 mod large_groups;
