@@ -63,6 +63,7 @@ async fn outcomes(
     call!(delete_conversation, DeleteConversationRequest);
     call!(update_conversation_state, UpdateConversationStateRequest, pinned: Some(true));
     call!(list_members, ListMembersRequest);
+    call!(list_members, ListMembersRequest, query: "al".to_owned());
     call!(list_receipts, ListReceiptsRequest);
     call!(unpin_message, UnpinMessageRequest, seq: 2);
     call!(list_pins, ListPinsRequest);

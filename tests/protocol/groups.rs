@@ -58,6 +58,7 @@ async fn members(cast: &Cast, user: &str, group: &str, page_size: u32) -> Result
             conversation_id: group.to_owned(),
             page_size,
             page_token,
+            query: String::new(),
         };
         let page = cast
             .chat(3)?
@@ -464,6 +465,7 @@ async fn rejects_invalid_member_changes() -> Result<()> {
         conversation_id: group.clone(),
         page_size: 0,
         page_token: "nonsense".to_owned(),
+        query: String::new(),
     };
     let outcome = cast.chat(1)?.list_members(rpc::as_user(&alice, list)).await;
     rpc::assert_rejected(outcome, Code::InvalidArgument, "INVALID_PAGE_TOKEN");

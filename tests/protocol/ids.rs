@@ -44,6 +44,7 @@ async fn ids_of_identity_providers_work() -> Result<()> {
             conversation_id: group.clone(),
             page_size: 1,
             page_token,
+            query: String::new(),
         };
         let page = chat.list_members(rpc::as_user(&auth0, request)).await?;
         let page = page.into_inner();

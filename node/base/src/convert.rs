@@ -201,6 +201,7 @@ pub fn user_settings(settings: &UserSettings) -> v1::UserSettings {
     v1::UserSettings {
         can_message: settings.can_message.map(who).unwrap_or_default().into(),
         can_add: settings.can_add.map(who).unwrap_or_default().into(),
+        searchable: settings.searchable,
         read_receipts: Some(!settings.hides_receipts),
         presence: Some(!settings.hides_presence),
         notifications: settings.notifications.map(notification_setting),

@@ -48,6 +48,8 @@ pub struct ConsentRules {
     pub can_message: Who,
     /// The `can_add` of users who have not chosen one.
     pub can_add: Who,
+    /// The `searchable` of users who have not chosen one.
+    pub searchable: bool,
     new_contacts_per_day: Option<u32>,
     reserved_kinds: Vec<ConversationKind>,
     /// In lower case.
@@ -127,6 +129,7 @@ impl ClientConfig {
                 WhoConfig::Contacts => Who::Contacts,
                 WhoConfig::Nobody => Who::Nobody,
             },
+            searchable: self.searchable,
             new_contacts_per_day: self.new_contacts_per_day,
             reserved_kinds: kinds.collect(),
             reserved_prefixes: prefixes

@@ -376,6 +376,9 @@ pub struct ClientConfig {
     /// Who may add users to groups unless their `can_add` says otherwise: `everyone`, `contacts` or
     /// `nobody`. The same on all nodes. Default: `everyone`.
     pub can_add: consent::WhoConfig,
+    /// Whether `SearchProfiles` finds users unless their `searchable` says otherwise. The same on
+    /// all nodes. Default: false.
+    pub searchable: bool,
     /// Strangers whom a user may contact in a day. 0: no limit. Application backends have no limit.
     /// The same on all nodes. Default: 50, in development mode no limit.
     pub new_contacts_per_day: Option<u32>,
@@ -463,6 +466,7 @@ impl Default for ClientConfig {
             message_change_window: Duration::from_secs(24 * 60 * 60),
             allow_messages_from_non_contacts: true,
             can_add: consent::WhoConfig::default(),
+            searchable: false,
             new_contacts_per_day: None,
             reports_per_day: None,
             reserved_kinds: Vec::new(),

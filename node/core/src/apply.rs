@@ -33,6 +33,7 @@ mod joining;
 mod large;
 mod members;
 mod messages;
+mod names;
 mod notifications;
 mod offloading;
 mod open_group;

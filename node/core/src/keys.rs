@@ -112,6 +112,8 @@ pub enum SharedErasure {
     WithReports,
     /// The deletion of the user's push targets leaves jobs that remove the user from them.
     WithPushTargets,
+    /// The deletion of the user's profile removes its words from them.
+    WithProfile,
     /// The deletion of the user's files, messages and profile removes the user from them.
     WithFiles,
 }

@@ -21,6 +21,7 @@
 //! - [`consent`]: who may write to a user or add them, invitations, the budget of new contacts.
 //! - [`devices`]: device events, and how many devices of a user may be connected.
 //! - [`users`]: profiles and accounts.
+//! - [`names`]: the search for users and groups by name.
 //! - [`user_settings`]: privacy, notifications and quiet hours.
 //! - [`batch_context`]: settings of the leader that apply to a whole batch.
 //! - [`webhooks`]: webhook events, webhook positions and dead letters.
@@ -71,6 +72,7 @@ pub mod joining;
 pub mod keys;
 pub mod memory;
 pub mod merge;
+pub mod names;
 pub mod notifications;
 pub mod offloading;
 pub mod permissions;

@@ -25,6 +25,7 @@ mod joining;
 mod large;
 mod live;
 mod moderation;
+mod names;
 pub(crate) mod notification_sources;
 pub(crate) mod notifications;
 pub(crate) mod offloading;
@@ -68,6 +69,10 @@ pub use self::live::LiveAudience;
 pub use self::moderation::{
     SenderConversations, conversations_with_row, conversations_without_row, moderated_page,
     reacted_since, sent_since,
+};
+pub use self::names::{
+    NAME_ENTRIES_READ_MAX, NameMatches, NameSearch, Searcher, listed_member, search_public_groups,
+    search_users,
 };
 pub use self::notification_sources::{NotificationSource, notification_source};
 pub use self::notifications::{badge, pending_notification, push_targets, summary_queries};

@@ -61,7 +61,7 @@ pub use self::reports::{
 pub use self::roles::{RoleEpoch, RoleRecord, ShardRole, SourcePosition, SourceShard};
 pub use self::schedule::ScheduledRecord;
 pub use self::support::SupportRecord;
-pub use self::users::UserRecord;
+pub use self::users::{IndexedGroupCount, UserRecord};
 pub use self::webhooks::{DeadLetterRecord, WebhookRecord};
 use crate::ids::{MESSAGE_ID_EPOCH_MS, MessageId, ShardId, TimestampMs};
 use crate::user_settings::UserSettings;
@@ -108,6 +108,7 @@ records! {
     FiltersRecord: "filters";
     InboxEntry: "inbox entry";
     InboxRecord: "inbox entry";
+    IndexedGroupCount: "count of indexed groups", plain: true;
     InvitationRecord: "invitation";
     InviteCodeRecord: "invite code";
     JoinRecord: "join request";

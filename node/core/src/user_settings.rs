@@ -109,6 +109,8 @@ pub struct UserSettings {
     pub can_message: Option<Who>,
     /// Who may add the user to groups without an invitation; none: the cluster's default.
     pub can_add: Option<Who>,
+    /// Whether other users find the user by name; none: the cluster's default.
+    pub searchable: Option<bool>,
 }
 
 /// New settings of a user. Fields that are none stay unchanged.
@@ -128,6 +130,8 @@ pub struct UserSettingsChange {
     pub can_message: Option<Who>,
     /// As in [`UserSettings`].
     pub can_add: Option<Who>,
+    /// As in [`UserSettings`].
+    pub searchable: Option<bool>,
 }
 
 impl UserSettings {
@@ -140,6 +144,7 @@ impl UserSettings {
             time_zone: change.time_zone.unwrap_or(self.time_zone),
             can_message: change.can_message.or(self.can_message),
             can_add: change.can_add.or(self.can_add),
+            searchable: change.searchable.or(self.searchable),
         }
     }
 }

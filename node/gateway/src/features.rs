@@ -8,7 +8,7 @@ use carillon_core::version::ClusterVersion;
 /// call or field that older releases lack needs a new row, so that applications can ask for it.
 type Feature = (&'static str, ClusterVersion, fn(&Config) -> bool);
 
-static FEATURES: [Feature; 11] = [
+static FEATURES: &[Feature] = &[
     ("consent", ClusterVersion::V1, |_| true),
     ("filters", ClusterVersion::V1, |_| true),
     ("history_generation", ClusterVersion::V1, |_| true),
@@ -21,6 +21,7 @@ static FEATURES: [Feature; 11] = [
         review.is_some_and(|review| review.kinds.contains(&ReviewKind::Message))
     }),
     ("moderation", ClusterVersion::V1, |_| true),
+    ("name_search", ClusterVersion::V1, |_| true),
     ("push", ClusterVersion::V1, |config| config.push.is_some()),
     ("search", ClusterVersion::V1, |config| {
         let search = config.search.as_ref();

@@ -39,6 +39,7 @@ mod history;
 mod intake;
 mod live;
 mod metrics;
+mod name_index;
 mod read_marks;
 mod redirects;
 mod service;

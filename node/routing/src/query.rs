@@ -34,7 +34,7 @@ queries! {
     //   checks further fields, and then calls `read`.
     client_reads {
         100 ListMembersRequest(request.conversation_id: ConversationId)
-            -> ListMembersResponse, after UserId, for list_members;
+            -> ListMembersResponse, after UserId;
         101 ListInvitationsRequest(request.conversation_id: ConversationId)
             -> ListInvitationsResponse, after UserId, for list_invitations;
         102 ListJoinRequestsRequest(request.conversation_id: ConversationId)
@@ -81,6 +81,7 @@ queries! {
             -> internal::SenderConversationsAnswer;
         64 FileUse: FileUseQuery(slot) -> internal::FileUseAnswer;
         17 SearchNames: SearchNamesQuery(slot) -> internal::SearchNamesAnswer;
+        96 MembersById: MembersByIdQuery(conversation_id) -> internal::MembersByIdAnswer;
         18 ReadCheck: ReadCheckQuery(conversation_id) -> internal::ReadCheckAnswer;
         19 PushTargets: PushTargetsQuery(user_id) -> internal::PushTargetsAnswer;
     }
@@ -91,6 +92,8 @@ queries! {
             -> internal::LargeGroupSummariesAnswer;
         53 Devices: DevicesQuery(user_ids) -> internal::DevicesAnswer;
         54 Users: UsersQuery(user_ids) -> internal::UsersAnswer;
+        94 NameIndex: NameIndexQuery(first_slot, last_slot) -> internal::NameIndexAnswer;
+        95 NamedUsers: NamedUsersQuery(user_ids) -> internal::UsersAnswer;
         55 Consent: ConsentQuery(user_ids) -> internal::ConsentAnswer;
         56 Feed: FeedQuery(conversation_ids) -> internal::FeedAnswer;
         // The shard's leader checks the slots of an application backend's search.

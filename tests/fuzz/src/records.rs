@@ -39,6 +39,7 @@ const VALUES: &[(&str, Parser)] = round_trips! {
     InviteCodeRecord OwnerRecord
     OwnReactions ReaderRecord Relation RevisionRecord ScheduledRecord SeqBlock ShardClock
     SupportRecord UserRecord UserSettings WebhookRecord ContactedRecord UploadBudgetRecord
+    IndexedGroupCount
     ReportRecord ReportedMessageRecord ReporterRecord StatementRecord ReportBudgetRecord
     FileRecord ReferenceRecord
     RoleRecord SourceShard PushDevices PushTargetRecord TokenOwners NotificationRecord

@@ -9,7 +9,7 @@ use super::inbox::{CachedInbox, plan_expiry};
 use super::notifications::{self, Delivered};
 use super::rewind::rewind;
 use super::unread::{add, clear_read_timeline_only, discount, leave, read_through};
-use super::{Apply, ApplyContext, Delivery, SideEffect, contacts, webhooks};
+use super::{Apply, ApplyContext, Delivery, SideEffect, contacts, names, webhooks};
 use crate::command::Deliver;
 use crate::consent::InvitationChange;
 use crate::error::CommandError;
@@ -88,6 +88,7 @@ impl Apply for Deliver {
             } else if let Some(last) = self.delivery_info.last_message {
                 row.activate(last.seq, last.at);
             }
+            let was_in_large = row.is_large() && !row.left;
             if let Some(size) = self.delivery_info.size {
                 row.timeline_only_through = match size {
                     GroupSize::Large => ALL_TIMELINE_ONLY,
@@ -97,6 +98,11 @@ impl Apply for Deliver {
                 clear_read_timeline_only(view, &keys, &record.conversation, &mut row);
             }
             row.left = is_outside;
+            match (was_in_large, row.is_large() && !row.left) {
+                (false, true) => names::add_member(view, cx, &record.conversation, &user),
+                (true, false) => names::remove_member(view, cx, &record.conversation, &user),
+                _ => {}
+            }
             if row.left {
                 leave(view, &keys, &record.conversation, &mut row);
             } else if counts {

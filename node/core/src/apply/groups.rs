@@ -8,13 +8,15 @@ use super::members::{distinct, remove_departed, within_limit};
 use super::open_group::{Author, OpenGroup, changed, save_role};
 use super::timeline::{NewEntry, append, current_member};
 use super::{
-    Apply, ApplyContext, MEMBERS_CHANGED_MAX, count, file_uses, grants, large, retention, texts,
+    Apply, ApplyContext, MEMBERS_CHANGED_MAX, count, file_uses, grants, large, names, retention,
+    texts,
 };
 use crate::command::{ChangeGroup, CreateGroup};
 use crate::error::CommandError;
 use crate::files::Holder;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::ConversationKeys;
+use crate::names::{Terms, public_group_terms};
 use crate::permissions::{Action, allows};
 use crate::read::members_all;
 use crate::records::{
@@ -106,6 +108,8 @@ impl Apply for CreateGroup {
         info.created_at = message.at;
         cx.save(view, &keys.info(), &info);
         cx.save(view, &keys.head(), &head);
+        let terms = public_group_terms(&info, &head);
+        names::group_changed(view, &conversation, &Terms::new(), &terms);
         let mut summary = ConversationSummary::new(&conversation, info, &head);
         cx.report_stored(conversation, head.last_seq, message);
         Ok(GroupCreated {
@@ -186,7 +190,10 @@ fn settings(
     }
     let could_add = allows(Role::Member, Action::Add, head.rules);
     let old_avatar = info.profile.avatar_url.clone();
+    let old_terms = public_group_terms(info, head);
     apply_settings(&change, info, head)?;
+    let terms = public_group_terms(info, head);
+    names::group_changed(view, &conversation, &old_terms, &terms);
     let holder = Holder::Conversation(conversation.clone());
     file_uses::replace_avatar(view, cx, &holder, &old_avatar, &info.profile.avatar_url);
     let keys = ConversationKeys::new(&conversation);

@@ -3,16 +3,17 @@
 use bytes::Bytes;
 
 use super::timeline::{NewEntry, current_member, delivered_through};
-use super::{ApplyContext, large};
+use super::{ApplyContext, large, names};
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, UserId};
 use crate::keys::ConversationKeys;
+use crate::names::{Terms, group_terms};
 use crate::permissions::{Action, allows};
 use crate::records::{
     ConversationHead, ConversationInfo, ConversationKind, MemberRecord, MessageRecord, OwnerRecord,
 };
 use crate::reply::{ConversationSummary, GroupChanged};
-use crate::settings::{GroupSize, Role};
+use crate::settings::{GroupSize, JoinRule, Role};
 use crate::system_message;
 use crate::view::View;
 
@@ -160,6 +161,10 @@ pub(super) fn changed(
     cx.save(view, &keys.head(), &group.head);
     if group.head.member_count == 0 {
         super::file_uses::release_all(view, cx, &conversation);
+        if group.head.rules.join_rule == JoinRule::Public {
+            let terms = group_terms(&group.info);
+            names::group_changed(view, &conversation, &terms, &Terms::new());
+        }
     }
     let summary = ConversationSummary::new(&conversation, group.info, &group.head);
     cx.report_stored(conversation, group.head.last_seq, message);

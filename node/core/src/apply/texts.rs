@@ -4,12 +4,13 @@
 //! [`read::messages_by_sender`] no longer finds its texts, so that the erasure ends.
 
 use super::timeline::{NewEntry, append};
-use super::{Apply, ApplyContext, file_uses, offloading};
+use super::{Apply, ApplyContext, file_uses, names, offloading};
 use crate::command::EraseTexts;
 use crate::error::CommandError;
 use crate::files::Holder;
 use crate::ids::{ConversationId, Seq, UserId};
 use crate::keys::ConversationKeys;
+use crate::names::public_group_terms;
 use crate::records::{AuthorRecord, ConversationInfo, MessageRecord};
 use crate::settings::{GroupText, SettingsChange};
 use crate::text::Text;
@@ -114,7 +115,10 @@ fn erase_from_info(
         return;
     };
     let old_avatar = info.profile.avatar_url.clone();
+    let old_terms = public_group_terms(&info, &head);
     change.apply_to(&mut info.name, &mut info.profile, &mut head.rules);
+    let terms = public_group_terms(&info, &head);
+    names::group_changed(view, conversation, &old_terms, &terms);
     record_author(view, cx, (&keys, &info), user, &change);
     let holder = Holder::Conversation(conversation.clone());
     file_uses::replace_avatar(view, cx, &holder, &old_avatar, &info.profile.avatar_url);

@@ -1,6 +1,8 @@
 //! Changes of profiles, settings and accounts.
 
-use super::{Apply, ApplyContext, SideEffect, devices, file_uses, notifications, push_deletion};
+use super::{
+    Apply, ApplyContext, SideEffect, devices, file_uses, names, notifications, push_deletion,
+};
 use crate::command::{ChangeAccount, ChangeProfile, ChangeUserSettings};
 use crate::error::CommandError;
 use crate::files::Holder;
@@ -57,6 +59,7 @@ impl Apply for ChangeUserSettings {
         let settings = before.clone().changed(self.change);
         if settings != before {
             cx.save(view, &UserKeys::new(&self.user).settings(), &settings);
+            names::settings_changed(view, &self.user, &before, &settings);
         }
         if settings.hides_presence != before.hides_presence {
             devices::report_presence(cx, self.user);
@@ -133,6 +136,7 @@ fn revoke_tokens(
 /// Applies the erasure rule of each kind of key to a user's own records, and disconnects the user.
 fn erase(view: &mut impl View, cx: &mut ApplyContext<'_>, user: UserId) -> UserRecord {
     let keys = UserKeys::new(&user);
+    // The profile goes before the settings, which say where the name index has it.
     for kind in UserKeys::KINDS {
         match kind.erase {
             UserErasure::Keep => {}
@@ -204,6 +208,7 @@ fn save(
             record.changed_without_status_at = record.changed_at;
         }
         cx.save(view, &UserKeys::new(user).user(), &record);
+        names::user_changed(view, user, before, &record);
         let holder = Holder::User(user.clone());
         file_uses::replace_avatar(view, cx, &holder, &before.avatar_url, &record.avatar_url);
     }

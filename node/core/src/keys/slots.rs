@@ -6,7 +6,8 @@ use bytes::Bytes;
 use super::{Key, KeyRange, ParsePart, Part, RawKey, SharedErasure, Table};
 use crate::audit::AuditId;
 use crate::files::{FileUse, Holder, MediaId};
-use crate::ids::{MessageId, SLOTS, Seq, Slot, TimestampMs, UserId};
+use crate::ids::{ConversationId, MessageId, SLOTS, Seq, Slot, TimestampMs, UserId};
+use crate::names::{Term, UserList};
 use crate::notifications::{Due, Job, Priority};
 use crate::push::TokenHash;
 use crate::records::{
@@ -64,6 +65,10 @@ crate::kinds! {
     UPLOAD = 66: uploads(uploader: &UserId) -> Table<MediaId, ()>, erase: WithFiles;
     /// The records of a holder in this slot that refer to files.
     FILE_USE = 67: file_uses(holder: &Holder) -> Table<(MediaId, FileUse), ()>, erase: WithFiles;
+    /// The name index of the users in this slot.
+    USER_TERM = 108: user_terms(list: UserList<'_>) -> Table<(Term, UserId), ()>, erase: WithProfile;
+    /// The name index of the public groups in this slot.
+    GROUP_TERM = 109: group_terms() -> Table<(Term, ConversationId), ()>, erase: WithTexts;
     /// The role of the shard.
     ROLE = 60: role() -> Key<RoleRecord>, cached: true, erase: Keep;
     /// On a standby: the role that the shard of the source has there.
@@ -139,6 +144,29 @@ impl ParsePart for Timer {
             Timer::FILE => ParsePart::parse(rest).map(Timer::File),
             _ => None,
         }
+    }
+}
+
+impl Part for UserList<'_> {
+    fn write(&self, key: &mut RawKey) {
+        match self {
+            UserList::Accounts => key.push(&[1]),
+            UserList::Searchable => key.push(&[2]),
+            UserList::Undecided => key.push(&[3]),
+            UserList::Members(group) => (4_u8, *group).write(key),
+        }
+    }
+}
+
+impl Part for Term {
+    fn write(&self, key: &mut RawKey) {
+        key.push(self.0.as_bytes());
+    }
+}
+
+impl ParsePart for Term {
+    fn parse(bytes: &[u8]) -> Option<Term> {
+        String::from_utf8(bytes.to_vec()).ok().map(Term)
     }
 }
 

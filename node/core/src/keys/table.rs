@@ -114,6 +114,25 @@ impl<I: ParsePart, R> Table<I, R> {
         range
     }
 
+    /// The records whose ids begin with `prefix` and whose whole keys are after `last_key`; none if
+    /// no key can be both. `last_key` may be any bytes.
+    pub fn with_prefix_after(self, prefix: &[u8], last_key: &[u8]) -> Option<KeyRange<I, R>> {
+        let mut from = self.prefix.clone();
+        from.push(prefix);
+        let to = from.clone().after_prefix();
+        if let Some(rest) = last_key.strip_prefix(&*from) {
+            from.push(rest);
+            from = from.successor();
+        } else if *last_key > *from {
+            return None;
+        }
+        Some(KeyRange {
+            from,
+            to,
+            ..self.all()
+        })
+    }
+
     /// The records from `first` to before `end`; none unless `first` is smaller.
     pub fn range(self, first: I, end: I) -> KeyRange<I, R> {
         KeyRange {

@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::annotations::{REACTION_BYTES_MAX, Reaction, Revision};
 use crate::ids::{ClientMessageId, ConversationId, DeviceId, InboxSeq, MessageId, Seq, UserId};
+use crate::names::{Term, UserList};
 use crate::notifications::{Due, Job, Priority, Subject};
 use crate::push::TokenHash;
 use crate::reports::{ReportId, ReportState};
@@ -113,6 +114,19 @@ fn user_keys_keep_their_stored_bytes() {
     check(&block(BlockKind::Mentioned), 21, "al\0team\0#\x02");
     check(&keys.drafts().key(&team), 22, "al\0team");
     check(&keys.large().key(&team), 23, "al\0team");
+    check(&keys.indexed_groups().key(&team), 110, "al\0team");
+    check(&keys.indexed_group_count(), 111, "al\0");
+    let (slot, term) = (SlotKeys(al.slot()), || Term("jo".to_owned()));
+    let indexed = |list| slot.user_terms(list).key((term(), al.clone()));
+    check(&indexed(UserList::Accounts), 108, "\x01\0jo\0al");
+    check(&indexed(UserList::Searchable), 108, "\x02\0jo\0al");
+    check(&indexed(UserList::Undecided), 108, "\x03\0jo\0al");
+    check(&indexed(UserList::Members(&team)), 108, "\x04team\0jo\0al");
+    check(
+        &slot.group_terms().key((term(), team.clone())),
+        109,
+        "jo\0team",
+    );
     check(&keys.contacts().key(&bo), 24, "al\0bo");
     check(&keys.devices().key(&device), 25, "al\0d1");
     check(&keys.webhook(), 27, "al\0");

@@ -6,8 +6,8 @@ use crate::notifications::Subject;
 use crate::records::{
     BlockedUsers, BlockerRecord, BudgetRecord, ContactRecord, ContactedRecord, ConversationRow,
     CursorRecord, DeviceRecord, DraftRecord, ExpiredRecord, InboxEntry, InboxRecord,
-    NotificationRecord, PushDevices, PushTargetRecord, ReportBudgetRecord, ScheduledRecord,
-    SeqBlock, UploadBudgetRecord, UserRecord, WebhookRecord,
+    IndexedGroupCount, NotificationRecord, PushDevices, PushTargetRecord, ReportBudgetRecord,
+    ScheduledRecord, SeqBlock, UploadBudgetRecord, UserRecord, WebhookRecord,
 };
 use crate::timers::Timer;
 use crate::user_settings::UserSettings;
@@ -55,6 +55,10 @@ crate::kinds! {
     DRAFT = 22: drafts() -> Table<ConversationId, DraftRecord>, erase: DeleteDrafts;
     /// The conversations with messages that are in the timeline only.
     LARGE = 23: large() -> Table<ConversationId, ()>, erase: Keep;
+    /// The large groups whose name index has the user.
+    INDEXED_GROUP = 110: indexed_groups() -> Table<ConversationId, ()>, erase: Keep;
+    /// The number of these groups. A scan for each new member would slow down the deliveries.
+    INDEXED_GROUP_COUNT = 111: indexed_group_count() -> Key<IndexedGroupCount>, erase: Keep;
     /// The contact list.
     CONTACT = 24: contacts() -> Table<UserId, ContactRecord>, erase: Delete;
     /// The devices.

@@ -79,3 +79,10 @@ impl UserRecord {
         }
     }
 }
+
+/// The number of a user's [`crate::keys::INDEXED_GROUP`] keys. Users without any have no record.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
+pub struct IndexedGroupCount {
+    /// At most [`crate::names::INDEXED_GROUPS_MAX`].
+    pub count: u32,
+}

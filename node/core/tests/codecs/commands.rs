@@ -352,6 +352,7 @@ fn any_user_command() -> impl Strategy<Value = Command> {
             time_zone,
             can_message: None,
             can_add: None,
+            searchable: hides_presence,
         }
     });
     prop_oneof![

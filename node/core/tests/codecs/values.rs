@@ -281,6 +281,7 @@ pub fn any_user_settings() -> impl Strategy<Value = UserSettings> {
                     time_zone,
                     can_message: None,
                     can_add: None,
+                    searchable: hides_receipts.then_some(hides_presence),
                 }
             },
         )

@@ -311,6 +311,7 @@ fn user_commands() -> Vec<Command> {
                 time_zone: Some(text("Europe/Berlin")),
                 can_message: Some(Who::Contacts),
                 can_add: Some(Who::Nobody),
+                searchable: Some(true),
             },
         }),
         Command::from(NotifyHidden {

@@ -4,8 +4,8 @@ use carillon_core::consent::{InvitationChange, RecordOwner, Who};
 use carillon_core::ids::{Seq, TimestampMs};
 use carillon_core::records::{
     AuthorRecord, BlockedUsers, BudgetRecord, ContactedRecord, ConversationRow, DepartureRecord,
-    InvitationRecord, InviteCodeRecord, Offer, OwnerRecord, RecentGroup, RecentInviter,
-    UploadBudgetRecord,
+    IndexedGroupCount, InvitationRecord, InviteCodeRecord, Offer, OwnerRecord, RecentGroup,
+    RecentInviter, UploadBudgetRecord,
 };
 use carillon_core::user_settings::UserSettings;
 
@@ -59,6 +59,7 @@ pub fn add(forms: &mut Forms) {
         since: TimestampMs(400),
         spent: 300,
     });
+    forms.add(&IndexedGroupCount { count: 300 });
     forms.add(&UploadBudgetRecord {
         since: TimestampMs(400),
         spent_bytes: 300,
@@ -71,6 +72,7 @@ pub fn add(forms: &mut Forms) {
     forms.add(&UserSettings {
         can_message: Some(Who::Contacts),
         can_add: Some(Who::Nobody),
+        searchable: Some(true),
         ..UserSettings::default()
     });
     forms.add(&ConversationRow {

@@ -348,6 +348,7 @@ fn add_user_records(forms: &mut Forms) {
         time_zone: text("Europe/Berlin"),
         can_message: None,
         can_add: None,
+        searchable: None,
     };
     add_with_flags(
         forms,

@@ -49,6 +49,11 @@ pub(crate) const JSON_VALUE_PRICE: Duration = Duration::from_micros(1);
 pub(crate) const JSON_KIB_PRICE: Duration = Duration::from_micros(20);
 /// The price of a conversation that a search must look at.
 pub(crate) const CONVERSATION_PRICE: Duration = Duration::from_micros(10);
+/// The price of a seek in the name index of a slot, beyond that of a record.
+pub(crate) const SEEK_PRICE: Duration = Duration::from_micros(2);
+/// The price of a result of `SearchProfiles`. It is above the cost, so that listing all users by
+/// their initials is slow.
+pub(crate) const FOUND_PROFILE_PRICE: Duration = Duration::from_millis(1);
 /// The price of a row of a conversation list. Each page scans all rows of its user.
 pub(crate) const ROW_PRICE: Duration = Duration::from_nanos(500);
 /// The price of adding, removing or banning a member, on all replicas.

@@ -1,20 +1,23 @@
 //! `SearchUsers`, `SearchGroups` and `SearchMessages`: search over all users and conversations, for
 //! the application backend.
 //!
-//! Slots are searched in order, several at a time, until the page is full or the time is up. The
-//! next page continues there.
+//! The name index finds users by their words. For groups, and for the list of all users, slots are
+//! read in order, several at a time, until the page is full or the time is up. The next page
+//! continues there.
 
 use std::pin::pin;
 
+use carillon_core::names::NameQuery;
 use carillon_core::slots::SLOTS;
 use carillon_core::{ConversationId, Slot, SlotRange};
-use carillon_proto::internal::{SearchNamesAnswer, SearchNamesQuery, SearchQuery};
+use carillon_proto::internal::{self, SearchNamesAnswer, SearchNamesQuery, SearchQuery};
 use carillon_proto::v1;
 use futures_util::{StreamExt as _, stream};
 use prost::Message;
 use tokio::time::{Duration, Instant, timeout_at};
 
 use crate::backend::Call;
+use crate::unary::page_token::ACCOUNTS;
 use carillon_base::clock::now;
 use carillon_base::error::Failure;
 use carillon_base::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_DEFAULT};
@@ -72,8 +75,12 @@ impl Call {
         &self,
         request: v1::SearchUsersRequest,
     ) -> Result<v1::SearchUsersResponse, Failure> {
+        check_name_query(&request.query)?;
+        if !NameQuery::new(&request.query).is_empty() {
+            return self.search_accounts(request).await;
+        }
         let search = NameSearch {
-            words: request.query,
+            words: String::new(),
             groups: false,
             page_size: request.page_size,
             page_token: request.page_token,
@@ -86,6 +93,28 @@ impl Call {
         Ok(v1::SearchUsersResponse {
             users,
             next_page_token,
+        })
+    }
+
+    async fn search_accounts(
+        &self,
+        request: v1::SearchUsersRequest,
+    ) -> Result<v1::SearchUsersResponse, Failure> {
+        let after = ACCOUNTS.parse(&request.page_token)?.unwrap_or_default();
+        let limit = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT) as usize;
+        let search = internal::NameSearch {
+            index: internal::NameIndex::Accounts.into(),
+            query: request.query,
+            now_ms: now().0,
+            ..internal::NameSearch::default()
+        };
+        let (hits, next) = self
+            .gateway
+            .search_name_index(&search, after, limit, self.deadline)
+            .await?;
+        Ok(v1::SearchUsersResponse {
+            users: hits.into_iter().filter_map(|hit| hit.user).collect(),
+            next_page_token: ACCOUNTS.after(next.as_ref()),
         })
     }
 

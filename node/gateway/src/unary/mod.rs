@@ -18,6 +18,7 @@ mod large;
 mod media;
 mod members;
 mod messages;
+mod name_index;
 pub(crate) mod page_token;
 mod profiles;
 mod push;

@@ -11,12 +11,20 @@ use carillon_core::webhooks::EventId;
 use carillon_core::{ConversationId, SLOTS, TimestampMs};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::name_index::NamePosition;
+
 pub(super) const CONVERSATIONS: PageToken<ConversationPosition> = PageToken::new(1);
 pub(super) const FEED: PageToken<FeedPosition> = PageToken::new(9);
 pub(super) const CONVERSATION_MATCHES: PageToken<MatchPosition> = PageToken::new(12);
 /// The key is the time at which the backend rejected an event, and the event.
 pub(crate) const DEAD_LETTERS: PageToken<(TimestampMs, EventId)> = PageToken::new(13);
 pub(super) const CHANGES: PageToken<ChangeToken> = PageToken::new(24);
+
+/// The searches in the name index.
+pub(super) const PROFILES: PageToken<NamePosition> = PageToken::new(94);
+pub(super) const MEMBERS_BY_NAME: PageToken<NamePosition> = PageToken::new(95);
+pub(super) const PUBLIC_GROUPS: PageToken<NamePosition> = PageToken::new(96);
+pub(crate) const ACCOUNTS: PageToken<NamePosition> = PageToken::new(97);
 
 /// The key is the number of a report.
 pub(crate) const REPORTS: PageToken<u64> = PageToken::new(72);

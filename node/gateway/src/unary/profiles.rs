@@ -11,6 +11,7 @@ use carillon_proto::v1::{self, user::Restriction};
 use tokio::time::Instant;
 
 use crate::accounts::{parse_users, profile_change};
+use crate::admission::work::{self, MEMBER_PRICE};
 use crate::unary::Call;
 use carillon_base::clock::now;
 use carillon_base::convert::profile;
@@ -80,6 +81,9 @@ impl Call {
     ) -> Result<v1::UpdateProfileResponse, Failure> {
         let mut change = profile_change(request.update.unwrap_or_default())?;
         change.locked_for_all = Some(self.gateway.limits.locked_profile_fields.clone());
+        if change.name.is_some() {
+            self.admit_rename().await?;
+        }
         let picture = change.avatar_url.as_ref();
         let (intake, holder) = (&self.gateway.intake, Holder::User(self.user.clone()));
         intake.store_picture(holder, &self.user, picture).await?;
@@ -91,6 +95,17 @@ impl Call {
         Ok(v1::UpdateProfileResponse {
             profile: Some(profile(&self.user, &record, now())),
         })
+    }
+
+    /// Charges for the name index of the caller's large groups, which a new name rewrites.
+    async fn admit_rename(&self) -> Result<(), Failure> {
+        let query = internal::LargeGroupsQuery {
+            user_id: self.user_id(),
+        };
+        match self.query(self.user.slot(), query).await?.groups.len() {
+            0 => Ok(()),
+            groups => work::prepay(work::price(MEMBER_PRICE, groups)),
+        }
     }
 
     pub(super) async fn get_profiles(

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use carillon_core::names::NameQuery;
 use carillon_core::{ConversationId, UserId};
 use carillon_proto::internal::MessageRef;
 use carillon_proto::v1;
@@ -12,7 +13,7 @@ use crate::unary::page_token::{CONVERSATION_MATCHES, MatchPosition};
 use carillon_base::error::Failure;
 use carillon_base::limits::{PAGE_BYTES_MAX, USERS_MAX};
 use carillon_base::pages::page_entries;
-use carillon_services::search::{NameQuery, check_name_query};
+use carillon_services::search::check_name_query;
 
 /// Default number of conversations on a page.
 const MATCHES_DEFAULT: u32 = 20;

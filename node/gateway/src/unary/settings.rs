@@ -38,6 +38,7 @@ impl Call {
             change: UserSettingsChange {
                 can_message: consent(update.can_message)?,
                 can_add: consent(update.can_add)?,
+                searchable: update.searchable,
                 hides_receipts: update.read_receipts.map(|is_shown| !is_shown),
                 hides_presence: update.presence.map(|is_shown| !is_shown),
                 notifications: update.notifications.map(notifications).transpose()?,
@@ -56,6 +57,7 @@ impl Call {
         let or = |chosen, default| who(chosen_who(chosen).unwrap_or(default));
         settings.set_can_message(or(settings.can_message(), rules.can_message));
         settings.set_can_add(or(settings.can_add(), rules.can_add));
+        settings.searchable = settings.searchable.or(Some(rules.searchable));
         settings
     }
 }

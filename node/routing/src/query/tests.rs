@@ -13,6 +13,7 @@ fn members(conversation_id: &str, page_token: &str) -> Members {
             conversation_id: conversation_id.into(),
             page_size: 0,
             page_token: page_token.into(),
+            query: String::new(),
         },
     }
 }

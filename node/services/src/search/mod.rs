@@ -37,7 +37,7 @@ use crate::cold::ColdTier;
 pub use crate::search::changes::Changes;
 use crate::search::changes::SenderErasure;
 pub use crate::search::document::text_of;
-pub use crate::search::names::{NameQuery, check_name_query};
+pub use crate::search::names::check_name_query;
 use crate::search::places::Places;
 pub use crate::search::places::{SearchPlace, SearchQueueFull};
 pub use crate::search::query::{parse_query, resolve_periods};

@@ -26,6 +26,7 @@ mod members;
 mod messages;
 mod messages_by_sender;
 mod moderation;
+mod name_index;
 mod notifications;
 mod push;
 mod resolve;

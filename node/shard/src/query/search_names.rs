@@ -1,7 +1,8 @@
-//! The query that searches users and groups by name and attributes.
+//! The query that scans groups for names and attributes, or lists users.
 
 use std::ops::ControlFlow;
 
+use carillon_core::names::NameQuery;
 use carillon_core::records::{ConversationKind, UserRecord};
 use carillon_core::settings::Attributes;
 use carillon_core::view::ReadView;
@@ -11,7 +12,6 @@ use carillon_proto::internal;
 use crate::query::{Answerable, QueryError};
 use carillon_base::convert::{conversation, user};
 use carillon_routing::query::slot;
-use carillon_services::search::NameQuery;
 
 /// Number of conversations that are read at a time.
 const CONVERSATIONS_TOGETHER: usize = 256;
@@ -70,10 +70,6 @@ impl Answerable for internal::SearchNamesQuery {
         };
         let now = TimestampMs(self.now_ms);
         let callback = &mut |id: UserId, record: UserRecord| {
-            let texts = [record.name.as_str(), id.as_str()].into_iter();
-            if !name_query.is_in(texts.chain(values(&record.attributes))) {
-                return ControlFlow::Continue(());
-            }
             if answer.users.len() == limit {
                 answer.more = true;
                 return ControlFlow::Break(());

@@ -106,6 +106,7 @@ fn members_query(user: &str, page_token: &str) -> Query {
             conversation_id: "g1".into(),
             page_size: 2,
             page_token: page_token.into(),
+            query: String::new(),
         },
     })
 }

@@ -360,6 +360,7 @@ pub async fn all_members(
             conversation_id: conversation.to_owned(),
             page_size: PAGE_ENTRIES_MAX,
             page_token: token,
+            query: String::new(),
         };
         let page = api.call(request).await?;
         list.extend(page.members);

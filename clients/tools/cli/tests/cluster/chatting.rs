@@ -87,6 +87,7 @@ pub fn settings_and_private_reads_apply(place: &Place) {
     let expected = json!({
         "can_message": "WHO_EVERYONE",
         "can_add": "WHO_EVERYONE",
+        "searchable": false,
         "read_receipts": true,
         "presence": false,
         "notifications": {"level": "NOTIFICATION_LEVEL_NONE"},

@@ -52,9 +52,12 @@ const NOT_VISIBLE: &[&str] = &[
     "GetMediaUrlsRequest.urls",
     "Hello.zone",
     "ListConversationsRequest.changed_after",
+    "ListMembersRequest.query",
     "ListReactionsRequest.reaction",
     "RoundTrip.zone",
     "SearchConversationsRequest.query",
+    "SearchProfilesRequest.query",
+    "SearchPublicGroupsRequest.query",
     "SearchRequest.query",
     "SearchRequest.time_zone",
     // Only programs read them.

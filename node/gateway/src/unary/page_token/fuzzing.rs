@@ -7,6 +7,7 @@ use carillon_routing::query::ClientRead;
 
 use super::{
     CHANGES, CONVERSATION_MATCHES, CONVERSATIONS, DEAD_LETTERS, DELETION, FEED, MessageOrder,
+    PROFILES,
 };
 
 fn reencode<K: PageKey>(list: PageToken<K>, token: &str) -> Option<String> {
@@ -23,6 +24,7 @@ pub fn reencode_page_token(token: &str) -> Vec<String> {
         reencode(DELETION, token),
         reencode(FEED, token),
         reencode(RECEIPTS, token),
+        reencode(PROFILES, token),
         reencode(MessageOrder::NewestFirst.token(), token),
         reencode(MessageOrder::OldestFirst.token(), token),
         reencode(MessageOrder::Changes.token(), token),

@@ -1,0 +1,215 @@
+//! `SearchProfiles`, `SearchPublicGroups` and `ListMembers`: the calls that use the name index.
+
+use std::collections::HashMap;
+
+use carillon_base::clock::now;
+use carillon_base::error::Failure;
+use carillon_base::limits::{PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX};
+use carillon_base::pages::page_entries;
+use carillon_core::names::NameQuery;
+use carillon_core::{ConversationId, Slot, UserId};
+use carillon_proto::internal::{self, NameIndex, NameSearch};
+use carillon_proto::v1;
+use carillon_routing::query::ClientRead;
+use carillon_services::search::check_name_query;
+
+use crate::admission::work::{self, FOUND_PROFILE_PRICE};
+use crate::name_index::NamePosition;
+use crate::unary::Call;
+use crate::unary::page_token::{MEMBERS_BY_NAME, PROFILES, PUBLIC_GROUPS};
+
+/// Default number of profiles or groups on a page.
+const RESULTS_DEFAULT: u32 = 20;
+/// Maximum number of profiles or groups on a page.
+const RESULTS_MAX: u32 = 100;
+
+fn results(page_size: u32) -> usize {
+    page_entries(page_size, RESULTS_DEFAULT).min(RESULTS_MAX) as usize
+}
+
+impl Call {
+    pub(super) async fn search_profiles(
+        self,
+        request: v1::SearchProfilesRequest,
+    ) -> Result<v1::SearchProfilesResponse, Failure> {
+        let search = self.name_search(NameIndex::Profiles, request.query)?;
+        let after = PROFILES.parse(&request.page_token)?;
+        let (profiles, next) = if NameQuery::new(&search.query).is_specific() {
+            self.find_users(&search, after, results(request.page_size))
+                .await?
+        } else {
+            (self.exact_user(&search).await?, None)
+        };
+        work::add(work::price(FOUND_PROFILE_PRICE, profiles.len()));
+        Ok(v1::SearchProfilesResponse {
+            profiles,
+            next_page_token: PROFILES.after(next.as_ref()),
+        })
+    }
+
+    pub(super) async fn search_public_groups(
+        self,
+        request: v1::SearchPublicGroupsRequest,
+    ) -> Result<v1::SearchPublicGroupsResponse, Failure> {
+        let search = self.name_search(NameIndex::PublicGroups, request.query)?;
+        let after = PUBLIC_GROUPS.parse(&request.page_token)?;
+        let (after, limit) = (after.unwrap_or_default(), results(request.page_size));
+        let (hits, next) = self
+            .gateway
+            .search_name_index(&search, after, limit, self.deadline)
+            .await?;
+        Ok(v1::SearchPublicGroupsResponse {
+            groups: hits.into_iter().filter_map(|hit| hit.group).collect(),
+            next_page_token: PUBLIC_GROUPS.after(next.as_ref()),
+        })
+    }
+
+    pub(super) async fn list_members(
+        self,
+        request: v1::ListMembersRequest,
+    ) -> Result<v1::ListMembersResponse, Failure> {
+        if request.query.is_empty() {
+            return self.read(request).await;
+        }
+        let group = ConversationId::copied(&request.conversation_id)?;
+        let search = NameSearch {
+            conversation_id: request.conversation_id.clone(),
+            ..self.name_search(NameIndex::Members, request.query.clone())?
+        };
+        let limit = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT) as usize;
+        // A search continues in the way in which it began, also if the group changes its size.
+        let Ok(after) = MEMBERS_BY_NAME.parse(&request.page_token) else {
+            return self.read_members(request, &search, limit).await;
+        };
+        // This also checks the caller's permission, before the search costs anything.
+        let is_indexed = self.members_by_id(&group, Vec::new()).await?.is_indexed;
+        if after.is_none() && (!is_indexed || NameQuery::new(&search.query).is_empty()) {
+            return self.read_members(request, &search, limit).await;
+        }
+        let (profiles, next) = self.find_users(&search, after, limit).await?;
+        // The users' shards learn of a departure a little later.
+        let ids = profiles.iter().map(|profile| profile.user_id.clone());
+        let ids: Vec<String> = ids.collect();
+        let members = self.members_by_id(&group, ids).await?.members;
+        Ok(v1::ListMembersResponse {
+            next_page_token: MEMBERS_BY_NAME.after(next.as_ref()),
+            ..with_profiles(members, profiles)
+        })
+    }
+
+    /// Searches one page of a conversation's members. That is all of a small group, and costs less
+    /// than a seek in each slot.
+    async fn read_members(
+        &self,
+        request: v1::ListMembersRequest,
+        search: &NameSearch,
+        limit: usize,
+    ) -> Result<v1::ListMembersResponse, Failure> {
+        let request = v1::ListMembersRequest {
+            query: String::new(),
+            page_size: PAGE_ENTRIES_MAX,
+            ..request
+        };
+        let page = self.read(request).await?;
+        let ids = page.members.iter().map(|member| member.user_id.clone());
+        let ids: Vec<String> = ids.collect();
+        let profiles = self.named_users(search, &ids).await?;
+        let mut found = with_profiles(page.members, profiles);
+        found.next_page_token = page.next_page_token;
+        if found.members.len() > limit {
+            found.members.truncate(limit);
+            found.profiles.truncate(limit);
+            let last = UserId::copied(&found.members[limit - 1].user_id)?;
+            found.next_page_token = ClientRead::<v1::ListMembersRequest>::TOKEN.after(Some(&last));
+        }
+        Ok(found)
+    }
+
+    fn name_search(&self, index: NameIndex, query: String) -> Result<NameSearch, Failure> {
+        check_name_query(&query)?;
+        let id = query.trim();
+        let id = UserId::copied(id.strip_prefix('@').unwrap_or(id));
+        Ok(NameSearch {
+            index: index.into(),
+            exact_id: id.map_or_else(|_| String::new(), |id| id.as_str().to_owned()),
+            query,
+            user_id: self.user_id(),
+            conversation_id: String::new(),
+            default_searchable: self.gateway.limits.consent.searchable,
+            now_ms: now().0,
+        })
+    }
+
+    /// Returns a page of users. The first page begins with the user whose id is the query.
+    async fn find_users(
+        &self,
+        search: &NameSearch,
+        after: Option<NamePosition>,
+        limit: usize,
+    ) -> Result<(Vec<v1::Profile>, Option<NamePosition>), Failure> {
+        let mut profiles = if after.is_none() {
+            self.exact_user(search).await?
+        } else {
+            Vec::new()
+        };
+        let (after, limit) = (after.unwrap_or_default(), limit - profiles.len());
+        let (hits, next) = self
+            .gateway
+            .search_name_index(search, after, limit, self.deadline)
+            .await?;
+        profiles.extend(hits.into_iter().filter_map(|hit| hit.user?.profile));
+        Ok((profiles, next))
+    }
+
+    /// Returns the user whose id is the query, if the search may find one.
+    async fn exact_user(&self, search: &NameSearch) -> Result<Vec<v1::Profile>, Failure> {
+        if search.exact_id.is_empty() {
+            return Ok(Vec::new());
+        }
+        let ids = std::slice::from_ref(&search.exact_id);
+        self.named_users(search, ids).await
+    }
+
+    async fn named_users(
+        &self,
+        search: &NameSearch,
+        ids: &[String],
+    ) -> Result<Vec<v1::Profile>, Failure> {
+        let ask = |slot, user_ids| {
+            let search = Some(search.clone());
+            self.query(slot, internal::NamedUsersQuery { search, user_ids })
+        };
+        let slot_of = |id: &String| Slot::of(id.as_bytes());
+        let router = &self.gateway.router;
+        let answers = router.ask_shards(ids, slot_of, self.deadline, ask).await?;
+        let users = answers.into_iter().flat_map(|(_, answer)| answer.users);
+        Ok(users.filter_map(|user| user.profile).collect())
+    }
+
+    async fn members_by_id(
+        &self,
+        group: &ConversationId,
+        member_ids: Vec<String>,
+    ) -> Result<internal::MembersByIdAnswer, Failure> {
+        let query = internal::MembersByIdQuery {
+            conversation_id: group.as_str().to_owned(),
+            user_id: self.user_id(),
+            member_ids,
+        };
+        self.query(group.slot(), query).await
+    }
+}
+
+/// The members who have one of these profiles, each with it.
+fn with_profiles(members: Vec<v1::Member>, profiles: Vec<v1::Profile>) -> v1::ListMembersResponse {
+    let by_id = |profile: v1::Profile| (profile.user_id.clone(), profile);
+    let mut profiles: HashMap<String, v1::Profile> = profiles.into_iter().map(by_id).collect();
+    let mut page = v1::ListMembersResponse::default();
+    for member in members {
+        if let Some(profile) = profiles.remove(&member.user_id) {
+            page.members.push(member);
+            page.profiles.push(profile);
+        }
+    }
+    page
+}
