@@ -33,7 +33,8 @@ pub use security::{
 };
 pub use spec::{
     AttributeType, ClientService, ImCluster, ImClusterSpec, Monitoring, NodeConfig, PerMember,
-    Resources, Search, SearchAttribute, ServiceType, Spread, Topology, TrafficPolicy,
+    Resources, Search, SearchAttribute, SearchLanguage, ServiceType, Spread, Topology,
+    TrafficPolicy,
 };
 pub use status::{
     BackupsStatus, CertificateStatus, Condition, ImClusterStatus, MemberState, MemberStatus,

@@ -37,6 +37,7 @@ nav:
           - chat/support.md
       - Users:
           - chat/profiles.md
+          - chat/name-search.md
           - chat/settings.md
           - chat/contacts.md
           - chat/consent.md

@@ -1,10 +1,12 @@
 //! Search for users, groups and conversations by name, and who may use it.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use carillon_client::{Api, BackendClient, Client, Credentials};
 use carillon_proto::v1;
+use carillon_tests::eventually;
 
 use crate::fixtures::Cast;
 
@@ -140,5 +142,150 @@ async fn user_finds_only_own_conversations() -> Result<()> {
     assert_eq!(found(alice.clone(), "oka barn").await?, [with_bob]);
     assert!(found(alice.clone(), "zebra").await?.is_empty());
     assert!(found(cast.id("dora"), "okapi").await?.is_empty());
+    Ok(())
+}
+
+/// Returns the ids of all pages, in their order.
+async fn profiles(api: &Api, query: &str) -> Result<Vec<String>> {
+    let (mut found, mut page_token) = (Vec::new(), String::new());
+    loop {
+        let request = v1::SearchProfilesRequest {
+            query: query.to_owned(),
+            page_size: 1,
+            page_token,
+        };
+        let page = api.call(request).await?;
+        ensure!(page.profiles.len() <= 1, "{page:?}");
+        found.extend(page.profiles.into_iter().map(|profile| profile.user_id));
+        page_token = page.next_page_token;
+        if page_token.is_empty() {
+            return Ok(found);
+        }
+    }
+}
+
+#[tokio::test]
+async fn users_find_only_searchable_profiles() -> Result<()> {
+    let cast = Cast::new().await?;
+    let server = BackendClient::new(&[cast.address(1).to_owned()], Credentials::default())?;
+    let [reader, first, second, hidden] = ["r", "a", "b", "c"].map(|name| cast.id(name));
+    for id in [&first, &second, &hidden] {
+        call(&server, id, "Xénia Xylander", "Xebec").await?;
+    }
+    for id in [&first, &second] {
+        let update = Some(v1::UserSettings {
+            searchable: Some(true),
+            ..Default::default()
+        });
+        let request = v1::UpdateSettingsRequest { update };
+        api(&cast, id)?.call(request).await?;
+    }
+    let as_reader = api(&cast, &reader)?;
+    let mut found = profiles(&as_reader, "XYL xenia").await?;
+    found.sort();
+    assert_eq!(found, [first.as_str(), second.as_str()]);
+    assert_eq!(profiles(&as_reader, &first).await?, [first.as_str()]);
+    for query in ["x", "xebec", hidden.as_str()] {
+        assert!(profiles(&as_reader, query).await?.is_empty(), "{query}");
+    }
+    server.ban_user(&first, None, "").await?;
+    let block = v1::BlockUserRequest {
+        user_id: reader.clone(),
+        ..Default::default()
+    };
+    api(&cast, &second)?.call(block).await?;
+    for query in ["xyl", first.as_str(), second.as_str()] {
+        assert!(profiles(&as_reader, query).await?.is_empty(), "{query}");
+    }
+    Ok(())
+}
+
+/// Returns the names on all pages, sorted.
+async fn members(api: &Api, group: &str, query: &str) -> Result<Vec<String>> {
+    let (mut found, mut page_token) = (Vec::new(), String::new());
+    loop {
+        let request = v1::ListMembersRequest {
+            conversation_id: group.to_owned(),
+            page_size: 1,
+            page_token,
+            query: query.to_owned(),
+        };
+        let page = api.call(request).await?;
+        let ids = page.members.iter().map(|member| &member.user_id);
+        let are_aligned = ids.eq(page.profiles.iter().map(|profile| &profile.user_id));
+        ensure!(are_aligned && page.members.len() <= 1, "{page:?}");
+        found.extend(page.profiles.into_iter().map(|profile| profile.name));
+        page_token = page.next_page_token;
+        if page_token.is_empty() {
+            found.sort();
+            return Ok(found);
+        }
+    }
+}
+
+#[tokio::test]
+async fn members_are_found_by_name_in_small_and_large_groups() -> Result<()> {
+    let cast = Cast::new().await?;
+    let server = BackendClient::new(&[cast.address(1).to_owned()], Credentials::default())?;
+    let [owner, jose, john, joan] = ["o", "a", "b", "c"].map(|name| cast.id(name));
+    for (id, name) in [(&jose, "José"), (&john, "John Jones"), (&joan, "Joan")] {
+        call(&server, id, name, "").await?;
+    }
+    let group = cast.group("picker", &owner, &[&jose, &john]).await?;
+    let api = api(&cast, &owner)?;
+    assert_eq!(members(&api, &group, "@jo").await?, ["John Jones", "José"]);
+    assert_eq!(members(&api, &group, &jose).await?, ["José"]);
+
+    let others = (0..500).map(|number| cast.id(&format!("m{number}")));
+    let request = v1::AddMembersRequest {
+        conversation_id: group.clone(),
+        member_ids: others.collect(),
+    };
+    api.call(request).await?;
+    // The members' shards learn of the group's new size from a delivery.
+    eventually(Duration::from_secs(20), async || {
+        let found = members(&api, &group, "@jo").await?;
+        ensure!(found == ["John Jones", "José"], "{found:?}");
+        Ok(())
+    })
+    .await?;
+    call(&server, &jose, "Pepe", "").await?;
+    assert_eq!(members(&api, &group, "pe").await?, ["Pepe"]);
+    assert_eq!(members(&api, &group, &jose).await?, ["Pepe"]);
+    assert!(members(&api, &group, &joan).await?.is_empty());
+    cast.remove(&owner, &group, &john).await?;
+    assert!(members(&api, &group, "jo").await?.is_empty());
+    Ok(())
+}
+
+#[tokio::test]
+async fn users_find_only_public_groups() -> Result<()> {
+    let cast = Cast::new().await?;
+    let (alice, bob, _) = cast.pair();
+    cast.group("quokka-staff", &alice, &[]).await?;
+    let request = v1::CreateConversationRequest {
+        conversation_id: cast.id("open"),
+        name: "Quokka fans".to_owned(),
+        update: Some(v1::ConversationUpdate {
+            join_rule: v1::JoinRule::Public.into(),
+            announcement: Some("for members".to_owned()),
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    api(&cast, &alice)?.call(request).await?;
+    let request = v1::SearchPublicGroupsRequest {
+        query: "quok".to_owned(),
+        ..Default::default()
+    };
+    let expected = v1::Conversation {
+        conversation_id: cast.id("open"),
+        kind: v1::ConversationKind::Group.into(),
+        name: "Quokka fans".to_owned(),
+        member_count: 1,
+        join_rule: v1::JoinRule::Public.into(),
+        ..Default::default()
+    };
+    assert_eq!(api(&cast, &bob)?.call(request).await?.groups, [expected]);
     Ok(())
 }

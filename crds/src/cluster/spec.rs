@@ -364,6 +364,51 @@ pub struct Search {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub attributes: Vec<SearchAttribute>,
+    /// Languages in which a word also finds its other forms. Default: English. With an empty list,
+    /// words match only as they are written. A change has the same effect as one of attributes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 8))]
+    pub languages: Option<Vec<SearchLanguage>>,
+}
+
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SearchLanguage {
+    Arabic,
+    Armenian,
+    Azerbaijani,
+    Basque,
+    Catalan,
+    Czech,
+    Danish,
+    Dutch,
+    English,
+    Esperanto,
+    Estonian,
+    Finnish,
+    French,
+    German,
+    Greek,
+    Hindi,
+    Hungarian,
+    Indonesian,
+    Irish,
+    Italian,
+    Lithuanian,
+    Nepali,
+    Norwegian,
+    Persian,
+    Polish,
+    Portuguese,
+    Romanian,
+    Russian,
+    Serbian,
+    Sesotho,
+    Spanish,
+    Swedish,
+    Tamil,
+    Turkish,
+    Ukrainian,
+    Yiddish,
 }
 
 /// A declared attribute of messages.

@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use frostem::Algorithm;
 use serde::Deserialize;
 
 use crate::ConfigError;
 
 /// The index needs at least this much memory to write segments of a useful size.
 pub(super) const MEMORY_BYTES_MIN: usize = 15_000_000;
+/// Maximum number of languages. Each of them adds a stem of each word to the index.
+const LANGUAGES_MAX: usize = 8;
 /// Maximum number of declared attributes.
 const ATTRIBUTES_MAX: usize = 32;
 /// Maximum length of the name of a declared attribute, in bytes.
@@ -27,6 +30,10 @@ pub struct SearchConfig {
     /// The types of the attributes of messages by which searches filter and sort. Default: none.
     #[serde(default)]
     pub attributes: BTreeMap<String, AttributeType>,
+    /// The languages in which a word also finds its other forms, such as `german`. Empty: words
+    /// match only as they are written. Default: `english`.
+    #[serde(default = "default_languages")]
+    pub languages: Vec<String>,
 }
 
 /// The type of a declared attribute.
@@ -47,6 +54,10 @@ fn default_enabled() -> bool {
     true
 }
 
+fn default_languages() -> Vec<String> {
+    vec!["english".to_owned()]
+}
+
 fn default_memory_bytes() -> usize {
     32 << 20
 }
@@ -62,7 +73,29 @@ impl SearchConfig {
                 ),
             });
         }
+        self.validate_languages()?;
         self.validate_attributes()
+    }
+
+    fn validate_languages(&self) -> Result<(), ConfigError> {
+        let is_unknown = |name: &&String| Algorithm::from_name(name).is_err();
+        let problem = match (self.languages.iter().find(is_unknown), self.languages.len()) {
+            (Some(name), _) => {
+                let known = Vec::from_iter(Algorithm::all().iter().map(|known| known.name()));
+                format!(
+                    "has {name:?}, which has no stemmer; use {}",
+                    known.join(", ")
+                )
+            }
+            (None, count) if count > LANGUAGES_MAX => {
+                format!("has {count} entries, must have at most {LANGUAGES_MAX}")
+            }
+            (None, _) => return Ok(()),
+        };
+        Err(ConfigError::Invalid {
+            field: "search.languages",
+            problem,
+        })
     }
 
     fn validate_attributes(&self) -> Result<(), ConfigError> {

@@ -271,6 +271,22 @@ fn declared_attributes_keep_their_names_and_are_checked() {
 }
 
 #[test]
+fn search_languages_need_a_stemmer() {
+    let languages = |line: &str| {
+        let config = load(&format!("{MINIMAL}\n[search]\n{line}"));
+        config.map(|config| config.search.expect("configured").languages)
+    };
+    assert_eq!(languages("").expect("valid"), ["english"]);
+    assert!(languages("languages = []").expect("valid").is_empty());
+    let unknown = languages("languages = ['german', 'klingon']").expect_err("no stemmer");
+    let unknown = unknown.to_string();
+    assert!(
+        unknown.contains("klingon") && unknown.contains("french"),
+        "{unknown}"
+    );
+}
+
+#[test]
 fn caches_and_streams_fit_under_memory_limit() {
     const MIB: usize = 1 << 20;
     let fitted = |memory_mib: usize| {

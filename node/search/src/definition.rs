@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::attributes::{Attribute, Attributes};
+use crate::stems::Language;
 
 /// The configurable content of the index. It applies to the messages that are put from now on. After
 /// a change, the caller must put the old messages again for each new [`Part`].
@@ -10,6 +11,8 @@ use crate::attributes::{Attribute, Attributes};
 pub struct Definition {
     /// The declared attributes.
     pub attributes: Attributes,
+    /// The languages in which words get stems.
+    pub languages: Vec<Language>,
 }
 
 /// A part of a [`Definition`]. Invariant: the terms of a part mean nothing to other parts, so the
@@ -18,12 +21,15 @@ pub struct Definition {
 pub enum Part {
     /// The values of an attribute.
     Attribute(Attribute),
+    /// The stems of all words in a language.
+    Stems(Language),
 }
 
 impl fmt::Display for Part {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Attribute(attribute) => write!(formatter, "{attribute}"),
+            Self::Stems(language) => write!(formatter, "{language}"),
         }
     }
 }
@@ -34,6 +40,7 @@ impl Part {
     pub fn attribute(&self) -> Option<&Attribute> {
         match self {
             Self::Attribute(attribute) => Some(attribute),
+            Self::Stems(_) => None,
         }
     }
 }
@@ -42,6 +49,7 @@ impl Definition {
     /// Returns all parts.
     pub fn parts(&self) -> Vec<Part> {
         let attributes = self.attributes.iter().cloned();
-        attributes.map(Part::Attribute).collect()
+        let stems = self.languages.iter().copied().map(Part::Stems);
+        attributes.map(Part::Attribute).chain(stems).collect()
     }
 }

@@ -10,6 +10,7 @@ use tantivy::{IndexSettings, IndexSortByField, Order, TantivyDocument, Term};
 
 use crate::attributes::AttributeType;
 use crate::query::ContentKind;
+use crate::stems::Stemmers;
 use crate::tokenizer::MessageTokenizer;
 use crate::words::words;
 use crate::{Definition, Document, SlotRange};
@@ -28,7 +29,7 @@ const TAG_BYTES_MAX: usize = 512;
 pub(crate) struct Fields {
     /// The words.
     text: Field,
-    /// The sender, the kinds of content and the attributes, each with a letter as prefix.
+    /// The sender, the kinds of content, the attributes and the stems, each with a letter as prefix.
     tag: Field,
     /// The slot and the conversation.
     conversation_key: Field,
@@ -89,6 +90,10 @@ impl Fields {
         for (name, value) in &document.attributes {
             tag(Tag::Attribute(name, value));
         }
+        let stemmers = Stemmers::new(&definition.languages);
+        for text in std::iter::once(&document.text).chain(&document.file_names) {
+            stemmers.for_each(text, |stem| tag(Tag::Stem(stem)));
+        }
         self.add_declared(&mut fields, document, definition);
         fields.add_bytes(
             self.conversation_key,
@@ -141,6 +146,8 @@ pub(crate) enum Tag<'a> {
     Attribute(&'a str, &'a str),
     /// A word of an attribute that is declared as a text.
     AttributeWord(&'a str, &'a str),
+    /// The stem of a word, after its language.
+    Stem(&'a str),
     Withheld,
 }
 
@@ -152,6 +159,7 @@ impl Tag<'_> {
             // Names and values may have any character, so only a length separates them.
             Tag::Attribute(name, value) => format!("a{}:{name}{value}", name.len()),
             Tag::AttributeWord(name, word) => format!("t{}:{name}{word}", name.len()),
+            Tag::Stem(stem) => format!("f{stem}"),
             Tag::Withheld => "w".to_owned(),
         }
         .into_bytes();

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use crate::query::{Condition, Query};
+use crate::stems::{Forms, Stemmers};
 use crate::words::{Word, words};
 
 /// An excerpt of a message.
@@ -65,9 +66,19 @@ impl Query {
         searched_words(&self.0, &mut searched);
         let words = words(text);
         let mut matches = Vec::new();
-        for (condition, (phrase, is_prefix)) in searched.into_iter().enumerate() {
+        // All words of a query have the same languages.
+        let forms = searched.iter().find_map(|(_, _, forms)| *forms);
+        let stems: Vec<Vec<String>> = forms.map_or_else(Vec::new, |forms| {
+            let stemmers = Stemmers::new(&forms.languages);
+            let stems = |word: &Word| stemmers.stems_of(text, word);
+            words.iter().map(stems).collect()
+        });
+        for (condition, (phrase, is_prefix, forms)) in searched.into_iter().enumerate() {
             for at in 0..words.len() {
-                if let Some(end) = matches_at(&words, at, phrase, is_prefix) {
+                let has_stem = |stem: &String| stems[at].contains(stem);
+                let is_form = forms.is_some_and(|forms| forms.stems.iter().any(has_stem));
+                let form_end = is_form.then_some(words[at].end);
+                if let Some(end) = form_end.or_else(|| matches_at(&words, at, phrase, is_prefix)) {
                     let range = words[at].start..end;
                     matches.push(Match { range, condition });
                 }
@@ -78,17 +89,23 @@ impl Query {
     }
 }
 
-/// Collects the phrases that a message may contain. The second value tells whether the last word is
-/// a prefix.
-fn searched_words<'a>(condition: &'a Condition, found: &mut Vec<(&'a [Word], bool)>) {
+/// The words of a phrase, whether the last one is a prefix, and the other forms of a single word.
+type Searched<'a> = (&'a [Word], bool, Option<&'a Forms>);
+
+/// Collects the phrases that a message may contain.
+fn searched_words<'a>(condition: &'a Condition, found: &mut Vec<Searched<'a>>) {
     match condition {
         Condition::All(several) | Condition::Any(several) => {
             several
                 .iter()
                 .for_each(|condition| searched_words(condition, found));
         }
-        Condition::Words(phrase) => found.push((&phrase.words, false)),
-        Condition::Prefix(words) => found.push((words, true)),
+        Condition::Words(phrase) => {
+            let forms = phrase.forms.as_ref();
+            let forms = forms.filter(|forms| !forms.stems.is_empty());
+            found.push((&phrase.words, false, forms));
+        }
+        Condition::Prefix(words) => found.push((words, true, None)),
         _ => {}
     }
 }

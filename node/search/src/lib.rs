@@ -25,6 +25,7 @@ mod query;
 mod scope;
 mod search;
 mod segment;
+mod stems;
 mod tokenizer;
 mod top;
 mod values;
@@ -49,6 +50,7 @@ pub use self::scope::Scope;
 pub use self::search::{
     HITS_MAX, Hit, Index, Order, PREFIX_WORDS_MAX, Page, SearchResults, TOP_CONVERSATIONS_MAX,
 };
+pub use self::stems::Language;
 pub use self::words::{WORD_BYTES_MAX, Word, words};
 pub use self::writer::Writer;
 

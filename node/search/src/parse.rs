@@ -13,6 +13,7 @@ use crate::query::{
     QUERY_CHARACTERS_MAX, QUERY_DEPTH_MAX, QUERY_WORDS_MAX, Query, QueryError, QueryLimitError,
     is_quote, quoted,
 };
+use crate::stems::{Forms, spelling};
 use crate::word_segmenter::whole_words;
 use crate::words::typed_words;
 
@@ -302,13 +303,32 @@ fn id(value: &str, mark: char) -> Option<String> {
 fn words(text: &str) -> Option<Condition> {
     let words = typed_words(text);
     let whole = whole_words(text, &words);
-    (!words.is_empty()).then_some(Condition::Words(Phrase { words, whole }))
+    let forms = None;
+    (!words.is_empty()).then_some(Condition::Words(Phrase {
+        words,
+        whole,
+        forms,
+    }))
 }
 
-/// Like [`words()`], but the last word is only a prefix if a `*` follows.
+/// Like [`words()`], but a single word also matches its other forms.
+fn word_forms(text: &str) -> Option<Condition> {
+    let mut condition = words(text)?;
+    if let Condition::Words(phrase) = &mut condition
+        && let [word] = phrase.words.as_slice()
+    {
+        phrase.forms = spelling(text, word).map(|spelling| Forms {
+            spelling,
+            ..Forms::default()
+        });
+    }
+    Some(condition)
+}
+
+/// Like [`word_forms`], but the last word is only a prefix if a `*` follows.
 fn word(run: &str) -> Option<Condition> {
     let Some(text) = run.strip_suffix('*') else {
-        return words(run);
+        return word_forms(run);
     };
     let prefix = typed_words(text);
     let last = prefix.last()?;

@@ -19,6 +19,7 @@ use crate::fields::{Fields, SENT, Tag};
 use crate::query::{Condition, Phrase};
 use crate::scope::Scope;
 use crate::segment::{Segments, hash};
+use crate::stems::Forms;
 use crate::values::ValuesQuery;
 use crate::words::Word;
 
@@ -30,6 +31,11 @@ const WORDS_BETWEEN: u64 = 256;
 
 /// Score of a matching whole word. It outweighs short texts and repeated characters.
 const WHOLE_SCORE: f32 = 100.0;
+/// Score of a word as it was typed, beyond that of the message's length. It outweighs the other
+/// forms of all words of a query.
+const EXACT_SCORE: f32 = 100.0;
+/// Score of any form of a word.
+const FORM_SCORE: f32 = 1.0;
 
 pub(crate) struct Planner<'a> {
     pub fields: Fields,
@@ -130,7 +136,7 @@ impl Planner<'_> {
 
     fn phrase(&self, phrase: &Phrase) -> Box<dyn Query> {
         let words: Box<dyn Query> = match phrase.words.as_slice() {
-            [word] => self.word(word),
+            [word] => self.word_forms(word, phrase.forms.as_ref()),
             words => Box::new(PhraseQuery::new_with_offset(self.terms(words))),
         };
         if !self.is_scored || phrase.whole.is_empty() {
@@ -142,6 +148,22 @@ impl Planner<'_> {
         });
         let all = std::iter::once((Occur::Must, words)).chain(whole);
         Box::new(BooleanQuery::new(all.collect()))
+    }
+
+    /// Returns a query for a word and its other forms.
+    fn word_forms(&self, word: &Word, forms: Option<&Forms>) -> Box<dyn Query> {
+        let Some(forms) = forms.filter(|forms| !forms.stems.is_empty()) else {
+            return self.word(word);
+        };
+        let stems = forms.stems.iter().map(|stem| self.tag(Tag::Stem(stem)));
+        let stems: Box<dyn Query> = Box::new(BooleanQuery::union(stems.collect()));
+        // The word also matches without a stem: with other accents, and before a reindexing.
+        let mut any = vec![self.word(word)];
+        any.push(Box::new(ConstScoreQuery::new(stems, FORM_SCORE)));
+        if self.is_scored {
+            any.push(Box::new(ConstScoreQuery::new(self.word(word), EXACT_SCORE)));
+        }
+        Box::new(BooleanQuery::union(any))
     }
 
     fn word(&self, word: &Word) -> Box<dyn Query> {

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::attributes::Attribute;
+use crate::stems::{Forms, Language, Stemmers};
 use crate::words::Word;
 
 /// Maximum length of a query in characters.
@@ -107,6 +108,8 @@ pub(crate) struct Phrase {
     pub words: Vec<Word>,
     /// Whole words in scripts without spaces. Messages that have them are more relevant.
     pub whole: Vec<Word>,
+    /// The other forms that match, if it is one word outside of quotes.
+    pub forms: Option<Forms>,
 }
 
 /// A parsed query, and the attribute by which its hits can be sorted.
@@ -114,6 +117,14 @@ pub(crate) struct Phrase {
 pub struct Query(pub(crate) Condition, pub(crate) Option<Attribute>);
 
 impl Query {
+    /// Lets each word outside of quotes also match its other forms in these languages. The
+    /// [`Definition`](crate::Definition) of the index must have them.
+    #[must_use]
+    pub fn with_word_forms(mut self, languages: &[Language]) -> Self {
+        add_forms(&mut self.0, languages);
+        self
+    }
+
     /// Returns the declarations with which the messages must have been indexed.
     pub fn attributes(&self) -> BTreeSet<&Attribute> {
         let (mut found, mut rest) = (BTreeSet::new(), vec![&self.0]);
@@ -137,6 +148,24 @@ impl Query {
             let present = attributes.get(&by.name);
             present.and_then(|present| by.kind.ordinal(present)) == Some(value)
         })
+    }
+}
+
+fn add_forms(condition: &mut Condition, languages: &[Language]) {
+    match condition {
+        Condition::All(several) | Condition::Any(several) => {
+            for condition in several {
+                add_forms(condition, languages);
+            }
+        }
+        Condition::Not(one) => add_forms(one, languages),
+        Condition::Words(phrase) => {
+            if let Some(forms) = &mut phrase.forms {
+                forms.stems = Stemmers::new(languages).stems(&forms.spelling);
+                forms.languages = languages.to_vec();
+            }
+        }
+        _ => {}
     }
 }
 

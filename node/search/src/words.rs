@@ -1,6 +1,6 @@
 //! Splits texts into words, in the same way for messages, queries and highlights.
 //!
-//! The language of a message is unknown, so there is no stemming. In scripts without spaces, and in
+//! Words keep their form; [`crate::stems`] adds their stems. In scripts without spaces, and in
 //! Korean, each character is a word. Dictionaries split a word in a sentence differently from the
 //! same word alone: of 100 words they missed 7 in Chinese, 8 in Japanese and 25 in Thai. The index
 //! contains the words that a dictionary finds in addition ([`crate::word_segmenter`]). A text that

@@ -75,6 +75,7 @@ impl Replica {
             Err(rejection) => return Ok(Answer::rejected(rejection)),
         };
         let parsed = parse_query(request).map_err(failed)?;
+        let parsed = parsed.with_word_forms(search.languages());
         if let Some(unindexed_attribute) = search.unindexed_attribute(&parsed, is_searched) {
             return Ok(Answer::of(AnswerKind::Search(SearchAnswer {
                 unindexed_attribute,

@@ -5,7 +5,7 @@
 use carillon_crds::cluster::spec::Section;
 use carillon_crds::cluster::{
     AttributeType, ColdTier, FailurePolicy, ImClusterSpec, Media, NodeConfig, Review, ReviewKind,
-    SearchAttribute, WebhookEvent, Webhooks,
+    SearchAttribute, SearchLanguage, WebhookEvent, Webhooks,
 };
 use carillon_crds::quantity;
 use carillon_operator_plan::MemberName;
@@ -162,6 +162,10 @@ fn common(context: &Context<'_>) -> Map<String, Value> {
         let mut search = merged(&spec.config.search, json!({"enabled": true}));
         if !spec.search.attributes.is_empty() {
             search["attributes"] = attributes(&spec.search.attributes);
+        }
+        if let Some(languages) = &spec.search.languages {
+            let name = |language: &SearchLanguage| format!("{language:?}").to_lowercase();
+            search["languages"] = json!(Vec::from_iter(languages.iter().map(name)));
         }
         set("search", search);
     }

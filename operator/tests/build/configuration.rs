@@ -343,12 +343,14 @@ fn node_accepts_the_generated_configuration() {
         config["search"] = json!({"memory_bytes": 20_000_000});
         config["cold"] = json!({"cache_bytes": 1_000_000});
         object["spec"]["search"]["attributes"] = json!([{"name": "shop.id", "type": "Number"}]);
+        object["spec"]["search"]["languages"] = json!(["German", "Ukrainian"]);
     });
     let files = files(&context(&cluster));
     for setting in [
         "[tracing]",
         "memory_bytes",
         "cache_bytes",
+        "\"ukrainian\"",
         "\"shop.id\" = \"number\"",
     ] {
         assert!(files.join.contains(setting), "{}", files.join);

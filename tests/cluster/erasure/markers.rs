@@ -308,6 +308,8 @@ async fn answers(cluster: &Cluster) -> Result<Vec<String>> {
     read!(bo, GetProfilesRequest, {"user_ids": ["cy"]});
     read!(bo, SearchRequest, {"query": "secret"});
     read!(bo, SearchConversationsRequest, {"query": "secret"});
+    read!(bo, SearchProfilesRequest, {"query": "secret"});
+    read!(bo, SearchPublicGroupsRequest, {"query": "secret"});
     read!(backend, SearchRequest, {"query": "secret"});
     read!(backend, GetUsersRequest, {"user_ids": ["cy"]});
     read!(backend, SearchUsersRequest, {"query": "secret"});

@@ -20,6 +20,7 @@ mod members;
 mod merges;
 mod messages;
 mod moderation;
+mod names;
 mod notes;
 mod notifications;
 mod offloading;

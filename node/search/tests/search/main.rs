@@ -8,6 +8,7 @@ mod pages;
 mod privacy;
 mod queries;
 mod tokens;
+mod word_forms;
 
 use carillon_search::{
     Calendar, Document, Index, Options, Page, Query, QueryError, Scope, SearchResults, open,

@@ -10,6 +10,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
+use crate::word_forms::languages;
 use crate::{ms, query, random, slot};
 
 const CONVERSATIONS: u64 = 12;
@@ -71,11 +72,21 @@ const UNSPACED: [&str; 16] = [
     "❤️",
 ];
 
+/// Words that are forms of each other. [`SPACED`] has some of them, and no further forms.
+const FORMS: [&[&str]; 3] = [
+    &["reply", "replies"],
+    &["release", "released"],
+    &["relay", "relayed"],
+];
+const LANGUAGES: [&str; 2] = ["english", "german"];
+
 type Messages = BTreeMap<(String, u64), Document>;
 
 /// A query as a tree, from which the test creates both its text and the expected result.
 enum QueryCase {
     Words(String),
+    /// A word outside of quotes, and all its forms.
+    Forms(&'static str, &'static [&'static str]),
     Prefix(String),
     All(Vec<QueryCase>),
     Any(Vec<QueryCase>),
@@ -99,7 +110,13 @@ impl QueryCase {
                 .collect()
         };
         match kind {
-            0..=3 => Self::Words(text(random, 1)),
+            0..=2 => Self::Words(text(random, 1)),
+            3 => {
+                // Draws what the case above draws, so that the regression test keeps its steps.
+                let number = text(random, 1).len();
+                let forms = FORMS[number % FORMS.len()];
+                Self::Forms(forms[number % forms.len()], forms)
+            }
             4 => Self::Words(text(random, 2)),
             5 => Self::Prefix(
                 ["ca", "re", "rel", "пр", "#re", "한", "report.20", "2026"]
@@ -133,6 +150,7 @@ impl QueryCase {
         };
         match self {
             Self::Words(text) => format!("\"{text}\""),
+            Self::Forms(word, _) => (*word).to_owned(),
             Self::Prefix(text) => format!("{text}*"),
             Self::All(all) => join(all, " "),
             Self::Any(any) => join(any, " OR "),
@@ -151,6 +169,7 @@ impl QueryCase {
         let day = (message.sent_at_ms - march()).div_euclid(DAY_MS) + 1;
         match self {
             Self::Words(text) => has_phrase(message, text, false),
+            Self::Forms(_, forms) => forms.iter().any(|form| has_phrase(message, form, false)),
             Self::Prefix(text) => has_phrase(message, text, true),
             Self::All(all) => all.iter().all(|condition| condition.is_in(message)),
             Self::Any(any) => any.iter().any(|condition| condition.is_in(message)),
@@ -276,7 +295,7 @@ fn change(random: &mut StdRng, writer: &mut Writer, messages: &mut Messages) {
 fn compare(random: &mut StdRng, index: &Index, messages: &Messages) {
     let searched = QueryCase::random(random, 2);
     let typed = searched.typed();
-    let query = query(&typed);
+    let query = query(&typed).with_word_forms(&languages(&LANGUAGES));
     let visible: Option<BTreeMap<String, u64>> = random.random_bool(0.7).then(|| {
         let count = random.random_range(0..=CONVERSATIONS);
         let one = |random: &mut StdRng| {
@@ -363,7 +382,8 @@ fn first_removal_after_opening_survives_merge() {
 
 fn change_and_compare(random: &mut StdRng) {
     let directory = tempfile::tempdir().expect("free disk space");
-    let options = Options::default();
+    let mut options = Options::default();
+    options.definition.languages = languages(&LANGUAGES);
     let mut opened = open(directory.path(), &options).expect("a new index");
     let mut messages = Messages::new();
     let mut committed = (Messages::new(), None);

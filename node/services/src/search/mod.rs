@@ -27,7 +27,7 @@ use std::time::Duration;
 use carillon_core::Slot;
 pub use carillon_search::Attributes;
 use carillon_search::{
-    Definition, Index, Options, Page, Part, Query, Scope, SearchError, SearchResults,
+    Definition, Index, Language, Options, Page, Part, Query, Scope, SearchError, SearchResults,
 };
 use carillon_store::{ShardReader, Store};
 use parking_lot::Mutex;
@@ -121,6 +121,7 @@ pub struct Search {
     changes: Arc<Changes>,
     /// The parts of the index's definition.
     parts: Vec<Part>,
+    languages: Vec<Language>,
     progress: Arc<Mutex<Progress>>,
     places: Arc<Places>,
     metrics: Arc<Metrics>,
@@ -162,8 +163,12 @@ impl Search {
             "Timeline entries that the search index has read again for a changed definition",
             metrics.reindex_entries.clone(),
         );
+        let names = config.languages.iter();
+        let languages: BTreeSet<_> = names.filter_map(|name| Language::named(name)).collect();
+        let languages = Vec::from_iter(languages);
         let definition = Definition {
             attributes: declared_attributes(Some(config)),
+            languages: languages.clone(),
         };
         let parts = definition.parts();
         let options = Options {
@@ -190,6 +195,7 @@ impl Search {
             index,
             changes,
             parts,
+            languages,
             progress,
             places: Places::new(SEARCHES_CONCURRENT_MAX),
             metrics,
@@ -200,6 +206,11 @@ impl Search {
     /// Records stored entries for the indexer.
     pub fn changes(&self) -> &Arc<Changes> {
         &self.changes
+    }
+
+    /// The languages whose word forms the index has.
+    pub fn languages(&self) -> &[Language] {
+        &self.languages
     }
 
     /// How far the index is behind the state.

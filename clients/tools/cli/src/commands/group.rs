@@ -38,7 +38,9 @@ pub enum GroupCommand {
     /// This also accepts an invitation.
     Join(JoinArguments),
     /// List members
-    Members(GroupArguments),
+    Members(MembersArguments),
+    /// Search the groups that every user can join
+    Search(SearchArguments),
     /// Show a group's settings
     Show(GroupArguments),
     /// Change a group's settings
@@ -125,6 +127,23 @@ pub struct GroupArguments {
 }
 
 #[derive(Debug, Args)]
+pub struct MembersArguments {
+    #[command(flatten)]
+    of: GroupArguments,
+    /// List only members with this name, or its start
+    #[arg(long)]
+    name: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub struct SearchArguments {
+    #[command(flatten)]
+    actor: Actor,
+    /// Starts of the words of the name; none lists all
+    words: Vec<String>,
+}
+
+#[derive(Debug, Args)]
 pub struct JoinArguments {
     #[command(flatten)]
     actor: Actor,
@@ -145,6 +164,7 @@ pub async fn run(command: GroupCommand, cluster: &Cluster, output: Output) -> an
         GroupCommand::Remove(arguments) => remove(arguments, cluster, output).await,
         GroupCommand::Join(arguments) => join(arguments, cluster, output).await,
         GroupCommand::Members(arguments) => members(arguments, cluster, output).await,
+        GroupCommand::Search(arguments) => search(arguments, cluster, output).await,
         GroupCommand::Show(arguments) => settings::show(arguments, cluster, output).await,
         GroupCommand::Set(arguments) => settings::set(arguments, cluster, output).await,
     }
@@ -318,14 +338,52 @@ fn changed(verb: &str, ids: &[String], group: Option<&v1::Conversation>) -> Stri
     }
 }
 
-async fn members(
-    arguments: GroupArguments,
+async fn search(
+    arguments: SearchArguments,
     cluster: &Cluster,
     output: Output,
 ) -> anyhow::Result<()> {
     let api = api(cluster, &arguments.actor.user)?;
-    let group = &arguments.group.group;
-    let list = all_members(&api, group)
+    let mut all = v1::SearchPublicGroupsResponse::default();
+    loop {
+        let request = v1::SearchPublicGroupsRequest {
+            query: arguments.words.join(" "),
+            page_size: PAGE_ENTRIES_MAX,
+            page_token: all.next_page_token.clone(),
+        };
+        let page = api.call(request).await;
+        let page = page.context("cannot search the public groups")?;
+        all.groups.extend(page.groups);
+        all.next_page_token = page.next_page_token;
+        if all.next_page_token.is_empty() {
+            break;
+        }
+    }
+    match output {
+        Output::Table => {
+            let mut table = output::table(&["group", "name", "members"]);
+            for group in &all.groups {
+                table.add_row([
+                    format::printable(&group.conversation_id),
+                    format::printable(&group.name),
+                    group.member_count.to_string(),
+                ]);
+            }
+            output::show(&table)?;
+        }
+        Output::Json => output::json(&to_value(&all))?,
+    }
+    Ok(())
+}
+
+async fn members(
+    arguments: MembersArguments,
+    cluster: &Cluster,
+    output: Output,
+) -> anyhow::Result<()> {
+    let api = api(cluster, &arguments.of.actor.user)?;
+    let group = &arguments.of.group.group;
+    let list = members_named(&api, group, arguments.name.as_deref().unwrap_or_default())
         .await
         .with_context(|| format!("cannot list the members of {group}"))?;
     match output {
@@ -353,6 +411,14 @@ pub async fn all_members(
     api: &carillon_client::Api,
     conversation: &str,
 ) -> Result<Vec<v1::Member>, carillon_client::ClientError> {
+    members_named(api, conversation, "").await
+}
+
+async fn members_named(
+    api: &carillon_client::Api,
+    conversation: &str,
+    query: &str,
+) -> Result<Vec<v1::Member>, carillon_client::ClientError> {
     let mut list = Vec::new();
     let mut token = String::new();
     loop {
@@ -360,7 +426,7 @@ pub async fn all_members(
             conversation_id: conversation.to_owned(),
             page_size: PAGE_ENTRIES_MAX,
             page_token: token,
-            query: String::new(),
+            query: query.to_owned(),
         };
         let page = api.call(request).await?;
         list.extend(page.members);
