@@ -63,7 +63,7 @@ pub use self::reports::{
 pub use self::roles::{RoleEpoch, RoleRecord, ShardRole, SourcePosition, SourceShard};
 pub use self::schedule::ScheduledRecord;
 pub use self::support::SupportRecord;
-pub use self::users::UserRecord;
+pub use self::users::{IndexedGroupCount, UserRecord};
 pub use self::webhooks::{DeadLetterRecord, WebhookRecord};
 use crate::ids::{MESSAGE_ID_EPOCH_MS, MessageId, ShardId, TimestampMs};
 use crate::user_settings::UserSettings;
@@ -112,6 +112,7 @@ records! {
     FollowRecord: "follow", plain: true;
     InboxEntry: "inbox entry";
     InboxRecord: "inbox entry";
+    IndexedGroupCount: "count of indexed groups", plain: true;
     InvitationRecord: "invitation";
     InviteCodeRecord: "invite code";
     JoinRecord: "join request";

@@ -8,8 +8,8 @@ use crate::notifications::Subject;
 use crate::records::{
     BlockedUsers, BlockerRecord, BudgetRecord, ContactRecord, ContactedRecord, ConversationRow,
     CursorRecord, DeviceRecord, DraftRecord, ExpiredRecord, FollowCounts, FollowRecord, InboxEntry,
-    InboxRecord, NotificationRecord, PushDevices, PushTargetRecord, ReportBudgetRecord,
-    ScheduledRecord, SeqBlock, UploadBudgetRecord, UserRecord, WebhookRecord,
+    InboxRecord, IndexedGroupCount, NotificationRecord, PushDevices, PushTargetRecord,
+    ReportBudgetRecord, ScheduledRecord, SeqBlock, UploadBudgetRecord, UserRecord, WebhookRecord,
 };
 use crate::timers::Timer;
 use crate::user_settings::UserSettings;
@@ -67,6 +67,10 @@ crate::kinds! {
     NEWEST_POST = 97: newest_posts() -> Table<(MessageId, UserId), ()>, erase: Delete;
     /// The followed authors who are popular.
     POPULAR = 98: popular() -> Table<UserId, ()>, erase: Delete;
+    /// The large groups whose name index has the user.
+    INDEXED_GROUP = 110: indexed_groups() -> Table<ConversationId, ()>, erase: Keep;
+    /// The number of these groups. A scan for each new member would slow down the deliveries.
+    INDEXED_GROUP_COUNT = 111: indexed_group_count() -> Key<IndexedGroupCount>, erase: Keep;
     /// The contact list.
     CONTACT = 24: contacts() -> Table<UserId, ContactRecord>, erase: Delete;
     /// The devices.
