@@ -216,11 +216,12 @@ impl Gateway {
             metrics.clone(),
         );
         let admission = Arc::new(Admission::new(limits.clone(), security, audit));
+        let cache = Arc::<accounts::cache::AccountCache>::default();
         let intake = Arc::new(Intake {
             admission: admission.clone(),
             shards: shards.clone(),
             filters: Filters::new(cluster.clone(), shards.clone()),
-            reports: FilterReports::new(metrics.clone()),
+            reports: FilterReports::new(cache.active_users.clone(), metrics.clone()),
             webhook: review,
             media,
             files,
@@ -238,7 +239,7 @@ impl Gateway {
             cluster: cluster.clone(),
             calls,
             shards: shards.clone(),
-            cache: Arc::default(),
+            cache,
         });
         let redirects = Arc::new(Redirects::new(
             scheduler,

@@ -172,6 +172,11 @@ impl Review {
         review.await.unwrap_or(ReviewOutcome::Unavailable)
     }
 
+    /// Waits until no outage is known.
+    pub async fn wait_until_working(&self) {
+        self.shared.prober.wait_until_working().await;
+    }
+
     /// Reviews a message that was accepted without a review. Waits until the backend works.
     ///
     /// # Errors

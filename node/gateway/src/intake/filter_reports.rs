@@ -1,16 +1,19 @@
 //! Creates the reports that filters ask for, once the text is stored. No sender waits for that.
 //! A text that was accepted without a review takes the same way, to [`super::late_reviews`].
 //!
-//! Owner of the state: [`FilterReports`] has the queue. A node that fails loses it.
+//! Owner of the state: [`FilterReports`] has the queue. A node that fails loses it. Invariant: no
+//! report is stored after the erasure of its user has begun its scan.
 
 use std::sync::Arc;
 
+use carillon_auth::caller::Caller;
+use carillon_base::clock::now;
 use carillon_base::error::Failure;
 use carillon_core::command::{CreateReport, SpendFilterReportBudget, SpendReportBudget};
 use carillon_core::reports::{ReportComment, ReportReason, ReportSubject, Statement};
 use carillon_core::{ConversationId, Reply, RequestId, Seq, UserId};
-use carillon_proto::v1;
 use carillon_proto::v1::filter::Pattern;
+use carillon_proto::{internal, v1};
 use carillon_routing::operation::{CommandSink, OperationError, RequestContext};
 use futures_util::StreamExt as _;
 use parking_lot::Mutex;
@@ -18,6 +21,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
+use crate::accounts::active_users::ActiveUsers;
 use crate::intake::Intake;
 use crate::intake::late_reviews::{LateReview, LateReviews, Source};
 use crate::metrics::GatewayMetrics;
@@ -37,6 +41,7 @@ pub(crate) struct FilterReports {
     queue: mpsc::Sender<Waiting>,
     /// [`Intake::create_reports`] takes it.
     waiting: Mutex<Option<mpsc::Receiver<Waiting>>>,
+    active_users: Arc<ActiveUsers>,
     pub(super) late: LateReviews,
     pub(super) metrics: Arc<GatewayMetrics>,
 }
@@ -58,11 +63,12 @@ pub(crate) struct Flagged {
 }
 
 impl FilterReports {
-    pub fn new(metrics: Arc<GatewayMetrics>) -> Self {
+    pub fn new(active_users: Arc<ActiveUsers>, metrics: Arc<GatewayMetrics>) -> Self {
         let (queue, waiting) = mpsc::channel(REPORTS_WAITING_MAX);
         Self {
             queue,
             waiting: Mutex::new(Some(waiting)),
+            active_users,
             late: LateReviews::default(),
             metrics,
         }
@@ -179,7 +185,13 @@ impl Intake {
         comment: ReportComment,
     ) -> Result<(), Failure> {
         let (limits, user) = (&self.admission.limits, &source.user);
+        // The quote would bring back the text of an erased user. An erasure that the check does not
+        // see yet waits for this activity.
+        let _activity = self.reports.active_users.begin(&Caller::Anyone, user);
         let deadline = Instant::now() + limits.op_timeout;
+        if self.is_deleted(user, deadline).await? {
+            return Ok(());
+        }
         let subject = Box::new(match &source.conversation {
             Some(conversation) => ReportSubject::Messages {
                 conversation: conversation.clone(),
@@ -209,5 +221,24 @@ impl Intake {
             has_webhook: limits.reports.has_webhook,
         };
         self.shards.create_report(command, deadline).await
+    }
+
+    /// Asks the user's shard, because the cache of this node may be behind.
+    pub(super) async fn is_deleted(
+        &self,
+        user: &UserId,
+        deadline: Instant,
+    ) -> Result<bool, Failure> {
+        let query = internal::UsersQuery {
+            user_ids: vec![user.as_str().to_owned()],
+            now_ms: now().0,
+            ..Default::default()
+        };
+        let mut answer = self.shards.query(user.slot(), query, deadline).await?;
+        let restriction = answer.users.pop().and_then(|found| found.restriction);
+        Ok(matches!(
+            restriction,
+            Some(v1::user::Restriction::DeletedAtMs(_))
+        ))
     }
 }

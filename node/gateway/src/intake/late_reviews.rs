@@ -7,11 +7,9 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use carillon_base::clock::now;
-use carillon_base::error::Failure;
 use carillon_core::reports::ReportComment;
 use carillon_core::{ConversationId, Seq, UserId};
-use carillon_proto::{internal, v1};
+use carillon_proto::v1;
 use carillon_webhooks::review::{Review, ReviewOutcome};
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -148,6 +146,13 @@ impl Intake {
     }
 
     async fn review_late(&self, webhook: &Review, late: LateReview) {
+        webhook.wait_until_working().await;
+        // The backend must not get the text of a user who was erased during the outage.
+        let deadline = Instant::now() + self.admission.limits.op_timeout;
+        let is_deleted = self.is_deleted(&late.source.user, deadline).await;
+        if is_deleted.unwrap_or(false) {
+            return;
+        }
         let request = late.decoded();
         let finding = match webhook.ask_late(&request).await {
             Ok(ReviewOutcome::Rejected(why)) => format!("The late review rejects it ({why})"),
@@ -175,29 +180,8 @@ impl Intake {
     }
 
     async fn report_late(&self, late: &LateReview, finding: &str) {
-        // The user may have been erased during the outage. A quote would bring back their text.
-        let is_deleted = self.is_deleted(&late.source.user).await;
-        let comment = match is_deleted {
-            Ok(true) => return,
-            Ok(false) => late.comment(finding),
-            Err(_) => ReportComment::cut(finding),
-        };
-        self.report(&late.source, late.seq, comment).await;
-    }
-
-    async fn is_deleted(&self, user: &UserId) -> Result<bool, Failure> {
-        let query = internal::UsersQuery {
-            user_ids: vec![user.as_str().to_owned()],
-            now_ms: now().0,
-            ..Default::default()
-        };
-        let deadline = Instant::now() + self.admission.limits.op_timeout;
-        let mut answer = self.shards.query(user.slot(), query, deadline).await?;
-        let restriction = answer.users.pop().and_then(|found| found.restriction);
-        Ok(matches!(
-            restriction,
-            Some(v1::user::Restriction::DeletedAtMs(_))
-        ))
+        self.report(&late.source, late.seq, late.comment(finding))
+            .await;
     }
 }
 
