@@ -50,6 +50,7 @@ async fn notes(cluster: &Cluster) -> Result<()> {
                 client_message_id: format!("{id}-{seq}"),
                 content: Some(text(if is_cy { CY_SAID } else { BO_SAID })),
                 sent_at_ms: 1_500_000_000_000 + seq as i64,
+                ..Default::default()
             }
         });
         server.import_messages(&id, 2, messages.collect()).await?;

@@ -82,6 +82,7 @@ async fn backend_restricts_tokens_api_keys_and_profiles() -> Result<()> {
     let (full, brief) = (key("full", "")?, key("brief", &expiry.to_string())?);
     let of_bot = key("of-bot", "users = ['bot']")?;
     let of_shop = key("of-shop", "conversations = ['shop-*']")?;
+    let of_both = key("of-both", "users = ['bot']\nconversations = ['shop-*']")?;
     let (of_users, entry) = make("of-users", &[Scope::Users])?;
     entries += &entry;
     secured.set_api_keys(&entries)?;
@@ -97,6 +98,7 @@ async fn backend_restricts_tokens_api_keys_and_profiles() -> Result<()> {
     check_revocation(&setup, &setup.backend(&full)?).await?;
     check_locks(&setup, &setup.backend(&full)?).await?;
     check_bound_keys(&setup, &of_bot, &of_shop).await?;
+    check_bound_imports(&setup.backend(&of_both)?).await;
 
     let problem = setup
         .cluster
@@ -265,4 +267,26 @@ async fn check_bound_keys(setup: &Setup, of_bot: &str, of_shop: &str) -> Result<
         "{reasons:?}"
     );
     Ok(())
+}
+
+/// A bound key imports reactions only for its users, and only into its conversations.
+async fn check_bound_imports(backend: &BackendClient) {
+    for (conversation, user, expected) in [
+        ("shop-1", "bot", ""),
+        ("shop-1", "bob", "NOT_ALLOWED"),
+        ("team", "bot", "NOT_ALLOWED"),
+    ] {
+        let annotations = ["bot", user].map(|user| v1::ImportedAnnotation {
+            seq: 2,
+            user_id: user.to_owned(),
+            reaction: Some("👍".to_owned()),
+            ..Default::default()
+        });
+        let request = v1::ImportAnnotationsRequest {
+            conversation_id: conversation.to_owned(),
+            annotations: annotations.into(),
+        };
+        let answer = reason(backend.call(request).await);
+        assert_eq!(answer, expected, "{user} in {conversation}");
+    }
 }

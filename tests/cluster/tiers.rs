@@ -75,6 +75,7 @@ pub(super) async fn import(cluster: &Cluster) -> Result<()> {
             client_message_id: format!("old{seq}"),
             content: Some(text(says(*seq))),
             sent_at_ms: FIRST_SENT_AT_MS + *seq as i64,
+            ..Default::default()
         });
         let last = server
             .import_messages(GROUP, part[0], messages.collect())
@@ -339,6 +340,7 @@ pub(super) async fn small_group(cluster: &Cluster, id: &str) -> Result<()> {
         client_message_id: format!("{id}-{seq}"),
         content: Some(text(format!("{id} says {seq}"))),
         sent_at_ms: FIRST_SENT_AT_MS + seq as i64,
+        ..Default::default()
     });
     server.import_messages(id, 2, messages.collect()).await?;
     Ok(())

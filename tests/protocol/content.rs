@@ -235,6 +235,7 @@ async fn all_five_ways_in_reject_the_same_contents() -> Result<()> {
                 client_message_id: "m1".to_owned(),
                 content: Some(content),
                 sent_at_ms: 1,
+                ..Default::default()
             }],
         };
         let sent = chat.send_message(rpc::as_user(&alice, send)).await;

@@ -182,6 +182,7 @@ async fn imported_messages_keep_their_order_and_are_read() -> Result<()> {
         client_message_id: format!("old-{number}"),
         content: Some(rpc::text(number.to_string())),
         sent_at_ms: 1_700_000_000_000 + number as i64,
+        ..Default::default()
     };
     let all = || (1..=MESSAGES).map(message).collect::<Vec<_>>();
     assert_eq!(server.import_messages(&direct, 1, all()).await?, MESSAGES);

@@ -122,11 +122,11 @@ groups:
       - record: carillon:slo_bad:rate5m
         labels: {slo: call_latency}
         expr: |
-          sum by (namespace, job) (rate(carillon_gateway_call_duration_seconds_count{method!~"Search.*|ImportMessages"}[5m]))
-            - sum by (namespace, job) (rate(carillon_gateway_call_duration_seconds_bucket{method!~"Search.*|ImportMessages", le="0.5"}[5m]))
+          sum by (namespace, job) (rate(carillon_gateway_call_duration_seconds_count{method!~"Search.*|Import.*"}[5m]))
+            - sum by (namespace, job) (rate(carillon_gateway_call_duration_seconds_bucket{method!~"Search.*|Import.*", le="0.5"}[5m]))
       - record: carillon:slo_budget:rate5m
         labels: {slo: call_latency}
-        expr: 0.01 * clamp_min(sum by (namespace, job) (rate(carillon_gateway_call_duration_seconds_count{method!~"Search.*|ImportMessages"}[5m])), 1)
+        expr: 0.01 * clamp_min(sum by (namespace, job) (rate(carillon_gateway_call_duration_seconds_count{method!~"Search.*|Import.*"}[5m])), 1)
       # At the burn rate 1, the budget lasts exactly for its period of 30 days.
       - record: carillon:slo_burn_rate
         labels: {window: 5m}

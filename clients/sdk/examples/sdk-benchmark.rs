@@ -117,6 +117,7 @@ async fn measure_timeline(options: &Options, messages: u64) -> Result {
                 "Message {seq} has an ordinary length, more or less."
             ))),
             sent_at_ms: 1_700_000_000_000 + seq.cast_signed(),
+            ..Default::default()
         });
         backend
             .import_messages(&id, first_seq, imported.collect())

@@ -38,8 +38,8 @@ pub use self::groups::{
     ModerateGroup, RejectJoinRequests, RemoveMembers, SetInviteCode,
 };
 pub use self::messages::{
-    AnnotateMessage, ChangeMessage, EraseMessage, EraseTexts, HideMessages, ImportMessage,
-    SendMessage, UpdateReceipt,
+    AnnotateMessage, ChangeMessage, EraseMessage, EraseTexts, HideMessages, ImportAnnotation,
+    ImportMessage, ImportedEdits, SendMessage, UpdateReceipt,
 };
 pub use self::moderation::{
     CreateReport, EraseFromReport, ModerateMessage, ResolveReport, SpendReportBudget,
@@ -238,6 +238,7 @@ commands! {
         16 ChangeSupport(conversation) -> Box<SupportRecord>;
         17 ChangeSchedule(user) -> Option<Box<ScheduledRecord>>;
         18 ImportMessage(conversation) -> MessageSent;
+        116 ImportAnnotation(conversation) -> MessageChanged;
         19 RunTimer(timer) -> Option<Box<ScheduledRecord>>;
         20 AdvanceOutbox() -> (), IS_DEFERRABLE;
         21 AdvanceWebhooks() -> ();

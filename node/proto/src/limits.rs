@@ -63,7 +63,7 @@ pub const USERS_MAX: usize = 100;
 pub const REQUEST_BYTES_MAX: usize = 1 << 20;
 /// Maximum deadline of a call. Longer ones are shortened to it.
 pub const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(60);
-/// Maximum number of messages in one `ImportMessages` call.
+/// Maximum number of items in one call of `ImportMessages` or `ImportAnnotations`.
 pub const IMPORTED_MAX: usize = 500;
 /// Maximum number of filters of a cluster.
 pub const FILTERS_MAX: usize = 20_000;

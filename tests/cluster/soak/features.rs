@@ -209,6 +209,7 @@ impl FeatureLoad {
             client_message_id: word.clone(),
             content: Some(text(word)),
             sent_at_ms: IMPORTED_AT_MS,
+            ..Default::default()
         });
         let messages: Vec<_> = messages.collect();
         let import = async || {

@@ -872,12 +872,12 @@ spec:
           slo: delivery_latency
         record: carillon:slo_budget:rate5m
       - expr: |
-          sum by (namespace, job) (rate(carillon_gateway_call_duration_seconds_count{method!~"Search.*|ImportMessages"}[5m]))
-            - sum by (namespace, job) (rate(carillon_gateway_call_duration_seconds_bucket{method!~"Search.*|ImportMessages", le="0.5"}[5m]))
+          sum by (namespace, job) (rate(carillon_gateway_call_duration_seconds_count{method!~"Search.*|Import.*"}[5m]))
+            - sum by (namespace, job) (rate(carillon_gateway_call_duration_seconds_bucket{method!~"Search.*|Import.*", le="0.5"}[5m]))
         labels:
           slo: call_latency
         record: carillon:slo_bad:rate5m
-      - expr: 0.01 * clamp_min(sum by (namespace, job) (rate(carillon_gateway_call_duration_seconds_count{method!~"Search.*|ImportMessages"}[5m])),
+      - expr: 0.01 * clamp_min(sum by (namespace, job) (rate(carillon_gateway_call_duration_seconds_count{method!~"Search.*|Import.*"}[5m])),
           1)
         labels:
           slo: call_latency

@@ -187,6 +187,7 @@ async fn fill(
                     client_message_id: format!("old-{seq}"),
                     content: Some(carillon_client::text(said)),
                     sent_at_ms: FIRST_SENT_AT_MS + seq as i64 * 1_000,
+                    ..Default::default()
                 }
             });
             let imported = server.import_messages(room.clone(), first, messages.collect());

@@ -16,7 +16,7 @@ use super::{Apply, ApplyContext, SideEffect, support};
 use crate::annotations::{
     Annotation, OWN_REACTIONS_MAX, PINS_MAX, REACTIONS_MAX, Reaction, Revision,
 };
-use crate::command::AnnotateMessage;
+use crate::command::{AnnotateMessage, ImportAnnotation};
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, EntryClass};
@@ -75,14 +75,14 @@ impl Apply for AnnotateMessage {
         }
         let is_shadow_blocked =
             is_change_shadow_blocked(view, &keys, &head, &self.conversation, &self.actor)?;
-        let mut annotations = annotations_of(view, &keys, self.seq);
+        let (mut annotations, now) = (annotations_of(view, &keys, self.seq), cx.at);
         let is_changed = match &self.annotation {
             // Reply as if nothing had to change. The recipient never sees it.
             _ if is_shadow_blocked && !is_withheld => false,
             // The recipient could not remove the pin.
             Annotation::Pin if is_withheld => false,
             Annotation::Reaction(reaction) => {
-                react(view, cx, &keys, &mut annotations, &self, reaction)?
+                react(view, cx, &keys, &mut annotations, (&self, now), reaction)?
             }
             Annotation::Pin => {
                 let of = &self.conversation;
@@ -90,7 +90,7 @@ impl Apply for AnnotateMessage {
                 if !is_equal && !allows(member.role, Action::Pin, head.rules) {
                     return Err(CommandError::InsufficientRole);
                 }
-                pin(view, cx, &keys, &mut annotations, &self)?
+                pin(view, cx, &keys, &mut annotations, (&self, now))?
             }
         };
         let mut revision = annotations.revision;
@@ -100,6 +100,51 @@ impl Apply for AnnotateMessage {
             cx.side_effect = Some(SideEffect::Revised {
                 reactor: (self.annotation != Annotation::Pin).then(|| reactor.clone()),
                 conversation: self.conversation,
+                revision,
+            });
+        }
+        Ok(MessageChanged {
+            revision,
+            is_changed,
+        })
+    }
+}
+
+impl Apply for ImportAnnotation {
+    fn apply(
+        self,
+        view: &mut impl View,
+        cx: &mut ApplyContext<'_>,
+    ) -> Result<MessageChanged, CommandError> {
+        let change = AnnotateMessage {
+            conversation: self.conversation,
+            actor: self.user,
+            seq: self.seq,
+            annotation: self.annotation,
+            is_set: true,
+            reactor: None,
+        };
+        let (keys, seq) = (ConversationKeys::new(&change.conversation), change.seq);
+        let head = keys.head().get(view).filter(|head| head.member_count > 0);
+        let mut head = head.ok_or(CommandError::ConversationNotFound)?;
+        if !(head.trimmed_through.next()..=head.imported_through).contains(&seq) {
+            return Err(CommandError::MessageNotFound);
+        }
+        check_ordinary(view, &keys, seq)?;
+        let (mut annotations, timed) = (annotations_of(view, &keys, seq), (&change, self.at));
+        let is_changed = match &change.annotation {
+            Annotation::Reaction(reaction) => {
+                react(view, cx, &keys, &mut annotations, timed, reaction)?
+            }
+            Annotation::Pin => pin(view, cx, &keys, &mut annotations, timed)?,
+        };
+        let mut revision = annotations.revision;
+        if is_changed {
+            revision = revise(view, cx, &keys, &mut head, seq, annotations);
+            cx.save(view, &keys.head(), &head);
+            cx.side_effect = Some(SideEffect::Revised {
+                reactor: (change.annotation != Annotation::Pin).then(|| change.actor.clone()),
+                conversation: change.conversation.clone(),
                 revision,
             });
         }
@@ -139,7 +184,7 @@ fn react(
     cx: &mut ApplyContext<'_>,
     keys: &ConversationKeys<'_>,
     annotations: &mut MessageAnnotations,
-    change: &AnnotateMessage,
+    (change, added_at): (&AnnotateMessage, TimestampMs),
     reaction: &Reaction,
 ) -> Result<bool, CommandError> {
     let reactor = reactor_of(change);
@@ -172,7 +217,7 @@ fn react(
     if change.is_set {
         let record = AnnotationRecord {
             by: change.actor.clone(),
-            at: cx.at,
+            at: added_at,
         };
         cx.save(view, &key, &record);
         own.reactions.push(reaction.clone());
@@ -194,7 +239,7 @@ fn pin(
     cx: &mut ApplyContext<'_>,
     keys: &ConversationKeys<'_>,
     annotations: &mut MessageAnnotations,
-    change: &AnnotateMessage,
+    (change, added_at): (&AnnotateMessage, TimestampMs),
 ) -> Result<bool, CommandError> {
     if std::mem::replace(&mut annotations.pinned, change.is_set) == change.is_set {
         return Ok(false);
@@ -211,7 +256,7 @@ fn pin(
     }
     let record = AnnotationRecord {
         by: change.actor.clone(),
-        at: cx.at,
+        at: added_at,
     };
     cx.save(view, &key, &record);
     Ok(true)

@@ -117,7 +117,9 @@ impl Apply for Deliver {
                 leave(view, &keys, &record.conversation, &mut row);
             } else if counts {
                 let level = row.preferences.level(self.at);
-                if level.is_none_or(|level| level == NotificationLevel::All) {
+                // An imported message is not new.
+                let is_new = self.delivery_info.reads.is_none();
+                if is_new && level.is_none_or(|level| level == NotificationLevel::All) {
                     row.preferences.archived = false;
                 }
                 if self.seq > row.read_seq {

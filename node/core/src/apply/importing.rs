@@ -1,12 +1,14 @@
 //! Imports of messages that were sent in another system.
 
 use super::timeline::{NewEntry, append, create_direct};
-use super::{Apply, ApplyContext, offloading};
-use crate::command::ImportMessage;
+use super::{Apply, ApplyContext, file_uses, offloading};
+use crate::command::{ImportMessage, ImportedEdits};
 use crate::error::CommandError;
+use crate::ids::Seq;
 use crate::keys::ConversationKeys;
-use crate::records::{ConversationHead, MessageRecord};
+use crate::records::{ConversationHead, EDITS_MAX, MessageRecord};
 use crate::reply::MessageSent;
+use crate::timers::{AWAITING_READERS_MAX, Expiry};
 use crate::view::View;
 
 impl Apply for ImportMessage {
@@ -42,19 +44,37 @@ impl Apply for ImportMessage {
                 None => Err(CommandError::ImportOutOfOrder { next }),
             };
         }
-        if seq > next {
+        if seq > next || (self.is_continuation && head.imported_through < head.last_seq) {
             return Err(CommandError::ImportOutOfOrder { next });
         }
         if has_messages(view, &keys, &head) {
             return Err(CommandError::ConversationNotEmpty);
         }
+        let former = self.edits.as_ref().map_or(0, |edits| edits.former.len());
+        if former > EDITS_MAX as usize {
+            return Err(CommandError::EditsLimit { max: EDITS_MAX });
+        }
+        // No other user reads notes to oneself, so their lifetime starts at once.
+        let expiry = self.expiry.map(|expiry| Expiry {
+            starts_on_read: expiry.starts_on_read && !conversation.is_notes(),
+            ..expiry
+        });
+        let awaits_reader = expiry.is_some_and(|expiry| expiry.starts_on_read);
+        if awaits_reader && head.awaiting_readers >= AWAITING_READERS_MAX {
+            let max = AWAITING_READERS_MAX;
+            return Err(CommandError::AwaitingReadersLimit { max });
+        }
         let entry = NewEntry {
             client_message_id: Some(self.client_message_id),
             reads: Some(seq),
             sent_at: Some(self.sent_at),
+            expiry,
             ..NewEntry::system_message(self.sender, |_| self.content)
         };
-        let message = append(view, cx, &keys, &mut head, entry);
+        let mut message = append(view, cx, &keys, &mut head, entry);
+        if let Some(edits) = self.edits {
+            store_edits(view, cx, &keys, (seq, &mut message), &edits);
+        }
         if is_new {
             create_direct(view, cx, &keys, &conversation, message.at);
         }
@@ -69,6 +89,24 @@ impl Apply for ImportMessage {
         cx.report_stored(conversation, seq, message);
         Ok(sent)
     }
+}
+
+/// Stores the edits of a new message. They get no revision, because no device has an older copy.
+fn store_edits(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &ConversationKeys<'_>,
+    (seq, message): (Seq, &mut MessageRecord),
+    edits: &ImportedEdits,
+) {
+    let changes = message.changes_mut();
+    changes.edited_at = edits.at;
+    for former in &edits.former {
+        file_uses::set_content(view, cx, keys, (seq, &former.content[..]), true);
+        cx.save(view, &keys.edit_records().key((seq, changes.edits)), former);
+        changes.edits += 1;
+    }
+    cx.save(view, &keys.messages().key(seq), &*message);
 }
 
 /// Whether members have written since the last imported message.

@@ -6,6 +6,7 @@ use carillon_codec::{Decode, Encode};
 use crate::annotations::Annotation;
 use crate::consent::Who;
 use crate::ids::{ClientMessageId, ConversationId, Seq, TimestampMs, UserId};
+use crate::records::EditRecord;
 use crate::timers::Expiry;
 
 /// Sends a user's message.
@@ -44,6 +45,37 @@ pub struct ImportMessage {
     pub sent_at: TimestampMs,
     /// The encoded protobuf `Content`.
     pub content: Bytes,
+    /// Its edits; none if it was never edited.
+    pub edits: Option<Box<ImportedEdits>>,
+    /// When it expires, counted from `sent_at`.
+    pub expiry: Option<Expiry>,
+    /// The entry before it must be an imported message. Otherwise a system message could take the
+    /// position of an earlier message that is in flight, and this one would follow the gap.
+    pub is_continuation: bool,
+}
+
+/// The edits of an imported message.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct ImportedEdits {
+    /// The time of the last edit.
+    pub at: TimestampMs,
+    /// The former contents that are known, oldest first.
+    pub former: Vec<EditRecord>,
+}
+
+/// Adds a reaction or a pin from another system to an imported message. Checks no permissions.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct ImportAnnotation {
+    /// The conversation of the message.
+    pub conversation: ConversationId,
+    /// The message.
+    pub seq: Seq,
+    /// The user who added it, who need not be a member.
+    pub user: UserId,
+    /// The reaction or pin.
+    pub annotation: Annotation,
+    /// When it was added.
+    pub at: TimestampMs,
 }
 
 /// Edits or deletes a message.

@@ -133,7 +133,16 @@ fn any_timed_command() -> impl Strategy<Value = Command> {
                         sender,
                         client_message_id,
                         sent_at: TimestampMs(at),
+                        edits: (seq > u64::MAX / 2).then(|| Box::new(ImportedEdits {
+                            at: TimestampMs(at),
+                            former: vec![carillon_core::records::EditRecord {
+                                until: TimestampMs(at),
+                                content: content.clone(),
+                            }],
+                        })),
                         content,
+                        expiry: None,
+                        is_continuation: at > 0,
                     }
                 )
             ),
@@ -479,6 +488,21 @@ fn any_own_command() -> impl Strategy<Value = Command> {
                     annotation,
                     is_set,
                     reactor: None,
+                })
+            }),
+        (
+            any_conversation(),
+            any_user(),
+            any::<(u64, i64)>(),
+            any_annotation()
+        )
+            .prop_map(|(conversation, user, (seq, at), annotation)| {
+                Command::from(ImportAnnotation {
+                    conversation,
+                    seq: Seq(seq),
+                    user,
+                    annotation,
+                    at: TimestampMs(at),
                 })
             }),
         (any_conversation(), any_user(), any::<(u64, bool)>()).prop_map(

@@ -14,6 +14,7 @@ mod expiry;
 mod files;
 mod filters;
 mod groups;
+mod imports;
 mod joining;
 mod large_groups;
 mod members;

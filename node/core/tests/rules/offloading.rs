@@ -404,6 +404,9 @@ fn imported_messages_are_offloaded_from_new_groups() {
             client_message_id: ClientMessageId::copied(&format!("old{seq}")).expect("a valid id"),
             sent_at: TimestampMs(seq as i64),
             content: Bytes::from_static(b"hello"),
+            edits: None,
+            expiry: None,
+            is_continuation: false,
         });
     }
     chat.deliver_all("team");

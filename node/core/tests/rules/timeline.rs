@@ -149,6 +149,9 @@ fn imported_messages_are_in_order_and_read() {
             client_message_id: ClientMessageId::copied(&format!("old{seq}")).expect("a valid id"),
             sent_at: TimestampMs(seq as i64),
             content: Bytes::from_static(b"hello"),
+            edits: None,
+            expiry: None,
+            is_continuation: false,
         };
         chat.apply(command).reply
     };

@@ -83,6 +83,25 @@ fn message_commands() -> Vec<Command> {
             client_message_id: id("m-1"),
             sent_at: TimestampMs(400),
             content: "hi".into(),
+            edits: Some(Box::new(ImportedEdits {
+                at: TimestampMs(500),
+                former: vec![carillon_core::records::EditRecord {
+                    until: TimestampMs(500),
+                    content: "ho".into(),
+                }],
+            })),
+            expiry: Some(Expiry {
+                after_s: 600,
+                starts_on_read: false,
+            }),
+            is_continuation: true,
+        }),
+        Command::from(ImportAnnotation {
+            conversation: id("team"),
+            seq: Seq(300),
+            user: id("ann"),
+            annotation: Annotation::Pin,
+            at: TimestampMs(400),
         }),
         Command::from(ChangeMessage {
             conversation: id("team"),

@@ -86,7 +86,7 @@ fn names_subjects(key: &ApiKey, request: BackendRequest<'_>) -> Result<(), Autho
             => many.user_ids.iter().try_for_each(|id| key.names_user(id));
         update: UpdateUsersRequest
             => update.users.iter().try_for_each(|user| key.names_user(&user.user_id));
-        within: SearchRequest | ImportMessagesRequest
+        within: SearchRequest | ImportMessagesRequest | ImportAnnotationsRequest
             => key.names_conversation(&within.conversation_id);
     }
     Err(key.bound("this call cannot be limited to its users and conversations"))

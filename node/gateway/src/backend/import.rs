@@ -1,44 +1,111 @@
-//! `ImportMessages`: imports message history from another system.
+//! `ImportMessages` and `ImportAnnotations`: import message history from another system.
 
 use carillon_auth::caller::Access;
-use carillon_core::command::ImportMessage;
-use carillon_core::{ConversationId, Seq, UserId};
+use carillon_core::annotations::Annotation;
+use carillon_core::command::{ImportAnnotation, ImportMessage, RoutedCommand};
+use carillon_core::records::{EDITS_MAX, EditRecord};
+use carillon_core::{CommandError, ConversationId, Seq, TimestampMs, UserId};
 use carillon_proto::v1;
+use carillon_routing::operation::CommandResult;
 use futures_util::future::maybe_done;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::backend::Call;
+use crate::intake::emoji::reaction;
 use crate::intake::{Actor, Draft};
+use carillon_base::clock::now;
 use carillon_base::error::Failure;
 use carillon_base::limits::{IMPORTED_MAX, QUERIES_CONCURRENT_MAX};
 use carillon_base::security::denied;
 
-/// Maximum number of imported messages in flight.
+/// Maximum number of imported messages or annotations in flight.
 const IMPORTS_IN_FLIGHT_MAX: usize = 64;
 
 impl Call {
     pub(super) async fn import(&self, request: v1::ImportMessagesRequest) -> Result<u64, Failure> {
         let commands = self.import_commands(request).await?;
-        let router = &self.gateway.router;
         let mut last_seq = 0;
         for commands in commands.chunks(IMPORTS_IN_FLIGHT_MAX) {
-            let mut under_way = Vec::with_capacity(commands.len());
-            for command in commands {
-                let submitted = router.command(command, self.deadline);
-                let mut submitted = Box::pin(maybe_done(submitted));
-                // Submit each command before the next one: the shard rejects messages that are out
-                // of order.
-                let _ = futures_util::poll!(&mut submitted);
-                under_way.push(submitted);
-            }
-            for mut submitted in under_way {
-                submitted.as_mut().await;
-                let reply = submitted.as_mut().take_output();
-                let reply = reply.ok_or_else(|| Failure::internal("an import got no reply"))?;
-                last_seq = reply??.seq.0;
+            for reply in self.execute_in_order(commands).await? {
+                last_seq = reply?.seq.0;
             }
         }
         Ok(last_seq)
+    }
+
+    /// Returns the annotations that were not stored.
+    pub(super) async fn import_annotations(
+        &self,
+        request: v1::ImportAnnotationsRequest,
+    ) -> Result<Vec<v1::RejectedAnnotation>, Failure> {
+        let count = request.annotations.len();
+        Failure::check_list("annotations", count, "imported_max", IMPORTED_MAX)?;
+        let conversation = ConversationId::parse(request.conversation_id)?;
+        let mut commands = Vec::with_capacity(count);
+        for imported in request.annotations {
+            commands.push(ImportAnnotation {
+                conversation: conversation.clone(),
+                seq: Seq(imported.seq),
+                user: self.imported_user(imported.user_id)?,
+                annotation: match &imported.reaction {
+                    Some(text) => Annotation::Reaction(reaction(text)?),
+                    None => Annotation::Pin,
+                },
+                at: past_time(imported.added_at_ms),
+            });
+        }
+        let mut replies = Vec::with_capacity(count);
+        for commands in commands.chunks(IMPORTS_IN_FLIGHT_MAX) {
+            replies.extend(self.execute_in_order(commands).await?);
+        }
+        let mut rejected = Vec::new();
+        for (index, reply) in (0..).zip(replies) {
+            match reply {
+                Ok(_) => {}
+                Err(
+                    error @ (CommandError::MessageNotFound
+                    | CommandError::MessageDeleted
+                    | CommandError::ReactionsLimit { .. }
+                    | CommandError::OwnReactionsLimit { .. }
+                    | CommandError::PinsLimit { .. }),
+                ) => {
+                    let message = Failure::from(error).message;
+                    rejected.push(v1::RejectedAnnotation { index, message });
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(rejected)
+    }
+
+    /// Executes commands of one shard concurrently. The shard gets them in their order.
+    async fn execute_in_order<C: RoutedCommand>(
+        &self,
+        commands: &[C],
+    ) -> Result<Vec<CommandResult<C>>, Failure> {
+        let mut under_way = Vec::with_capacity(commands.len());
+        for command in commands {
+            let submitted = self.gateway.router.command(command, self.deadline);
+            let mut submitted = Box::pin(maybe_done(submitted));
+            // The first poll submits the command.
+            let _ = futures_util::poll!(&mut submitted);
+            under_way.push(submitted);
+        }
+        let mut replies = Vec::with_capacity(commands.len());
+        for mut submitted in under_way {
+            submitted.as_mut().await;
+            let reply = submitted.as_mut().take_output();
+            replies.push(reply.ok_or_else(|| Failure::internal("an import got no reply"))??);
+        }
+        Ok(replies)
+    }
+
+    /// Parses the id of a user in whose name the caller imports something.
+    fn imported_user(&self, id: String) -> Result<UserId, Failure> {
+        let user = UserId::parse(id)?;
+        let allowed = self.by.may_chat_as(user.as_str(), None, Access::Write);
+        allowed.map_err(|why| denied(&why))?;
+        Ok(user)
     }
 
     /// Checks all messages, and then stores their files. Returns the commands in their order.
@@ -51,18 +118,42 @@ impl Call {
         let conversation = ConversationId::parse(request.conversation_id)?;
         let mut senders = Vec::with_capacity(count);
         for message in &mut request.messages {
-            let sender = UserId::parse(std::mem::take(&mut message.sender_id))?;
-            let allowed = self.by.may_chat_as(sender.as_str(), None, Access::Write);
-            allowed.map_err(|why| denied(&why))?;
-            senders.push(sender);
+            senders.push(self.imported_user(std::mem::take(&mut message.sender_id))?);
+            if message.edits.len() > EDITS_MAX as usize {
+                let (max, actual) = (EDITS_MAX.into(), message.edits.len() as u64);
+                return Err(Failure::argument_limit("edits_max", max, actual));
+            }
         }
         let (intake, caller) = (&self.gateway.intake, &self.by);
         let mut reviews = Vec::with_capacity(count);
         let mut seq = Seq(request.first_seq.max(1));
-        for (message, user) in request.messages.into_iter().zip(&senders) {
-            let draft = Draft::import(Actor { caller, user }, conversation.clone(), seq, message)?;
-            let checked = intake.check(draft)?;
-            reviews.push(async move { Ok::<_, Failure>(intake.review(checked).await?.command()) });
+        for (mut message, user) in request.messages.into_iter().zip(&senders) {
+            let check = |message| {
+                let actor = Actor { caller, user };
+                intake.check(Draft::import(actor, conversation.clone(), seq, message)?)
+            };
+            let mut former = Vec::new();
+            for edit in std::mem::take(&mut message.edits) {
+                message.edited_at_ms = message.edited_at_ms.max(edit.replaced_at_ms).max(1);
+                let checked = check(v1::ImportedMessage {
+                    client_message_id: message.client_message_id.clone(),
+                    content: edit.content,
+                    ..Default::default()
+                })?;
+                former.push((past_time(edit.replaced_at_ms), checked));
+            }
+            let (checked, is_continuation) = (check(message)?, !reviews.is_empty());
+            reviews.push(async move {
+                let mut command = intake.review(checked).await?.command();
+                command.is_continuation = is_continuation;
+                for (until, checked) in former {
+                    let content = intake.review(checked).await?.command().content;
+                    if let Some(edits) = &mut command.edits {
+                        edits.former.push(EditRecord { until, content });
+                    }
+                }
+                Ok::<_, Failure>(command)
+            });
             seq = Seq(seq.0.saturating_add(1));
         }
         // Unordered, so that the texts between two files do not take the places of other files.
@@ -71,4 +162,9 @@ impl Call {
         commands.sort_by_key(|command| command.seq);
         Ok(commands)
     }
+}
+
+/// Converts a time from another system, whose clock may be ahead.
+fn past_time(at_ms: i64) -> TimestampMs {
+    TimestampMs(at_ms.clamp(0, now().0))
 }

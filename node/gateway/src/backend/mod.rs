@@ -246,6 +246,15 @@ impl backend_server::Backend for Users {
         Ok(v1::ImportMessagesResponse { last_seq }.into())
     }
 
+    async fn import_annotations(
+        &self,
+        request: tonic::Request<v1::ImportAnnotationsRequest>,
+    ) -> Result<tonic::Response<v1::ImportAnnotationsResponse>, Status> {
+        let (call, request) = self.begin(request)?;
+        let rejected = call.import_annotations(request).await?;
+        Ok(v1::ImportAnnotationsResponse { rejected }.into())
+    }
+
     async fn search_users(
         &self,
         request: tonic::Request<v1::SearchUsersRequest>,

@@ -8,7 +8,9 @@ use carillon_base::clock::now;
 use carillon_base::error::Failure;
 use carillon_base::limits;
 use carillon_config::consent::ConsentRules;
-use carillon_core::command::{ChangeMessage, ChangeSchedule, ImportMessage, SendMessageRef};
+use carillon_core::command::{
+    ChangeMessage, ChangeSchedule, ImportMessage, ImportedEdits, SendMessageRef,
+};
 use carillon_core::consent::Who;
 use carillon_core::files::Holder;
 use carillon_core::timers::{Expiry, SCHEDULE_AHEAD_MS_MAX, ScheduleChange, ScheduledMessage};
@@ -253,6 +255,8 @@ pub(crate) struct Import {
     id: ClientMessageId,
     seq: Seq,
     sent_at: TimestampMs,
+    edited_at: Option<TimestampMs>,
+    expiry: Option<Expiry>,
 }
 
 impl Purpose for Import {
@@ -265,20 +269,26 @@ impl Purpose for Import {
 }
 
 impl<'a> Draft<'a, Import> {
-    /// The user of `actor` is the message's sender.
+    /// The user of `actor` is the message's sender. Each of its `edits` needs a draft of its own.
     pub fn import(
         actor: Actor<'a>,
         conversation: ConversationId,
         seq: Seq,
         message: v1::ImportedMessage,
     ) -> Result<Self, Failure> {
+        let now_ms = now().0;
+        let sent_at_ms = message.sent_at_ms.clamp(0, now_ms);
+        let edited_at = TimestampMs(message.edited_at_ms.clamp(sent_at_ms, now_ms));
+        let expiry = imported_expiry(&message, sent_at_ms)?;
         Ok(Self {
             actor,
             conversation,
             purpose: Import {
                 id: ClientMessageId::parse(message.client_message_id)?,
                 seq,
-                sent_at: TimestampMs(message.sent_at_ms.clamp(0, now().0)),
+                sent_at: TimestampMs(sent_at_ms),
+                edited_at: (message.edited_at_ms != 0).then_some(edited_at),
+                expiry,
             },
             content: encoded(message.content),
             flagged: None,
@@ -286,9 +296,33 @@ impl<'a> Draft<'a, Import> {
     }
 }
 
+/// The expiry of an imported message, counted from the time at which it was sent.
+fn imported_expiry(
+    message: &v1::ImportedMessage,
+    sent_at_ms: i64,
+) -> Result<Option<Expiry>, Failure> {
+    if message.expires_at_ms == 0 {
+        let after_seconds = message.expires_after_read_s;
+        return limits::expiry((after_seconds > 0).then_some(v1::Expiry {
+            after_seconds,
+            starts_on_read: true,
+        }));
+    }
+    let after_ms = message.expires_at_ms.saturating_sub(sent_at_ms).max(1);
+    Ok(Some(Expiry {
+        after_s: u32::try_from(after_ms.unsigned_abs().div_ceil(1_000)).unwrap_or(u32::MAX),
+        starts_on_read: false,
+    }))
+}
+
 impl Accepted<'_, Import> {
+    /// The command, without former contents.
     pub fn command(self) -> ImportMessage {
         let Self(draft) = self;
+        let edited = |at| {
+            let former = Vec::new();
+            Box::new(ImportedEdits { at, former })
+        };
         ImportMessage {
             conversation: draft.conversation,
             seq: draft.purpose.seq,
@@ -296,6 +330,9 @@ impl Accepted<'_, Import> {
             client_message_id: draft.purpose.id,
             sent_at: draft.purpose.sent_at,
             content: draft.content,
+            edits: draft.purpose.edited_at.map(edited),
+            expiry: draft.purpose.expiry,
+            is_continuation: false,
         }
     }
 }

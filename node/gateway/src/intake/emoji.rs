@@ -1,5 +1,7 @@
 //! One form for each emoji, because keyboards and systems write the same one differently.
 
+use carillon_base::error::{Failure, Reason};
+use carillon_core::annotations::Reaction;
 use icu_properties::CodePointSetData;
 use icu_properties::props::{Emoji, EmojiComponent, EmojiModifier, EmojiPresentation};
 
@@ -10,11 +12,17 @@ const EMOJI_SELECTOR: char = '\u{FE0F}';
 /// Makes a keycap of the digit before it.
 const KEYCAP: char = '\u{20E3}';
 
+/// Parses a reaction. All calls use this function, so that they agree on the form of an emoji.
+pub fn reaction(text: &str) -> Result<Reaction, Failure> {
+    Reaction::parse(fully_qualified(text))
+        .map_err(|error| Failure::new(Reason::InvalidReaction, error.to_string()))
+}
+
 /// Returns emoji in their fully qualified form, and any other text unchanged.
 ///
 /// In this form, the emoji selector follows each character that is text by default, unless a skin
 /// tone follows it (Unicode Technical Standard #51, ED-18a).
-pub fn fully_qualified(text: &str) -> String {
+fn fully_qualified(text: &str) -> String {
     let emoji = CodePointSetData::new::<Emoji>();
     let components = CodePointSetData::new::<EmojiComponent>();
     let skin_tones = CodePointSetData::new::<EmojiModifier>();

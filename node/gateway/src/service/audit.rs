@@ -121,6 +121,12 @@ fn check_chat_scope(caller: &Caller, method: &Method, encoded: &[u8]) -> Result<
             let mut messages = messages.iter().filter(|one| !one.sender_id.is_empty());
             messages.try_for_each(|one| caller.may_chat_as(&one.sender_id, None, Access::Write))
         }
+        "ImportAnnotations" => {
+            let request = <v1::ImportAnnotationsRequest as prost::Message>::decode(encoded);
+            let annotations = request.unwrap_or_default().annotations;
+            let mut annotations = annotations.iter().filter(|one| !one.user_id.is_empty());
+            annotations.try_for_each(|one| caller.may_chat_as(&one.user_id, None, Access::Write))
+        }
         _ => Ok(()),
     };
     allowed.map_err(|why| denied(&why))

@@ -1,23 +1,17 @@
 //! Reactions, pins and read positions of members: `AddReaction`, `DeleteReaction`, `ListReactions`,
 //! `PinMessage`, `UnpinMessage` and `ListReceipts`.
 
-use carillon_core::annotations::{Annotation, Reaction};
+use carillon_core::annotations::Annotation;
 use carillon_core::command::AnnotateMessage;
 use carillon_core::{ConversationId, Seq, UserId};
 use carillon_proto::internal;
 use carillon_proto::v1;
 use carillon_proto::v1::annotation_change::Change;
 
-use crate::intake::emoji::fully_qualified;
+use crate::intake::emoji::reaction;
 use crate::unary::Call;
-use carillon_base::error::{Failure, Reason};
+use carillon_base::error::Failure;
 use carillon_base::pages::RECEIPTS;
-
-/// Parses a reaction. All calls use this function, so that they agree on the form of an emoji.
-fn reaction(text: &str) -> Result<Reaction, Failure> {
-    Reaction::parse(fully_qualified(text))
-        .map_err(|error| Failure::new(Reason::InvalidReaction, error.to_string()))
-}
 
 impl Call {
     /// Adds or deletes an annotation. Returns the message's revision.
