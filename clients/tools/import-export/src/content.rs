@@ -135,6 +135,9 @@ fn fit_attachment(attachment: &mut v1::Attachment) -> bool {
             cut(&mut link.title, LABEL_BYTES_MAX);
             cut(&mut link.site_name, LABEL_BYTES_MAX);
             cut(&mut link.description, DESCRIPTION_BYTES_MAX);
+            if link.url.len() > URL_BYTES_MAX {
+                return false;
+            }
         }
         Kind::Contact(contact) => _ = cut(&mut contact.name, LABEL_BYTES_MAX),
         Kind::Forwarded(forwarded) => _ = cut(&mut forwarded.title, LABEL_BYTES_MAX),

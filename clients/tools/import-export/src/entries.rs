@@ -39,6 +39,25 @@ impl Entry<'_> {
         self.sink.omit(what, &format!("{}: {part}", self.location));
     }
 
+    /// Returns the reaction for the name of an emoji. Counts a name that has no emoji.
+    pub fn reaction(&mut self, name: &str) -> String {
+        if crate::emoji::named(name).is_none() {
+            self.omit_part(Omission::UnknownEmoji, name);
+        }
+        crate::emoji::reaction(name)
+    }
+
+    /// Counts a reaction whose `count` exceeds the number of users that the file names.
+    pub fn omit_reactors(&mut self, reaction: &str, count: &Value, named: usize) {
+        let unnamed = integer(count).unwrap_or(1_usize).saturating_sub(named);
+        if unnamed > 0 {
+            self.omit_part(
+                Omission::UnnamedReactors,
+                &format!("{unnamed} × {reaction}"),
+            );
+        }
+    }
+
     /// Returns a field that should be a list. Counts any other value.
     pub fn list<'v>(&mut self, object: &'v Value, field: &str) -> &'v [Value] {
         match &object[field] {

@@ -1,5 +1,5 @@
 //! Carillon's own format: one item on each line, `{"user": …}`, `{"conversation": …}`,
-//! `{"message": …}` or `{"file": …}`. docs/backend/import-export.md describes the fields.
+//! `{"state": …}`, `{"message": …}` or `{"file": …}`. docs/backend/import-export.md describes the fields.
 //!
 //! `content`, `settings` and `profile` are the JSON forms of `Content`, `ConversationUpdate` and
 //! `ProfileUpdate` of `carillon.v1`, with the field names of the `.proto` file.
@@ -29,6 +29,8 @@ enum Line {
         name: String,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         profile: Option<Value>,
+        #[serde(default, skip_serializing_if = "Not::not")]
+        deactivated: bool,
     },
     Conversation {
         conversation_id: String,
@@ -44,6 +46,11 @@ enum Line {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         settings: Option<Value>,
     },
+    State {
+        conversation_id: String,
+        user_id: String,
+        state: Value,
+    },
     Message {
         conversation_id: String,
         id: String,
@@ -56,6 +63,18 @@ enum Line {
         pinned: bool,
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         reactions: Vec<Reaction>,
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        pinned_by_id: String,
+        #[serde(default, skip_serializing_if = "is_zero")]
+        pinned_at_ms: i64,
+        #[serde(default, skip_serializing_if = "is_zero")]
+        edited_at_ms: i64,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        edits: Vec<Value>,
+        #[serde(default, skip_serializing_if = "is_zero")]
+        expires_at_ms: i64,
+        #[serde(default, skip_serializing_if = "is_zero")]
+        expires_after_read_s: u32,
     },
     File {
         url: String,
@@ -64,6 +83,10 @@ enum Line {
         #[serde(default, skip_serializing_if = "Not::not")]
         last: bool,
     },
+}
+
+fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
+    *number == T::default()
 }
 
 pub(crate) fn read(input: impl BufRead, sink: &mut dyn ItemSink) -> Result<(), ReadError> {
@@ -96,10 +119,12 @@ fn item(line: Value) -> serde_json::Result<Item> {
             user_id,
             name,
             profile,
+            deactivated,
         } => Item::User(User {
             id: user_id,
             name,
             profile: profile.map(json::from_value).transpose()?.map(Box::new),
+            is_deactivated: deactivated,
         }),
         Line::Conversation {
             conversation_id,
@@ -118,7 +143,17 @@ fn item(line: Value) -> serde_json::Result<Item> {
             admins: admin_ids,
             muted_until_ms,
             settings: settings.map(json::from_value).transpose()?.map(Box::new),
+            is_archived: false,
         }),
+        Line::State {
+            conversation_id,
+            user_id,
+            state,
+        } => Item::State {
+            conversation: conversation_id,
+            user: user_id,
+            state: Box::new(json::from_value(state)?),
+        },
         Line::Message {
             conversation_id,
             id,
@@ -128,6 +163,12 @@ fn item(line: Value) -> serde_json::Result<Item> {
             content,
             pinned,
             reactions,
+            pinned_by_id,
+            pinned_at_ms,
+            edited_at_ms,
+            edits,
+            expires_at_ms,
+            expires_after_read_s,
         } => Item::Message(Box::new(Message {
             conversation: conversation_id,
             id,
@@ -138,6 +179,15 @@ fn item(line: Value) -> serde_json::Result<Item> {
             content: json::from_value(content)?,
             is_pinned: pinned,
             reactions,
+            pinned_by: pinned_by_id,
+            pinned_at_ms,
+            edited_at_ms,
+            edits: edits
+                .into_iter()
+                .map(json::from_value)
+                .collect::<Result<_, _>>()?,
+            expires_at_ms,
+            expires_after_read_s,
         })),
         Line::File {
             url,
@@ -155,8 +205,8 @@ fn item(line: Value) -> serde_json::Result<Item> {
     })
 }
 
-/// Writes one line. Writes nothing for [`Item::Member`], because a conversation's line has its
-/// members.
+/// Writes one line. Writes nothing for [`Item::Member`] and [`Item::Pin`], because the lines of
+/// conversations and messages have them.
 ///
 /// # Errors
 /// The errors of `out`.
@@ -166,6 +216,7 @@ pub fn write(out: &mut dyn Write, item: &Item) -> io::Result<()> {
             user_id: user.id.clone(),
             name: user.name.clone(),
             profile: user.profile.as_deref().map(json::to_value),
+            deactivated: user.is_deactivated,
         },
         Item::Conversation(conversation) => Line::Conversation {
             conversation_id: conversation.id.clone(),
@@ -176,7 +227,16 @@ pub fn write(out: &mut dyn Write, item: &Item) -> io::Result<()> {
             muted_until_ms: conversation.muted_until_ms.clone(),
             settings: conversation.settings.as_deref().map(json::to_value),
         },
-        Item::Member { .. } => return Ok(()),
+        Item::Member { .. } | Item::Pin { .. } => return Ok(()),
+        Item::State {
+            conversation,
+            user,
+            state,
+        } => Line::State {
+            conversation_id: conversation.clone(),
+            user_id: user.clone(),
+            state: json::to_value(&**state),
+        },
         Item::Message(message) => Line::Message {
             conversation_id: message.conversation.clone(),
             id: message.id.clone(),
@@ -186,6 +246,12 @@ pub fn write(out: &mut dyn Write, item: &Item) -> io::Result<()> {
             content: json::to_value(&message.content),
             pinned: message.is_pinned,
             reactions: message.reactions.clone(),
+            pinned_by_id: message.pinned_by.clone(),
+            pinned_at_ms: message.pinned_at_ms,
+            edited_at_ms: message.edited_at_ms,
+            edits: message.edits.iter().map(json::to_value).collect(),
+            expires_at_ms: message.expires_at_ms,
+            expires_after_read_s: message.expires_after_read_s,
         },
         Item::File(piece) => Line::File {
             url: piece.url.clone(),

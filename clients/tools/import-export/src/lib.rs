@@ -8,11 +8,14 @@
 //! Invariants: no entry of a file makes a reader fail; each entry that a reader leaves out is an
 //! [`Omission`]; memory grows with users and memberships, but not with messages.
 
+mod channels;
 mod content;
+mod emoji;
 mod entries;
 mod external_sort;
 mod ids;
 mod jsonl;
+mod markup;
 mod mattermost;
 mod omissions;
 mod repair;
@@ -21,13 +24,16 @@ mod sorted_export;
 mod sorter;
 mod table;
 mod telegram;
+mod times;
 mod user_map;
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Seek};
 
+use carillon_core::annotations::REACTIONS_MAX;
 use carillon_proto::v1;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 pub use self::content::{FileReference, fit, visit_files};
 pub use self::ids::is_upload;
@@ -58,12 +64,30 @@ pub struct User {
     pub name: String,
     /// The rest of the profile, without the name.
     pub profile: Option<Box<v1::ProfileUpdate>>,
+    /// Whether the user can no longer sign in.
+    pub is_deactivated: bool,
 }
 
 impl User {
     fn named(id: String, name: String) -> Self {
-        let profile = None;
-        Self { id, name, profile }
+        Self {
+            id,
+            name,
+            ..Self::default()
+        }
+    }
+
+    /// Sets the attributes of the profile that have a value, and returns the profile.
+    fn describe<const N: usize>(
+        &mut self,
+        attributes: [(&str, &Value); N],
+    ) -> &mut v1::ProfileUpdate {
+        let profile = self.profile.get_or_insert_default();
+        for (name, value) in attributes {
+            let attribute = entries::text(value).map(|value| (name.to_owned(), value));
+            profile.attributes.extend(attribute);
+        }
+        profile
     }
 }
 
@@ -105,6 +129,20 @@ pub struct Conversation {
     pub muted_until_ms: BTreeMap<String, i64>,
     /// A group's profile and rules, without the name.
     pub settings: Option<Box<v1::ConversationUpdate>>,
+    /// Whether it is archived in the lists of all members.
+    pub is_archived: bool,
+}
+
+impl Conversation {
+    /// Whether all users can join it.
+    pub fn is_public(&self) -> bool {
+        match self.settings.as_ref().map(|settings| settings.join_rule()) {
+            None | Some(v1::JoinRule::Unspecified) => {
+                matches!(self.kind, Kind::Channel | Kind::Room)
+            }
+            Some(rule) => rule == v1::JoinRule::Public,
+        }
+    }
 }
 
 /// A message. Its protobuf encoding is used only in temporary files.
@@ -134,12 +172,55 @@ pub struct Message {
     /// The reactions, in the order of their first use.
     #[prost(message, repeated, tag = "9")]
     pub reactions: Vec<Reaction>,
+    /// The user who pinned it; empty if the file names none.
+    #[prost(string, tag = "10")]
+    pub pinned_by: String,
+    /// The time of the pin, in milliseconds since 1970; 0 if the file has none.
+    #[prost(int64, tag = "11")]
+    pub pinned_at_ms: i64,
+    /// The time of the last edit, in milliseconds since 1970; 0 if it was never edited.
+    #[prost(int64, tag = "12")]
+    pub edited_at_ms: i64,
+    /// The earlier contents that the file has, oldest first.
+    #[prost(message, repeated, tag = "13")]
+    pub edits: Vec<v1::Edit>,
+    /// When it expires, in milliseconds since 1970; 0 for never, or after it is read.
+    #[prost(int64, tag = "14")]
+    pub expires_at_ms: i64,
+    /// The seconds after which it expires once another user has read it; 0 for never.
+    #[prost(uint32, tag = "15")]
+    pub expires_after_read_s: u32,
 }
 
 impl Message {
     /// Names the message in reports.
     pub fn location(&self) -> String {
         format!("{}, message {}", self.conversation, self.id)
+    }
+
+    /// Returns the present content and the earlier ones.
+    pub fn contents_mut(&mut self) -> impl Iterator<Item = &mut v1::Content> {
+        let earlier = self
+            .edits
+            .iter_mut()
+            .filter_map(|edit| edit.content.as_mut());
+        std::iter::once(&mut self.content).chain(earlier)
+    }
+
+    /// Adds a user's reaction. `at_ms` is 0 if the file has no time.
+    fn react(&mut self, reaction: &str, user: String, at_ms: i64) {
+        // Users of one reaction mostly follow each other, and a message keeps only a few reactions.
+        let mut recent = self.reactions.iter_mut().rev().take(REACTIONS_MAX);
+        if let Some(known) = recent.find(|known| known.reaction == reaction) {
+            known.user_ids.push(user);
+            known.reacted_at_ms.push(at_ms);
+            return;
+        }
+        self.reactions.push(Reaction {
+            reaction: reaction.to_owned(),
+            user_ids: vec![user],
+            reacted_at_ms: vec![at_ms],
+        });
     }
 }
 
@@ -151,6 +232,21 @@ pub struct Reaction {
     pub reaction: String,
     #[prost(string, repeated, tag = "2")]
     pub user_ids: Vec<String>,
+    /// When each of these users reacted, in milliseconds since 1970. May be shorter, or have zeros.
+    #[prost(int64, repeated, tag = "3")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reacted_at_ms: Vec<i64>,
+}
+
+/// A pin that a file lists apart from its message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pin {
+    /// The id of the message.
+    pub message: String,
+    /// The user who pinned it; empty if the file names none.
+    pub user: String,
+    /// The time of the pin, in milliseconds since 1970; 0 if the file has none.
+    pub at_ms: i64,
 }
 
 /// A piece of an uploaded file. The pieces of a file follow each other without other files between.
@@ -177,7 +273,18 @@ pub enum Item {
         /// Whether the user is an admin there.
         is_admin: bool,
     },
+    /// What a member has chosen for a conversation, such as to mute it.
+    State {
+        conversation: String,
+        user: String,
+        /// The choices, without the conversation's id.
+        state: Box<v1::UpdateConversationStateRequest>,
+    },
     Message(Box<Message>),
+    Pin {
+        conversation: String,
+        pin: Pin,
+    },
     File(FilePiece),
 }
 

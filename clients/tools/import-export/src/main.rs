@@ -22,10 +22,12 @@ fn main() -> ExitCode {
     cluster.reason.get_or_insert_with(|| reason.to_owned());
     program::run(output, async move {
         match arguments.command {
-            Command::Import(arguments) => import(arguments, &cluster, output).await?,
-            Command::Export(arguments) => export(arguments, &cluster, output).await?,
+            Command::Import(arguments) => import(arguments, &cluster, output).await,
+            Command::Export(arguments) => {
+                export(arguments, &cluster, output).await?;
+                Ok(ExitCode::SUCCESS)
+            }
         }
-        Ok(ExitCode::SUCCESS)
     })
 }
 
@@ -36,7 +38,7 @@ enum Command {
     ///
     /// Import conversations before users send messages to them. After an interruption, run the same
     /// command again. Outside of development mode this needs an API key with the scopes `users` and
-    /// `chat.write` (--token-file).
+    /// `chat.write` (--token-file). The exit code is 3 if parts of the file are unreadable.
     Import(ImportArguments),
     /// Export conversations to a file
     Export(ExportArguments),

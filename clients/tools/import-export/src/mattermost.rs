@@ -7,13 +7,16 @@ use std::path::Path;
 
 use carillon_cli::commands::media::mime_type;
 use carillon_proto::v1;
-use serde_json::Value;
+use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::entries::{Entry, each_line, first_text, integer, joined, text};
+use crate::channels::Channel;
+use crate::entries::{Entry, each_line, first_text, joined, text};
 use crate::ids::{direct, group_id};
+use crate::markup::Markup;
+use crate::times::milliseconds;
 use crate::{
-    Conversation, Item, ItemSink, Kind, Message, Omission, ReadError, User, content, slack,
+    Conversation, Item, ItemSink, Kind, Message, Omission, ReadError, User, content, emoji, slack,
 };
 
 /// The fields of a line that this reader knows. A line has one of them.
@@ -28,39 +31,54 @@ const LINE_KINDS: [&str; 7] = [
 ];
 
 pub(crate) fn read(input: impl BufRead, sink: &mut dyn ItemSink) -> Result<(), ReadError> {
-    let mut known = HashSet::new();
-    let mut is_export = false;
+    // The conversations between users, and the users. Users precede the posts that mention them.
+    let (mut known, mut users) = (HashSet::new(), HashSet::new());
+    let (mut is_export, mut has_team) = (false, false);
     each_line(input, sink, |line, entry| {
         let kind = LINE_KINDS.into_iter().find(|kind| !line[*kind].is_null());
         let Some(kind) = kind else {
-            // Teams, roles, permission schemes and custom emoji.
             let kind = text(&line["type"]).unwrap_or_default();
-            entry.omit_part(Omission::OtherData, &kind);
+            let what = match kind.as_str() {
+                "emoji" => Omission::CustomEmoji,
+                // A channel was public only within its team.
+                "team" if std::mem::replace(&mut has_team, true) => Omission::AccessLimit,
+                // Without their fields.
+                _ if LINE_KINDS.contains(&kind.as_str()) => Omission::UnreadableEntry,
+                _ => Omission::OtherData,
+            };
+            entry.omit_part(what, &kind);
             return Ok(());
         };
         let value = &line[kind];
         is_export |= line["type"] == kind || kind != "user";
         match kind {
-            "user" | "bot" => person(value, entry),
+            "user" | "bot" => {
+                users.extend(text(&value["username"]));
+                person(value, entry)
+            }
             "channel" => channel(value, entry),
             "post" => {
                 let conversation = channel_id(&value["team"], &value["channel"]);
-                thread(value, conversation.as_deref(), entry)
+                thread(value, conversation.as_deref(), &users, entry)
             }
             "direct_channel" => {
                 // Newer versions describe each member.
-                let participants = entry.list(value, "participants").iter();
+                let participants = entry.list(value, "participants");
                 let mut members = entry.ids(value, "members");
-                members.extend(participants.filter_map(|member| text(&member["username"])));
+                members.extend(
+                    participants
+                        .iter()
+                        .filter_map(|member| text(&member["username"])),
+                );
                 match between(members, &mut known, entry)? {
-                    Some(_) => Ok(()),
+                    Some(id) => direct_choices(value, participants, &id, entry),
                     None => entry.skip(Omission::EmptyConversation),
                 }
             }
             "direct_post" => {
                 let members = entry.ids(value, "channel_members");
                 let conversation = between(members, &mut known, entry)?;
-                thread(value, conversation.as_deref(), entry)
+                thread(value, conversation.as_deref(), &users, entry)
             }
             _ => Ok(()),
         }
@@ -88,20 +106,125 @@ fn person(user: &Value, entry: &mut Entry<'_>) -> io::Result<()> {
     if name.is_empty() {
         name = first_text([&user["nickname"], &user["display_name"]]).unwrap_or_default();
     }
-    entry.sink.push(Item::User(User::named(id.clone(), name)))?;
+    entry
+        .sink
+        .push(Item::User(described(User::named(id.clone(), name), user)))?;
+    if text(&user["email"]).is_some() {
+        entry.omit_part(Omission::Account, &id);
+    }
+    if has_role(user, "system_guest") {
+        entry.omit_part(Omission::AccessLimit, &id);
+    }
     for team in entry.list(user, "teams") {
         for channel in entry.list(team, "channels") {
             let Some(conversation) = channel_id(&team["name"], &channel["name"]) else {
                 entry.omit_part(Omission::UnreadablePart, "channels");
                 continue;
             };
-            let roles = text(&channel["roles"]).unwrap_or_default();
+            choices(channel, &conversation, &id, entry)?;
             entry.sink.push(Item::Member {
                 conversation,
                 user: id.clone(),
-                is_admin: roles.split(' ').any(|role| role == "channel_admin"),
+                is_admin: has_role(channel, "channel_admin")
+                    || has_role(team, "team_admin")
+                    || has_role(user, "system_admin"),
             })?;
         }
+    }
+    Ok(())
+}
+
+fn has_role(object: &Value, role: &str) -> bool {
+    let roles = object["roles"].as_str().unwrap_or_default();
+    roles.split(' ').any(|other| other == role)
+}
+
+/// Whether a field has the time of a deletion. Mattermost only deactivates users and archives
+/// channels.
+fn is_set(time: &Value) -> bool {
+    milliseconds(time).is_some_and(|at_ms| at_ms > 0)
+}
+
+/// Adds the rest of the profile.
+fn described(mut user: User, fields: &Value) -> User {
+    user.is_deactivated = is_set(&fields["delete_at"]);
+    let update = user.describe([
+        ("username", &fields["username"]),
+        ("nickname", &fields["nickname"]),
+        ("title", &fields["position"]),
+        ("description", &fields["description"]),
+    ]);
+    update.avatar_url = text(&fields["profile_image"]);
+    let status = &fields["custom_status"];
+    let emoji = text(&status["emoji"]).map(|name| emoji::reaction(&name));
+    let words: Vec<String> = emoji.into_iter().chain(text(&status["text"])).collect();
+    update.status = (!words.is_empty()).then(|| v1::UserStatus {
+        text: words.join(" "),
+        // A status without an end has the year 1.
+        until_ms: milliseconds(&status["expires_at"])
+            .unwrap_or_default()
+            .max(0),
+    });
+    user
+}
+
+/// Passes on what a member has chosen for a conversation.
+fn choices(
+    member: &Value,
+    conversation: &str,
+    user: &str,
+    entry: &mut Entry<'_>,
+) -> io::Result<()> {
+    if is_set(&member["last_viewed_at"]) {
+        entry.omit_part(Omission::ReadPosition, conversation);
+    }
+    let notify = &member["notify_props"];
+    let named = |field: &str| match notify[field].as_str()? {
+        "all" => Some(v1::NotificationLevel::All),
+        "mention" => Some(v1::NotificationLevel::Mentions),
+        "none" => Some(v1::NotificationLevel::None),
+        _ => None,
+    };
+    // This is how Mattermost mutes a channel.
+    let muted = (notify["mark_unread"] == "mention").then_some(v1::NotificationLevel::None);
+    let level = muted
+        .or_else(|| named("mobile"))
+        .or_else(|| named("desktop"));
+    let state = v1::UpdateConversationStateRequest {
+        pinned: (member["favorite"] == true).then_some(true),
+        notifications: level.map(|level| v1::NotificationSetting {
+            level: level.into(),
+            until_ms: 0,
+        }),
+        ..Default::default()
+    };
+    if state == v1::UpdateConversationStateRequest::default() {
+        return Ok(());
+    }
+    entry.sink.push(Item::State {
+        conversation: conversation.to_owned(),
+        user: user.to_owned(),
+        state: Box::new(state),
+    })
+}
+
+/// The same for all users of a conversation between them.
+fn direct_choices(
+    channel: &Value,
+    participants: &[Value],
+    id: &str,
+    entry: &mut Entry<'_>,
+) -> io::Result<()> {
+    if text(&channel["header"]).is_some() {
+        entry.omit_part(Omission::UnsupportedPart, "header");
+    }
+    for member in participants {
+        if let Some(user) = text(&member["username"]) {
+            choices(member, id, &user, entry)?;
+        }
+    }
+    for user in entry.ids(channel, "favorited_by") {
+        choices(&json!({"favorite": true}), id, &user, entry)?;
     }
     Ok(())
 }
@@ -111,10 +234,17 @@ fn channel(channel: &Value, entry: &mut Entry<'_>) -> io::Result<()> {
         entry.omit_part(Omission::UnreadableEntry, "the channel has no team or name");
         return Ok(());
     };
+    let is_archived = is_set(&channel["deleted_at"]);
+    let described = Channel {
+        is_public: channel["type"] == "O",
+        is_archived,
+        announcement: joined(channel, &["header", "purpose"], "\n"),
+    };
     entry.sink.push(Item::Conversation(Conversation {
         id,
         name: first_text([&channel["display_name"], &channel["name"]]).unwrap_or_default(),
-        settings: slack::announcing(joined(channel, &["header", "purpose"], "\n")),
+        settings: Some(described.settings()),
+        is_archived,
         ..Conversation::default()
     }))
 }
@@ -151,13 +281,18 @@ fn between(
 }
 
 /// Converts a post and its replies. The replies do not depend on the post.
-fn thread(post: &Value, conversation: Option<&str>, entry: &mut Entry<'_>) -> io::Result<()> {
+fn thread(
+    post: &Value,
+    conversation: Option<&str>,
+    users: &HashSet<String>,
+    entry: &mut Entry<'_>,
+) -> io::Result<()> {
     let id = message_id(post);
-    message(post, conversation, None, entry)?;
+    message(post, conversation, None, users, entry)?;
     let line = entry.location.clone();
     for (number, reply) in (1_u64..).zip(entry.list(post, "replies")) {
         entry.location = format!("{line}, reply {number}");
-        message(reply, conversation, Some(&id), entry)?;
+        message(reply, conversation, Some(&id), users, entry)?;
     }
     Ok(())
 }
@@ -166,7 +301,7 @@ fn thread(post: &Value, conversation: Option<&str>, entry: &mut Entry<'_>) -> io
 fn message_id(post: &Value) -> String {
     let (user, message, files) = (&post["user"], &post["message"], &post["attachments"]);
     let hash = xxh3_64(format!("{user} {message} {files}").as_bytes());
-    let at_ms: i64 = integer(&post["create_at"]).unwrap_or_default();
+    let at_ms: i64 = milliseconds(&post["create_at"]).unwrap_or_default();
     format!("{at_ms}-{:08x}", hash as u32)
 }
 
@@ -174,6 +309,7 @@ fn message(
     post: &Value,
     conversation: Option<&str>,
     reply_to: Option<&str>,
+    users: &HashSet<String>,
     entry: &mut Entry<'_>,
 ) -> io::Result<()> {
     let Some(conversation) = conversation else {
@@ -185,18 +321,25 @@ fn message(
     let Some(sender) = text(&post["user"]) else {
         return entry.skip(Omission::NoSender);
     };
-    let Some(sent_at_ms) = integer(&post["create_at"]) else {
+    let Some(sent_at_ms) = milliseconds(&post["create_at"]) else {
         return entry.skip(Omission::NoTime);
     };
-    for _ in entry.list(post, "reactions") {
-        entry.omit(Omission::Reaction);
+    for field in ["flagged_by", "thread_followers"] {
+        if !entry.list(post, field).is_empty() {
+            entry.omit_part(Omission::UnsupportedPart, field);
+        }
     }
-    if integer(&post["edit_at"]).is_some_and(|at_ms: i64| at_ms > 0) {
-        entry.omit(Omission::Edit);
+    let (mut marked, props) = (entry.text(post, "message"), &post["props"]);
+    // Webhooks use Slack's attachments, and may have a name of their own.
+    for preview in slack::append_cards(&mut marked, props, entry) {
+        marked.push('\n');
+        marked.push_str(&preview.fallback);
     }
-    let mut content = v1::Content::plain(entry.text(post, "message"));
-    // Webhooks use Slack's attachments.
-    slack::append_cards(&mut content.text, &post["props"], entry);
+    let mut content = Markup::Markdown(users).content(&marked);
+    let author = text(&props["override_username"]);
+    content
+        .attributes
+        .extend(author.map(|name| ("author".to_owned(), name)));
     for attachment in entry.list(post, "attachments") {
         let Some(path) = text(&attachment["path"]) else {
             entry.omit(Omission::FileNotExported);
@@ -213,7 +356,7 @@ fn message(
     if content::is_empty(&content) {
         return entry.skip(Omission::NoText);
     }
-    entry.sink.push(Item::Message(Box::new(Message {
+    let mut message = Message {
         conversation: conversation.to_owned(),
         id: message_id(post),
         sender,
@@ -221,6 +364,17 @@ fn message(
         reply_to: reply_to.map(str::to_owned),
         content,
         is_pinned: post["is_pinned"] == true,
+        edited_at_ms: milliseconds(&post["edit_at"]).unwrap_or_default().max(0),
         ..Message::default()
-    })))
+    };
+    for reaction in entry.list(post, "reactions") {
+        let (Some(name), Some(user)) = (text(&reaction["emoji_name"]), text(&reaction["user"]))
+        else {
+            entry.omit_part(Omission::UnreadablePart, "reactions");
+            continue;
+        };
+        let at_ms = milliseconds(&reaction["create_at"]).unwrap_or_default();
+        message.react(&entry.reaction(&name), user, at_ms);
+    }
+    entry.sink.push(Item::Message(Box::new(message)))
 }

@@ -55,11 +55,15 @@ omissions! {
     Gap = "messages that are missing between those of an earlier import",
     LongName = "ends of names and titles that are too long",
     LongContent = "parts of messages that are too long or invalid",
-    UnsupportedPart = "buttons, previews and other parts that Carillon does not have",
+    UnsupportedPart = "buttons, votes and other parts that Carillon does not have",
     ReplyTarget = "references to messages that are not imported",
-    Edit = "marks of edits",
+    Edit = "edits",
     Expiry = "expiry times of messages",
+    ExpiredMessage = "messages that have expired",
     Reaction = "reactions",
+    UnnamedReactors = "reactions for which the file does not name all users",
+    UnknownEmoji = "pictures of custom or unknown emoji in reactions, which keep their names",
+    CustomEmoji = "pictures of custom emoji",
     Pin = "pins",
     FileNotExported = "files that were not exported",
     FileDeleted = "files that were deleted",
@@ -69,9 +73,36 @@ omissions! {
     ExcessMember = "members beyond the limit of a group",
     MemberNotAdded = "members who were not added",
     Role = "roles and mutes of members",
+    State = "favorites, notification levels and drafts of members",
+    ReadPosition = "read positions; all imported messages count as read",
+    Account = "email addresses, phone numbers and preferences of users",
+    AccessLimit = "limits of guests and teams; all users can join public groups",
+    Deactivation = "deactivations of users whom the cluster already has",
+    BannedOwner = "conversations that were not compared, because their deactivated owner is banned",
     Setting = "invalid settings and profiles",
     InvalidRow = "invalid rows of the user map",
     UnusedRow = "rows of the user map that name no user of the file",
+}
+
+impl Omission {
+    /// Whether it is something that Carillon could hold, but that the import could not read or
+    /// store. The other kinds are expected in an intact export.
+    pub fn is_failure(self) -> bool {
+        matches!(
+            self,
+            Self::DamagedRest
+                | Self::UnreadableEntry
+                | Self::HugeEntry
+                | Self::UnreadablePart
+                | Self::UnlistedFolder
+                | Self::NoConversation
+                | Self::NoSender
+                | Self::NoTime
+                | Self::RejectedMessage
+                | Self::Gap
+                | Self::InvalidRow
+        )
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

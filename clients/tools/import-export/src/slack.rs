@@ -9,18 +9,29 @@ mod posts;
 use std::collections::HashMap;
 use std::io::{self, BufRead, BufReader, Read as _, Seek};
 
+use carillon_proto::limits::STYLES_MAX;
 use carillon_proto::v1;
+use carillon_proto::v1::text_style::Style;
 use icu_normalizer::ComposingNormalizerBorrowed;
 use serde_json::Value;
+use xxhash_rust::xxh3::xxh3_128;
 use zip::ZipArchive;
 
 pub(crate) use self::posts::append_cards;
 use self::posts::{Names, message};
-use crate::entries::{Entry, Scanner, first_text, text};
+use crate::channels::Channel;
+use crate::entries::{Entry, Scanner, first_text, joined, text};
 use crate::ids::{direct, group_id};
-use crate::{Conversation, Item, ItemSink, Kind, Omission, ReadError, User};
+use crate::times::exact_ms;
+use crate::{Conversation, FilePiece, Item, ItemSink, Kind, Omission, Pin, ReadError, User};
 
 const EXPECTED: &str = "the zip file of a Slack export";
+/// The fields that say that a conversation is not public.
+const PRIVATE_FLAGS: [&str; 4] = ["is_private", "is_group", "is_mpim", "is_im"];
+/// The folder in which tools such as slackdump add the files, each in a folder with its id.
+const UPLOADS_FOLDER: &str = "__uploads/";
+/// Size of the pieces in which such a file is passed on, in bytes.
+const PIECE_BYTES: u64 = 256 << 10;
 
 /// What a file of the archive contains. Files are read in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,6 +39,7 @@ enum Role {
     Users,
     Channels,
     DirectConversations,
+    Upload,
     Posts,
     Other,
 }
@@ -35,6 +47,7 @@ enum Role {
 impl Role {
     fn of(path: &str) -> Self {
         match path.rsplit('/').next().unwrap_or_default() {
+            name if path.contains(UPLOADS_FOLDER) && !name.starts_with("._") => Self::Upload,
             "users.json" | "org_users.json" => Self::Users,
             "channels.json" | "groups.json" | "mpims.json" => Self::Channels,
             "dms.json" => Self::DirectConversations,
@@ -71,14 +84,22 @@ pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Resul
     for (role, path, index) in files {
         let folder = path.rsplit_once('/').map_or("", |(folder, _)| folder);
         let is_unlisted = role == Role::Posts && !folders.contains_key(folder);
-        if role == Role::Other || (is_unlisted && !is_day(&path)) {
+        if role == Role::Other || (is_unlisted && (!is_day(&path) || is_file_comments(folder))) {
             sink.omit(Omission::OtherData, &path);
+            continue;
+        }
+        if role == Role::Upload {
+            let id = folder.rsplit('/').next().unwrap_or_default();
+            let url = format!("media:{:032x}", xxh3_128(id.as_bytes()));
+            if upload(&mut archive, (index, &path), &url, sink)? {
+                names.uploads.insert(id.to_owned(), url);
+            }
             continue;
         }
         each_entry(&mut archive, (index, &path), sink, |value, entry| {
             match role {
                 Role::Users => return person(&value, &mut names, entry),
-                Role::Posts | Role::Other => {
+                Role::Upload | Role::Posts | Role::Other => {
                     return match folders.get(folder).map(String::as_str) {
                         Some(conversation) => message(&value, conversation, &mut names, entry),
                         None => entry.skip(Omission::UnlistedFolder),
@@ -86,7 +107,7 @@ pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Resul
                 }
                 Role::Channels | Role::DirectConversations => {}
             }
-            let Some(conversation) = conversation(&value, role, entry) else {
+            let Some(conversation) = conversation(&value, &path, &names, entry) else {
                 return Ok(());
             };
             let (id, name) = (text(&value["id"]), text(&value["name"]));
@@ -99,6 +120,7 @@ pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Resul
                 folders.insert(path.to_owned(), conversation.id.clone());
             }
             names.channels.extend(id.zip(name));
+            pins(&value, &conversation.id, entry)?;
             entry.sink.push(Item::Conversation(conversation))
         })?;
     }
@@ -137,6 +159,12 @@ fn is_day(path: &str) -> bool {
     day.parse::<jiff::civil::Date>().is_ok()
 }
 
+/// Whether a folder has the comments on a canvas or a list. Some systems replace its colons.
+fn is_file_comments(folder: &str) -> bool {
+    let name = folder.rsplit('/').next().unwrap_or_default();
+    name.starts_with("FC:") || name.starts_with("FC_")
+}
+
 /// Calls `on_entry` for each entry of a file in the archive. Counts what is damaged.
 fn each_entry<R: BufRead + Seek>(
     archive: &mut ZipArchive<R>,
@@ -167,6 +195,35 @@ fn each_entry<R: BufRead + Seek>(
     Ok(())
 }
 
+/// Passes on a file of the archive. Returns whether it is intact.
+fn upload<R: BufRead + Seek>(
+    archive: &mut ZipArchive<R>,
+    (index, path): (usize, &str),
+    url: &str,
+    sink: &mut dyn ItemSink,
+) -> io::Result<bool> {
+    let (mut file, mut offset) = (archive.by_index(index).ok(), 0);
+    while let Some(file) = &mut file {
+        let mut data = Vec::new();
+        let Ok(length) = file.by_ref().take(PIECE_BYTES).read_to_end(&mut data) else {
+            break;
+        };
+        let (url, is_last) = (url.to_owned(), (length as u64) < PIECE_BYTES);
+        sink.push(Item::File(FilePiece {
+            url,
+            offset,
+            data,
+            is_last,
+        }))?;
+        if is_last {
+            return Ok(true);
+        }
+        offset += PIECE_BYTES;
+    }
+    sink.omit(Omission::DamagedRest, path);
+    Ok(false)
+}
+
 fn person(person: &Value, names: &mut Names, entry: &mut Entry<'_>) -> io::Result<()> {
     let Some(id) = text(&person["id"]) else {
         entry.omit_part(Omission::UnreadableEntry, "the user has no id");
@@ -182,13 +239,45 @@ fn person(person: &Value, names: &mut Names, entry: &mut Entry<'_>) -> io::Resul
     if let Some(name) = &name {
         names.users.insert(id.clone(), name.clone());
     }
-    let user = User::named(id, name.unwrap_or_default());
+    let has_any = |flags: [&str; 2]| flags.iter().any(|flag| person[*flag] == true);
+    if has_any(["is_admin", "is_owner"]) {
+        names.admins.insert(id.clone());
+    }
+    if has_any(["is_restricted", "is_ultra_restricted"]) && person["deleted"] != true {
+        entry.omit_part(Omission::AccessLimit, &id);
+    }
+    if first_text([&profile["email"], &profile["phone"]]).is_some() {
+        entry.omit_part(Omission::Account, &id);
+    }
+    let mut user = User::named(id, name.unwrap_or_default());
+    user.is_deactivated = person["deleted"] == true;
+    let update = user.describe([
+        ("username", &person["name"]),
+        ("nickname", &profile["display_name"]),
+        ("title", &profile["title"]),
+        ("pronouns", &profile["pronouns"]),
+        ("time_zone", &person["tz"]),
+    ]);
+    let pictures = ["image_512", "image_192", "image_original", "image_72"];
+    update.avatar_url = first_text(pictures.map(|field| &profile[field]));
+    let status = joined(profile, &["status_emoji", "status_text"], " ");
+    update.status = (!status.is_empty()).then(|| v1::UserStatus {
+        text: names.markup().content(&status).text,
+        until_ms: exact_ms(&profile["status_expiration"]).unwrap_or_default(),
+    });
     entry.sink.push(Item::User(user))
 }
 
-fn conversation(channel: &Value, role: Role, entry: &mut Entry<'_>) -> Option<Conversation> {
+/// Converts an entry of the list at `path`.
+fn conversation(
+    channel: &Value,
+    path: &str,
+    names: &Names,
+    entry: &mut Entry<'_>,
+) -> Option<Conversation> {
+    let list = path.rsplit('/').next().unwrap_or_default();
     let mut members = entry.ids(channel, "members");
-    if role == Role::DirectConversations
+    if list == "dms.json"
         && let [first @ second] | [first, second] = &members[..]
     {
         return Some(Conversation {
@@ -209,21 +298,66 @@ fn conversation(channel: &Value, role: Role, entry: &mut Entry<'_>) -> Option<Co
     }
     let about = [&channel["topic"]["value"], &channel["purpose"]["value"]];
     let about: Vec<String> = about.into_iter().filter_map(text).collect();
+    let is_archived = channel["is_archived"] == true;
+    let mut settings = Channel {
+        // Other tools than Slack put all conversations into this list.
+        is_public: list == "channels.json"
+            && PRIVATE_FLAGS.iter().all(|flag| channel[*flag] != true),
+        is_archived,
+        announcement: announcement(&about.join("\n"), names),
+    }
+    .settings();
+    let mut admins = Vec::new();
+    if matches!(list, "channels.json" | "groups.json") && channel["is_mpim"] != true {
+        admins.extend(
+            members
+                .iter()
+                .filter(|id| names.admins.contains(*id))
+                .cloned(),
+        );
+    } else {
+        settings.set_history_visibility(v1::HistoryVisibility::FromJoin);
+    }
+    // Slack removes all members of a public channel that is archived.
+    let senders_are_members = members.is_empty() && list == "channels.json";
+    members.extend(creator.filter(|_| senders_are_members));
     Some(Conversation {
         id: group_id(&id),
         name: text(&channel["name"]).unwrap_or(id),
         members,
-        settings: announcing(posts::unescaped(&about.join("\n"))),
+        senders_are_members,
+        admins,
+        settings: Some(settings),
+        is_archived,
         ..Conversation::default()
     })
 }
 
-/// Returns the settings of a group with this announcement, unless it is empty.
-pub(crate) fn announcing(announcement: String) -> Option<Box<v1::ConversationUpdate>> {
-    (!announcement.is_empty()).then(|| {
-        Box::new(v1::ConversationUpdate {
-            announcement: Some(announcement),
-            ..Default::default()
-        })
-    })
+/// Converts a topic. An announcement has no styles, so the addresses of links follow it.
+fn announcement(marked: &str, names: &Names) -> String {
+    let content = names.markup().content(marked);
+    let mut words = content.text;
+    for style in content.styles.into_iter().take(STYLES_MAX as usize) {
+        if let Some(Style::LinkUrl(url)) = style.style
+            && !words.contains(&url)
+        {
+            words = format!("{words}\n{url}");
+        }
+    }
+    words
+}
+
+/// Passes on the pins that a channel lists. Old exports have them only there.
+fn pins(channel: &Value, conversation: &str, entry: &mut Entry<'_>) -> io::Result<()> {
+    for pin in entry.list(channel, "pins") {
+        entry.sink.push(Item::Pin {
+            conversation: conversation.to_owned(),
+            pin: Pin {
+                message: text(&pin["id"]).unwrap_or_default(),
+                user: text(&pin["user"]).unwrap_or_default(),
+                at_ms: exact_ms(&pin["created"]).unwrap_or_default(),
+            },
+        })?;
+    }
+    Ok(())
 }

@@ -10,11 +10,12 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
+use carillon_proto::v1;
 use prost::Message as _;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::external_sort::Records;
-use crate::{Conversation, Message, User};
+use crate::{Conversation, Kind, Message, Pin, User};
 
 #[derive(Debug)]
 pub struct ExportedConversation {
@@ -23,6 +24,10 @@ pub struct ExportedConversation {
     pub messages: u64,
     /// Whether a message has reactions or a pin.
     pub has_annotations: bool,
+    /// Further pins, newest first.
+    pub pins: Vec<Pin>,
+    /// What members have chosen for it, by their ids.
+    pub states: BTreeMap<String, v1::UpdateConversationStateRequest>,
     /// Identifies the conversation in the indexes.
     pub(crate) number: u64,
     /// The position of its first message in [`SortedExport::by_time`].
@@ -68,6 +73,21 @@ impl SortedExport {
     /// Returns all users in the file, sorted by id.
     pub fn users(&self) -> impl Iterator<Item = &User> {
         self.users.values()
+    }
+
+    /// Whether the file says that this user can no longer sign in.
+    pub fn is_deactivated(&self, user: &str) -> bool {
+        self.users.get(user).is_some_and(|user| user.is_deactivated)
+    }
+
+    /// Makes the public groups and channels invite-only.
+    pub fn make_invite_only(&mut self) {
+        for ExportedConversation { conversation, .. } in &mut self.conversations {
+            if conversation.is_public() && conversation.kind != Kind::Room {
+                let settings = conversation.settings.get_or_insert_default();
+                settings.set_join_rule(v1::JoinRule::Invite);
+            }
+        }
     }
 
     /// Returns the conversations, sorted by id.

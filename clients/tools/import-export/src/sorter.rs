@@ -2,14 +2,16 @@
 //!
 //! All formats pass through here, so no reader checks limits or ids.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
 use carillon_core::ConversationId;
+use carillon_core::annotations::{PINS_MAX, Reaction};
 use carillon_core::apply::MEMBERS_MAX;
 use carillon_core::ids::NAME_BYTES_MAX;
+use carillon_core::records::EDITS_MAX;
 use carillon_core::settings::{
     ANNOUNCEMENT_BYTES_MAX, ATTRIBUTE_NAME_BYTES_MAX, ATTRIBUTES_BYTES_MAX, AVATAR_URL_BYTES_MAX,
 };
@@ -23,11 +25,13 @@ use crate::external_sort::{RecordWriter, Sorter, Spool};
 use crate::sorted_export::{key, stored_message};
 use crate::{
     Conversation, ExportedConversation, FilePiece, Item, ItemSink, Kind, Message, Omission,
-    Omissions, SortedExport, User, UserMap, ids,
+    Omissions, Pin, SortedExport, User, UserMap, ids,
 };
 
 /// The latest time of a message, in milliseconds: the end of the year 9999.
 const TIME_MS_MAX: i64 = 253_402_300_799_999;
+/// Maximum size of the earlier contents of a message, in bytes, so that each call fits a request.
+const EDITS_BYTES_MAX: usize = 256 << 10;
 
 /// Builds a [`SortedExport`] from the items of a file.
 pub struct ExportSorter<'a> {
@@ -58,6 +62,9 @@ struct Collected {
     /// The senders, with their positions in the order of their first message.
     senders: HashMap<String, usize>,
     has_annotations: bool,
+    /// The last [`PINS_MAX`] pins apart from messages, the last one first.
+    pins: VecDeque<Pin>,
+    states: BTreeMap<String, v1::UpdateConversationStateRequest>,
 }
 
 impl<'a> ExportSorter<'a> {
@@ -119,10 +126,26 @@ impl<'a> ExportSorter<'a> {
         });
         let firsts: Vec<u64> = firsts.collect();
         let mut conversations = Vec::new();
-        for (id, collected) in self.conversations {
+        for (id, mut collected) in self.conversations {
             let (number, has_annotations) = (collected.number, collected.has_annotations);
             let (messages, first) = (counts[number as usize], firsts[number as usize]);
-            let conversation = collected.describe(id, omissions);
+            let mut pins = Vec::new();
+            for pin in std::mem::take(&mut collected.pins) {
+                let [high, low] = key(&pin.message);
+                match by_id.find(&[number, high, low])? {
+                    Some(_) => pins.push(pin),
+                    None => omissions.add(Omission::Pin, &format!("{id}, message {}", pin.message)),
+                }
+            }
+            let mut states = std::mem::take(&mut collected.states);
+            let conversation = collected.describe(id, &self.users, omissions);
+            for member in conversation
+                .members
+                .iter()
+                .filter(|_| conversation.is_archived)
+            {
+                states.entry(member.clone()).or_default().archived = Some(true);
+            }
             // A direct conversation exists only with a message.
             let is_direct = conversation.kind == Kind::Direct;
             if conversation.members.is_empty() || (is_direct && messages == 0) {
@@ -133,6 +156,8 @@ impl<'a> ExportSorter<'a> {
                 conversation,
                 messages,
                 has_annotations,
+                pins,
+                states,
                 number,
                 first,
             });
@@ -171,9 +196,15 @@ impl<'a> ExportSorter<'a> {
 
     fn user(&mut self, mut user: User) {
         self.user_map.apply(&mut user.id);
-        let known = self.users.get(&user.id);
-        if known.is_some_and(|known| !known.name.is_empty()) {
-            return;
+        user.profile
+            .take_if(|profile| **profile == v1::ProfileUpdate::default());
+        if let Some(known) = self.users.get_mut(&user.id) {
+            // One active account is enough.
+            user.is_deactivated &= known.is_deactivated;
+            known.is_deactivated = user.is_deactivated;
+            if !known.name.is_empty() {
+                return;
+            }
         }
         if cut(&mut user.name, USER_NAME_BYTES_MAX) {
             self.omit(Omission::LongName, &format!("user {}", user.id));
@@ -205,15 +236,54 @@ impl<'a> ExportSorter<'a> {
         }
     }
 
-    fn message(&mut self, mut message: Message) -> io::Result<()> {
-        if content::fit(&mut message.content) {
-            self.omit(Omission::LongContent, &message.location());
+    fn state(
+        &mut self,
+        conversation: &str,
+        mut user: String,
+        new: v1::UpdateConversationStateRequest,
+    ) {
+        // The conversation itself is counted.
+        let Some(id) = self.conversation_id(conversation) else {
+            return;
+        };
+        self.user_map.apply(&mut user);
+        let state = self.collected(id).states.entry(user).or_default();
+        state.pinned = new.pinned.or(state.pinned);
+        state.archived = new.archived.or(state.archived);
+        state.marked_unread = new.marked_unread.or(state.marked_unread);
+        state.notifications = new.notifications.or(state.notifications.take());
+        state.draft = new.draft.or(state.draft.take());
+    }
+
+    fn pin(&mut self, original: &str, mut pin: Pin) {
+        let Some(id) = self.conversation_id(original) else {
+            return;
+        };
+        pin.message = message_id(&pin.message, original, &id);
+        if !pin.user.is_empty() {
+            self.user_map.apply(&mut pin.user);
         }
+        let pins = &mut self.collected(id).pins;
+        pins.retain(|other| other.message != pin.message);
+        pins.push_front(pin);
+        if pins.len() > PINS_MAX
+            && let Some(oldest) = pins.pop_back()
+        {
+            self.omit(
+                Omission::Pin,
+                &format!("{original}, message {}", oldest.message),
+            );
+        }
+    }
+
+    fn message(&mut self, mut message: Message) -> io::Result<()> {
+        fit_message(&mut message, self.omissions);
         let conversation = match self.conversation_id(&message.conversation) {
             None => Err(Omission::UnsupportedMessage),
             Some(_) if message.sender.is_empty() => Err(Omission::NoSender),
             Some(_) if !(0..=TIME_MS_MAX).contains(&message.sent_at_ms) => Err(Omission::NoTime),
             Some(_) if content::is_empty(&message.content) => Err(Omission::NoText),
+            Some(_) if has_expired(&message) => Err(Omission::ExpiredMessage),
             Some(id) => Ok(id),
         };
         let conversation = match conversation {
@@ -223,16 +293,9 @@ impl<'a> ExportSorter<'a> {
                 return Ok(());
             }
         };
-        // If two accounts are now one user, their conversations are merged, and may use the same
-        // ids for different messages.
         let original = std::mem::replace(&mut message.conversation, conversation.clone());
-        let suffix = if original != conversation {
-            format!("-{:08x}", xxh3_64(original.as_bytes()) as u32)
-        } else {
-            String::new()
-        };
         for id in std::iter::once(&mut message.id).chain(&mut message.reply_to) {
-            *id = ids::message_id(&format!("{id}{suffix}"));
+            *id = message_id(id, &original, &conversation);
         }
         // A position in another cluster would refer to the wrong message.
         if std::mem::take(&mut message.content.reply_to_seq) != 0 && message.reply_to.is_none() {
@@ -240,7 +303,12 @@ impl<'a> ExportSorter<'a> {
         }
         let mut map = |user: &mut String| self.user_map.apply(user);
         map(&mut message.sender);
-        content::visit_users(&mut message.content, &mut map);
+        if !message.pinned_by.is_empty() {
+            map(&mut message.pinned_by);
+        }
+        for content in message.contents_mut() {
+            content::visit_users(content, &mut map);
+        }
         let reactions = message.reactions.iter_mut();
         reactions
             .flat_map(|reaction| &mut reaction.user_ids)
@@ -295,6 +363,12 @@ impl ItemSink for ExportSorter<'_> {
                 collected.admins.extend(is_admin.then(|| user.clone()));
                 collected.members.push(user);
             }
+            Item::State {
+                conversation,
+                user,
+                state,
+            } => self.state(&conversation, user, *state),
+            Item::Pin { conversation, pin } => self.pin(&conversation, pin),
             Item::Message(message) => self.message(*message)?,
             Item::File(piece) => self.file(piece)?,
         }
@@ -308,10 +382,23 @@ impl ItemSink for ExportSorter<'_> {
 
 impl Collected {
     /// Returns the whole description of the conversation.
-    fn describe(mut self, id: String, omissions: &Omissions) -> Conversation {
+    fn describe(
+        mut self,
+        id: String,
+        users: &BTreeMap<String, User>,
+        omissions: &Omissions,
+    ) -> Conversation {
+        // The import acts as the first member, and a group needs an owner who can sign in.
+        let put_active_first = |members: &mut [String]| {
+            let is_active = |id: &String| users.get(id).is_none_or(|user| !user.is_deactivated);
+            if let Some(position) = members.iter().position(is_active) {
+                members[..=position].rotate_right(1);
+            }
+        };
         if let Some((first, second)) = ids::direct_pair(&id) {
             let mut members = vec![first.to_owned(), second.to_owned()];
             members.dedup();
+            put_active_first(&mut members);
             return Conversation {
                 id,
                 kind: Kind::Direct,
@@ -338,10 +425,13 @@ impl Collected {
         members.append(&mut self.members);
         let mut seen = HashSet::new();
         members.retain(|member| seen.insert(member.clone()));
+        put_active_first(&mut members);
         for member in members.drain(members.len().min(MEMBERS_MAX as usize)..) {
             omissions.add(Omission::ExcessMember, &format!("{id}, user {member}"));
         }
         group.admins.retain(|admin| Some(admin) != members.first());
+        group.admins.sort_unstable();
+        group.admins.dedup();
         if cut(&mut group.name, NAME_BYTES_MAX) {
             omissions.add(Omission::LongName, &id);
         }
@@ -354,6 +444,59 @@ impl Collected {
             ..group
         }
     }
+}
+
+/// Returns the id of a message in the cluster. If two accounts are now one user, their conversations
+/// are merged, and may use the same ids for different messages.
+fn message_id(id: &str, original_conversation: &str, conversation: &str) -> String {
+    if original_conversation == conversation {
+        return ids::message_id(id);
+    }
+    let hash = xxh3_64(original_conversation.as_bytes()) as u32;
+    ids::message_id(&format!("{id}-{hash:08x}"))
+}
+
+fn has_expired(message: &Message) -> bool {
+    message.expires_at_ms != 0 && message.expires_at_ms <= jiff::Timestamp::now().as_millisecond()
+}
+
+/// Drops the parts of a message for which the cluster would reject it, or a whole call.
+fn fit_message(message: &mut Message, omissions: &Omissions) {
+    let location = message.location();
+    for content in message.contents_mut() {
+        if content::fit(content) {
+            omissions.add(Omission::LongContent, &location);
+        }
+    }
+    let (mut bytes, mut count) = (0, 0);
+    // The newest contents stay.
+    for mut edit in std::mem::take(&mut message.edits).into_iter().rev() {
+        message.edited_at_ms = message.edited_at_ms.max(edit.replaced_at_ms);
+        (bytes, count) = (bytes + edit.encoded_len(), count + 1);
+        match &mut edit.content {
+            Some(content)
+                if bytes <= EDITS_BYTES_MAX
+                    && count <= EDITS_MAX
+                    && !content::is_empty(content) =>
+            {
+                content.reply_to_seq = 0;
+                message.edits.insert(0, edit);
+            }
+            _ => omissions.add(Omission::Edit, &location),
+        }
+    }
+    message.reactions.retain(|reaction| {
+        let error = Reaction::parse(reaction.reaction.clone()).err();
+        if let Some(error) = &error {
+            for user in &reaction.user_ids {
+                omissions.add(
+                    Omission::Reaction,
+                    &format!("{location}, user {user}: {error}"),
+                );
+            }
+        }
+        error.is_none()
+    });
 }
 
 /// Drops the settings for which the cluster would reject the whole group.

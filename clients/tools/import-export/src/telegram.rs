@@ -15,7 +15,8 @@ use serde_json::Value;
 
 use crate::entries::{Entry, Scanner, integer, joined, text};
 use crate::ids::{direct, group_id, similar_id};
-use crate::{Conversation, Item, ItemSink, Kind, Message, Omission, ReadError, User, content};
+use crate::times::{exact_ms, local_ms};
+use crate::{Conversation, Item, ItemSink, Kind, Message, Omission, Pin, ReadError, User, content};
 
 /// The kind of the chat with a user's notes to themselves. Its id is that of the user.
 const SAVED_MESSAGES: &str = "saved_messages";
@@ -25,6 +26,7 @@ const UNKNOWN_EXPORTER: &str = "user-me";
 const OLD_USER_OFFSET: i64 = 1 << 32;
 /// Local time goes back by this at the end of summer time, in milliseconds.
 const SUMMER_TIME_MS: i64 = 3_600_000;
+const DAY_MS: i64 = 86_400_000;
 
 /// A chat without its messages.
 #[derive(Default)]
@@ -257,9 +259,8 @@ impl Converter {
         scanner: &mut Scanner<R>,
         sink: &mut dyn ItemSink,
     ) -> io::Result<()> {
-        let conversation = self.conversation(chat);
+        let mut conversation = self.conversation(chat);
         let (id, kind) = (conversation.id.clone(), conversation.kind);
-        sink.push(Item::Conversation(conversation))?;
         if let Some(exporter) = &self.exporter
             && kind != Kind::Direct
             && !chat.is_left
@@ -273,8 +274,14 @@ impl Converter {
         if let Some(offset) = chat.messages_offset {
             scanner.seek(offset)?;
             self.previous_ms = 0;
-            scanner.each_element(&id, sink, |post, entry| self.message(&post, &id, entry))?;
+            scanner.each_element(&id, sink, |post, entry| {
+                if post["type"] == "service" {
+                    self.service(&post, &mut conversation, entry)?;
+                }
+                self.message(&post, &id, entry)
+            })?;
         }
+        sink.push(Item::Conversation(conversation))?;
         if chat.is_direct() {
             self.name(&chat.user(), chat.name.clone(), sink)
         } else {
@@ -296,6 +303,14 @@ impl Converter {
             return with(&chat.user());
         }
         let id = chat.id.clone().unwrap_or_else(|| similar_id(&chat.name));
+        // The file does not say whether a private group shows its history to new members.
+        let mut settings = v1::ConversationUpdate::default();
+        if chat.kind.starts_with("public_") {
+            settings.set_join_rule(v1::JoinRule::Public);
+            settings.set_history_visibility(v1::HistoryVisibility::FromStart);
+        } else {
+            settings.set_join_rule(v1::JoinRule::Invite);
+        }
         Conversation {
             id: group_id(&format!("chat{id}")),
             kind: if chat.kind.ends_with("_channel") {
@@ -305,15 +320,78 @@ impl Converter {
             },
             name: chat.name.clone(),
             senders_are_members: true,
-            // By default all users can join a channel and read it.
-            settings: (chat.kind == "private_channel").then(|| {
-                Box::new(v1::ConversationUpdate {
-                    join_rule: v1::JoinRule::Invite.into(),
-                    ..Default::default()
-                })
-            }),
+            settings: Some(Box::new(settings)),
             ..Conversation::default()
         }
+    }
+
+    /// Keeps what a system message says about the chat: its creator, its picture and its pins.
+    fn service(
+        &mut self,
+        post: &Value,
+        chat: &mut Conversation,
+        entry: &mut Entry<'_>,
+    ) -> io::Result<()> {
+        let actor = text(&post["actor_id"]).map(|id| self.resolved(user_id(&id)));
+        match (post["action"].as_str(), &mut chat.settings) {
+            (Some("create_group"), Some(_)) => {
+                if let Some(creator) = actor {
+                    self.name(
+                        &creator,
+                        text(&post["actor"]).unwrap_or_default(),
+                        entry.sink,
+                    )?;
+                    chat.members = vec![creator];
+                }
+            }
+            (Some("edit_group_photo" | "delete_group_photo"), Some(settings)) => {
+                settings.avatar_url = text(&post["photo"]);
+            }
+            (Some("pin_message"), _) => entry.sink.push(Item::Pin {
+                conversation: chat.id.clone(),
+                pin: Pin {
+                    message: text(&post["message_id"]).unwrap_or_default(),
+                    user: actor.unwrap_or_default(),
+                    at_ms: self.time_ms(post, "date").unwrap_or_default(),
+                },
+            })?,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Replaces the other ids of the exporter.
+    fn resolved(&self, user: String) -> String {
+        let is_alias = self
+            .exporter_aliases
+            .iter()
+            .flatten()
+            .any(|alias| *alias == user);
+        self.exporter.clone().filter(|_| is_alias).unwrap_or(user)
+    }
+
+    /// Adds the reactions whose users the file names. It names only the last few of each.
+    fn add_reactions(
+        &mut self,
+        post: &Value,
+        message: &mut Message,
+        entry: &mut Entry<'_>,
+    ) -> io::Result<()> {
+        for reaction in entry.list(post, "reactions") {
+            let (emoji, mut named) = (posts::reaction(reaction), 0);
+            for recent in entry.list(reaction, "recent") {
+                let Some(user) = text(&recent["from_id"]) else {
+                    continue;
+                };
+                let user = self.resolved(user_id(&user));
+                self.name(&user, text(&recent["from"]).unwrap_or_default(), entry.sink)?;
+                let at_ms = self.time_ms(recent, "date").unwrap_or_default();
+                message.react(&emoji, user, at_ms);
+                named += 1;
+            }
+            entry.omit_reactors(&emoji, &reaction["count"], named);
+        }
+        Ok(())
     }
 
     fn message(&mut self, post: &Value, chat: &str, entry: &mut Entry<'_>) -> io::Result<()> {
@@ -327,14 +405,10 @@ impl Converter {
             Some("message") | None => {}
             Some(_) => return entry.skip(Omission::NoMessage),
         }
-        let mut sender = sender(post);
-        if sender.is_some() && self.exporter.is_some() && self.exporter_aliases.contains(&sender) {
-            sender.clone_from(&self.exporter);
-        }
-        let Some(sender) = sender else {
+        let Some(sender) = sender(post).map(|sender| self.resolved(sender)) else {
             return entry.skip(Omission::NoSender);
         };
-        let Some(sent_at_ms) = self.time_ms(post) else {
+        let Some(sent_at_ms) = self.sent_at_ms(post) else {
             return entry.skip(Omission::NoTime);
         };
         self.previous_ms = sent_at_ms;
@@ -347,24 +421,35 @@ impl Converter {
         if !post["reply_to_peer_id"].is_null() && reply_to.take().is_some() {
             entry.omit(Omission::ReplyTarget);
         }
-        entry.sink.push(Item::Message(Box::new(Message {
+        // Old exports give the first day of 1970 to messages that were never edited.
+        let edited_at_ms = self.time_ms(post, "edited").filter(|at_ms| *at_ms > DAY_MS);
+        let mut message = Message {
             conversation: chat.to_owned(),
             id,
             sender,
             sent_at_ms,
             reply_to,
             content,
+            edited_at_ms: edited_at_ms.unwrap_or_default(),
             ..Message::default()
-        })))
+        };
+        self.add_reactions(post, &mut message, entry)?;
+        entry.sink.push(Item::Message(Box::new(message)))
     }
 
-    fn time_ms(&self, post: &Value) -> Option<i64> {
-        if let Some(at_s) = integer::<i64>(&post["date_unixtime"]) {
-            return at_s.checked_mul(1_000);
+    /// Returns the time in a field. Old exports have only the exporter's local time.
+    fn time_ms(&self, object: &Value, field: &str) -> Option<i64> {
+        let exact = exact_ms(&object[format!("{field}_unixtime")]);
+        let exact = exact.or_else(|| exact_ms(&object[field]));
+        exact.or_else(|| local_ms(&object[field], &self.zone))
+    }
+
+    fn sent_at_ms(&self, post: &Value) -> Option<i64> {
+        let exact = exact_ms(&post["date_unixtime"]).or_else(|| exact_ms(&post["date"]));
+        if exact.is_some() {
+            return exact;
         }
-        // Old exports have only the exporter's local time.
-        let local: jiff::civil::DateTime = post["date"].as_str()?.parse().ok()?;
-        let at_ms = self.zone.to_timestamp(local).ok()?.as_millisecond();
+        let at_ms = local_ms(&post["date"], &self.zone)?;
         // An hour occurs twice in autumn. Its messages must keep their order.
         match self.previous_ms.saturating_sub(at_ms) {
             1..=SUMMER_TIME_MS => Some(self.previous_ms),

@@ -1,8 +1,8 @@
 //! Imports one conversation: the group, its members, its messages, their reactions and pins, and
-//! the mutes. Each step adds only what is missing, so all steps run again after an interruption.
+//! the mutes and choices of members. Each step adds only what is missing, so all steps run again
+//! after an interruption.
 //!
-//! Members come before messages, because they may not see earlier ones. Mutes come last, because
-//! muted members cannot react.
+//! Members come before messages, because they may not see earlier ones.
 
 use std::collections::HashSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -15,24 +15,24 @@ use carillon_client::{Api, ClientError};
 use carillon_import_export::{Conversation, ExportedConversation, Kind, Message, Omission, fit};
 use carillon_proto::errors::Reason;
 use carillon_proto::limits::IMPORTED_MAX;
-use futures_util::stream::{self, TryStreamExt as _};
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
 
-use super::context::Import;
-use super::has_reason;
+use super::context::{Import, RETRIES_MAX};
 use super::progress::Progress;
+use super::{annotations, has_reason};
 
 /// Maximum total size of the messages in one call, in bytes, so that calls stay short.
 const IMPORTED_BYTES_MAX: usize = 512 << 10;
 /// Number of uploads at which a call ends, because the node moves each of them in the store.
 const IMPORTED_FILES_MAX: usize = 32;
-/// Number of times that failed calls with the same messages are repeated. The backend's client
-/// waits only a third as long for an election as the calls of users do.
-const RETRIES_MAX: u32 = 2;
 /// Number of members with which a group is created. The others are added afterwards.
 const FIRST_MEMBERS_MAX: usize = 100;
-/// Number of messages whose reactions and pins are set concurrently.
-const ANNOTATED_MAX: usize = 16;
+/// Number of members whose choices are set concurrently.
+const STATES_MAX: usize = 16;
+/// Number of times that the messages continue after a system message has taken their position: a
+/// user has joined, or a message has expired.
+const INTERRUPTIONS_MAX: u32 = 100;
 /// The reasons for which the cluster rejects a message for its own sake, before it stores any.
 const INVALID_MESSAGE: [Reason; 4] = [
     Reason::InvalidContent,
@@ -50,8 +50,6 @@ struct ConversationImport<'a> {
     id: &'a str,
     owner: Api,
     progress: Progress<'a>,
-    /// The number of the file's messages that earlier runs have handled.
-    existing_messages: u64,
 }
 
 /// A message whose files are uploaded.
@@ -68,7 +66,18 @@ pub(super) async fn import<'a>(
     exported: &'a ExportedConversation,
 ) -> anyhow::Result<()> {
     let conversation = &exported.conversation;
-    let Err(error) = import_as(import, exported, &conversation.members[0]).await else {
+    let owner = &conversation.members[0];
+    // An earlier run has completed the conversation, and then banned all its members.
+    if import.export.is_deactivated(owner)
+        && import.accounts.is_restricted(owner)
+        && exists(import, conversation).await?
+    {
+        import
+            .omissions
+            .add(Omission::BannedOwner, &conversation.id);
+        return Ok(());
+    }
+    let Err(error) = import_as(import, exported, owner).await else {
         return Ok(());
     };
     // The owner has left since the last run, or a newer export starts with another member.
@@ -79,6 +88,22 @@ pub(super) async fn import<'a>(
         return import_as(import, exported, &owner).await;
     }
     Err(error)
+}
+
+/// Whether the cluster has a conversation that none of its members can read. An annotation of no
+/// message changes nothing, but needs the conversation.
+async fn exists(import: &Import<'_>, conversation: &Conversation) -> Result<bool, ClientError> {
+    let request = v1::ImportAnnotationsRequest {
+        conversation_id: conversation.id.clone(),
+        annotations: vec![v1::ImportedAnnotation {
+            user_id: conversation.members[0].clone(),
+            ..Default::default()
+        }],
+    };
+    match import.backend.call(request).await {
+        Err(error) if has_reason(&error, &[Reason::ConversationNotFound]) => Ok(false),
+        result => result.map(|_| true),
+    }
 }
 
 /// Asks the first members in the file who owns their group in the cluster.
@@ -109,7 +134,6 @@ async fn import_as<'a>(
         id: &conversation.id,
         owner: import.chat.as_user(owner)?,
         progress: Progress::new(import, exported),
-        existing_messages: 0,
     };
     let existing = this.catch_up().await?;
     // Any user can create an empty group with this id, and wait for the messages.
@@ -132,11 +156,19 @@ async fn import_as<'a>(
         added.context("cannot add its members")?;
         this.catch_up().await?;
     }
-    this.existing_messages = this.progress.next_index;
-    let imported = this.import_messages().await;
-    imported.context("cannot import its messages")?;
-    let annotated = this.annotate().await;
+    let mut interruptions = 0;
+    while let Err(error) = this.import_messages().await {
+        let is_overtaken = |error: &ClientError| has_reason(error, &[Reason::ImportOutOfOrder]);
+        if interruptions == INTERRUPTIONS_MAX || !error.downcast_ref().is_some_and(is_overtaken) {
+            return Err(error.context("cannot import its messages"));
+        }
+        interruptions += 1;
+        this.catch_up().await?;
+    }
+    let annotated = annotations::import(import, exported, &this.progress).await;
     annotated.context("cannot set its reactions and pins")?;
+    let states = this.set_states().await;
+    states.context("cannot set the choices of its members")?;
     this.mute(is_ours).await.context("cannot mute its members")
 }
 
@@ -356,47 +388,49 @@ impl ConversationImport<'_> {
         if fit(&mut content) {
             omitted.push((Omission::LongContent, one.message.location()));
         }
+        let mut edits = one.message.edits.clone();
+        for earlier in edits.iter_mut().filter_map(|edit| edit.content.as_mut()) {
+            earlier.reply_to_seq = content.reply_to_seq;
+            if fit(earlier) {
+                omitted.push((Omission::LongContent, one.message.location()));
+            }
+        }
         v1::ImportedMessage {
             sender_id: one.message.sender.clone(),
             client_message_id: one.message.id.clone(),
             content: Some(content),
             sent_at_ms: one.message.sent_at_ms,
+            edited_at_ms: one.message.edited_at_ms,
+            edits,
+            expires_at_ms: one.message.expires_at_ms,
+            expires_after_read_s: one.message.expires_after_read_s,
         }
     }
 
-    /// Sets the reactions and pins of all messages.
-    async fn annotate(&self) -> anyhow::Result<()> {
-        if !self.exported.has_annotations {
-            return Ok(());
-        }
-        let indexes = stream::iter((0..self.exported.messages).map(Ok));
-        let annotate = |index| self.annotate_one(index);
-        indexes
-            .try_for_each_concurrent(ANNOTATED_MAX, annotate)
-            .await
+    /// Sets what the members have chosen for the conversation.
+    async fn set_states(&self) -> Result<(), ClientError> {
+        let states = self.exported.states.iter();
+        let states = states.filter(|(user, _)| !self.import.accounts.is_restricted(user));
+        let calls = stream::iter(states).map(|(user, state)| self.set_state(user, state));
+        calls.buffer_unordered(STATES_MAX).try_collect().await
     }
 
-    async fn annotate_one(&self, index: u64) -> anyhow::Result<()> {
-        let Some(seq) = self.progress.seq_of(index) else {
+    async fn set_state(
+        &self,
+        user: &str,
+        state: &v1::UpdateConversationStateRequest,
+    ) -> Result<(), ClientError> {
+        let location = format!("{}, user {user}", self.id);
+        // Once users write here, their present choices may be newer than the file.
+        if self.progress.foreign_at_ms.is_some() {
+            self.import.omissions.add(Omission::State, &location);
             return Ok(());
+        }
+        let request = v1::UpdateConversationStateRequest {
+            conversation_id: self.id.to_owned(),
+            ..state.clone()
         };
-        let message = self.import.export.message(self.exported, index)?;
-        if message.is_pinned {
-            let pinned = self.owner.pin_message(self.id, seq).await;
-            self.count_rejection(pinned, Omission::Pin, &message.location())?;
-        }
-        for reaction in &message.reactions {
-            for user in &reaction.user_ids {
-                // An earlier run has set the reactions of a muted user, who cannot repeat them.
-                if index < self.existing_messages && self.progress.has_mute.contains(user) {
-                    continue;
-                }
-                let api = self.import.chat.as_user(user)?;
-                let added = api.add_reaction(self.id, seq, &reaction.reaction).await;
-                let location = format!("{}, user {user}", message.location());
-                self.count_rejection(added, Omission::Reaction, &location)?;
-            }
-        }
-        Ok(())
+        let updated = self.import.chat.as_user(user)?.call(request).await;
+        self.count_rejection(updated, Omission::State, &location)
     }
 }

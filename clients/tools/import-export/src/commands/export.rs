@@ -1,6 +1,6 @@
 //! `carillon export`: writes conversations as a user sees them, with their files.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::PathBuf;
@@ -105,8 +105,17 @@ pub async fn export(
 ) -> anyhow::Result<()> {
     let user = connect(cluster, &arguments.actor.user).await?;
     let are_all = arguments.conversations.is_empty();
+    let omissions = &arguments.report.omissions()?;
+    let rows = match all_of(&user).await {
+        // An API key may be limited to the named conversations.
+        Err(error) if !are_all => {
+            omissions.add(Omission::State, &format!("{error:#}"));
+            Vec::new()
+        }
+        rows => rows?,
+    };
     let ids = if are_all {
-        all_of(&user).await?
+        rows.iter().map(|row| row.0.clone()).collect()
     } else {
         arguments.conversations
     };
@@ -118,7 +127,7 @@ pub async fn export(
         }
         None => Box::new(BufWriter::new(io::stdout())),
     };
-    let omissions = &arguments.report.omissions()?;
+    let mut states: HashMap<String, v1::ConversationState> = rows.into_iter().collect();
     let mut export = Export {
         user,
         out: match arguments.format {
@@ -140,7 +149,14 @@ pub async fn export(
     };
     for id in ids {
         let written = match export.user.get_conversation(id.as_str()).await {
-            Ok(conversation) => export.conversation(conversation).await,
+            Ok(conversation) => {
+                export.state(
+                    &id,
+                    &arguments.actor.user,
+                    states.remove(&id).unwrap_or_default(),
+                )?;
+                export.conversation(conversation).await
+            }
             Err(ClientError::ConversationNotFound(_)) if are_all => {
                 omissions.add(Omission::HiddenConversation, &id);
                 Ok(())
@@ -173,8 +189,8 @@ pub async fn export(
     report::finish(omissions)
 }
 
-/// Returns the ids of all conversations in a user's list, including archived ones.
-async fn all_of(user: &Api) -> anyhow::Result<Vec<String>> {
+/// Returns the ids and states of all conversations in a user's list, including archived ones.
+async fn all_of(user: &Api) -> anyhow::Result<Vec<(String, v1::ConversationState)>> {
     let (mut ids, mut page_token) = (Vec::new(), String::new());
     loop {
         let which = Which::Filter(v1::ConversationFilter::All.into());
@@ -186,7 +202,7 @@ async fn all_of(user: &Api) -> anyhow::Result<Vec<String>> {
         let page = user.call(request).await;
         let page = page.context("cannot list the conversations")?;
         let listed = page.conversations.into_iter();
-        ids.extend(listed.map(|row| row.conversation_id));
+        ids.extend(listed.map(|row| (row.conversation_id, row.state.unwrap_or_default())));
         page_token = page.next_page_token;
         if page_token.is_empty() {
             return Ok(ids);
@@ -195,6 +211,33 @@ async fn all_of(user: &Api) -> anyhow::Result<Vec<String>> {
 }
 
 impl Export<'_> {
+    /// Writes what the user has chosen for a conversation.
+    fn state(&mut self, id: &str, user: &str, mut known: v1::ConversationState) -> io::Result<()> {
+        // Positions differ between clusters.
+        if let Some(draft) = &mut known.draft
+            && std::mem::take(&mut draft.reply_to_seq) != 0
+        {
+            self.omissions
+                .add(Omission::ReplyTarget, &format!("{id}, draft"));
+        }
+        let state = v1::UpdateConversationStateRequest {
+            conversation_id: String::new(),
+            pinned: known.pinned.then_some(true),
+            archived: known.archived.then_some(true),
+            marked_unread: known.marked_unread.then_some(true),
+            notifications: known.notifications,
+            draft: known.draft,
+        };
+        if state == v1::UpdateConversationStateRequest::default() {
+            return Ok(());
+        }
+        self.out.write(&Item::State {
+            conversation: id.to_owned(),
+            user: user.to_owned(),
+            state: Box::new(state),
+        })
+    }
+
     async fn conversation(&mut self, conversation: v1::Conversation) -> anyhow::Result<()> {
         let id = conversation.conversation_id.clone();
         self.file(&conversation.avatar_url, &id).await?;
@@ -205,18 +248,49 @@ impl Export<'_> {
         let described = described(conversation, members);
         self.users.extend(described.members.iter().cloned());
         self.out.write(&Item::Conversation(described))?;
+        let mut pins: Option<HashMap<u64, (String, i64)>> = None;
         let mut next = Some(Range::after(0).limit(PAGE_ENTRIES_MAX));
         while let Some(range) = next {
             let page = self.user.list_messages(id.as_str(), range.clone()).await?;
             next = range.next(&page);
             for entry in page.messages {
-                self.message(entry).await?;
+                let is_pinned = entry.annotations.as_ref().is_some_and(|all| all.pinned);
+                if is_pinned && pins.is_none() {
+                    pins = Some(self.pins(&id).await?);
+                }
+                let pin = pins.as_mut().and_then(|pins| pins.remove(&entry.seq));
+                self.message(entry, pin.unwrap_or_default()).await?;
             }
         }
         Ok(())
     }
 
-    async fn message(&mut self, entry: v1::Message) -> anyhow::Result<()> {
+    /// Returns the user and the time of each pin, by seq.
+    async fn pins(&self, id: &str) -> anyhow::Result<HashMap<u64, (String, i64)>> {
+        let (mut pins, mut page_token) = (HashMap::new(), String::new());
+        loop {
+            let request = v1::ListPinsRequest {
+                conversation_id: id.to_owned(),
+                page_size: 0,
+                page_token,
+            };
+            let page = self.user.call(request).await?;
+            for pin in page.pins {
+                let seq = pin.message.map_or(0, |message| message.seq);
+                pins.insert(seq, (pin.pinned_by_id, pin.pinned_at_ms));
+            }
+            page_token = page.next_page_token;
+            if page_token.is_empty() {
+                return Ok(pins);
+            }
+        }
+    }
+
+    async fn message(
+        &mut self,
+        entry: v1::Message,
+        (pinned_by, pinned_at_ms): (String, i64),
+    ) -> anyhow::Result<()> {
         let location = format!("{}, message {}", entry.conversation_id, entry.seq);
         let omissions = self.omissions;
         let omit = |what| omissions.add(what, &location);
@@ -227,38 +301,49 @@ impl Export<'_> {
             });
             return Ok(());
         };
-        if entry.edited_at_ms != 0 {
-            omit(Omission::Edit);
-        }
-        if entry.expires_at_ms != 0 || entry.expires_after_read_s != 0 {
-            omit(Omission::Expiry);
-        }
-        let mut urls = Vec::new();
-        visit_files(&mut content, &mut |mut file| urls.push(file.url().clone()));
-        for url in urls {
-            self.file(&url, &location).await?;
-        }
         let annotations = entry.annotations.unwrap_or_default();
-        let mut reactions = Vec::new();
+        let (id, seq) = (entry.conversation_id, entry.seq);
+        let (mut reactions, mut edits) = (Vec::new(), Vec::new());
         if let ExportWriter::Lines(_) = self.out {
             for v1::Reaction { reaction, .. } in annotations.reactions {
-                let users = self.reactors(&entry.conversation_id, entry.seq, &reaction);
-                let user_ids = users.await?;
-                reactions.push(Reaction { reaction, user_ids });
+                let users = self.reactors(&id, seq, &reaction).await?.into_iter();
+                let (user_ids, reacted_at_ms): (Vec<String>, Vec<i64>) =
+                    users.map(|user| (user.user_id, user.reacted_at_ms)).unzip();
+                self.users.extend(user_ids.iter().cloned());
+                reactions.push(Reaction {
+                    reaction,
+                    user_ids,
+                    reacted_at_ms,
+                });
+            }
+            if entry.edited_at_ms != 0 {
+                let conversation_id = id.clone();
+                let request = v1::ListEditsRequest {
+                    conversation_id,
+                    seq,
+                };
+                edits = self.user.call(request).await?.edits;
             }
         } else {
             let reactions = annotations.reactions.iter();
             reactions.for_each(|_| omit(Omission::Reaction));
-            if annotations.pinned {
-                omit(Omission::Pin);
+            let expires = entry.expires_at_ms != 0 || entry.expires_after_read_s != 0;
+            for (has_it, what) in [
+                (annotations.pinned, Omission::Pin),
+                (entry.edited_at_ms != 0, Omission::Edit),
+                (expires, Omission::Expiry),
+            ] {
+                if has_it {
+                    omit(what);
+                }
             }
         }
         let answered = std::mem::take(&mut content.reply_to_seq);
         self.users.insert(entry.sender_id.clone());
         self.messages += 1;
-        Ok(self.out.write(&Item::Message(Box::new(Message {
-            conversation: entry.conversation_id,
-            id: entry.seq.to_string(),
+        let mut message = Message {
+            conversation: id,
+            id: seq.to_string(),
             sender: entry.sender_id,
             sent_at_ms: entry.sent_at_ms,
             fraction_us: 0,
@@ -266,11 +351,30 @@ impl Export<'_> {
             content,
             is_pinned: annotations.pinned,
             reactions,
-        })))?)
+            pinned_by,
+            pinned_at_ms,
+            edited_at_ms: entry.edited_at_ms,
+            edits,
+            expires_at_ms: entry.expires_at_ms,
+            expires_after_read_s: entry.expires_after_read_s,
+        };
+        let mut urls = Vec::new();
+        for content in message.contents_mut() {
+            visit_files(content, &mut |mut file| urls.push(file.url().clone()));
+        }
+        for url in urls {
+            self.file(&url, &location).await?;
+        }
+        Ok(self.out.write(&Item::Message(Box::new(message)))?)
     }
 
     /// Returns the users with a reaction to a message.
-    async fn reactors(&self, id: &str, seq: u64, reaction: &str) -> anyhow::Result<Vec<String>> {
+    async fn reactors(
+        &self,
+        id: &str,
+        seq: u64,
+        reaction: &str,
+    ) -> anyhow::Result<Vec<v1::ReactionUser>> {
         let (mut users, mut page_token) = (Vec::new(), String::new());
         loop {
             let request = v1::ListReactionsRequest {
@@ -281,7 +385,7 @@ impl Export<'_> {
                 page_token,
             };
             let page = self.user.call(request).await?;
-            users.extend(page.users.into_iter().map(|user| user.user_id));
+            users.extend(page.users);
             page_token = page.next_page_token;
             if page_token.is_empty() {
                 return Ok(users);
@@ -349,6 +453,7 @@ impl Export<'_> {
                     id: profile.user_id,
                     name: profile.name,
                     profile: (rest != v1::ProfileUpdate::default()).then(|| Box::new(rest)),
+                    is_deactivated: profile.deleted,
                 }))?;
             }
         }
@@ -396,5 +501,6 @@ fn described(conversation: v1::Conversation, mut members: Vec<v1::Member>) -> Co
         members: members.into_iter().map(|member| member.user_id).collect(),
         senders_are_members: false,
         settings: (kind != Kind::Direct).then(|| Box::new(settings)),
+        is_archived: false,
     }
 }

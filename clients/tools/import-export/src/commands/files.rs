@@ -1,7 +1,7 @@
 //! Uploads the files of an import, and gives messages and profiles their new addresses.
 //!
-//! Carillon's exports contain their files. Those of Telegram and Mattermost are in folders beside
-//! the export. A file is uploaded right before the first message that needs it.
+//! Carillon's exports contain their files, and Slack's may. Those of Telegram and Mattermost are in
+//! folders beside the export. A file is uploaded right before the first message that needs it.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -79,15 +79,22 @@ impl<'a> Files<'a> {
 
     /// Whether the import copies the file at this place.
     fn is_copied(&self, reference: &mut FileReference<'_>) -> bool {
-        let has_paths = matches!(self.format, Format::Telegram | Format::Mattermost);
-        is_upload(reference.url()) || (has_paths && matches!(reference, FileReference::Media(_)))
+        is_upload(reference.url())
+            || (self.has_paths() && matches!(reference, FileReference::Media(_)))
+    }
+
+    /// Whether the addresses of files are paths beside the export.
+    fn has_paths(&self) -> bool {
+        matches!(self.format, Format::Telegram | Format::Mattermost)
     }
 
     /// Uploads the files of a message, and returns their number.
     pub async fn upload_all(&self, user: &Api, message: &mut Message) -> anyhow::Result<usize> {
         let location = message.location();
         let mut references = Vec::new();
-        visit_files(&mut message.content, &mut |file| references.push(file));
+        for content in message.contents_mut() {
+            visit_files(content, &mut |file| references.push(file));
+        }
         references.retain_mut(|reference| self.is_copied(reference));
         let count = references.len();
         for reference in references {
@@ -103,7 +110,10 @@ impl<'a> Files<'a> {
         avatar: &mut Option<String>,
         location: &str,
     ) -> anyhow::Result<()> {
-        if let Some(url) = avatar.as_mut().filter(|url| is_upload(url)) {
+        if let Some(url) = avatar
+            .as_mut()
+            .filter(|url| is_upload(url) || self.has_paths())
+        {
             let reference = FileReference::Address(url);
             self.upload(user, reference, location).await?;
             avatar.take_if(|url| !is_upload(url));
@@ -181,13 +191,12 @@ impl<'a> Files<'a> {
 
     fn open(&self, url: &str) -> io::Result<Option<FileRange>> {
         match self.format {
-            Format::Jsonl => self.export.file(url),
+            Format::Jsonl | Format::Slack => self.export.file(url),
             Format::Telegram => Ok(self.open_beside(url, &TELEGRAM_FOLDERS)),
             Format::Mattermost => {
                 let path = format!("data/{}", url.strip_prefix("data/").unwrap_or(url));
                 Ok(self.open_beside(&path, &["data"]))
             }
-            Format::Slack => Ok(None),
         }
     }
 

@@ -4,37 +4,38 @@
 //! the same command continues an interrupted import.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fs::File;
 use std::io::{BufReader, ErrorKind};
 use std::path::PathBuf;
+use std::process::ExitCode;
 
 use anyhow::{Context as _, anyhow};
 use carillon_cli::arguments::{Cluster, Output};
-use carillon_cli::failure::advised;
+use carillon_cli::failure::{advised, explain};
 use carillon_cli::format::printable;
 use carillon_cli::output;
-use carillon_client::proto as v1;
 use carillon_client::{BackendClient, ClientError};
 use carillon_import_export::{
-    ExportSorter, Format, Omission, Omissions, ReadError, SortedExport, User, UserMap, read,
+    ExportSorter, Format, Omission, Omissions, ReadError, SortedExport, UserMap, read,
 };
-use carillon_proto::errors::Reason;
-use carillon_proto::limits::USERS_MAX;
 use clap::{Args, ValueEnum};
 use futures_util::stream::{self, StreamExt as _};
 use serde_json::json;
 
-use super::context::Import;
+use super::context::{Accounts, Import};
 use super::files::Files;
 use super::report::{self, ReportArguments};
-use super::{connect, conversation, has_reason};
+use super::{connect, conversation};
 
 /// Number of conversations that are imported concurrently.
 const CONVERSATIONS_MAX: usize = 8;
 /// After this number of conversations in a row for which the cluster was unavailable, the import
 /// does not start further ones.
 const UNAVAILABLE_MAX: usize = 2 * CONVERSATIONS_MAX;
+/// The exit code if the import is complete, but could not read or store parts of the file. Unlike
+/// after a failure, another run changes nothing. 2 is the code for invalid arguments.
+const INCOMPLETE: u8 = 3;
 
 /// The program that wrote a file.
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -60,6 +61,11 @@ pub struct ImportArguments {
     /// Show what would be done, but change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Make public groups and channels invite-only
+    ///
+    /// Otherwise every user of the cluster can join them and read their history.
+    #[arg(long)]
+    invite_only: bool,
     /// File that maps user IDs, one `OLD,NEW` on each line
     ///
     /// Users who are not in it keep their IDs.
@@ -76,7 +82,7 @@ pub async fn import(
     arguments: ImportArguments,
     cluster: &Cluster,
     output: Output,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<ExitCode> {
     let format = match arguments.from {
         SourceFormat::Jsonl => Format::Jsonl,
         SourceFormat::Telegram => Format::Telegram,
@@ -84,7 +90,11 @@ pub async fn import(
         SourceFormat::Mattermost => Format::Mattermost,
     };
     let omissions = &arguments.report.omissions()?;
-    let export = &sorted(&arguments, format, omissions)?;
+    let mut export = sorted(&arguments, format, omissions)?;
+    if arguments.invite_only {
+        export.make_invite_only();
+    }
+    let export = &export;
     let conversations = export.conversations();
     let owners = conversations
         .iter()
@@ -94,19 +104,26 @@ pub async fn import(
         return report(export, &Outcomes::new(), omissions, output);
     };
     let total = conversations.iter().map(|entry| entry.messages).sum();
-    let import = Import {
+    let mut import = Import {
         export,
         format,
         omissions,
         files: Files::new(export, format, &arguments.file, omissions),
+        accounts: Accounts::default(),
         backend: BackendClient::new(&cluster.endpoints, cluster.credentials()?)?,
         chat: connect(cluster, any_user).await?,
         bar: output::progress_bar(output, total, "{bar:32} {pos}/{len} messages  {eta}"),
     };
-    import.profiles().await?;
+    import.accounts = import.profiles().await?;
     let outcomes = import.conversations().await;
     import.bar.finish_and_clear();
-    report(export, &outcomes, omissions, output)
+    let has_failed = |id: &str| outcomes.get(id).is_some_and(Result::is_err);
+    let all = conversations.iter().map(|entry| &entry.conversation);
+    let failed = all.filter(|conversation| has_failed(&conversation.id));
+    let owners: HashSet<&str> = failed.map(|failed| failed.members[0].as_str()).collect();
+    let banned = import.ban_deactivated(|user| owners.contains(user)).await;
+    let code = report(export, &outcomes, omissions, output)?;
+    banned.map(|()| code)
 }
 
 /// Reads the whole file.
@@ -136,86 +153,6 @@ fn sorted(
 }
 
 impl<'a> Import<'a> {
-    /// Sets the parts of the users' profiles that are empty in the cluster.
-    async fn profiles(&self) -> anyhow::Result<()> {
-        let users = self.export.users();
-        let users = users.filter(|user| !user.name.is_empty() || user.profile.is_some());
-        for users in users.collect::<Vec<_>>().chunks(USERS_MAX) {
-            let user_ids = users.iter().map(|user| user.id.clone()).collect();
-            let known = self.backend.call(v1::GetUsersRequest { user_ids }).await;
-            let mut updates = Vec::new();
-            for (user, known) in users
-                .iter()
-                .zip(known.context("cannot get the users")?.users)
-            {
-                updates.extend(self.profile_update(user, known).await?);
-            }
-            let updated = self.update_users(updates).await;
-            updated.context("cannot set the profiles of the users")?;
-        }
-        Ok(())
-    }
-
-    async fn profile_update(
-        &self,
-        user: &User,
-        known: v1::User,
-    ) -> anyhow::Result<Option<v1::UserUpdate>> {
-        // The name of an erased user must not return.
-        if let Some(v1::user::Restriction::DeletedAtMs(_)) = known.restriction {
-            return Ok(None);
-        }
-        let known = known.profile.unwrap_or_default();
-        let mut update = user.profile.as_deref().cloned().unwrap_or_default();
-        let is_unnamed = known.name.is_empty() && !user.name.is_empty();
-        update.name = is_unnamed.then(|| user.name.clone());
-        update.status.take_if(|_| known.status.is_some());
-        update.avatar_url.take_if(|_| !known.avatar_url.is_empty());
-        let attributes = &mut update.attributes;
-        attributes.retain(|name, _| !known.attributes.contains_key(name));
-        if update.avatar_url.is_some() {
-            let (api, location) = (self.chat.as_user(&user.id)?, format!("user {}", user.id));
-            let avatar = &mut update.avatar_url;
-            self.files.upload_avatar(&api, avatar, &location).await?;
-        }
-        let is_change = update != v1::ProfileUpdate::default();
-        Ok(is_change.then(|| v1::UserUpdate {
-            user_id: user.id.clone(),
-            update: Some(update),
-            ..Default::default()
-        }))
-    }
-
-    /// Updates users. Of a profile that the cluster rejects, it sets only the name.
-    async fn update_users(&self, updates: Vec<v1::UserUpdate>) -> Result<(), ClientError> {
-        let invalid = [
-            Reason::TooLarge,
-            Reason::QuotaReached,
-            Reason::InvalidRequest,
-            Reason::MediaNotFound,
-        ];
-        let mut parts = vec![updates];
-        while let Some(mut part) = parts.pop().filter(|part| !part.is_empty()) {
-            let error = match self.backend.update_users(part.clone()).await {
-                Ok(_) => continue,
-                Err(error) if has_reason(&error, &invalid) => error,
-                Err(error) => return Err(error),
-            };
-            if let [user] = &mut part[..] {
-                let location = format!("user {}: {error}", user.user_id);
-                self.omissions.add(Omission::Setting, &location);
-                user.update = user.update.take().map(|update| v1::ProfileUpdate {
-                    name: update.name,
-                    ..Default::default()
-                });
-                self.backend.update_users(part).await?;
-            } else {
-                parts.extend([part.split_off(part.len() / 2), part]);
-            }
-        }
-        Ok(())
-    }
-
     /// Imports all conversations. The failure of one does not prevent the import of the others.
     async fn conversations(&self) -> Outcomes<'a> {
         let unavailable = &Cell::new(0);
@@ -244,7 +181,7 @@ fn report(
     outcomes: &Outcomes<'_>,
     omissions: &Omissions,
     output: Output,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<ExitCode> {
     let rows = export.conversations().iter().map(|exported| {
         let outcome = outcomes.get(exported.conversation.id.as_str());
         let outcome = outcome.map(|done| done.as_ref().map_err(|error| format!("{error:#}")));
@@ -252,11 +189,18 @@ fn report(
     });
     match output {
         Output::Table => {
-            let mut table = output::table(&["conversation", "name", "members", "messages", ""]);
+            let mut table =
+                output::table(&["conversation", "name", "public", "members", "messages", ""]);
             for (conversation, messages, outcome) in rows {
                 table.add_row([
                     printable(&conversation.id),
                     printable(&conversation.name),
+                    if conversation.is_public() {
+                        "yes"
+                    } else {
+                        "no"
+                    }
+                    .to_owned(),
                     conversation.members.len().to_string(),
                     messages.to_string(),
                     match outcome {
@@ -274,6 +218,7 @@ fn report(
             let conversations = rows.map(|(conversation, messages, outcome)| {
                 json!({
                     "conversation_id": conversation.id,
+                    "public": conversation.is_public(),
                     "members": conversation.members.len(),
                     "messages": messages,
                     "imported": outcome.as_ref().is_some_and(Result::is_ok),
@@ -286,11 +231,35 @@ fn report(
     }
     report::finish(omissions)?;
     match outcomes.values().filter(|done| done.is_err()).count() {
-        0 => Ok(()),
+        0 => Ok(exit_code(export, omissions, output)),
         failed => Err(advised(
             format!("{failed} conversations were not imported completely"),
             "remove the causes that the report names, and run the same command again; it \
              continues where it stopped",
         )),
     }
+}
+
+/// Returns [`INCOMPLETE`], and says why, if the import has skipped what it could not read or store.
+fn exit_code(export: &SortedExport, omissions: &Omissions, output: Output) -> ExitCode {
+    let mut conversations = export.conversations().iter();
+    let has_messages = conversations.any(|entry| entry.messages > 0);
+    // If no message has a content, the file has it in a form that the reader does not know.
+    let is_unread = |what| !has_messages && matches!(what, Omission::NoText | Omission::NoMessage);
+    let failures: Vec<String> = omissions
+        .tallies()
+        .into_iter()
+        .filter(|(what, _)| what.is_failure() || is_unread(*what))
+        .map(|(what, tally)| format!("{} × {}", tally.count, what.text()))
+        .collect();
+    if failures.is_empty() {
+        return ExitCode::SUCCESS;
+    }
+    let error = advised(
+        format!("cannot import all of the file: {}", failures.join("; ")),
+        "look at the entries that the report names. Correct them before the first import: a later \
+         run cannot insert older messages",
+    );
+    explain(&error, output);
+    ExitCode::from(INCOMPLETE)
 }

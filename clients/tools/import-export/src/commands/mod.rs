@@ -1,5 +1,7 @@
 //! The two commands, and what they share.
 
+mod accounts;
+mod annotations;
 mod context;
 mod conversation;
 pub mod export;

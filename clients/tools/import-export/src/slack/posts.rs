@@ -1,12 +1,14 @@
 //! The messages of a Slack export. <https://docs.slack.dev/reference/events/message>
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io;
 
 use carillon_proto::v1;
 use serde_json::Value;
 
 use crate::entries::{Entry, first_text, integer, joined, text};
+use crate::markup::{Markup, unescaped};
+use crate::times::exact_ms;
 use crate::{Item, Message, Omission, User, content};
 
 /// The beginnings of the subtypes of system messages. Slack adds subtypes, so an unknown one counts
@@ -25,15 +27,25 @@ const SYSTEM_SUBTYPES: [&str; 10] = [
 ];
 /// The number of digits after the point of a timestamp.
 const FRACTION_DIGITS: usize = 6;
-/// Size of a text from which its markup is no longer replaced, in bytes. A mention grows to the
-/// length of a name, and no message keeps this much.
-const PLAIN_BYTES_MAX: usize = 1 << 20;
 
-/// The names of users and channels, by id.
+/// What the lists of the export say about the ids in messages.
 #[derive(Default)]
 pub(super) struct Names {
     pub users: HashMap<String, String>,
     pub channels: HashMap<String, String>,
+    /// The admins and owners of the workspace.
+    pub admins: HashSet<String>,
+    /// The addresses of the files that are in the archive.
+    pub uploads: HashMap<String, String>,
+}
+
+impl Names {
+    pub fn markup(&self) -> Markup<'_> {
+        Markup::Slack {
+            users: &self.users,
+            channels: &self.channels,
+        }
+    }
 }
 
 pub(super) fn message(
@@ -86,7 +98,7 @@ pub(super) fn message(
     }
     let thread = microseconds(&post["thread_ts"]).filter(|thread| *thread != at_us);
     let is_pinned = !entry.list(post, "pinned_to").is_empty();
-    entry.sink.push(Item::Message(Box::new(Message {
+    let mut message = Message {
         conversation: conversation.to_owned(),
         id: message_id(at_us),
         sender,
@@ -95,27 +107,39 @@ pub(super) fn message(
         reply_to: thread.map(message_id),
         content,
         is_pinned,
-        reactions: Vec::new(),
-    })))
+        pinned_by: text(&post["pinned_info"]["pinned_by"]).unwrap_or_default(),
+        pinned_at_ms: exact_ms(&post["pinned_info"]["pinned_ts"]).unwrap_or_default(),
+        ..Message::default()
+    };
+    if !post["edited"].is_null() {
+        message.edited_at_ms = microseconds(&post["edited"]["ts"]).unwrap_or(at_us) / 1_000;
+    }
+    for reaction in entry.list(post, "reactions") {
+        let Some(name) = text(&reaction["name"]) else {
+            entry.omit_part(Omission::UnreadablePart, "reactions");
+            continue;
+        };
+        let (emoji, users) = (entry.reaction(&name), entry.ids(reaction, "users"));
+        entry.omit_reactors(&emoji, &reaction["count"], users.len());
+        users
+            .into_iter()
+            .for_each(|user| message.react(&emoji, user, 0));
+    }
+    entry.sink.push(Item::Message(Box::new(message)))
 }
 
 fn content(post: &Value, names: &Names, entry: &mut Entry<'_>) -> v1::Content {
-    for reaction in entry.list(post, "reactions") {
-        let name = reaction["name"].as_str().unwrap_or_default();
-        entry.omit_part(Omission::Reaction, name);
-    }
-    if !post["edited"].is_null() {
-        entry.omit(Omission::Edit);
-    }
     let mut marked = text(&post["comment"]["comment"]).unwrap_or_else(|| entry.text(post, "text"));
     merge_blocks(&mut marked, post, entry);
-    append_cards(&mut marked, post, entry);
-    let mut content = plain(&marked, names);
+    let previews = append_cards(&mut marked, post, entry);
+    let mut content = names.markup().content(&marked);
     // Until 2018 a message had at most one file.
     let single = Some(&post["file"]).filter(|file| file.is_object() && post["files"].is_null());
     for file in entry.list(post, "files").iter().chain(single) {
         let name = first_text([&file["name"], &file["title"], &file["id"]]).unwrap_or_default();
-        let Some(url) = first_text([&file["url_private"], &file["external_url"]]) else {
+        let upload = file["id"].as_str().and_then(|id| names.uploads.get(id));
+        let linked = first_text([&file["url_private"], &file["external_url"]]);
+        let Some(url) = upload.cloned().or(linked) else {
             let what = if file["mode"] == "tombstone" {
                 Omission::FileDeleted
             } else {
@@ -124,7 +148,9 @@ fn content(post: &Value, names: &Names, entry: &mut Entry<'_>) -> v1::Content {
             entry.omit_part(what, &name);
             continue;
         };
-        entry.omit_part(Omission::FileLinked, &name);
+        if upload.is_none() {
+            entry.omit_part(Omission::FileLinked, &name);
+        }
         let number = |field: &str| integer(&file[field]).unwrap_or(0_u32);
         let media = v1::Media {
             url,
@@ -137,6 +163,7 @@ fn content(post: &Value, names: &Names, entry: &mut Entry<'_>) -> v1::Content {
         let attachment = content::file(media, size, number("duration_ms"));
         content.attachments.push(attachment);
     }
+    content.attachments.extend(previews);
     content
 }
 
@@ -189,8 +216,14 @@ fn append_blocks(marked: &mut String, block: &Value) {
     }
 }
 
-/// Appends the words of the `attachments` of apps and of shared messages. Counts link previews.
-pub(crate) fn append_cards(words: &mut String, post: &Value, entry: &mut Entry<'_>) {
+/// Appends the words of the `attachments` of apps and of shared messages. Returns the previews of
+/// links.
+pub(crate) fn append_cards(
+    words: &mut String,
+    post: &Value,
+    entry: &mut Entry<'_>,
+) -> Vec<v1::Attachment> {
+    let mut previews = Vec::new();
     for card in entry.list(post, "attachments") {
         let mut lines = vec![joined(
             card,
@@ -206,8 +239,12 @@ pub(crate) fn append_cards(words: &mut String, post: &Value, entry: &mut Entry<'
         if lines.is_empty() {
             lines.extend(text(&card["fallback"]));
         }
-        let is_link = !card["from_url"].is_null() || !card["original_url"].is_null();
-        if lines.is_empty() || (is_link && card["is_share"] != true && !words.is_empty()) {
+        let link = first_text([&card["original_url"], &card["from_url"]]);
+        if let Some(url) = link.filter(|_| card["is_share"] != true) {
+            previews.push(preview(card, url));
+            continue;
+        }
+        if lines.is_empty() {
             entry.omit_part(Omission::UnsupportedPart, "attachments");
             continue;
         }
@@ -215,6 +252,33 @@ pub(crate) fn append_cards(words: &mut String, post: &Value, entry: &mut Entry<'
             words.push('\n');
         }
         words.push_str(&lines.join("\n"));
+    }
+    previews
+}
+
+fn preview(card: &Value, url: String) -> v1::Attachment {
+    let words = |field: &str| unescaped(&text(&card[field]).unwrap_or_default());
+    let image = |kind: &str| {
+        let number = |name: &str| integer(&card[format!("{kind}_{name}")]).unwrap_or(0_u32);
+        Some(v1::Image {
+            media: Some(v1::Media {
+                url: text(&card[format!("{kind}_url")])?,
+                ..Default::default()
+            }),
+            width: number("width"),
+            height: number("height"),
+        })
+    };
+    let link = v1::LinkPreview {
+        url: url.clone(),
+        title: words("title"),
+        description: words("text"),
+        site_name: words("service_name"),
+        image: image("image").or_else(|| image("thumb")),
+    };
+    v1::Attachment {
+        fallback: url,
+        kind: Some(v1::attachment::Kind::Link(Box::new(link))),
     }
 }
 
@@ -233,77 +297,12 @@ fn message_id(at_us: i64) -> String {
     format!("{}.{:06}", at_us / 1_000_000, at_us % 1_000_000)
 }
 
-/// Replaces Slack's markup by text: `<@U1>`, `<#C1|general>`, `<https://…|here>`, `<!channel>`,
-/// `&amp;`.
-fn plain(marked: &str, names: &Names) -> v1::Content {
-    let mut content = v1::Content::default();
-    let mut words = String::with_capacity(marked.len());
-    let mut rest = marked;
-    while words.len() < PLAIN_BYTES_MAX
-        && let Some((before, after)) = rest.split_once('<')
-    {
-        let Some((mark, after)) = after.split_once('>') else {
-            break;
-        };
-        words.push_str(before);
-        let (target, label) = mark.split_once('|').unwrap_or((mark, ""));
-        let label_or = |id| if label.is_empty() { id } else { label };
-        match target.split_at_checked(1) {
-            Some(("@", user)) => {
-                content.mentioned_user_ids.push(user.to_owned());
-                words.push('@');
-                words.push_str(names.users.get(user).map_or(label_or(user), String::as_str));
-            }
-            Some(("#", channel)) => {
-                let name = names.channels.get(channel).map_or(channel, String::as_str);
-                words.push('#');
-                words.push_str(label_or(name));
-            }
-            Some(("!", date)) if date.starts_with("date^") => words.push_str(label_or(date)),
-            Some(("!", mention)) => {
-                content.mentions_all |= matches!(mention, "channel" | "here" | "everyone");
-                words.push('@');
-                words.push_str(label_or(mention).trim_start_matches('@'));
-            }
-            _ if label.is_empty() || label == target => words.push_str(target),
-            _ => words.push_str(&format!("{label} ({target})")),
-        }
-        rest = after;
-    }
-    words.push_str(rest);
-    content.text = unescaped(&words);
-    content
-}
-
-/// Replaces the three HTML entities that Slack uses.
-pub(super) fn unescaped(words: &str) -> String {
-    let words = words.replace("&lt;", "<").replace("&gt;", ">");
-    words.replace("&amp;", "&")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn mentions_do_not_multiply_a_long_name() {
-        let mut names = Names::default();
-        names.users.insert("U1".to_owned(), "n".repeat(100_000));
-        let content = plain(&"<@U1>".repeat(100), &names);
-        assert!(content.text.len() < 2 * PLAIN_BYTES_MAX);
-    }
-
-    #[test]
-    fn slack_markup_becomes_plain_text() {
-        let mut names = Names::default();
-        names.users.insert("U1".to_owned(), "Ann".to_owned());
-        let marked =
-            "hi <@U1>, <!here>: see <#C1|general> &amp; <https://a.example|the page> 1 &lt; 2 <";
-        let content = plain(marked, &names);
-        let expected = "hi @Ann, @here: see #general & the page (https://a.example) 1 < 2 <";
-        assert_eq!(content.text, expected);
-        assert_eq!(content.mentioned_user_ids, ["U1"]);
-        assert!(content.mentions_all);
+    fn timestamps_keep_their_fraction() {
         let at_us = microseconds(&"1610000000.1234".into());
         assert_eq!(at_us, Some(1_610_000_000_123_400));
         assert_eq!(microseconds(&"soon".into()), None);

@@ -1,5 +1,7 @@
 //! The contents of Telegram's messages.
 
+use std::path::Path;
+
 use carillon_proto::v1;
 use carillon_proto::v1::text_style::Style;
 use serde_json::Value;
@@ -48,7 +50,14 @@ pub(super) fn content(post: &Value, entry: &mut Entry<'_>) -> v1::Content {
         words.start_line(line);
     }
     let mut content = words.content;
-    for field in ["forwarded_from", "author"] {
+    for field in [
+        "forwarded_from",
+        "saved_from",
+        "author",
+        "via_bot",
+        "performer",
+        "title",
+    ] {
         let value = text(&post[field]).map(|value| (field.to_owned(), value));
         content.attributes.extend(value);
     }
@@ -62,18 +71,25 @@ pub(super) fn content(post: &Value, entry: &mut Entry<'_>) -> v1::Content {
             entry.omit_part(Omission::UnsupportedPart, field);
         }
     }
-    for reaction in entry.list(post, "reactions") {
-        let emoji = reaction["emoji"].as_str().unwrap_or_default();
-        entry.omit_part(Omission::Reaction, emoji);
-    }
     if integer(&post["poll"]["total_voters"]).is_some_and(|voters: u64| voters > 0) {
         entry.omit_part(Omission::UnsupportedPart, "votes");
     }
-    // Old exports give this date to messages that were never edited.
-    if text(&post["edited"]).is_some_and(|date| !date.starts_with("1970-")) {
-        entry.omit(Omission::Edit);
-    }
     content
+}
+
+/// Returns the emoji of a reaction, or a name for a custom one.
+pub(super) fn reaction(reaction: &Value) -> String {
+    if reaction["type"] == "paid" {
+        return "⭐".to_owned();
+    }
+    text(&reaction["emoji"]).unwrap_or_else(|| {
+        // A number, or the path of the picture.
+        let id = text(&reaction["document_id"]).filter(|id| !id.starts_with(NOT_EXPORTED));
+        let name = id
+            .as_deref()
+            .and_then(|id| Path::new(id).file_stem()?.to_str());
+        format!(":{}:", name.unwrap_or("custom_emoji"))
+    })
 }
 
 fn attached_file(post: &Value, entry: &mut Entry<'_>) -> Option<v1::Attachment> {

@@ -1,6 +1,8 @@
 //! Imports and exports with real nodes. The programs `carillon` and `carillon-node` must be beside
 //! `carillon-import-export`: `make build` builds them.
 
+mod pages;
+
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -82,6 +84,13 @@ impl Cluster {
         Ok(serde_json::from_slice(&output.stdout)?)
     }
 
+    /// Runs an import that must say that it has skipped something, and returns its report.
+    fn import_incomplete(&self, format: &str, file: &Path) -> Result<Value> {
+        let output = self.command(&["import", "--from", format], file).output()?;
+        assert_eq!(output.status.code(), Some(3), "{output:?}");
+        Ok(serde_json::from_slice(&output.stdout)?)
+    }
+
     fn import(&self, format: &str, file: &Path) -> Result<Value> {
         self.run(&["import", "--from", format], file)
     }
@@ -153,6 +162,8 @@ async fn imports_complete_and_exports_come_back_whole() -> Result<()> {
     import_continues_when_the_owner_is_another_user(&first).await?;
     newer_mattermost_export_continues_after_an_edited_post(&first).await?;
     merged_accounts_become_notes(&first).await?;
+    pages::examples_keep_the_meaning(&first).await?;
+    pages::unreadable_messages_change_the_exit_code(&first)?;
     files_beside_an_export_are_uploaded(&first).await?;
     export_comes_back_whole(&first, &second).await?;
     memory_is_flat(&second)
@@ -208,7 +219,8 @@ async fn import_continues_after_system_messages_and_rejected_messages(
     for (reply, target) in [(5, "m1"), (6, "m4"), (7, "m2")] {
         file[reply + 1]["message"]["reply_to"] = target.into();
     }
-    let report = cluster.import("jsonl", &cluster.file("club.jsonl", lines(&file[..5]))?)?;
+    let report =
+        cluster.import_incomplete("jsonl", &cluster.file("club.jsonl", lines(&file[..5]))?)?;
     assert_eq!(
         left_out(&report, Omission::RejectedMessage),
         1,
@@ -218,7 +230,7 @@ async fn import_continues_after_system_messages_and_rejected_messages(
     owner.add_members("club", &["guest"]).await?;
     let whole = cluster.file("club.jsonl", lines(&file))?;
     for _ in 0..2 {
-        let report = cluster.import("jsonl", &whole)?;
+        let report = cluster.import_incomplete("jsonl", &whole)?;
         assert_eq!(left_out(&report, Omission::Gap), 1, "{report:#}");
         assert_eq!(
             texts(&owner, "club").await?,
@@ -374,8 +386,14 @@ async fn snapshot(api: &Api, ids: &[&str]) -> Result<Vec<String>> {
             let is_pinned = message.annotations.as_ref().is_some_and(|all| all.pinned);
             let (sender, at, reactions) =
                 (&message.sender_id, message.sent_at_ms, message.reactions());
+            let (edited, expires) = (message.edited_at_ms, message.expires_at_ms);
+            let request = v1::ListEditsRequest {
+                conversation_id: (*id).to_owned(),
+                seq: message.seq,
+            };
+            let edits = api.call(request).await?.edits;
             seen.push(format!(
-                "{sender} {at} {answered:?} {content} {is_pinned} {reactions:?}"
+                "{sender} {at} {answered:?} {content} {is_pinned} {reactions:?} {edited} {edits:?} {expires}"
             ));
         }
     }
@@ -465,6 +483,12 @@ async fn export_comes_back_whole(source: &Cluster, target: &Cluster) -> Result<(
         .await?
         .seq;
     kai.add_reaction("band", seq, "🎸").await?;
+    let request = json!({"conversation_id": "band", "client_message_id": "brief",
+        "content": {"text": "typo"}, "expiry": {"after_seconds": 86_400}});
+    let request: v1::SendMessageRequest = carillon_proto::json::from_value(request)?;
+    let seq = kai.call(request).await?.seq;
+    kai.edit_message("band", seq, v1::Content::plain("edited"))
+        .await?;
     jon.call(update_member("kai", Change::MuteSeconds(3_600)))
         .await?;
 
@@ -475,7 +499,7 @@ async fn export_comes_back_whole(source: &Cluster, target: &Cluster) -> Result<(
     )?;
     assert_eq!(
         (&report["messages"], &report["files"]),
-        (&11.into(), &5.into())
+        (&12.into(), &5.into())
     );
     let expected = snapshot(&ida, &ids).await?;
     for _ in 0..2 {

@@ -161,7 +161,7 @@ fn slack_threads_files_and_private_conversations_are_read() {
     assert_eq!(export.contents("C1"), expected);
     assert_eq!(export.members("C1"), ["U2", "U1"], "the owner first");
     assert_eq!(export.contents("direct:U1,U2").len(), 1);
-    assert_eq!(export.count(Omission::Reaction), 1);
+    assert_eq!(export.count(Omission::UnnamedReactors), 1);
 }
 
 #[test]
@@ -216,6 +216,9 @@ fn jsonl_export_round_trips() {
 {"user":{"user_id":"bob","name":"Bob","profile":{"attributes":{"plan":"pro"}}}}
 {"conversation":{"conversation_id":"news","kind":"channel","name":"","member_ids":["al","bob"],"admin_ids":["bob"],"muted_until_ms":{"bob":9},"settings":{"retention_days":0}}}
 {"message":{"conversation_id":"news","id":"2","sender_id":"al","sent_at_ms":7,"content":{"text":"!"},"pinned":true,"reactions":[{"reaction":"👍","user_ids":["bob"]}]}}
+{"user":{"user_id":"cy","name":"","deactivated":true}}
+{"state":{"conversation_id":"news","user_id":"bob","state":{"pinned":true}}}
+{"message":{"conversation_id":"news","id":"3","sender_id":"al","sent_at_ms":8,"content":{"text":"b"},"pinned":true,"pinned_by_id":"bob","pinned_at_ms":9,"reactions":[{"reaction":"👍","user_ids":["bob"],"reacted_at_ms":[9]}],"edited_at_ms":9,"edits":[{"content":{"text":"a"}}],"expires_at_ms":10}}
 {"file":{"url":"media:0","offset":0,"data":"aGk=","last":true}}
 "#;
     struct Lines(Vec<u8>);

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod formats;
+mod meaning;
 mod mutations;
 mod odd_entries;
 mod support;

@@ -57,7 +57,7 @@ fn telegram_polls_lists_and_places_are_imported_in_any_form() {
         (Omission::FileNotExported, "chat7, message 3"),
         (Omission::LongContent, "chat7, message 5"),
         (Omission::ReplyTarget, "chat7, message 6"),
-        (Omission::Reaction, "chat7, message 6: 👍"),
+        (Omission::UnnamedReactors, "chat7, message 6: 1 × 👍"),
         (
             Omission::UnsupportedPart,
             "chat7, message 7: invoice_information",
@@ -294,7 +294,7 @@ fn slack_blocks_of_apps_are_imported_beside_their_summary() {
     let export = Parsed::new(file, Format::Slack);
     assert_eq!(
         export.texts("C1"),
-        ["Alert\nDisk full", "Done\nin 3 s", "*hi*"]
+        ["Alert\nDisk full", "Done\nin 3 s", "hi"]
     );
     assert_eq!(export.count(Omission::UnsupportedPart), 1);
 }
@@ -363,7 +363,7 @@ fn mattermost_replies_are_imported_when_their_post_is_not() {
     assert_eq!(export.members(export.ids()[0]), ["ida", "jon", "kim"]);
     assert!(export.names().contains(&("jon", "J")));
     for (what, location) in [
-        (Omission::OtherData, "line 2: emoji"),
+        (Omission::CustomEmoji, "line 2: emoji"),
         (Omission::NoText, "line 5"),
         (Omission::NoSender, "line 5, reply 2"),
     ] {

@@ -1,0 +1,159 @@
+//! Imports the profiles of users, and bans those who were deactivated.
+//!
+//! The bans come last, because the import makes calls as these users. A tag marks each ban that is
+//! pending, so that a later run neither misses one nor repeats one that an admin has lifted.
+
+use anyhow::Context as _;
+use carillon_client::ClientError;
+use carillon_client::proto as v1;
+use carillon_client::proto::user::Restriction;
+use carillon_import_export::{Omission, User};
+use carillon_proto::errors::Reason;
+use carillon_proto::limits::USERS_MAX;
+
+use super::context::{Accounts, Import};
+use super::has_reason;
+
+/// The tag of a user whom the import has created, and must still ban.
+const PENDING_TAG: &str = "import-deactivated";
+/// The text that a banned user gets.
+const BAN_REASON: &str = "This account was deactivated before the import.";
+
+impl Accounts {
+    /// Records a user's account. Returns whether the user needs [`PENDING_TAG`].
+    fn add(&mut self, user: &User, known: &v1::User) -> bool {
+        match known.restriction {
+            Some(Restriction::DeletedAtMs(_)) => _ = self.deleted.insert(user.id.clone()),
+            Some(Restriction::Ban(_)) => _ = self.banned.insert(user.id.clone()),
+            None => {}
+        }
+        let profile = known.profile.as_ref();
+        let is_new = profile.is_none_or(|profile| profile.changed_at_ms == 0);
+        let needs_tag = user.is_deactivated && is_new && known.restriction.is_none();
+        if needs_tag || known.tags == [PENDING_TAG] {
+            self.pending.insert(user.id.clone());
+        }
+        needs_tag
+    }
+}
+
+fn tagged(user: &str, tags: Vec<String>) -> v1::UserUpdate {
+    v1::UserUpdate {
+        user_id: user.to_owned(),
+        tags: Some(v1::UserTags { tags }),
+        ..Default::default()
+    }
+}
+
+impl Import<'_> {
+    /// Bans the deactivated users, except those whom a repeated import still needs.
+    pub async fn ban_deactivated(&self, is_needed: impl Fn(&str) -> bool) -> anyhow::Result<()> {
+        for user in self.accounts.pending.iter().filter(|user| !is_needed(user)) {
+            let cannot = || format!("cannot ban the deactivated user {user}");
+            if self.export.is_deactivated(user) {
+                let banned = self.backend.ban_user(user, None, BAN_REASON).await;
+                banned.with_context(cannot)?;
+            }
+            let untagged = self.backend.update_users(vec![tagged(user, Vec::new())]);
+            untagged.await.with_context(cannot)?;
+        }
+        Ok(())
+    }
+
+    /// Sets the parts of the users' profiles that are empty in the cluster.
+    pub async fn profiles(&self) -> anyhow::Result<Accounts> {
+        let mut accounts = Accounts::default();
+        for users in self.export.users().collect::<Vec<_>>().chunks(USERS_MAX) {
+            let user_ids = users.iter().map(|user| user.id.clone()).collect();
+            let known = self.backend.call(v1::GetUsersRequest { user_ids }).await;
+            let mut updates = Vec::new();
+            for (user, known) in users
+                .iter()
+                .zip(known.context("cannot get the users")?.users)
+            {
+                let needs_tag = accounts.add(user, &known);
+                let is_active = known.restriction.is_none();
+                if user.is_deactivated && is_active && !accounts.pending.contains(&user.id) {
+                    self.omissions
+                        .add(Omission::Deactivation, &format!("user {}", user.id));
+                }
+                let update = self.profile_update(user, known).await?;
+                if needs_tag {
+                    updates.push(v1::UserUpdate {
+                        update: update.and_then(|changed| changed.update),
+                        ..tagged(&user.id, vec![PENDING_TAG.to_owned()])
+                    });
+                } else {
+                    updates.extend(update);
+                }
+            }
+            let updated = self.update_users(updates).await;
+            updated.context("cannot set the profiles of the users")?;
+        }
+        Ok(accounts)
+    }
+
+    async fn profile_update(
+        &self,
+        user: &User,
+        known: v1::User,
+    ) -> anyhow::Result<Option<v1::UserUpdate>> {
+        // The name of an erased user must not return.
+        if let Some(Restriction::DeletedAtMs(_)) = known.restriction {
+            return Ok(None);
+        }
+        let is_banned = known.restriction.is_some();
+        let known = known.profile.unwrap_or_default();
+        let mut update = user.profile.as_deref().cloned().unwrap_or_default();
+        let is_unnamed = known.name.is_empty() && !user.name.is_empty();
+        update.name = is_unnamed.then(|| user.name.clone());
+        update.status.take_if(|_| known.status.is_some());
+        // A banned user cannot upload a picture.
+        update
+            .avatar_url
+            .take_if(|_| is_banned || !known.avatar_url.is_empty());
+        let attributes = &mut update.attributes;
+        attributes.retain(|name, _| !known.attributes.contains_key(name));
+        if update.avatar_url.is_some() {
+            let (api, location) = (self.chat.as_user(&user.id)?, format!("user {}", user.id));
+            let avatar = &mut update.avatar_url;
+            self.files.upload_avatar(&api, avatar, &location).await?;
+        }
+        let is_change = update != v1::ProfileUpdate::default();
+        Ok(is_change.then(|| v1::UserUpdate {
+            user_id: user.id.clone(),
+            update: Some(update),
+            ..Default::default()
+        }))
+    }
+
+    /// Updates users. Of a profile that the cluster rejects, it sets only the name.
+    async fn update_users(&self, updates: Vec<v1::UserUpdate>) -> Result<(), ClientError> {
+        let invalid = [
+            Reason::TooLarge,
+            Reason::QuotaReached,
+            Reason::InvalidRequest,
+            Reason::MediaNotFound,
+        ];
+        let mut parts = vec![updates];
+        while let Some(mut part) = parts.pop().filter(|part| !part.is_empty()) {
+            let error = match self.backend.update_users(part.clone()).await {
+                Ok(_) => continue,
+                Err(error) if has_reason(&error, &invalid) => error,
+                Err(error) => return Err(error),
+            };
+            if let [user] = &mut part[..] {
+                let location = format!("user {}: {error}", user.user_id);
+                self.omissions.add(Omission::Setting, &location);
+                user.update = user.update.take().map(|update| v1::ProfileUpdate {
+                    name: update.name,
+                    ..Default::default()
+                });
+                self.backend.update_users(part).await?;
+            } else {
+                parts.extend([part.split_off(part.len() / 2), part]);
+            }
+        }
+        Ok(())
+    }
+}

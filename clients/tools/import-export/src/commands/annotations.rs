@@ -1,0 +1,125 @@
+//! Imports the reactions and pins of a conversation. The cluster skips those that it has, so each
+//! run sends all of them.
+
+use carillon_client::ClientError;
+use carillon_client::proto as v1;
+use carillon_import_export::{ExportedConversation, Message, Omission};
+use carillon_proto::limits::IMPORTED_MAX;
+
+use super::context::{Import, RETRIES_MAX};
+use super::progress::Progress;
+
+/// The annotations of the next call.
+struct Batch<'a> {
+    import: &'a Import<'a>,
+    conversation: &'a str,
+    annotations: Vec<v1::ImportedAnnotation>,
+    /// The location of each annotation's message.
+    locations: Vec<String>,
+}
+
+/// Imports the annotations of the messages that the cluster has.
+pub(super) async fn import<'a>(
+    import: &'a Import<'a>,
+    exported: &'a ExportedConversation,
+    progress: &Progress<'_>,
+) -> anyhow::Result<()> {
+    let (export, owner) = (import.export, &exported.conversation.members[0]);
+    let mut batch = Batch {
+        import,
+        conversation: &exported.conversation.id,
+        annotations: Vec::new(),
+        locations: Vec::new(),
+    };
+    let or_owner = |user: &String| if user.is_empty() { owner } else { user }.clone();
+    for pin in &exported.pins {
+        if let Some(index) = export.index_of(exported, &pin.message)?
+            && let Some(seq) = progress.seq_of(index)
+        {
+            let message = export.message(exported, index)?;
+            let by = (or_owner(&pin.user), pin.at_ms);
+            batch.push((seq, &message), by, None).await?;
+        }
+    }
+    for index in (0..exported.messages).take_while(|_| exported.has_annotations) {
+        let Some(seq) = progress.seq_of(index) else {
+            continue;
+        };
+        let message = export.message(exported, index)?;
+        if message.is_pinned {
+            let by = (or_owner(&message.pinned_by), message.pinned_at_ms);
+            batch.push((seq, &message), by, None).await?;
+        }
+        for reaction in &message.reactions {
+            for (number, user) in reaction.user_ids.iter().enumerate() {
+                let at_ms = reaction.reacted_at_ms.get(number).copied();
+                let by = (user.clone(), at_ms.unwrap_or_default());
+                let reaction = Some(reaction.reaction.clone());
+                batch.push((seq, &message), by, reaction).await?;
+            }
+        }
+    }
+    Ok(batch.send().await?)
+}
+
+impl Batch<'_> {
+    /// Adds a reaction, or a pin for `None`. An unknown time becomes that of the message.
+    async fn push(
+        &mut self,
+        (seq, message): (u64, &Message),
+        (user_id, at_ms): (String, i64),
+        reaction: Option<String>,
+    ) -> Result<(), ClientError> {
+        let is_erased = self.import.accounts.deleted.contains(&user_id);
+        let annotation = v1::ImportedAnnotation {
+            seq,
+            user_id,
+            added_at_ms: at_ms.max(message.sent_at_ms),
+            reaction,
+        };
+        // What an erasure has removed must not return.
+        if is_erased {
+            self.omit(&annotation, &message.location(), "the user is deleted");
+            return Ok(());
+        }
+        self.annotations.push(annotation);
+        self.locations.push(message.location());
+        if self.annotations.len() == IMPORTED_MAX {
+            self.send().await?;
+        }
+        Ok(())
+    }
+
+    async fn send(&mut self) -> Result<(), ClientError> {
+        if self.annotations.is_empty() {
+            return Ok(());
+        }
+        let request = v1::ImportAnnotationsRequest {
+            conversation_id: self.conversation.to_owned(),
+            annotations: std::mem::take(&mut self.annotations),
+        };
+        let (locations, mut retries) = (std::mem::take(&mut self.locations), 0);
+        let response = loop {
+            match self.import.backend.call(request.clone()).await {
+                Err(error) if error.is_transient() && retries < RETRIES_MAX => retries += 1,
+                response => break response?,
+            }
+        };
+        for rejected in response.rejected {
+            let mut sent = request.annotations.iter().zip(&locations);
+            if let Some((annotation, location)) = sent.nth(rejected.index as usize) {
+                self.omit(annotation, location, &rejected.message);
+            }
+        }
+        Ok(())
+    }
+
+    fn omit(&self, annotation: &v1::ImportedAnnotation, location: &str, why: &str) {
+        let what = match annotation.reaction {
+            Some(_) => Omission::Reaction,
+            None => Omission::Pin,
+        };
+        let location = format!("{location}, user {}: {why}", annotation.user_id);
+        self.import.omissions.add(what, &location);
+    }
+}
