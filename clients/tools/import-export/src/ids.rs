@@ -22,6 +22,16 @@ pub(crate) fn direct_pair(conversation: &str) -> Option<(&str, &str)> {
     conversation.strip_prefix("direct:")?.split_once(',')
 }
 
+/// Returns the id of the conversation with the posts of a user.
+pub fn posts_id(author: &str) -> String {
+    format!("posts:{author}")
+}
+
+/// Returns the user in the id of such a conversation.
+pub(crate) fn author(conversation: &str) -> Option<&str> {
+    conversation.strip_prefix("posts:")
+}
+
 pub(crate) fn user_id(text: &str) -> String {
     valid_or_similar(text, UserId::copied(text).is_ok())
 }

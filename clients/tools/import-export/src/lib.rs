@@ -36,7 +36,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub use self::content::{FileReference, fit, visit_files};
-pub use self::ids::is_upload;
+pub use self::ids::{is_upload, posts_id};
 pub use self::jsonl::write;
 pub use self::omissions::{Omission, Omissions, Tally};
 pub use self::sorted_export::{ExportedConversation, FileRange, SortedExport};
@@ -105,6 +105,8 @@ pub enum Kind {
     Room,
     /// A group whose members answer customers.
     SupportTeam,
+    /// The posts of a user. The other members are the followers.
+    Posts,
     /// Between a customer and a support team. It cannot be imported.
     Support,
     /// From the application backend to all users. It cannot be imported.
@@ -138,7 +140,7 @@ impl Conversation {
     pub fn is_public(&self) -> bool {
         match self.settings.as_ref().map(|settings| settings.join_rule()) {
             None | Some(v1::JoinRule::Unspecified) => {
-                matches!(self.kind, Kind::Channel | Kind::Room)
+                matches!(self.kind, Kind::Channel | Kind::Room | Kind::Posts)
             }
             Some(rule) => rule == v1::JoinRule::Public,
         }

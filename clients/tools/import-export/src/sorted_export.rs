@@ -83,7 +83,7 @@ impl SortedExport {
     /// Makes the public groups and channels invite-only.
     pub fn make_invite_only(&mut self) {
         for ExportedConversation { conversation, .. } in &mut self.conversations {
-            if conversation.is_public() && conversation.kind != Kind::Room {
+            if conversation.is_public() && !matches!(conversation.kind, Kind::Room | Kind::Posts) {
                 let settings = conversation.settings.get_or_insert_default();
                 settings.set_join_rule(v1::JoinRule::Invite);
             }

@@ -180,6 +180,10 @@ impl<'a> ExportSorter<'a> {
             users.iter_mut().for_each(|user| self.user_map.apply(user));
             return Some(ids::direct(&users[0], &users[1]));
         }
+        if let Some(mut author) = ids::author(id).map(str::to_owned) {
+            self.user_map.apply(&mut author);
+            return Some(ids::posts_id(&author));
+        }
         match ConversationId::copied(id) {
             Ok(id) if !id.is_group() => None,
             _ => Some(ids::group_id(id)),
@@ -406,11 +410,14 @@ impl Collected {
                 ..Conversation::default()
             };
         }
+        if let Some(author) = ids::author(&id) {
+            return described_posts(author, self.description.unwrap_or_default(), self.members);
+        }
         let mut group = self.description.unwrap_or_else(|| Conversation {
             name: id.clone(),
             ..Conversation::default()
         });
-        if group.kind == Kind::Direct {
+        if matches!(group.kind, Kind::Direct | Kind::Posts) {
             group.kind = Kind::Group;
         }
         group.admins.append(&mut self.admins);
@@ -443,6 +450,27 @@ impl Collected {
             members,
             ..group
         }
+    }
+}
+
+/// Returns the description of a user's posts: the author, the followers and the rules that posts have.
+fn described_posts(author: &str, listed: Conversation, further: Vec<String>) -> Conversation {
+    let mut members = vec![author.to_owned()];
+    members.extend(listed.members.into_iter().chain(further));
+    let mut seen = HashSet::new();
+    members.retain(|member| seen.insert(member.clone()));
+    Conversation {
+        id: ids::posts_id(author),
+        kind: Kind::Posts,
+        members,
+        settings: listed.settings.map(|settings| {
+            Box::new(v1::ConversationUpdate {
+                join_rule: settings.join_rule,
+                large_group_threshold: settings.large_group_threshold,
+                ..Default::default()
+            })
+        }),
+        ..Conversation::default()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Imports of messages that were sent in another system.
 
 use super::timeline::{NewEntry, append, create_direct};
-use super::{Apply, ApplyContext, file_uses, offloading};
+use super::{Apply, ApplyContext, file_uses, followers, offloading};
 use crate::command::{ImportMessage, ImportedEdits};
 use crate::error::CommandError;
 use crate::ids::Seq;
@@ -20,13 +20,16 @@ impl Apply for ImportMessage {
     ) -> Result<MessageSent, CommandError> {
         let (conversation, seq) = (self.conversation, self.seq);
         let keys = ConversationKeys::new(&conversation);
-        let head = match keys.head().get(view) {
-            Some(head) => Some(head),
-            None if conversation.is_direct() => None,
+        let author = conversation.author();
+        if author.as_ref().is_some_and(|author| *author != self.sender) {
+            return Err(CommandError::InsufficientRole);
+        }
+        let (mut head, is_new) = match keys.head().get(view) {
+            Some(head) => (head, false),
+            None if conversation.is_direct() => (ConversationHead::direct(&conversation), true),
+            None if author.is_some() => (ConversationHead::posts(), true),
             None => return Err(CommandError::ConversationNotFound),
         };
-        let is_new = head.is_none();
-        let mut head = head.unwrap_or_else(|| ConversationHead::direct(&conversation));
         let next = head.last_seq.next();
         if seq < next {
             offloading::check_not_offloaded(view, &keys, seq)?;
@@ -54,9 +57,9 @@ impl Apply for ImportMessage {
         if former > EDITS_MAX as usize {
             return Err(CommandError::EditsLimit { max: EDITS_MAX });
         }
-        // No other user reads notes to oneself, so their lifetime starts at once.
+        // Notes to oneself and posts have no reader who could start their lifetime.
         let expiry = self.expiry.map(|expiry| Expiry {
-            starts_on_read: expiry.starts_on_read && !conversation.is_notes(),
+            starts_on_read: expiry.starts_on_read && !conversation.is_notes() && author.is_none(),
             ..expiry
         });
         let awaits_reader = expiry.is_some_and(|expiry| expiry.starts_on_read);
@@ -75,8 +78,10 @@ impl Apply for ImportMessage {
         if let Some(edits) = self.edits {
             store_edits(view, cx, &keys, (seq, &mut message), &edits);
         }
-        if is_new {
-            create_direct(view, cx, &keys, &conversation, message.at);
+        match &author {
+            Some(author) if is_new => followers::create(view, cx, &keys, author, message.at),
+            None if is_new => create_direct(view, cx, &keys, &conversation, message.at),
+            _ => {}
         }
         head.imported_through = seq;
         cx.save(view, &keys.head(), &head);

@@ -135,3 +135,18 @@ fn conversation_stays_archived_when_imported_messages_arrive() {
         .get(&chat.view, &conversation("team"));
     assert!(row.expect("a row").preferences.archived);
 }
+
+#[test]
+fn posts_need_no_creation_and_have_only_their_author_as_sender() {
+    let (mut chat, posts) = (Chat::new(), ConversationId::posts(&user("al")));
+    let post = |sender| ImportMessage {
+        conversation: posts.clone(),
+        sender: user(sender),
+        ..old(1)
+    };
+    let refused = rejected(CommandError::InsufficientRole);
+    assert_eq!(chat.apply(post("bo")).reply, refused);
+    assert!(matches!(chat.apply(post("al")).reply, Reply::Sent(_)));
+    let keys = ConversationKeys::new(&posts);
+    assert!(keys.members().get(&chat.view, &user("al")).is_some());
+}

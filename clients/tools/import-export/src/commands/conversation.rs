@@ -14,7 +14,7 @@ use carillon_client::proto::update_member_request::Change;
 use carillon_client::{Api, ClientError};
 use carillon_import_export::{Conversation, ExportedConversation, Kind, Message, Omission, fit};
 use carillon_proto::errors::Reason;
-use carillon_proto::limits::IMPORTED_MAX;
+use carillon_proto::limits::{IMPORTED_MAX, MEMBERS_CHANGED_MAX};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
 
@@ -143,7 +143,13 @@ async fn import_as<'a>(
         "{owner} owns another group with this ID; change the ID in the file"
     );
     let mut is_ours = true;
-    if conversation.kind != Kind::Direct {
+    if conversation.kind == Kind::Posts {
+        if !has_messages {
+            let set = this.set_follow_rules().await;
+            set.context("cannot set its rules")?;
+            this.catch_up().await?;
+        }
+    } else if conversation.kind != Kind::Direct {
         let group = match existing {
             Some(group) => group,
             None => this.create().await.context("cannot create it")?,
@@ -164,6 +170,11 @@ async fn import_as<'a>(
         }
         interruptions += 1;
         this.catch_up().await?;
+    }
+    // After the posts, so that they need no fan-out.
+    if conversation.kind == Kind::Posts {
+        let added = this.add_followers().await;
+        added.context("cannot add the followers")?;
     }
     let annotated = annotations::import(import, exported, &this.progress).await;
     annotated.context("cannot set its reactions and pins")?;
@@ -212,6 +223,41 @@ impl ConversationImport<'_> {
         };
         let created = self.owner.call(request).await?.conversation;
         created.context("the response to CreateConversation has no conversation")
+    }
+
+    /// Sets who can follow the author. It precedes the posts, so that private ones are never public.
+    async fn set_follow_rules(&self) -> Result<(), ClientError> {
+        if let Some(update) = self.conversation.settings.as_deref() {
+            let request = v1::UpdateConversationRequest {
+                conversation_id: self.id.to_owned(),
+                update: Some(update.clone()),
+            };
+            self.owner.call(request).await?;
+        }
+        Ok(())
+    }
+
+    /// Adds the followers of the file, except those who may have left since an earlier run.
+    async fn add_followers(&self) -> Result<(), ClientError> {
+        let mut added = Vec::new();
+        for user in &self.conversation.members[1..] {
+            let is_deleted = self.import.accounts.deleted.contains(user);
+            if is_deleted || self.progress.unreadable > 0 || self.progress.removed.contains(user) {
+                let location = format!("{}, user {user}", self.id);
+                self.import
+                    .omissions
+                    .add(Omission::MemberNotAdded, &location);
+            } else {
+                added.push(user.clone());
+            }
+        }
+        for users in added.chunks(MEMBERS_CHANGED_MAX) {
+            let user_ids = users.to_vec();
+            self.owner
+                .call(v1::AddFollowersRequest { user_ids })
+                .await?;
+        }
+        Ok(())
     }
 
     /// Returns the members of the file whom the group lacks.

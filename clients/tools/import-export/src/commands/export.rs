@@ -14,7 +14,7 @@ use carillon_client::proto::{self as v1, list_conversations_request::Which};
 use carillon_client::{Api, ClientError, Range};
 use carillon_import_export::{
     Conversation, FilePiece, Item, Kind, Message, Omission, Omissions, Reaction, Table, User,
-    is_upload, visit_files, write,
+    is_upload, posts_id, visit_files, write,
 };
 use carillon_proto::limits::{PAGE_ENTRIES_MAX, USERS_MAX};
 use clap::{Args, ValueEnum};
@@ -114,8 +114,11 @@ pub async fn export(
         }
         rows => rows?,
     };
-    let ids = if are_all {
-        rows.iter().map(|row| row.0.clone()).collect()
+    // Posts are in no conversation list.
+    let own_posts = posts_id(&arguments.actor.user);
+    let ids: Vec<String> = if are_all {
+        let listed = rows.iter().map(|row| row.0.clone());
+        listed.chain([own_posts.clone()]).collect()
     } else {
         arguments.conversations
     };
@@ -155,8 +158,9 @@ pub async fn export(
                     &arguments.actor.user,
                     states.remove(&id).unwrap_or_default(),
                 )?;
-                export.conversation(conversation).await
+                export.conversation(conversation, id == own_posts).await
             }
+            Err(ClientError::ConversationNotFound(_)) if id == own_posts => Ok(()),
             Err(ClientError::ConversationNotFound(_)) if are_all => {
                 omissions.add(Omission::HiddenConversation, &id);
                 Ok(())
@@ -238,11 +242,17 @@ impl Export<'_> {
         })
     }
 
-    async fn conversation(&mut self, conversation: v1::Conversation) -> anyhow::Result<()> {
+    async fn conversation(
+        &mut self,
+        conversation: v1::Conversation,
+        are_own_posts: bool,
+    ) -> anyhow::Result<()> {
         let id = conversation.conversation_id.clone();
         self.file(&conversation.avatar_url, &id).await?;
         let members = match conversation.kind() {
-            v1::ConversationKind::Broadcast => Vec::new(),
+            v1::ConversationKind::Posts if are_own_posts => self.followers().await?,
+            // Only the author can list the followers.
+            v1::ConversationKind::Broadcast | v1::ConversationKind::Posts => Vec::new(),
             _ => all_members(&self.user, &id).await?,
         };
         let described = described(conversation, members);
@@ -263,6 +273,27 @@ impl Export<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Returns the user's followers.
+    async fn followers(&self) -> anyhow::Result<Vec<v1::Member>> {
+        let (mut followers, mut page_token) = (Vec::new(), String::new());
+        loop {
+            let request = v1::ListFollowersRequest {
+                requests: false,
+                page_size: PAGE_ENTRIES_MAX,
+                page_token,
+            };
+            let page = self.user.call(request).await?;
+            followers.extend(page.user_ids.into_iter().map(|user_id| v1::Member {
+                user_id,
+                ..Default::default()
+            }));
+            page_token = page.next_page_token;
+            if page_token.is_empty() {
+                return Ok(followers);
+            }
+        }
     }
 
     /// Returns the user and the time of each pin, by seq.
@@ -465,7 +496,8 @@ fn described(conversation: v1::Conversation, mut members: Vec<v1::Member>) -> Co
     let kind = match conversation.kind() {
         v1::ConversationKind::Direct => Kind::Direct,
         v1::ConversationKind::Group | v1::ConversationKind::Unspecified => Kind::Group,
-        v1::ConversationKind::Channel | v1::ConversationKind::Posts => Kind::Channel,
+        v1::ConversationKind::Channel => Kind::Channel,
+        v1::ConversationKind::Posts => Kind::Posts,
         v1::ConversationKind::Room => Kind::Room,
         v1::ConversationKind::SupportTeam => Kind::SupportTeam,
         v1::ConversationKind::Support => Kind::Support,

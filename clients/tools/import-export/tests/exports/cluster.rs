@@ -2,6 +2,7 @@
 //! `carillon-import-export`: `make build` builds them.
 
 mod pages;
+mod posts;
 
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
@@ -166,6 +167,7 @@ async fn imports_complete_and_exports_come_back_whole() -> Result<()> {
     pages::unreadable_messages_change_the_exit_code(&first)?;
     files_beside_an_export_are_uploaded(&first).await?;
     export_comes_back_whole(&first, &second).await?;
+    posts::posts_come_back_with_their_followers(&first, &second).await?;
     memory_is_flat(&second)
 }
 
