@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use carillon_client::proto as v1;
 use carillon_client::{Api, BackendClient, ClientError, Credentials, text};
-use carillon_proto::admin::ProblemKind;
+use carillon_proto::admin::{ProblemKind, Severity};
 use carillon_proto::json::from_value;
 use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterOptions, FAILPOINTS};
@@ -167,6 +167,19 @@ async fn new_declaration_indexes_old_messages_and_sorts_them() -> Result<()> {
     let next = MESSAGES + 1;
     let import = backend.import_messages(GROUP, next, vec![imported(next, "high")]);
     assert_rejected(import.await, "INVALID_ATTRIBUTE");
+
+    // Slow work is no fault.
+    restart(&mut cluster, "number", "search.reindex=delay(600000)").await?;
+    eventually(FOUND_LIMIT, async || {
+        let problems = cluster.problems_with_info().await?;
+        let is_reported = problems.iter().any(|problem| {
+            (problem.kind(), problem.severity()) == (ProblemKind::SearchReindexing, Severity::Info)
+                && problem.message.contains("attribute rank as number: 0%")
+        });
+        ensure!(is_reported, "{problems:#?}");
+        Ok(())
+    })
+    .await?;
 
     // The declaration is not new at this start, but its work continues.
     restart(&mut cluster, "number", "").await?;

@@ -125,11 +125,16 @@ async fn check_other_texts(eve: &Api) -> Result<()> {
 async fn filters_reject_mask_and_report_all_visible_text() -> Result<()> {
     let options = ClusterOptions {
         shards: 2,
+        extra_config: "[search]\nenabled = false\nattributes = { price = \"number\" }\n".to_owned(),
         ..ClusterOptions::default()
     };
     let cluster = Cluster::start(options).await?;
     let rejected = ["ass", "привет", "赌博"].map(|one| word(one, Action::Reject));
-    let others = [word("darn", Action::Mask), word("casino", Action::Report)];
+    let others = [
+        word("darn", Action::Mask),
+        word("4242", Action::Mask),
+        word("casino", Action::Report),
+    ];
     add(&cluster, [&rejected[..], &others[..]].concat(), "ass").await?;
     let eve = api(&cluster, "eve")?;
     eve.create_group(Some(GROUP.into()), GROUP, &["bob"])
@@ -145,6 +150,14 @@ async fn filters_reject_mask_and_report_all_visible_text() -> Result<()> {
         check_rejected(says, phone.send(GROUP, text(says)).await)?;
     }
     check_rejected("a file's name", eve.send(GROUP, picture("ass.png")).await)?;
+    // A masked number is no number.
+    let priced = v1::Content {
+        attributes: [("price".to_owned(), "4242".to_owned())].into(),
+        ..text("bike")
+    };
+    let masked = eve.send(GROUP, priced).await;
+    let reason = masked.as_ref().err().and_then(ClientError::reason);
+    ensure!(reason == Some("INVALID_ATTRIBUTE"), "{masked:?}");
     let class = phone.send(GROUP, text("class")).await?;
     let edited = eve.edit_message(GROUP, class.seq, text("ass")).await;
     check_rejected("an edit", edited)?;

@@ -424,6 +424,7 @@ async fn review(
     let verdict = match message["content"]["text"].as_str() {
         Some("spam") => r#"{"rejection_reason": "no advertising"}"#,
         Some("darn") => r#"{"content": {"text": "d***"}}"#,
+        Some("offer") => r#"{"content": {"text": "offer", "attributes": {"price": "ask"}}}"#,
         _ => "",
     };
     (StatusCode::OK, verdict.to_owned())
@@ -433,7 +434,9 @@ async fn review(
 async fn review_webhook_rejects_and_changes_messages() -> Result<()> {
     let told = ReceivedEvents::listen().await?;
     let policy = Some("failure_policy = \"reject\"\nkinds = [\"message\", \"contact_request\"]");
-    let (cluster, _secret) = cluster(&told, &[], policy).await?;
+    let declared = "[search]\nenabled = false\nattributes = { price = \"number\" }";
+    let config = policy.map(|policy| format!("{policy}\n{declared}"));
+    let (cluster, _secret) = cluster(&told, &[], config.as_deref()).await?;
     let ann = api(&cluster, "ann")?;
     let client = Client::builder(cluster.client_addresses())
         .user("bob")
@@ -454,6 +457,9 @@ async fn review_webhook_rejects_and_changes_messages() -> Result<()> {
         .send(GROUP, text("spam"))
         .await
         .expect_err("the rejected message was accepted on a stream");
+    let replaced = ann.send(GROUP, text("offer")).await;
+    let reason = replaced.as_ref().err().and_then(|error| error.reason());
+    ensure!(reason == Some("INVALID_ATTRIBUTE"), "{replaced:?}");
     ann.send(GROUP, text("hello")).await?;
     let darn = client.send(GROUP, text("darn")).await?;
     ann.edit_message(GROUP, 2, text("spam"))

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use carillon_client::{Api, BackendClient, Client, Credentials};
+use carillon_core::Slot;
 use carillon_proto::v1;
 use carillon_tests::eventually;
 
@@ -255,6 +256,46 @@ async fn members_are_found_by_name_in_small_and_large_groups() -> Result<()> {
     assert!(members(&api, &group, &joan).await?.is_empty());
     cast.remove(&owner, &group, &john).await?;
     assert!(members(&api, &group, "jo").await?.is_empty());
+    Ok(())
+}
+
+#[tokio::test]
+async fn whole_name_comes_first_among_many_matches() -> Result<()> {
+    let cast = Cast::new().await?;
+    let server = BackendClient::new(&[cast.address(1).to_owned()], Credentials::default())?;
+    let mut ids = ["a", "b", "c", "d", "e"].map(|name| cast.id(name));
+    // The index has the whole names last.
+    ids.sort_by_key(|id| Slot::of(id.as_bytes()));
+    let names = ["Wombata", "Wombatb", "Wombatc", "Wombat", "WOMBAT"];
+    for (id, name) in ids.iter().zip(names) {
+        call(&server, id, name, "").await?;
+        let update = Some(v1::UserSettings {
+            searchable: Some(true),
+            ..Default::default()
+        });
+        let request = v1::UpdateSettingsRequest { update };
+        api(&cast, id)?.call(request).await?;
+    }
+    let owner = cast.id("o");
+    let reader = api(&cast, &owner)?;
+    let mut found = profiles(&reader, "wombat").await?;
+    ensure!(ids[3..].contains(&found[0]), "{found:?} of {ids:?}");
+    let mut all = ids.to_vec();
+    found.sort();
+    all.sort();
+    assert_eq!(found, all);
+
+    let [a, b, c, d, _] = &ids;
+    let group = cast.group("burrow", &owner, &[a, b, c, d]).await?;
+    let request = v1::ListMembersRequest {
+        conversation_id: group.clone(),
+        page_size: 1,
+        page_token: String::new(),
+        query: "wombat".to_owned(),
+    };
+    assert_eq!(reader.call(request).await?.profiles[0].name, "Wombat");
+    let found = members(&reader, &group, "wombat").await?;
+    assert_eq!(found, ["Wombat", "Wombata", "Wombatb", "Wombatc"]);
     Ok(())
 }
 

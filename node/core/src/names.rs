@@ -148,31 +148,59 @@ pub fn terms<'a>(texts: impl IntoIterator<Item = &'a str>, limit: usize) -> Term
     terms
 }
 
+/// How well a name fits a query that matches it. The best rank is the least.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum NameRank {
+    /// The query is the name.
+    WholeName,
+    /// Each word of the query is a word of the name.
+    WholeWords,
+    /// The name starts with the query's first word.
+    Start,
+    /// Any other match.
+    Other,
+}
+
 /// A query by name: each of its words must start a term.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NameQuery(Vec<Term>);
+pub struct NameQuery {
+    words: Vec<Term>,
+    only_whole_names: bool,
+}
 
 impl NameQuery {
     /// Parses the text that a user typed. A query without words matches all names.
     pub fn new(typed: &str) -> NameQuery {
-        NameQuery(words(typed).iter().map(|word| Term::cut(word)).collect())
+        NameQuery {
+            words: words(typed).iter().map(|word| Term::cut(word)).collect(),
+            only_whole_names: false,
+        }
+    }
+
+    /// Sets whether a search in the index finds only the names with [`NameRank::WholeName`].
+    #[must_use]
+    pub fn only_whole_names(mut self, only_whole_names: bool) -> NameQuery {
+        self.only_whole_names = only_whole_names;
+        self
     }
 
     /// Whether the query has no words.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.words.is_empty()
     }
 
     /// Whether a word has two characters, or one of a script without spaces.
     pub fn is_specific(&self) -> bool {
         let is_specific =
             |Term(word): &Term| word.chars().count() >= 2 || word.starts_with(is_unspaced);
-        self.0.iter().any(is_specific)
+        self.words.iter().any(is_specific)
     }
 
     /// Whether each word starts one of these terms.
     pub fn matches(&self, terms: &Terms) -> bool {
-        self.0.iter().all(|word| first_with(terms, word).is_some())
+        self.words
+            .iter()
+            .all(|word| first_with(terms, word).is_some())
     }
 
     /// Whether each word starts a term of these texts.
@@ -180,28 +208,53 @@ impl NameQuery {
         self.is_empty() || self.matches(&terms(texts, usize::MAX))
     }
 
+    /// The rank of a name that the query matches.
+    pub fn rank(&self, name: &str) -> NameRank {
+        let Some(first) = self.words.first() else {
+            return NameRank::Other;
+        };
+        let (of_name, terms) = (NameQuery::new(name).words, terms([name], usize::MAX));
+        // A search for whole names looks up a whole term.
+        let are_terms = self.words.iter().all(|word| terms.contains(word));
+        if are_terms && of_name == self.words {
+            NameRank::WholeName
+        } else if are_terms {
+            NameRank::WholeWords
+        } else if of_name
+            .first()
+            .is_some_and(|word| word.0.starts_with(&first.0))
+        {
+            NameRank::Start
+        } else {
+            NameRank::Other
+        }
+    }
+
     /// The word that a search looks up in the index: the longest, which usually has the fewest
     /// entries.
     fn longest(&self) -> Option<&Term> {
-        self.0.iter().max_by_key(|word| word.0.len())
+        self.words.iter().max_by_key(|word| word.0.len())
     }
 
     /// The start of the keys that a search reads. Without words these are the keys of the empty term.
-    pub(crate) fn key_prefix(&self) -> &[u8] {
-        match self.longest() {
-            Some(word) => word.0.as_bytes(),
-            None => &[0],
+    pub(crate) fn key_prefix(&self) -> Vec<u8> {
+        let mut prefix = self.longest().cloned().unwrap_or_default().0.into_bytes();
+        if self.only_whole_names || self.is_empty() {
+            prefix.push(0);
         }
+        prefix
     }
 
     /// Whether the query matches, and `term` is the first of `terms` that its search reads. So `jo`
     /// finds John Jones once.
-    pub(crate) fn is_found_at(&self, terms: &Terms, term: &Term) -> bool {
+    pub(crate) fn is_found_at(&self, name: &str, terms: &Terms, term: &Term) -> bool {
         let first = match self.longest() {
             Some(word) => first_with(terms, word),
             None => terms.first(),
         };
-        first == Some(term) && self.matches(terms)
+        first == Some(term)
+            && self.matches(terms)
+            && (!self.only_whole_names || self.rank(name) == NameRank::WholeName)
     }
 }
 
@@ -212,15 +265,13 @@ fn first_with<'a>(terms: &'a Terms, prefix: &Term) -> Option<&'a Term> {
 
 /// The words of a text, without case and accents.
 fn words(text: &str) -> Vec<String> {
-    let normalizer = const { DecomposingNormalizerBorrowed::new_nfkd() };
     let mut plain = String::with_capacity(text.len());
     for character in text.chars() {
         if character.is_ascii() || !is_normalized(character) {
             push_plain(&mut plain, character.to_ascii_lowercase());
             continue;
         }
-        let letters = normalizer.normalize_iter(std::iter::once(character));
-        for letter in letters.flat_map(char::to_lowercase) {
+        for letter in normalized(character) {
             push_plain(&mut plain, letter);
         }
     }
@@ -228,9 +279,51 @@ fn words(text: &str) -> Vec<String> {
     words.map(str::to_owned).collect()
 }
 
-/// Whether the character is decomposed and put in lower case. Unicode never changes that for a
-/// character that it has assigned.
+/// The decomposition of a character, in lower case. Only this asks the tables of Unicode.
+fn normalized(character: char) -> Vec<char> {
+    let normalizer = const { DecomposingNormalizerBorrowed::new_nfkd() };
+    let letters = normalizer.normalize_iter(std::iter::once(character));
+    letters.flat_map(char::to_lowercase).collect()
+}
+
+/// Whether the character is [`normalized`]. Unicode never changes the decomposition of a character
+/// that it has assigned, and a test has the checksum of all results.
 fn is_normalized(character: char) -> bool {
+    // A later version may assign these.
+    let is_gap = matches!(
+        character,
+        '\u{38B}'
+            | '\u{38D}'
+            | '\u{3A2}'
+            | '\u{1F16}'
+            | '\u{1F17}'
+            | '\u{1F1E}'
+            | '\u{1F1F}'
+            | '\u{1F46}'
+            | '\u{1F47}'
+            | '\u{1F4E}'
+            | '\u{1F4F}'
+            | '\u{1F58}'
+            | '\u{1F5A}'
+            | '\u{1F5C}'
+            | '\u{1F5E}'
+            | '\u{1F7E}'
+            | '\u{1F7F}'
+            | '\u{1FB5}'
+            | '\u{1FC5}'
+            | '\u{1FD4}'
+            | '\u{1FD5}'
+            | '\u{1FDC}'
+            | '\u{1FF0}'
+            | '\u{1FF1}'
+            | '\u{1FF5}'
+            | '\u{1FFF}'
+            | '\u{3097}'
+            | '\u{3098}'
+    );
+    if is_gap {
+        return false;
+    }
     matches!(character,
         // Latin, Greek, Cyrillic, Armenian, and Arabic letters with a hamza.
         '\u{A0}'..='\u{24F}' | '\u{386}'..='\u{52F}' | '\u{531}'..='\u{556}'
@@ -329,6 +422,11 @@ mod tests {
             ("Łukasz Strauß", "strauss luk"),
             ("İpek", "ip"),
             ("🔥Jo", "jo"),
+            ("Nguyễn Đức Khánh", "khán duc nguyen"),
+            ("Nguye\u{302}\u{303}n", "nguyễn"),
+            ("AA-71", "aa-71"),
+            ("j.doe", "j.do"),
+            ("Be Awesome", "be"),
         ] {
             assert!(NameQuery::new(typed).is_in([name]), "{typed} in {name}");
         }
@@ -341,6 +439,26 @@ mod tests {
         let terms = terms(["José\0O'Neil 王小明 ＡＢ"], usize::MAX);
         let terms: Vec<&str> = terms.iter().map(|term| term.0.as_str()).collect();
         assert_eq!(terms, ["ab", "jose", "neil", "o", "小明", "明", "王小明"]);
+    }
+
+    /// If this fails, Rust or ICU has other tables now. Replicas of two releases would write
+    /// different keys, and an erasure would miss the old ones. Make `normalized` keep its results.
+    #[test]
+    fn tables_of_unicode_give_the_same_letters() {
+        let characters = ('\0'..=char::MAX).filter(|character| is_normalized(*character));
+        let checksum = characters.flat_map(normalized).fold(0_u64, |sum, letter| {
+            sum.wrapping_mul(31).wrapping_add(u64::from(letter))
+        });
+        assert_eq!(checksum, 0xC321_BEE5_C03E_6E25);
+    }
+
+    #[test]
+    fn whole_names_have_the_best_rank() {
+        use NameRank::{Other, Start, WholeName, WholeWords};
+        let query = NameQuery::new("@jo");
+        let ranks = ["Jö", "Mary Jo", "John", "Al Jones"].map(|name| query.rank(name));
+        assert_eq!(ranks, [WholeName, WholeWords, Start, Other]);
+        assert!(ranks.is_sorted());
     }
 
     #[test]

@@ -24,6 +24,21 @@ pub trait ReadView {
     /// Passes the keys and values within `[from, to)` to `f` until it returns `Break`. The order is
     /// ascending, or descending with `reverse`.
     fn scan(&self, from: &[u8], to: &[u8], reverse: bool, f: ScanCallback<'_>);
+
+    /// Scans ranges `[from, to)` until `f` returns `Break`. They must ascend, must not overlap, and
+    /// must have no messages. A store needs only one iterator for them.
+    fn scan_ranges(&self, ranges: &[(&[u8], &[u8])], f: ScanCallback<'_>) {
+        let mut flow = ControlFlow::Continue(());
+        for (from, to) in ranges {
+            self.scan(from, to, false, &mut |key, value| {
+                flow = f(key, value);
+                flow
+            });
+            if flow.is_break() {
+                return;
+            }
+        }
+    }
 }
 
 /// The transaction of one batch. Reads see its own writes.

@@ -2,13 +2,14 @@
 //!
 //! Has no state.
 
-use bytes::{BufMut as _, Bytes};
+use bytes::{Buf as _, BufMut as _, Bytes};
 use carillon_base::error::Failure;
 use carillon_base::limits::PAGE_BYTES_MAX;
 use carillon_base::pages::PageKey;
 use carillon_core::keys::{KEY_BYTES_MAX, slot_of};
+use carillon_core::names::{NameQuery, NameRank};
 use carillon_core::{SLOTS, Slot};
-use carillon_proto::internal::{NameHit, NameIndexQuery, NameSearch};
+use carillon_proto::internal::{NameHit, NameIndex, NameIndexQuery, NameSearch};
 use prost::Message as _;
 use tokio::time::Instant;
 
@@ -40,7 +41,122 @@ impl PageKey for NamePosition {
     }
 }
 
+/// Where a search continues whose first page has the whole names.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct RankedPosition {
+    after: NamePosition,
+    /// The first page had all whole names up to this key.
+    whole_through: NamePosition,
+}
+
+impl PageKey for RankedPosition {
+    fn write(&self, bytes: &mut Vec<u8>) {
+        bytes.put_u16(u16::try_from(self.after.0.len()).unwrap_or(u16::MAX));
+        self.after.write(bytes);
+        self.whole_through.write(bytes);
+    }
+
+    fn read(mut bytes: &[u8]) -> Option<Self> {
+        let length = bytes.try_get_u16().ok()?;
+        let (after, whole_through) = bytes.split_at_checked(length.into())?;
+        Some(Self {
+            after: NamePosition::read(after)?,
+            whole_through: NamePosition::read(whole_through)?,
+        })
+    }
+}
+
+/// Where a search continues that reads the members of a conversation.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct MemberPosition {
+    /// The rank and the id of the last result.
+    pub last: (u8, String),
+    /// The token of the page of members that has it.
+    pub members_token: String,
+}
+
+impl PageKey for MemberPosition {
+    fn write(&self, bytes: &mut Vec<u8>) {
+        bytes.push(self.last.0);
+        bytes.extend_from_slice(self.last.1.as_bytes());
+        bytes.push(0);
+        bytes.extend_from_slice(self.members_token.as_bytes());
+    }
+
+    fn read(bytes: &[u8]) -> Option<Self> {
+        let (rank, rest) = bytes.split_first()?;
+        let (id, token) = std::str::from_utf8(rest).ok()?.split_once('\0')?;
+        Some(Self {
+            last: (*rank, id.to_owned()),
+            members_token: token.to_owned(),
+        })
+    }
+}
+
+fn name_of(hit: &NameHit) -> &str {
+    let profile = hit.user.as_ref().and_then(|user| user.profile.as_ref());
+    match (profile, &hit.group) {
+        (Some(profile), _) => &profile.name,
+        (None, Some(group)) => &group.name,
+        (None, None) => "",
+    }
+}
+
+fn position_after(hits: &[NameHit]) -> NamePosition {
+    let after = |hit: &NameHit| NamePosition(hit.key.clone());
+    hits.last().map_or_else(NamePosition::default, after)
+}
+
 impl Gateway {
+    /// Like [`Gateway::search_name_index`], but the best hits of a page come first. The first page
+    /// also has the whole names of later slots: no longer query finds Jo among many Johns.
+    pub(crate) async fn search_names_by_rank(
+        &self,
+        search: &NameSearch,
+        position: Option<RankedPosition>,
+        limit: usize,
+        deadline: Instant,
+    ) -> Result<(Vec<NameHit>, Option<RankedPosition>), Failure> {
+        let query = NameQuery::new(&search.query);
+        let is_whole = |hit: &NameHit| query.rank(name_of(hit)) == NameRank::WholeName;
+        let seeks_whole_names = position.is_none() && limit > 0 && query.is_specific();
+        let RankedPosition {
+            after,
+            mut whole_through,
+        } = position.unwrap_or_default();
+        let (mut hits, mut next) = self
+            .search_name_index(search, after, limit, deadline)
+            .await?;
+        hits.retain(|hit| hit.key > whole_through.0 || !is_whole(hit));
+        let mut later = Vec::new();
+        if seeks_whole_names && let Some(rest) = next.clone() {
+            let search = NameSearch {
+                only_whole_names: true,
+                ..search.clone()
+            };
+            later = self
+                .search_name_index(&search, rest, limit, deadline)
+                .await?
+                .0;
+        }
+        if !later.is_empty() {
+            let (mut whole, mut others): (Vec<_>, Vec<_>) = hits.into_iter().partition(is_whole);
+            whole.append(&mut later);
+            whole.truncate(limit);
+            others.truncate(limit - whole.len());
+            whole_through = position_after(&whole);
+            next = Some(position_after(&others));
+            whole.append(&mut others);
+            hits = whole;
+        }
+        hits.sort_by_cached_key(|hit| query.rank(name_of(hit)));
+        let next = next.map(|after| RankedPosition {
+            after,
+            whole_through,
+        });
+        Ok((hits, next))
+    }
+
     /// Returns at most `limit` hits after a position, and the position of the next page.
     pub(crate) async fn search_name_index(
         &self,
@@ -51,10 +167,12 @@ impl Gateway {
     ) -> Result<(Vec<NameHit>, Option<NamePosition>), Failure> {
         let (mut hits, mut bytes) = (Vec::new(), 0);
         let mut start = slot_of(&position.0).map_or(0, |slot| slot.0);
+        let has_two_lists = search.index() == NameIndex::Profiles && search.default_searchable;
+        let lists = 1 + usize::from(has_two_lists);
         for count in ROUND_SLOTS {
             let end = SLOTS.min(start + count);
             let slots: Vec<Slot> = (start..end).map(Slot).collect();
-            work::add(work::price(SEEK_PRICE, slots.len()));
+            work::add(work::price(SEEK_PRICE, lists * slots.len()));
             // One more hit tells whether there is a next page.
             let (after, wanted) = (position.0.clone(), limit - hits.len() + 1);
             let ask = |first: Slot, slots: Vec<Slot>| {

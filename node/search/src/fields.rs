@@ -94,7 +94,7 @@ impl Fields {
         for text in std::iter::once(&document.text).chain(&document.file_names) {
             stemmers.for_each(text, |stem| tag(Tag::Stem(stem)));
         }
-        self.add_declared(&mut fields, document, definition);
+        self.add_declared(&mut fields, document, definition, &stemmers);
         fields.add_bytes(
             self.conversation_key,
             &conversation_key(document.slot, &document.conversation),
@@ -110,6 +110,7 @@ impl Fields {
         fields: &mut TantivyDocument,
         document: &Document,
         definition: &Definition,
+        stemmers: &Stemmers,
     ) {
         for (name, value) in &document.attributes {
             let Some(attribute) = definition.attributes.get(name) else {
@@ -122,6 +123,9 @@ impl Fields {
                 for word in words(value) {
                     fields.add_bytes(self.tag, &Tag::AttributeWord(name, &word.text).bytes());
                 }
+                stemmers.for_each(value, |stem| {
+                    fields.add_bytes(self.tag, &Tag::AttributeStem(name, stem).bytes());
+                });
             }
         }
     }
@@ -146,6 +150,8 @@ pub(crate) enum Tag<'a> {
     Attribute(&'a str, &'a str),
     /// A word of an attribute that is declared as a text.
     AttributeWord(&'a str, &'a str),
+    /// The stem of such a word, after its language.
+    AttributeStem(&'a str, &'a str),
     /// The stem of a word, after its language.
     Stem(&'a str),
     Withheld,
@@ -159,6 +165,7 @@ impl Tag<'_> {
             // Names and values may have any character, so only a length separates them.
             Tag::Attribute(name, value) => format!("a{}:{name}{value}", name.len()),
             Tag::AttributeWord(name, word) => format!("t{}:{name}{word}", name.len()),
+            Tag::AttributeStem(name, stem) => format!("u{}:{name}{stem}", name.len()),
             Tag::Stem(stem) => format!("f{stem}"),
             Tag::Withheld => "w".to_owned(),
         }

@@ -4,6 +4,7 @@ use std::ops::{Bound, Range};
 
 use crate::attributes::{AFTER_CHARACTERS, Attribute, AttributeType, Attributes};
 use crate::query::{Condition, QueryError};
+use crate::stems::Forms;
 use crate::words::typed_words;
 
 /// Maximum number of characters of a name or a value in an error.
@@ -137,8 +138,10 @@ impl Comparison {
             }
             (Self::Words(text), Text) => {
                 let words = typed_words(text).into_iter();
-                let words =
-                    words.map(|word| Condition::AttributeWord(attribute.clone(), word.text));
+                let words = words.map(|word| {
+                    let forms = Forms::of(text, &word);
+                    Condition::AttributeWord(attribute.clone(), word.text, forms)
+                });
                 let words: Vec<Condition> = words.collect();
                 if words.is_empty() {
                     return Err(QueryError::Invalid(format!(

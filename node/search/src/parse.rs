@@ -13,7 +13,7 @@ use crate::query::{
     QUERY_CHARACTERS_MAX, QUERY_DEPTH_MAX, QUERY_WORDS_MAX, Query, QueryError, QueryLimitError,
     is_quote, quoted,
 };
-use crate::stems::{Forms, spelling};
+use crate::stems::Forms;
 use crate::word_segmenter::whole_words;
 use crate::words::typed_words;
 
@@ -317,10 +317,7 @@ fn word_forms(text: &str) -> Option<Condition> {
     if let Condition::Words(phrase) = &mut condition
         && let [word] = phrase.words.as_slice()
     {
-        phrase.forms = spelling(text, word).map(|spelling| Forms {
-            spelling,
-            ..Forms::default()
-        });
+        phrase.forms = Forms::of(text, word);
     }
     Some(condition)
 }

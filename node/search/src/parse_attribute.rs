@@ -35,7 +35,17 @@ pub(crate) fn attribute_condition(
         let key = |ms: i64| attribute.key_of_ordinal(i128::from(ms) * NS_PER_MS);
         period(value).map(|period| key(period.start)..key(period.end))
     };
-    let condition = comparison.condition(attribute, &mut keys_of_period)?;
+    let mut condition = comparison.condition(attribute, &mut keys_of_period)?;
+    // Words in quotes match only as they are written.
+    if text[..length].contains(is_quote)
+        && let Condition::All(words) = &mut condition
+    {
+        for word in words {
+            if let Condition::AttributeWord(_, _, forms) = word {
+                *forms = None;
+            }
+        }
+    }
     Ok((condition, length))
 }
 

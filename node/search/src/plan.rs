@@ -84,8 +84,11 @@ impl Planner<'_> {
             Condition::From(sender) => self.tag(Tag::Sender(sender)),
             Condition::Has(has) => self.tag(Tag::Has(*has)),
             Condition::Attribute(name, value) => self.tag(Tag::Attribute(name, value)),
-            Condition::AttributeWord(attribute, word) => {
-                self.tag(Tag::AttributeWord(&attribute.name, word))
+            Condition::AttributeWord(attribute, word, forms) => {
+                let stems = forms.iter().flat_map(|forms| &forms.stems);
+                let stems = stems.map(|stem| Tag::AttributeStem(&attribute.name, stem));
+                let any = stems.chain([Tag::AttributeWord(&attribute.name, word)]);
+                Box::new(BooleanQuery::union(any.map(|tag| self.tag(tag)).collect()))
             }
             Condition::Values(_, keys) => Box::new(ValuesQuery {
                 keys: keys.clone(),

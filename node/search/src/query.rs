@@ -95,8 +95,8 @@ pub(crate) enum Condition {
     Attribute(String, String),
     /// The key of the attribute's value is in this range.
     Values(Attribute, Range<Vec<u8>>),
-    /// The attribute is a text with this word.
-    AttributeWord(Attribute, String),
+    /// The attribute is a text with this word, or with one of its other forms.
+    AttributeWord(Attribute, String, Option<Forms>),
     /// The message was sent in this period, in milliseconds since 1970.
     Sent(Range<i64>),
 }
@@ -132,7 +132,7 @@ impl Query {
             match condition {
                 Condition::All(several) | Condition::Any(several) => rest.extend(several),
                 Condition::Not(one) => rest.push(one),
-                Condition::Values(attribute, _) | Condition::AttributeWord(attribute, _) => {
+                Condition::Values(attribute, _) | Condition::AttributeWord(attribute, ..) => {
                     found.insert(attribute);
                 }
                 _ => {}
@@ -159,11 +159,12 @@ fn add_forms(condition: &mut Condition, languages: &[Language]) {
             }
         }
         Condition::Not(one) => add_forms(one, languages),
-        Condition::Words(phrase) => {
-            if let Some(forms) = &mut phrase.forms {
-                forms.stems = Stemmers::new(languages).stems(&forms.spelling);
-                forms.languages = languages.to_vec();
-            }
+        Condition::Words(Phrase {
+            forms: Some(forms), ..
+        })
+        | Condition::AttributeWord(_, _, Some(forms)) => {
+            forms.stems = Stemmers::new(languages).stems(&forms.spelling);
+            forms.languages = languages.to_vec();
         }
         _ => {}
     }

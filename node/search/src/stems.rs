@@ -80,7 +80,7 @@ impl Stemmers {
 
 /// Returns a word of a text as stemmers expect it: in lower case, with its accents. Numbers, `#tag`,
 /// `@name`, very long words, and characters that are words of their own have no forms.
-pub(crate) fn spelling(text: &str, word: &Word) -> Option<String> {
+fn spelling(text: &str, word: &Word) -> Option<String> {
     let is_other = |letter: char| letter.is_ascii_digit() || "#@".contains(letter);
     if !word.is_open || word.text.contains(is_other) || word.end - word.start > 2 * WORD_BYTES_MAX {
         return None;
@@ -102,4 +102,14 @@ pub(crate) struct Forms {
     pub languages: Vec<Language>,
     /// Its stems in these languages.
     pub stems: Vec<String>,
+}
+
+impl Forms {
+    /// Returns those of a word of a typed text, still without languages.
+    pub fn of(text: &str, word: &Word) -> Option<Self> {
+        Some(Self {
+            spelling: spelling(text, word)?,
+            ..Self::default()
+        })
+    }
 }

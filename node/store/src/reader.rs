@@ -73,4 +73,15 @@ impl ReadView for ShardReader {
         // It makes no difference here whether the callback stopped the scan.
         let _ = scan::committed(&self.shared.engine, self.snapshot.as_deref(), range, visit);
     }
+
+    fn scan_ranges(
+        &self,
+        ranges: &[(&[u8], &[u8])],
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
+    ) {
+        if self.snapshot.is_none() {
+            self.shared.write_pending_or_abort();
+        }
+        scan::committed_ranges(&self.shared.engine, self.snapshot.as_deref(), ranges, visit);
+    }
 }

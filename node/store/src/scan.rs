@@ -49,6 +49,38 @@ pub(crate) fn committed(
     ControlFlow::Continue(())
 }
 
+/// Visits the committed keys of ascending ranges. A new iterator costs more than a seek, so all
+/// ranges share one. A range that it has already reached needs no seek.
+pub(crate) fn committed_ranges(
+    engine: &Engine,
+    snapshot: Option<&PinnedSnapshot>,
+    ranges: &[(&[u8], &[u8])],
+    visit: ScanCallback<'_>,
+) {
+    let (Some(&(start, _)), Some(&(_, end))) = (ranges.first(), ranges.last()) else {
+        return;
+    };
+    if start >= end {
+        return;
+    }
+    let mut iterator = engine.iterate(start, end, snapshot, true);
+    iterator.seek_to_first();
+    for &(from, to) in ranges {
+        if iterator.key().is_some_and(|key| key < from) {
+            iterator.seek(from);
+        }
+        while let Some((key, value)) = iterator.item().filter(|(key, _)| *key < to) {
+            if visit(key, value).is_break() {
+                return;
+            }
+            iterator.next();
+        }
+    }
+    if let Err(error) = iterator.status() {
+        engine.die("a scan", error);
+    }
+}
+
 /// Visits committed keys combined with the changes of a batch. `changed` has the changes in the
 /// range, each key once, in any order.
 pub(crate) fn overlaid(

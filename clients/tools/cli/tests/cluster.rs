@@ -142,7 +142,8 @@ impl Place {
         let mut command = self.carillon(&["dev", "-o", "json", "--demo", "--data"]);
         command
             .arg(&self.dir)
-            .args(["--port-base", &self.base.to_string()]);
+            .args(["--port-base", &self.base.to_string()])
+            .env("CARILLON_NODE__SEARCH__ATTRIBUTES__PRICE", "number");
         command
     }
 
@@ -288,6 +289,7 @@ fn commands_work(place: &Place) {
     chatting::chat_lists_unread_broadcasts(place);
     chatting::chat_skips_long_line_and_removes_its_store_after_a_signal(place);
     chatting::chat_shows_changes_live_and_after_returning(place);
+    chatting::searches_filter_sort_and_find_names(place);
     group_settings_apply(place);
     push::web_chat_has_its_manifest_and_its_service_worker(place);
     push::test_shows_the_answer_of_the_provider(place);

@@ -10,7 +10,7 @@
 use super::inbox::append_state_entry;
 use super::notifications::{self, Change};
 use super::unread::{leave, read_through};
-use super::{Apply, ApplyContext};
+use super::{Apply, ApplyContext, names};
 use crate::command::RewindInbox;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, InboxSeq, Seq, UserId};
@@ -86,6 +86,7 @@ pub(super) fn rewind(
         // The user's joining is lost, too.
         (row.left, row.is_invited) = (true, false);
         leave(view, &keys, conversation, row);
+        names::remove_member(view, cx, conversation, user);
     }
     notifications::changed(view, cx, user, (conversation, &*row), Change::Rewound(end));
     row.changed = append_state_entry(view, cx, &keys, user, &state_entry);

@@ -216,6 +216,27 @@ impl<I: ParsePart, R> KeyRange<I, R> {
         });
     }
 
+    /// Passes the entries of ascending ranges to `visit` until it returns `Break`. The prefixes of
+    /// their tables must have the same length.
+    pub fn scan_all(
+        ranges: &[Self],
+        view: &impl ReadView,
+        mut visit: impl FnMut(Entry<'_, I, R>) -> ControlFlow<()>,
+    ) {
+        let id_at = ranges.first().map_or(0, |range| range.id_at);
+        debug_assert!(ranges.iter().all(|range| range.id_at == id_at));
+        let bounds = ranges.iter().map(|range| (&*range.from, &*range.to));
+        let bounds: Vec<(&[u8], &[u8])> = bounds.collect();
+        view.scan_ranges(&bounds, &mut |key, value| {
+            visit(Entry {
+                key,
+                value,
+                id_at,
+                types: PhantomData,
+            })
+        });
+    }
+
     /// Passes all entries to `visit`.
     pub fn for_each(&self, view: &impl ReadView, mut visit: impl FnMut(Entry<'_, I, R>)) {
         self.scan(view, |entry| {

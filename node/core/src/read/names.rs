@@ -1,13 +1,13 @@
 //! Searches in the name index.
 //!
-//! A search seeks once in each slot and list, and reads only the entries that start with its longest
-//! word. It checks each of them against the state. Results are in the order of their keys.
+//! A search seeks at most once in each slot and list, and reads only the entries that start with
+//! its longest word. It checks each against the state. Results are in the order of their keys.
 
 use std::ops::ControlFlow;
 
 use super::{contact, user, user_settings};
 use crate::ids::{ConversationId, Slot, SlotRange, TimestampMs, UserId};
-use crate::keys::{ConversationKeys, ParsePart, SlotKeys, Table};
+use crate::keys::{ConversationKeys, KeyRange, ParsePart, SlotKeys, Table};
 use crate::names::{NameQuery, Term, UserList, public_group_terms, user_terms};
 use crate::records::{MemberRecord, UserRecord};
 use crate::reply::ConversationSummary;
@@ -100,7 +100,8 @@ pub fn search_users(
     let list = lists.first().copied().unwrap_or(UserList::Accounts);
     scan(view, search, tables, |term, id: UserId| {
         let record = user(view, &id);
-        let is_found = search.query.is_found_at(&list.terms(&id, &record), term)
+        let terms = list.terms(&id, &record);
+        let is_found = search.query.is_found_at(record.name.as_str(), &terms, term)
             && searcher.is_none_or(|searcher| searcher.may_find(view, &id, &record));
         is_found.then_some((id, record))
     })
@@ -117,7 +118,7 @@ pub fn search_public_groups(
         let keys = ConversationKeys::new(&id);
         let (info, head) = (keys.info().get(view)?, keys.head().get(view)?);
         let terms = public_group_terms(&info, &head);
-        let is_found = search.query.is_found_at(&terms, term);
+        let is_found = search.query.is_found_at(info.name.as_str(), &terms, term);
         is_found.then(|| ConversationSummary::new(&id, info, &head))
     })
 }
@@ -141,23 +142,18 @@ fn scan<I: ParsePart, T>(
     mut check: impl FnMut(&Term, I) -> Option<T>,
 ) -> NameMatches<T> {
     let (mut found, mut stopped_at, mut read) = (Vec::new(), None, 0);
-    for table in tables {
-        let Some(range) = table.with_prefix_after(search.query.key_prefix(), search.after) else {
-            continue;
-        };
-        range.scan(view, |entry| {
-            let (term, id) = entry.id();
-            found.extend(check(&term, id).map(|result| (entry.key.to_vec(), result)));
-            read += 1;
-            if found.len() < search.limit && read < NAME_ENTRIES_READ_MAX {
-                return ControlFlow::Continue(());
-            }
-            stopped_at = Some(entry.key.to_vec());
-            ControlFlow::Break(())
-        });
-        if stopped_at.is_some() {
-            break;
+    let prefix = search.query.key_prefix();
+    let ranges = tables.filter_map(|table| table.with_prefix_after(&prefix, search.after));
+    let ranges: Vec<KeyRange<(Term, I), ()>> = ranges.collect();
+    KeyRange::scan_all(&ranges, view, |entry| {
+        let (term, id) = entry.id();
+        found.extend(check(&term, id).map(|result| (entry.key.to_vec(), result)));
+        read += 1;
+        if found.len() < search.limit && read < NAME_ENTRIES_READ_MAX {
+            return ControlFlow::Continue(());
         }
-    }
+        stopped_at = Some(entry.key.to_vec());
+        ControlFlow::Break(())
+    });
     NameMatches { found, stopped_at }
 }

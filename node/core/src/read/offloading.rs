@@ -542,4 +542,8 @@ impl<V: ReadView> ReadView for TieredView<'_, V> {
         // The result only says whether the callback stopped the scan.
         _ = self.scan_messages(&conversation, (first, last), reverse, f);
     }
+
+    fn scan_ranges(&self, ranges: &[(&[u8], &[u8])], f: ScanCallback<'_>) {
+        self.hot.scan_ranges(ranges, f);
+    }
 }

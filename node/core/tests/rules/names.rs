@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use carillon_core::command::{
-    ChangeAccount, ChangeGroup, ChangeProfile, ChangeRelation, UpdateContact,
+    ChangeAccount, ChangeGroup, ChangeProfile, ChangeRelation, RewindInbox, UpdateContact,
 };
 use carillon_core::contacts::{BlockMode, ContactChange, RelationChange};
 use carillon_core::keys::{GROUP_TERM, USER_TERM, kind_of};
@@ -13,7 +13,7 @@ use carillon_core::settings::{GroupChange, JoinRule, SettingsChange};
 use carillon_core::text::Text;
 use carillon_core::user_settings::UserSettingsChange;
 use carillon_core::users::{AccountChange, ProfileChange};
-use carillon_core::{ConversationName, Reply, SlotRange, UserId};
+use carillon_core::{ConversationName, Reply, Seq, SlotRange, UserId};
 use proptest::prelude::*;
 
 use crate::chat::{Chat, conversation, user};
@@ -98,6 +98,25 @@ fn member_search_reads_no_other_member_and_no_stranger() {
     assert_eq!(searchable, (Vec::new(), 0));
     let by_backend = find(&mut chat, "jose", &[UserList::Accounts], 20);
     assert_eq!(by_backend, (vec![user("jose")], 2));
+}
+
+#[test]
+fn member_whose_joining_is_lost_leaves_the_index() {
+    let (mut chat, team) = (Chat::new(), conversation("team"));
+    chat.create("team", "al", &["jose"]);
+    rename(&mut chat, "jose", "José");
+    set_threshold(&mut chat, 0);
+    chat.deliver_all("team");
+    let lists = [UserList::Members(&team)];
+    assert_eq!(find(&mut chat, "jo", &lists, 5).0, [user("jose")]);
+    let inbox_head = read::inbox_head(&chat.view, &user("jose"));
+    chat.apply(RewindInbox {
+        user: user("jose"),
+        conversation: team.clone(),
+        end: Seq(0),
+        inbox_head,
+    });
+    assert_eq!(find(&mut chat, "jo", &lists, 5), (Vec::new(), 0));
 }
 
 #[test]

@@ -49,8 +49,8 @@ pub(crate) const JSON_VALUE_PRICE: Duration = Duration::from_micros(1);
 pub(crate) const JSON_KIB_PRICE: Duration = Duration::from_micros(20);
 /// The price of a conversation that a search must look at.
 pub(crate) const CONVERSATION_PRICE: Duration = Duration::from_micros(10);
-/// The price of a seek in the name index of a slot, beyond that of a record.
-pub(crate) const SEEK_PRICE: Duration = Duration::from_micros(2);
+/// The price of a seek in a list of the name index.
+pub(crate) const SEEK_PRICE: Duration = Duration::from_micros(4);
 /// The price of a result of `SearchProfiles`. It is above the cost, so that listing all users by
 /// their initials is slow.
 pub(crate) const FOUND_PROFILE_PRICE: Duration = Duration::from_millis(1);

@@ -10,13 +10,12 @@ use carillon_core::names::NameQuery;
 use carillon_core::{ConversationId, Slot, UserId};
 use carillon_proto::internal::{self, NameIndex, NameSearch};
 use carillon_proto::v1;
-use carillon_routing::query::ClientRead;
 use carillon_services::search::check_name_query;
 
 use crate::admission::work::{self, FOUND_PROFILE_PRICE};
-use crate::name_index::NamePosition;
+use crate::name_index::{MemberPosition, RankedPosition};
 use crate::unary::Call;
-use crate::unary::page_token::{MEMBERS_BY_NAME, PROFILES, PUBLIC_GROUPS};
+use crate::unary::page_token::{MEMBERS_BY_NAME, MEMBERS_BY_RANK, PROFILES, PUBLIC_GROUPS};
 
 /// Default number of profiles or groups on a page.
 const RESULTS_DEFAULT: u32 = 20;
@@ -53,10 +52,10 @@ impl Call {
     ) -> Result<v1::SearchPublicGroupsResponse, Failure> {
         let search = self.name_search(NameIndex::PublicGroups, request.query)?;
         let after = PUBLIC_GROUPS.parse(&request.page_token)?;
-        let (after, limit) = (after.unwrap_or_default(), results(request.page_size));
+        let limit = results(request.page_size);
         let (hits, next) = self
             .gateway
-            .search_name_index(&search, after, limit, self.deadline)
+            .search_names_by_rank(&search, after, limit, self.deadline)
             .await?;
         Ok(v1::SearchPublicGroupsResponse {
             groups: hits.into_iter().filter_map(|hit| hit.group).collect(),
@@ -105,24 +104,49 @@ impl Call {
         search: &NameSearch,
         limit: usize,
     ) -> Result<v1::ListMembersResponse, Failure> {
+        let (last, members_token) = match MEMBERS_BY_RANK.parse(&request.page_token) {
+            Ok(Some(position)) => (Some(position.last), position.members_token),
+            _ => (None, request.page_token),
+        };
         let request = v1::ListMembersRequest {
-            query: String::new(),
+            conversation_id: request.conversation_id,
             page_size: PAGE_ENTRIES_MAX,
-            ..request
+            page_token: members_token.clone(),
+            query: String::new(),
         };
         let page = self.read(request).await?;
         let ids = page.members.iter().map(|member| member.user_id.clone());
         let ids: Vec<String> = ids.collect();
         let profiles = self.named_users(search, &ids).await?;
-        let mut found = with_profiles(page.members, profiles);
-        found.next_page_token = page.next_page_token;
-        if found.members.len() > limit {
-            found.members.truncate(limit);
-            found.profiles.truncate(limit);
-            let last = UserId::copied(&found.members[limit - 1].user_id)?;
-            found.next_page_token = ClientRead::<v1::ListMembersRequest>::TOKEN.after(Some(&last));
-        }
-        Ok(found)
+        let query = NameQuery::new(&search.query);
+        let place_of = |profile: &v1::Profile| {
+            let is_exact = profile.user_id == search.exact_id;
+            let rank = if is_exact {
+                0
+            } else {
+                1 + query.rank(&profile.name) as u8
+            };
+            (rank, profile.user_id.clone())
+        };
+        let found = with_profiles(page.members, profiles);
+        let mut found = Vec::from_iter(found.members.into_iter().zip(found.profiles));
+        found.retain(|(_, profile)| last.as_ref().is_none_or(|last| place_of(profile) > *last));
+        found.sort_by_cached_key(|(_, profile)| place_of(profile));
+        let next_page_token = if found.len() > limit {
+            found.truncate(limit);
+            MEMBERS_BY_RANK.after(Some(&MemberPosition {
+                last: place_of(&found[limit - 1].1),
+                members_token,
+            }))
+        } else {
+            page.next_page_token
+        };
+        let (members, profiles) = found.into_iter().unzip();
+        Ok(v1::ListMembersResponse {
+            members,
+            next_page_token,
+            profiles,
+        })
     }
 
     fn name_search(&self, index: NameIndex, query: String) -> Result<NameSearch, Failure> {
@@ -137,6 +161,7 @@ impl Call {
             conversation_id: String::new(),
             default_searchable: self.gateway.limits.consent.searchable,
             now_ms: now().0,
+            only_whole_names: false,
         })
     }
 
@@ -144,18 +169,18 @@ impl Call {
     async fn find_users(
         &self,
         search: &NameSearch,
-        after: Option<NamePosition>,
+        after: Option<RankedPosition>,
         limit: usize,
-    ) -> Result<(Vec<v1::Profile>, Option<NamePosition>), Failure> {
+    ) -> Result<(Vec<v1::Profile>, Option<RankedPosition>), Failure> {
         let mut profiles = if after.is_none() {
             self.exact_user(search).await?
         } else {
             Vec::new()
         };
-        let (after, limit) = (after.unwrap_or_default(), limit - profiles.len());
+        let limit = limit - profiles.len();
         let (hits, next) = self
             .gateway
-            .search_name_index(search, after, limit, self.deadline)
+            .search_names_by_rank(search, after, limit, self.deadline)
             .await?;
         profiles.extend(hits.into_iter().filter_map(|hit| hit.user?.profile));
         Ok((profiles, next))

@@ -11,7 +11,7 @@ use carillon_core::webhooks::EventId;
 use carillon_core::{ConversationId, SLOTS, TimestampMs};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::name_index::NamePosition;
+use crate::name_index::{MemberPosition, NamePosition, RankedPosition};
 
 pub(super) const CONVERSATIONS: PageToken<ConversationPosition> = PageToken::new(1);
 pub(super) const FEED: PageToken<FeedPosition> = PageToken::new(9);
@@ -21,10 +21,12 @@ pub(crate) const DEAD_LETTERS: PageToken<(TimestampMs, EventId)> = PageToken::ne
 pub(super) const CHANGES: PageToken<ChangeToken> = PageToken::new(24);
 
 /// The searches in the name index.
-pub(super) const PROFILES: PageToken<NamePosition> = PageToken::new(94);
-pub(super) const MEMBERS_BY_NAME: PageToken<NamePosition> = PageToken::new(95);
-pub(super) const PUBLIC_GROUPS: PageToken<NamePosition> = PageToken::new(96);
+pub(super) const PROFILES: PageToken<RankedPosition> = PageToken::new(94);
+pub(super) const MEMBERS_BY_NAME: PageToken<RankedPosition> = PageToken::new(95);
+pub(super) const PUBLIC_GROUPS: PageToken<RankedPosition> = PageToken::new(96);
 pub(crate) const ACCOUNTS: PageToken<NamePosition> = PageToken::new(97);
+/// The search among the members of a small group.
+pub(super) const MEMBERS_BY_RANK: PageToken<MemberPosition> = PageToken::new(98);
 
 /// The key is the number of a report.
 pub(crate) const REPORTS: PageToken<u64> = PageToken::new(72);

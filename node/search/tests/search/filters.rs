@@ -11,6 +11,7 @@ use carillon_search::{
 use rand::Rng;
 use rand::rngs::StdRng;
 
+use crate::word_forms::languages;
 use crate::{message, ms, random};
 
 /// Ascending values of each type. The texts of a row are equal values. So the scan compares the
@@ -75,6 +76,7 @@ fn attributes() -> Attributes {
 fn opened(directory: &std::path::Path) -> OpenIndex {
     let mut options = Options::default();
     options.definition.attributes = attributes();
+    options.definition.languages = languages(&["english"]);
     open(directory, &options).expect("a new directory")
 }
 
@@ -340,7 +342,7 @@ fn typed_conditions_on_attributes_find_messages() {
     let messages: Vec<_> = messages.collect();
     opened.writer.put(&messages).expect("free disk space");
     opened.writer.commit(b"").expect("free disk space");
-    let rows: [(&str, &[u64]); 16] = [
+    let rows: [(&str, &[u64]); 23] = [
         ("attr:city=\"New York\"", &[1]),
         ("attr:other=“New York” x", &[1]),
         ("attr:\"other=New York\"", &[1]),
@@ -357,10 +359,19 @@ fn typed_conditions_on_attributes_find_messages() {
         ("attr:due>2026-03-01", &[2]),
         ("attr:due<2026-02-28T23:30:00Z", &[3]),
         ("attr:title=\"bike RED\"", &[1]),
+        ("attr:title=bikes", &[3, 1]),
+        ("attr:title=\"bikes\"", &[]),
+        ("bikes", &[]),
+        // Keywords have no forms.
+        ("attr:city=Newarks", &[]),
+        ("-attr:city=Newark", &[3, 1]),
+        ("attr:price>0 attr:price<10000", &[2, 1]),
+        ("attr:price>10", &[]),
     ];
     let all = Scope::everything();
     for (text, expected) in rows {
         let query = build(text, None, None).unwrap_or_else(|error| panic!("{text}: {error}"));
+        let query = query.with_word_forms(&languages(&["english"]));
         let found = opened.index.search(&query, &all, &Page::default());
         let found = found.expect("an intact index").hits;
         let found: Vec<_> = found.iter().map(|hit| hit.seq).collect();
@@ -400,6 +411,8 @@ fn conditions_that_cannot_work_are_errors() {
         "attr:price!=10",
         "attr:price=[1 TO 2]",
         "attr:price=10-20",
+        "attr:price<inf",
+        "attr:price=NaN",
         "attr:price=1*",
         "attr:price>1..2",
         "attr:due>soon",

@@ -42,6 +42,7 @@ fn words_find_their_forms_in_the_configured_languages() {
         ("running", "runs"),
         ("company", "Companies"),
         ("Rechnung", "Rechnungen"),
+        ("küche", "Küchen"),
         ("haus", "Ha\u{308}user"),
         ("réserver", "réservées"),
         ("книга", "книгой"),
@@ -73,12 +74,13 @@ fn exact_forms_come_first_and_operators_keep_their_meaning() {
     let english = languages(&["en"]);
     let directory = tempfile::tempdir().expect("free disk space");
     let index = index(directory.path(), &english, &texts);
-    let rows: [(&str, &[&str]); 8] = [
+    let rows: [(&str, &[&str]); 9] = [
         ("invoice", &[long, "#invoiced", "invoices due"]),
         ("invoices", &["invoices due", "#invoiced", long]),
         ("due -invoice", &["due"]),
         ("due -\"invoice\"", &["due", "invoices due"]),
         ("\"invoice due\"", &[]),
+        ("\"invoices due\"", &["invoices due"]),
         ("invoices*", &["invoices due"]),
         ("invoi*", &["#invoiced", "invoices due", long]),
         ("#invoice", &[]),

@@ -46,4 +46,12 @@ impl<V: ReadView> ReadView for CountingView<'_, V> {
             f(key, value)
         });
     }
+
+    /// Only the entries count. The gateway charges the seeks before it asks.
+    fn scan_ranges(&self, ranges: &[(&[u8], &[u8])], f: ScanCallback<'_>) {
+        self.view.scan_ranges(ranges, &mut |key, value| {
+            self.count();
+            f(key, value)
+        });
+    }
 }

@@ -23,7 +23,7 @@ impl Answerable for internal::NameIndexQuery {
         let (Some(first), Some(last)) = (slot(self.first_slot), slot(self.last_slot)) else {
             return Err(QueryError::Malformed);
         };
-        let query = NameQuery::new(&request.query);
+        let query = NameQuery::new(&request.query).only_whole_names(request.only_whole_names);
         let search = NameSearch {
             query: &query,
             slots: SlotRange { first, last },

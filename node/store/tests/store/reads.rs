@@ -1,5 +1,7 @@
 //! The cost of reads. Every send looks for an absent key.
 
+use std::ops::ControlFlow;
+
 use carillon_core::ids::ShardId;
 use carillon_core::{ReadView, View, keys};
 use carillon_store::{Store, StoreError, StoreOptions};
@@ -64,6 +66,35 @@ fn absent_keys_need_no_large_reads() {
     }
     let per_read = (bytes_read() - before) / READS;
     assert!(per_read <= BYTES_PER_READ_MAX, "{per_read} bytes a read");
+}
+
+#[test]
+fn scan_of_several_ranges_has_only_their_keys() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::open(&states::options(dir.path())).unwrap();
+    let mut shard = store.shard(SHARD, slots(10, 10)).unwrap();
+    let mut batch = shard.begin();
+    for id in [1, 2, 3, 4, 5, 20, 21, 30, 40] {
+        batch.put(&key(id), b"value");
+    }
+    batch.commit(b"1", clock(1)).unwrap();
+    // Neighbours, empty ranges, and ranges after the last key.
+    let ranges = [2..3, 3..4, 5..7, 8..9, 10..21, 31..41, 50..60, 70..80];
+    let ranges = ranges.map(|range| (key(range.start), key(range.end)));
+    let ranges = Vec::from_iter(ranges.iter().map(|(from, to)| (&from[..], &to[..])));
+    let expected = [2, 3, 5, 20, 40].map(key);
+    for limit in 1..=expected.len() + 1 {
+        let mut found = Vec::new();
+        shard.reader().scan_ranges(&ranges, &mut |key, _| {
+            found.push(key.to_vec());
+            if found.len() == limit {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
+        });
+        assert_eq!(found, &expected[..limit.min(expected.len())]);
+    }
 }
 
 #[test]

@@ -20,6 +20,13 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(6);
 impl Cluster {
     /// Returns the problems that any running node reports, except those that are only information.
     pub async fn problems(&self) -> Result<Vec<Problem>> {
+        let mut problems = self.problems_with_info().await?;
+        problems.retain(|problem| problem.severity() > Severity::Info);
+        Ok(problems)
+    }
+
+    /// The same, with those that only inform.
+    pub async fn problems_with_info(&self) -> Result<Vec<Problem>> {
         let ask = async |id| {
             let mut admin = self.admin_of(id).ok()?;
             let answer = admin.list_problems(call(ListProblemsRequest {}));
@@ -36,9 +43,7 @@ impl Cluster {
         ensure!(answers.iter().any(Option::is_some), "no node answers");
         let problems = answers.into_iter().flatten().flatten();
         // Other programs may fill the disk of this machine.
-        let counts = |problem: &Problem| {
-            problem.severity() > Severity::Info && problem.kind() != ProblemKind::DiskFillingUp
-        };
+        let counts = |problem: &Problem| problem.kind() != ProblemKind::DiskFillingUp;
         Ok(problems.filter(counts).collect())
     }
 

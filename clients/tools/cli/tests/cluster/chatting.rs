@@ -1,8 +1,10 @@
 //! Steps of the cluster test: files, lists, settings, and changes in a running chat.
 
+use std::time::{Duration, Instant};
+
 use serde_json::{Value, json};
 
-use super::{CarillonProcess, Place, texts};
+use super::{CarillonProcess, PATIENCE, Place, texts};
 
 /// Runs a command whose arguments have no spaces, and returns its JSON.
 pub fn ask(place: &Place, line: &str) -> Value {
@@ -204,4 +206,44 @@ pub fn chat_shows_changes_live_and_after_returning(place: &Place) {
         (texts(&changed), &changed["revision"]),
         (vec!["second"], &5.into())
     );
+}
+
+pub fn searches_filter_sort_and_find_names(place: &Place) {
+    let call = |method: &str, request: Value| place.call("seller", method, &request);
+    call("UpdateProfile", json!({"update": {"name": "Sam Vendor"}}));
+    let update = json!({"join_rule": "JOIN_RULE_PUBLIC"});
+    let market = json!({"conversation_id": "market", "name": "Flea market", "update": update});
+    call("CreateConversation", market);
+    for (id, price) in [("lamp", "10"), ("bike", "120"), ("cup", "9.5")] {
+        let content = json!({"text": price, "attributes": {"price": price}});
+        let send =
+            json!({"conversation_id": "market", "client_message_id": id, "content": content});
+        call("SendMessage", send);
+    }
+    let groups = ask(place, "group search --as seller flea");
+    assert_eq!(groups["groups"][0]["conversation_id"], "market", "{groups}");
+    for (name, count) in [("vend", 1), ("buyer", 0)] {
+        let found = ask(
+            place,
+            &format!("group members --as seller -c market --name {name}"),
+        );
+        let members = found["members"].as_array().map_or(0, Vec::len);
+        assert_eq!(members, count, "{found}");
+    }
+    let filter = json!({"attribute": {"name": "price", "range": {"lt": "50"}}});
+    let search =
+        format!("search --as seller -c market --sort ascending --by price --filter {filter}");
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let found = ask(place, &search);
+        let hits = found["hits"].as_array().into_iter().flatten();
+        let snippets = Vec::from_iter(hits.filter_map(|hit| hit["snippet"].as_str()));
+        if snippets == ["9.5", "10"] {
+            break;
+        }
+        assert!(Instant::now() < deadline, "{found}");
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    let error = place.rejected(&["search", "--as", "seller", "--sort", "descending", "bike"]);
+    assert!(error.contains("--by"), "{error}");
 }

@@ -6,8 +6,8 @@ use carillon_proto::v1;
 use carillon_routing::query::ClientRead;
 
 use super::{
-    CHANGES, CONVERSATION_MATCHES, CONVERSATIONS, DEAD_LETTERS, DELETION, FEED, MessageOrder,
-    PROFILES,
+    CHANGES, CONVERSATION_MATCHES, CONVERSATIONS, DEAD_LETTERS, DELETION, FEED, MEMBERS_BY_RANK,
+    MessageOrder, PROFILES,
 };
 
 fn reencode<K: PageKey>(list: PageToken<K>, token: &str) -> Option<String> {
@@ -25,6 +25,7 @@ pub fn reencode_page_token(token: &str) -> Vec<String> {
         reencode(FEED, token),
         reencode(RECEIPTS, token),
         reencode(PROFILES, token),
+        reencode(MEMBERS_BY_RANK, token),
         reencode(MessageOrder::NewestFirst.token(), token),
         reencode(MessageOrder::OldestFirst.token(), token),
         reencode(MessageOrder::Changes.token(), token),
