@@ -17,7 +17,8 @@ from carillon.v1 import backend_pb2, chat_pb2, moderation_pb2
 from client import WAIT_SECONDS_MAX, unique
 from openapi_schema_validator import OAS30Validator
 
-PATH = pathlib.Path(__file__).parents[2] / "docs/reference/openapi.json"
+ROOT = pathlib.Path(__file__).parents[2]
+PATH = ROOT / "docs/reference/openapi.json"
 DESCRIPTION = json.loads(PATH.read_text(encoding="utf-8"))
 PACKAGE = "carillon_openapi"
 
@@ -50,6 +51,12 @@ def call(models, cluster) -> Iterator:
         yield call_one
 
 
+def test_description_is_current():
+    command = [sys.executable, "-B", ROOT / "node/proto/openapi/generate.py", "--check"]
+    checked = subprocess.run(command, capture_output=True, text=True, timeout=100, check=False)
+    assert checked.returncode == 0, checked.stderr
+
+
 def test_description_is_valid():
     openapi_spec_validator.validate(DESCRIPTION)
 
@@ -65,11 +72,11 @@ def test_description_has_every_unary_call():
 def test_generated_client_sends_reacts_and_lists(models, call):
     alice, bob = unique("alice"), unique("bob")
     thumbnail = base64.b64encode(b"\xff\xfe\x00\x01").decode()
-    media = models.Media(url="https://example.com/a.webp", thumbnail=thumbnail)
-    content = models.Content(
+    media = models.MediaInput(url="https://example.com/a.webp", thumbnail=thumbnail)
+    content = models.ContentInput(
         text="Look!",
-        styles=[models.TextStyle(length=4, emphasis=models.Emphasis.EMPHASIS_BOLD)],
-        attachments=[models.Attachment(image=models.Image(media=media, width=800))],
+        styles=[models.TextStyleInput(length=4, emphasis=models.Emphasis.EMPHASIS_BOLD)],
+        attachments=[models.AttachmentInput(image=models.ImageInput(media=media, width=800))],
     )
     send = models.SendMessageRequest(
         conversation_id=f"@{bob}", client_message_id="m-1", content=content
@@ -83,7 +90,7 @@ def test_generated_client_sends_reacts_and_lists(models, call):
     request = models.ListMessagesRequest(conversation_id=f"@{alice}")
     [message] = call("chat.list_messages", request, carillon_user=bob).messages
     assert (message.sender_id, message.sent_at_ms) == (alice, sent.sent_at_ms)
-    assert message.content == content
+    assert message.content.to_dict() == content.to_dict()
     assert message.annotations.reactions == [models.Reaction(reaction="👍", count=1, own=True)]
 
 

@@ -12,9 +12,10 @@ const used = new Set(["ClientFrame", "ServerFrame", "Notification"]);
 const comment = text => (text ? `/** ${text.replaceAll("*/", "*\\/")} */\n` : "");
 
 function typeOf(schema) {
-  if (schema.allOf) return typeOf(schema.allOf[0]);
+  if (schema.allOf && !schema.properties) return typeOf(schema.allOf[0]);
   if (schema.$ref) {
-    const name = schema.$ref.split("/").at(-1);
+    // A schema whose name ends in Input adds only limits, which these types do not have.
+    const name = schema.$ref.split("/").at(-1).replace(/Input$/, "");
     used.add(name);
     return name;
   }

@@ -3,6 +3,5 @@
 mod comments;
 mod errors;
 mod examples;
-mod openapi;
 mod page;
 mod reference;

@@ -172,7 +172,7 @@ fn field_type(field: &FieldDescriptor) -> String {
 }
 
 /// The name of a type without its package.
-pub fn short_name(full_name: &str) -> &str {
+fn short_name(full_name: &str) -> &str {
     let (_, name) = full_name
         .split_once(".v1.")
         .expect("a type of the contract");
