@@ -63,7 +63,7 @@ INEXPRESSIBLE = [
     "is forwarded too deeply",
     # Limits of several values together.
     "(content|notification|unverified)_bytes_max is",
-    r"the query has \d+ words",
+    r"the query has \d+ (words|characters)|the filter (has \d+ parts|is nested)",
     # The keys of maps.
     "an attribute name is empty|the attribute (lacks its name|has a name that)|attribute_name_bytes_max is",
     # The time of the call.
@@ -80,7 +80,8 @@ calls_per_s = 10000
 device_sends_per_s = 10000
 device_calls_per_s = 10000
 work_ms_per_s = 10000
-[search]
+[search.attributes]
+price = "number"
 [media]
 store = "file://{directory}/media"
 upload_bytes_max = 5368709120
@@ -202,7 +203,7 @@ def sized(field: dict, example: object, excess: int) -> object:
 
 def answer_without_retry(api: Api, call: str, request: dict, user: str) -> tuple[str, dict] | None:
     code, body = api.call(call, request, user)
-    return None if code != "ok" and "RetryInfo" in str(body["details"]) else (code, body)
+    return None if code != "ok" and re.search("RetryInfo|ATTRIBUTE_NOT_INDEXED", str(body["details"])) else (code, body)
 
 
 def at_limits(call: str, request: dict, excess: int) -> Iterator[tuple[str, dict]]:

@@ -96,10 +96,27 @@
 - UpdateConversationState: {conversation_id: team, pinned: true, draft: {text: See you}}
 
 # Feeds
+- Follow: {user_id: bob}
+- SendMessage: {conversation_id: "posts:bob", client_message_id: p-1, content: {text: Back from the fair}}
+  user: bob
+  name: post
 - ListFeed: {page_size: 20}
+- GetAuthor: {user_id: bob}
+- ListFollowing: {page_size: 20}
+- Unfollow: {user_id: bob}
+- AddFollowers: {user_ids: [carol]}
+- ListFollowers: {page_size: 20}
+- RemoveFollowers: {user_ids: [carol]}
 
 # Search
 - Search: {query: "lunch from:alice", order: SEARCH_ORDER_NEWEST}
+- Search:
+    filter: {all_of: {filters: [{sender_id: alice}, {attribute: {name: price, range: {gte: "10", lt: "20"}}}]}}
+    order: SEARCH_ORDER_ATTRIBUTE_ASCENDING
+    order_attribute: price
+  name: filter
+- SearchProfiles: {query: bob}
+- SearchPublicGroups: {query: news}
 - SearchMessages: {query: lunch, conversation_id: team}
 - SearchConversations: {query: tea}
 
@@ -148,6 +165,9 @@
     conversation_id: direct:carol,dave
     first_seq: 1
     messages: [{sender_id: carol, client_message_id: old-1, content: {text: Hello}, sent_at_ms: 1700000000000}]
+- ImportAnnotations:
+    conversation_id: direct:carol,dave
+    annotations: [{seq: 1, user_id: dave, reaction: 👍, added_at_ms: 1700000060000}]
 - ListDeadLetters: {page_size: 20}
 - DeleteDeadLetters: {ids: [message_created/team/1207]}
 

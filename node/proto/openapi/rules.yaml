@@ -25,7 +25,7 @@ types:
   id: {pattern: '[A-Za-z0-9._@+=-]{1,<ID_BYTES_MAX>}'}
   group_id: {pattern: '[A-Za-z0-9._-]{1,<ID_BYTES_MAX>}'}
   # Calls without a calling user have no `@user`.
-  full_conversation_id: {pattern: '<group_id>|direct:<user_id>,<user_id>|support:<group_id>,<user_id>|broadcast:<id>'}
+  full_conversation_id: {pattern: '<group_id>|direct:<user_id>,<user_id>|support:<group_id>,<user_id>|posts:<user_id>|broadcast:<id>'}
   conversation_id: {pattern: '<full_conversation_id>|@<user_id>'}
   report_id: {pattern: '(0|[1-9][0-9]{0,3})-(0|[1-9][0-9]{0,19})', format: report-id}
   event_id: {pattern: '[a-z_]+/[!-~]+', format: event-id}
@@ -45,6 +45,7 @@ types:
   sha256: {pattern: '[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]='}
   public_key: {pattern: 'B[A-P][A-Za-z0-9+/]{84}[AEIMQUYcgkosw048]=', format: p256-point}
   time: min=0 max=TIME_MS_MAX
+  query: max=search/src/query.rs:QUERY_CHARACTERS_MAX
   name_query: max=services/src/search/names.rs:QUERY_CHARACTERS_MAX
   audit_reason: max=gateway/src/backend/messages.rs:REASON_BYTES_MAX
 
@@ -146,12 +147,37 @@ messages:
     size_bytes: required max=config/src/media.rs:UPLOAD_BYTES_MAX
   GetMediaUrlsRequest: &media {urls: required media_url items=MEDIA_MAX}
 
+  # Feeds
+  FollowRequest: {user_id: required user_id}
+  UnfollowRequest: {user_id: required user_id}
+  AddFollowersRequest: {user_ids: required user_id items=MEMBERS_CHANGED_MAX}
+  RemoveFollowersRequest: {user_ids: required user_id items=MEMBERS_CHANGED_MAX}
+  GetAuthorRequest: {user_id: required user_id}
+
   # Search
   SearchRequest:
-    query: max=search/src/query.rs:QUERY_CHARACTERS_MAX
+    query: query
     conversation_id: conversation_id
     order: any
     time_zone: time_zone
+    filter: any
+    order_attribute: any
+    forms:
+      - order=SEARCH_ORDER_ATTRIBUTE_ASCENDING,SEARCH_ORDER_ATTRIBUTE_DESCENDING order_attribute
+      - -order=SEARCH_ORDER_ATTRIBUTE_ASCENDING,SEARCH_ORDER_ATTRIBUTE_DESCENDING -order_attribute
+  SearchFilter: {kind: required, query: nonempty words query, sender_id: nonempty user_id}
+  SearchFilters:
+    filters: required items=search/src/query.rs:FILTER_PARTS_MAX-1
+  AttributeFilter: {name: required, condition: required, equals: any, prefix: any, words: nonempty words}
+  AttributeRange:
+    gt: any
+    gte: any
+    lt: any
+    lte: any
+    forms: [gt -gte -lt, gt -gte -lte, gte -gt -lt, gte -gt -lte, lt -lte -gt -gte, lte -lt -gt -gte]
+  SentFilter: {start_ms: any, end_ms: any}
+  SearchProfilesRequest: {query: name_query}
+  SearchPublicGroupsRequest: {query: name_query}
   SearchConversationsRequest: {query: name_query}
   SearchUsersRequest: {query: name_query}
   SearchGroupsRequest: {query: name_query}
@@ -171,7 +197,7 @@ messages:
     name: max=NAME_BYTES_MAX
     member_ids: user_id items=MEMBERS_CHANGED_MAX-1
     request_id: required id
-    kind: except=CONVERSATION_KIND_DIRECT,CONVERSATION_KIND_SUPPORT,CONVERSATION_KIND_BROADCAST
+    kind: except=CONVERSATION_KIND_DIRECT,CONVERSATION_KIND_SUPPORT,CONVERSATION_KIND_BROADCAST,CONVERSATION_KIND_POSTS
     update: any
   ConversationUpdate:
     name: max=NAME_BYTES_MAX
@@ -204,7 +230,7 @@ messages:
     change: required
     role: nonempty
     mute_seconds: max=MUTE_SECONDS_MAX
-  ListMembersRequest: {conversation_id: required conversation_id}
+  ListMembersRequest: {conversation_id: required conversation_id, query: name_query}
   JoinConversationRequest:
     conversation_id: required conversation_id
     message: max=REQUEST_MESSAGE_BYTES_MAX
@@ -290,6 +316,19 @@ messages:
     client_message_id: required id
     content: required
     sent_at_ms: any
+    edited_at_ms: any
+    edits: items=core/src/records/conversation.rs:EDITS_MAX
+    expires_at_ms: any
+    expires_after_read_s: max=EXPIRY_SECONDS_MAX
+  Edit: {content: required, replaced_at_ms: any}
+  ImportAnnotationsRequest:
+    conversation_id: required full_conversation_id
+    annotations: required items=IMPORTED_MAX
+  ImportedAnnotation:
+    seq: any
+    user_id: required user_id
+    added_at_ms: any
+    reaction: nonempty printable max=REACTION_BYTES_MAX
   DeleteDeadLettersRequest: {ids: required event_id items=DEAD_LETTERS_MAX}
   SendNotificationRequest:
     user_ids: required user_id items=NOTIFIED_USERS_MAX
