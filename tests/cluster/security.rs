@@ -75,6 +75,30 @@ async fn wait_for_answer<T>(
     .await
 }
 
+async fn token_adds_only_followers_who_have_asked(alice: &Api, bob: &Api) -> Result<()> {
+    use carillon_proto::v1;
+
+    let request = v1::UpdateConversationRequest {
+        conversation_id: "posts:alice".to_owned(),
+        update: Some(v1::ConversationUpdate {
+            join_rule: v1::JoinRule::OnRequest.into(),
+            ..Default::default()
+        }),
+    };
+    alice.call(request).await?;
+    alice.send("posts:alice", text("private")).await?;
+    let user_id = "alice".to_owned();
+    bob.call(v1::FollowRequest { user_id }).await?;
+    let feed = bob.call(v1::ListFeedRequest::default()).await?;
+    assert_eq!(feed.messages.len(), 0, "before the approval");
+    let user_ids = vec!["bob".to_owned(), "carol".to_owned()];
+    let approved = alice.call(v1::AddFollowersRequest { user_ids }).await?;
+    assert_eq!(approved.added_ids, ["bob"]);
+    let feed = bob.call(v1::ListFeedRequest::default()).await?;
+    assert_eq!(feed.messages.len(), 1, "after the approval");
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn credentials_grant_only_their_permissions() -> Result<()> {
     let (cluster, secured) = started().await?;
@@ -146,6 +170,13 @@ async fn credentials_grant_only_their_permissions() -> Result<()> {
             }
         }
     }
+
+    let bob_calls = api(
+        &cluster,
+        "bob",
+        secured.anonymous().token(secured.token("bob")?),
+    )?;
+    token_adds_only_followers_who_have_asked(&calls, &bob_calls).await?;
 
     // Tokens that are malformed, signed with an unknown key, expired or not valid yet.
     let own_key = secured.sign("two", &json!({"sub": "alice", "exp": ends_at_s}))?;

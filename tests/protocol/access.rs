@@ -7,6 +7,7 @@ use carillon_tests::rpc;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
+use crate::feeds::{join_rule, posts};
 use crate::fixtures::{Cast, newest};
 use crate::frames::watch;
 
@@ -175,6 +176,29 @@ async fn forbidden_conversation_has_same_errors_as_missing_one() -> Result<()> {
     let ack = watch(&mut phone, &all, &[]).await?;
     assert_eq!(ack.conversations, []);
     assert_eq!(ack.not_found_ids, all);
+    Ok(())
+}
+
+#[tokio::test]
+async fn no_call_reads_posts_before_approval_or_during_a_block() -> Result<()> {
+    let cast = Cast::new().await?;
+    let [private, blocker, eve] = ["private", "blocker", "eve"].map(|name| cast.id(name));
+    let closed = join_rule(v1::JoinRule::OnRequest);
+    cast.update(&private, &posts(&private), closed).await?;
+    for author in [&private, &blocker] {
+        cast.say_many(author, &posts(author), 2).await?;
+        cast.follow(&eve, author).await?;
+    }
+    cast.shadow_block(&blocker, &eve).await?;
+    let (mut phone, _) = cast.open(1, &eve, "phone").await?;
+    for id in [posts(&private), posts(&blocker)] {
+        for (call, outcome) in outcomes(&cast, &eve, &id).await? {
+            assert!(outcome.is_err(), "{call} succeeds in {id}");
+        }
+        let ack = watch(&mut phone, &[id.as_str()], &[]).await?;
+        assert_eq!(ack.not_found_ids, [id]);
+    }
+    assert!(cast.feed(&eve, 50, true).await?.is_empty());
     Ok(())
 }
 

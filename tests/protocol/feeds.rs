@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use carillon_client::{BackendClient, Credentials};
 use carillon_proto::v1::client_frame::Frame as FromClient;
 use carillon_proto::v1::{self, server_frame::Frame};
 use carillon_tests::rpc;
@@ -16,7 +17,7 @@ const CLOCKS_APART_MAX: Duration = Duration::from_millis(20);
 /// Maximum number of frames until a feed has the expected texts.
 const FRAMES_MAX: usize = 10;
 
-fn posts(author: &str) -> String {
+pub fn posts(author: &str) -> String {
     format!("posts:{author}")
 }
 
@@ -27,8 +28,15 @@ fn threshold(members: u32) -> v1::ConversationUpdate {
     }
 }
 
+pub fn join_rule(rule: v1::JoinRule) -> v1::ConversationUpdate {
+    v1::ConversationUpdate {
+        join_rule: rule.into(),
+        ..Default::default()
+    }
+}
+
 impl Cast {
-    async fn follow(&self, user: &str, author: &str) -> Result<v1::Author, Status> {
+    pub async fn follow(&self, user: &str, author: &str) -> Result<v1::Author, Status> {
         let user_id = author.to_owned();
         let request = rpc::as_user(user, v1::FollowRequest { user_id });
         let answer = self.client(2).follow(request).await?;
@@ -115,10 +123,7 @@ async fn follows_and_blocks_show_at_once() -> Result<()> {
 async fn watching_stream_learns_of_each_change() -> Result<()> {
     let cast = Cast::new().await?;
     let [ann, reader] = ["ann", "reader"].map(|name| cast.id(name));
-    let closed = v1::ConversationUpdate {
-        join_rule: v1::JoinRule::OnRequest.into(),
-        ..Default::default()
-    };
+    let closed = join_rule(v1::JoinRule::OnRequest);
     cast.update(&ann, &posts(&ann), closed).await?;
     let first = cast.publish(&ann, "first").await?;
     let asked = cast.follow(&reader, &ann).await?;
@@ -131,6 +136,7 @@ async fn watching_stream_learns_of_each_change() -> Result<()> {
     let user_ids = vec![reader.clone()];
     let request = rpc::as_user(&ann, v1::AddFollowersRequest { user_ids });
     cast.client(1).add_followers(request).await?;
+    assert_eq!(cast.feed(&reader, 50, false).await?, ["first"]);
     cast.shows((&mut phone, &reader), &["first"]).await?;
     cast.edit(&ann, &posts(&ann), first, "edited").await?;
     cast.shows((&mut phone, &reader), &["edited"]).await?;
@@ -149,6 +155,69 @@ async fn watching_stream_learns_of_each_change() -> Result<()> {
     assert!(cast.feed(&reader, 50, false).await?.is_empty());
     let again = cast.follow(&reader, &ann).await;
     rpc::assert_rejected(again, Code::PermissionDenied, "JOIN_REQUEST_REJECTED");
+    Ok(())
+}
+
+/// Hides and shows the posts of an author with this threshold, while a follower watches.
+async fn moderate_watched_author(cast: &Cast, members: u32) -> Result<()> {
+    let [ann, reader] = ["ann", "reader"].map(|name| cast.id(&format!("{name}{members}")));
+    let backend = BackendClient::new(&[cast.address(3).to_owned()], Credentials::default())?;
+    cast.update(&ann, &posts(&ann), threshold(members)).await?;
+    cast.publish(&ann, "kept").await?;
+    let spam = cast.publish(&ann, "spam").await?;
+    cast.follow(&reader, &ann).await?;
+    let mut phone = cast.watch_feed(&reader).await?;
+    cast.shows((&mut phone, &reader), &["spam", "kept"]).await?;
+    // A frame about the subscription can stand in for a missing one, but only in the first step.
+    let request = v1::DeleteMessagesRequest {
+        conversation_id: posts(&ann),
+        seqs: vec![spam],
+        ..Default::default()
+    };
+    backend.call(request).await?;
+    cast.shows((&mut phone, &reader), &["kept"]).await?;
+    backend.ban_user(&ann, None, "").await?;
+    cast.shows((&mut phone, &reader), &[]).await?;
+    let user_id = ann.clone();
+    backend.call(v1::ReactivateUserRequest { user_id }).await?;
+    cast.shows((&mut phone, &reader), &["kept"]).await?;
+    cast.shadow_block(&reader, &ann).await?;
+    cast.shows((&mut phone, &reader), &[]).await
+}
+
+#[tokio::test]
+async fn watching_stream_learns_of_moderation() -> Result<()> {
+    let cast = Cast::new().await?;
+    tokio::try_join!(
+        moderate_watched_author(&cast, 500),
+        moderate_watched_author(&cast, 0),
+    )?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn opening_the_posts_approves_the_requests_of_all_but_blocked_users() -> Result<()> {
+    let cast = Cast::new().await?;
+    let [ann, bob, eve] = ["ann", "bob", "eve"].map(|name| cast.id(name));
+    let counts = async || {
+        let user_id = ann.clone();
+        let request = rpc::as_user(&ann, v1::GetAuthorRequest { user_id });
+        let own = cast.client(1).get_author(request).await?.into_inner();
+        let own = own.author.unwrap_or_default();
+        anyhow::Ok((own.follower_count, own.request_count))
+    };
+    let closed = join_rule(v1::JoinRule::OnRequest);
+    cast.update(&ann, &posts(&ann), closed).await?;
+    cast.publish(&ann, "first").await?;
+    for user in [&bob, &eve] {
+        cast.follow(user, &ann).await?;
+    }
+    cast.shadow_block(&ann, &eve).await?;
+    assert_eq!(counts().await?, (0, 1));
+    let open = join_rule(v1::JoinRule::Public);
+    cast.update(&ann, &posts(&ann), open).await?;
+    assert_eq!(cast.feed(&bob, 50, false).await?, ["first"]);
+    assert_eq!(counts().await?, (1, 0));
     Ok(())
 }
 

@@ -114,7 +114,8 @@ pub enum RecordOwner {
     Group {
         /// The group.
         group: ConversationId,
-        /// The user who was invited, has left or has asked to join.
+        /// The user who was invited, has left or has asked to join. In the posts of the erased user:
+        /// the first of a batch of followers.
         outsider: UserId,
     },
 }

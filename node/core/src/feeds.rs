@@ -20,6 +20,8 @@ pub const FOLLOWS_MAX: u32 = 10_000;
 pub const FOLLOWERS_MAX: u32 = 100_000_000;
 /// The maximum number of channels in a feed.
 pub const FEED_CHANNELS_MAX: usize = 10_000;
+/// The number of followers of an erased author that one command removes.
+pub(crate) const ERASED_FOLLOWERS_MAX: usize = 250;
 
 /// A change of an author's followers, or of the rules for them.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
@@ -47,6 +49,10 @@ pub enum FollowersChange {
         /// With more members than this, the author is popular.
         large_group_threshold: Option<u32>,
     },
+    /// The author's account has changed, which hides or shows all posts. The followers learn of it as
+    /// of an edit.
+    #[codec(tag = 7)]
+    Account,
 }
 
 /// What the delivery of an entry changes in the feeds of its recipients.
@@ -58,7 +64,7 @@ pub enum FeedDelivery {
     /// The entry is the post with this id.
     #[codec(tag = 2)]
     Post(MessageId),
-    /// The entry reports an edit or a deletion of a post.
+    /// The entry reports an edit or a deletion of a post, or a change of the author's account.
     #[codec(tag = 3)]
     PostChanged,
     /// The new record of each recipient whom the entry does not remove.

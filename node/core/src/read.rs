@@ -62,8 +62,8 @@ pub use self::files::{
 };
 pub use self::filters::filters;
 pub use self::followers::{
-    feed_delivery, follow_counts, follow_of, follow_state, following_page, hides_posts,
-    is_blocked_by, posts_head,
+    changes_posts, feed_delivery, follow_counts, follow_of, follow_state, following_page,
+    hides_posts, is_blocked_by, posts_head,
 };
 pub use self::group_rules::{hides_members, hides_members_from};
 pub use self::invitations::{grantors, invitations, invite_code, offer};

@@ -313,6 +313,11 @@ pub fn updated(actor: &UserId, change: &SettingsChange) -> Bytes {
     content(UPDATED, body)
 }
 
+/// `ConversationUpdated` without a change, which follows a change of an author's account.
+pub(crate) fn account_changed(author: &UserId) -> Bytes {
+    updated(author, &SettingsChange::default())
+}
+
 /// `MemberRoleChanged { actor_id, member_id, role }`.
 pub fn role_changed(actor: &UserId, member: &UserId, role: Role) -> Bytes {
     content(ROLE_CHANGED, MemberChange::new(actor, member, role as u64))

@@ -424,6 +424,7 @@ impl Replica {
                 if record.countable
                     || record.changed.is_some()
                     || system_message::is_trimming(&record.content)
+                    || (id.is_posts() && read::changes_posts(record))
                 {
                     pushes.extend(sources.nodes(id.as_bytes()).map(|node| (node, id)));
                 } else {

@@ -1,4 +1,4 @@
-//! Rare reports, filters and files beside the devices, with users of their own.
+//! Rare reports, filters, files and posts beside the devices, with users of their own.
 //!
 //! Any call may fail: a node may be down, the cluster may lack `[media]`, or the API key a scope.
 //! Only a successful read that lacks an acknowledged write is a violation.
@@ -32,6 +32,7 @@ enum Kind {
     Report,
     File,
     Filter,
+    Post,
 }
 
 /// The acknowledged writes.
@@ -42,14 +43,19 @@ pub(super) struct ModerationLoad {
     reported: Vec<String>,
     files: Vec<String>,
     filters: Vec<v1::Filter>,
+    /// The authors of one post each, whom [`Self::follower`] follows.
+    authors: Vec<String>,
 }
 
 impl ModerationLoad {
     pub fn new(targets: Vec<Target>, options: &LoadOptions) -> Self {
-        let mut kinds = vec![Kind::Report, Kind::File];
+        let mut kinds = vec![Kind::Report, Kind::File, Kind::Post];
         if options.text_bytes <= FILTERED_TEXT_BYTES_MAX {
             kinds.push(Kind::Filter);
         }
+        // A short load reaches only the first kinds.
+        let first = options.seed % kinds.len() as u64;
+        kinds.rotate_left(first as usize);
         Self {
             targets,
             kinds,
@@ -57,6 +63,7 @@ impl ModerationLoad {
             reported: Vec::new(),
             files: Vec::new(),
             filters: Vec::new(),
+            authors: Vec::new(),
         }
     }
 
@@ -74,7 +81,10 @@ impl ModerationLoad {
             return None;
         }
         let (reports, files, filters) = (self.reported.len(), self.files.len(), self.filters.len());
-        println!("acknowledged: {reports} reports, {files} files, {filters} filters");
+        let posts = self.authors.len();
+        println!(
+            "acknowledged: {reports} reports, {files} files, {filters} filters, {posts} posts"
+        );
         for kind in &self.kinds {
             let read = self.find_lost(*kind, &self.targets[0]);
             if let Ok(Ok(Some(violation))) = timeout(LAST_READ_LIMIT, read).await {
@@ -118,6 +128,7 @@ impl ModerationLoad {
                 self.reported.push(name);
             }
             Kind::File => self.send_file(target, &name).await?,
+            Kind::Post => self.post_and_follow(target, name).await?,
             Kind::Filter => {
                 let filter = v1::Filter {
                     pattern: Some(Pattern::Word(name)),
@@ -131,6 +142,33 @@ impl ModerationLoad {
                 self.filters.push(filter);
             }
         }
+        Ok(())
+    }
+
+    fn follower(&self) -> String {
+        format!("follower{}", self.seed)
+    }
+
+    /// A user posts, and gets a follower. Every second author is popular.
+    async fn post_and_follow(&mut self, target: &Target, author: String) -> Result<()> {
+        let (mut chat, posts) = (target.chat(), format!("posts:{author}"));
+        if self.authors.len().is_multiple_of(2) {
+            let request = v1::UpdateConversationRequest {
+                conversation_id: posts.clone(),
+                update: Some(v1::ConversationUpdate {
+                    large_group_threshold: Some(0),
+                    ..Default::default()
+                }),
+            };
+            chat.update_conversation(rpc::as_user(&author, request))
+                .await?;
+        }
+        let request = rpc::send_request(&posts, "post", rpc::text("a post"));
+        chat.send_message(rpc::as_user(&author, request)).await?;
+        let user_id = author.clone();
+        let request = rpc::as_user(&self.follower(), v1::FollowRequest { user_id });
+        chat.follow(request).await?;
+        self.authors.push(author);
         Ok(())
     }
 
@@ -194,6 +232,15 @@ impl ModerationLoad {
                     .iter()
                     .find(|one| !stored.filters.contains(one));
                 Ok(lost.map(|filter| format!("{filter:?} is lost")))
+            }
+            Kind::Post if !self.authors.is_empty() => {
+                let request = rpc::as_user(&self.follower(), v1::ListFeedRequest::default());
+                let page = target.chat().list_feed(request).await?.into_inner();
+                let is_shown =
+                    |user: &String| page.messages.iter().any(|one| one.sender_id == *user);
+                let lost = self.authors.iter().find(|author| !is_shown(author));
+                let lost = lost.filter(|_| page.next_page_token.is_empty());
+                Ok(lost.map(|author| format!("the feed lacks the post of {author}")))
             }
             _ => Ok(None),
         }

@@ -38,7 +38,7 @@ fn erase_in_group(
     erased: &UserId,
 ) -> Result<(), CommandError> {
     if let Some(author) = group.author() {
-        followers::erase(view, cx, &author, erased);
+        followers::erase(view, cx, &author, (erased, outsider));
         return Ok(());
     }
     let keys = ConversationKeys::new(group);

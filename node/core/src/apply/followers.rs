@@ -14,7 +14,7 @@ use super::{Apply, ApplyContext, count, large};
 use crate::command::ChangeFollowers;
 use crate::contacts::{BlockMode, RequestMessage};
 use crate::error::CommandError;
-use crate::feeds::{FOLLOWERS_MAX, FollowersChange};
+use crate::feeds::{ERASED_FOLLOWERS_MAX, FOLLOWERS_MAX, FollowersChange};
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::joining::{JOIN_REQUESTS_MAX, REJOIN_AFTER_MS};
 use crate::keys::ConversationKeys;
@@ -23,6 +23,7 @@ use crate::records::{
 };
 use crate::reply::{ConversationSummary, GroupChanged};
 use crate::settings::{JoinRule, Role, SettingsChange};
+use crate::users::Account;
 use crate::view::View;
 use crate::{read, system_message};
 
@@ -48,6 +49,13 @@ impl Apply for ChangeFollowers {
                 large_group_threshold,
             } => {
                 posts.change_rules(view, cx, join_rule, large_group_threshold);
+                Vec::new()
+            }
+            FollowersChange::Account => {
+                if posts.head.last_message.seq > Seq(0) {
+                    let content = system_message::account_changed(&author);
+                    posts.announce(view, cx, &author, &content);
+                }
                 Vec::new()
             }
         };
@@ -81,16 +89,29 @@ pub(super) fn create(
     cx.save(view, &keys.members().key(author), &record);
 }
 
-/// Removes an erased user from the followers of an author, and from the requests.
+/// Removes an erased user from the followers of an author, and from the requests. If the author is
+/// erased, removes a batch of the followers and of the requests from `first` on.
 pub(super) fn erase(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
     author: &UserId,
-    user: &UserId,
+    (erased, first): (&UserId, &UserId),
 ) {
-    let mut posts = Posts::open(view, author);
-    posts.remove(view, cx, user, vec![user.clone()]);
-    view.delete(&ConversationKeys::new(&posts.id).join_requests().key(user));
+    let id = ConversationId::posts(author);
+    let keys = ConversationKeys::new(&id);
+    let users = if erased == author {
+        let followers = keys.members().starting_at(first.clone());
+        let requests = keys.join_requests().starting_at(first.clone());
+        let mut users = followers.ids(view, ERASED_FOLLOWERS_MAX);
+        users.extend(requests.ids(view, ERASED_FOLLOWERS_MAX));
+        users
+    } else {
+        vec![erased.clone()]
+    };
+    Posts::open(view, author).remove(view, cx, erased, users.clone());
+    for user in &users {
+        view.delete(&keys.join_requests().key(user));
+    }
 }
 
 /// The conversation of an author. It is stored with its first entry.
@@ -122,6 +143,10 @@ impl<'a> Posts<'a> {
         let state = self.state(view, &user);
         if user == *self.author || state == FollowState::Following {
             return Ok(Vec::new());
+        }
+        let account = read::user(view, self.author).account;
+        if matches!(account, Account::Deleted { .. }) {
+            return Err(CommandError::NotAMember);
         }
         if read::is_blocked_by(view, self.author, &user) {
             return Err(CommandError::RecipientBlocked);

@@ -18,7 +18,9 @@ use crate::view::View;
 
 impl Apply for UpdateFollow {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
-        if set_state(view, cx, &self.user, &self.author, self.record) {
+        set_state(view, cx, &self.user, &self.author, self.record);
+        let known = UserKeys::new(&self.user).follows().get(view, &self.author);
+        if known.is_some() {
             report(cx, vec![self.user]);
         }
         Ok(())

@@ -16,6 +16,7 @@ pub struct ChangeFollowers {
 }
 
 /// Stores in a user's shard what a delivery would store later, so that the user's next read has it.
+/// If the user has ever followed the author, it also tells the user's streams to read the feed again.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct UpdateFollow {
     /// The follower.

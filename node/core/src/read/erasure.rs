@@ -2,12 +2,16 @@
 
 use super::follow_state;
 use crate::consent::RecordOwner;
+use crate::feeds::ERASED_FOLLOWERS_MAX;
 use crate::ids::{ConversationId, ConversationName, Slot, UserId};
 use crate::keys::{ConversationKeys, UserKeys};
 use crate::records::{ConversationInfo, FollowState, SupportRecord};
 use crate::settings::{GroupText, SettingsChange};
 use crate::text::Text;
 use crate::view::ReadView;
+
+/// The maximum number of an author's followers, and of requests, that one query reads.
+const FOLLOWERS_READ_MAX: usize = 16 * ERASED_FOLLOWERS_MAX;
 
 /// Finds the owners of at most `limit` consent records in a slot that name `user`. There is no
 /// index, so it reads all such records of the slot.
@@ -44,11 +48,35 @@ pub fn record_owners(
             outsider: user.clone(),
         })
     }));
+    if slot == user.slot() {
+        owners.extend(
+            follower_batches(view, user)
+                .into_iter()
+                .take(limit - owners.len()),
+        );
+    }
     let contacted = UserKeys::in_slot(slot, UserKeys::contacted).all();
     owners.extend(contacted.select(view, limit - owners.len(), |entry| of_user(entry.id())));
     let blockers = UserKeys::in_slot(slot, UserKeys::blockers).all();
     owners.extend(blockers.select(view, limit - owners.len(), |entry| of_user(entry.id())));
     owners
+}
+
+/// The first user of each batch of an author's followers and requests.
+fn follower_batches(view: &impl ReadView, author: &UserId) -> Vec<RecordOwner> {
+    let posts = ConversationId::posts(author);
+    let keys = ConversationKeys::new(&posts);
+    let mut followers = keys.members().all().ids(view, FOLLOWERS_READ_MAX);
+    followers.retain(|user| user != author);
+    let requests = keys.join_requests().all().ids(view, FOLLOWERS_READ_MAX);
+    [followers, requests]
+        .into_iter()
+        .flat_map(|users| users.into_iter().step_by(ERASED_FOLLOWERS_MAX))
+        .map(|outsider| RecordOwner::Group {
+            group: posts.clone(),
+            outsider,
+        })
+        .collect()
 }
 
 /// The user who has last written a text of a conversation.

@@ -106,7 +106,7 @@ pub(super) fn recipients(
             is_follower.then(|| (stored.id(), false))
         })
     };
-    if entry.countable || entry.changed.is_some() {
+    if entry.countable || changes_posts(entry) {
         let is_popular = posts_head(view, posts).is_large;
         return if is_popular { Vec::new() } else { followers() };
     }
@@ -123,6 +123,13 @@ pub(super) fn recipients(
         _ => {}
     }
     all
+}
+
+/// Whether an entry of an author's conversation reports that earlier posts have changed, or are
+/// hidden or shown with the author's account.
+pub fn changes_posts(entry: &MessageRecord) -> bool {
+    entry.changed.is_some()
+        || (!entry.countable && entry.content == system_message::account_changed(&entry.sender))
 }
 
 fn is_request(entry: &MessageRecord) -> bool {
@@ -142,7 +149,7 @@ pub fn feed_delivery(
     }
     Some(if entry.countable {
         FeedDelivery::Post(entry.message_id)
-    } else if entry.changed.is_some() {
+    } else if changes_posts(entry) {
         FeedDelivery::PostChanged
     } else {
         FeedDelivery::Follow(FollowRecord {

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{
     AddMembers, AdvanceOutbox, ChangeAccount, ChangeFollowers, ChangeMessage, CreateGroup, Deliver,
-    EraseConsentRecords, RemoveMembers, SendMessage, UpdateBlocker, UpdateContact, UpdateFollow,
+    EraseConsentRecords, ImportMessage, ModerateMessage, RemoveMembers, SendMessage, UpdateBlocker,
+    UpdateContact, UpdateFollow,
 };
 use carillon_core::contacts::{BlockMode, ContactChange, ContactState, ContactStatus};
 use carillon_core::delivery::DeliveryInfo;
@@ -58,6 +59,8 @@ enum Op {
     Unfollow(Pair),
     Approve(Pair),
     Add(Pair),
+    /// The second half of `AddFollowers`, which other changes may have overtaken.
+    Update(Pair),
     Remove(Pair),
     Rules(u16, JoinRule, u32),
     Block(Pair, bool),
@@ -81,6 +84,7 @@ fn any_op() -> impl Strategy<Value = Op> {
         2 => pair().prop_map(Op::Unfollow),
         2 => pair().prop_map(Op::Approve),
         2 => pair().prop_map(Op::Add),
+        2 => pair().prop_map(Op::Update),
         1 => pair().prop_map(Op::Remove),
         4 => (0..USERS, rule, 0..5_u32).prop_map(|(of, rule, size)| Op::Rules(of, rule, size)),
         1 => (pair(), any::<bool>()).prop_map(|(pair, is_on)| Op::Block(pair, is_on)),
@@ -141,7 +145,8 @@ impl World {
     }
 
     fn now(&self) -> TimestampMs {
-        TimestampMs(MESSAGE_ID_EPOCH_MS + i64::from(self.commands))
+        // Several posts have the same time.
+        TimestampMs(MESSAGE_ID_EPOCH_MS + i64::from(self.commands / 8))
     }
 
     fn apply(&mut self, command: impl Into<Command>) -> Reply {
@@ -312,6 +317,7 @@ impl World {
                 assert!(self.change(pair.1, FollowersChange::Add(vec![user(pair.0)])));
                 self.begin(pair);
             }
+            Op::Update(pair) => self.update_follow(pair),
             Op::Remove(pair) => {
                 assert!(self.change(pair.1, FollowersChange::Remove(vec![user(pair.0)])));
                 if self.stop(pair) {
@@ -338,6 +344,7 @@ impl World {
                 };
                 let user = user(author);
                 self.accept(ChangeAccount { user, change });
+                assert!(self.change(author, FollowersChange::Account));
                 set(&mut self.banned, author, is_on);
             }
             Op::Channel(member, is_in) => self.change_channel(member, is_in),
@@ -558,4 +565,80 @@ fn erasure_removes_a_follower_from_both_shards() {
     let kinds = [keys::FOLLOW, keys::FOLLOW_COUNTS, keys::NEWEST_POST];
     let mut stored = world.view.iter().filter_map(|(key, _)| keys::kind_of(key));
     assert!(!stored.any(|kind| kinds.contains(&kind)));
+}
+
+#[test]
+fn erased_author_loses_all_followers_and_requests() {
+    let (mut world, erased, posts) = (World::default(), user(0), conversation(0));
+    world.post(0);
+    assert!(world.change(0, FollowersChange::Add((1..=600).map(user).collect())));
+    world.step(&Op::Rules(0, JoinRule::OnRequest, 500));
+    world.follow((601, 0));
+    assert!(world.change(0, FollowersChange::Remove(vec![user(600)])));
+    world.deliver(0, u64::MAX);
+    world.accept(ChangeAccount {
+        user: erased.clone(),
+        change: AccountChange::Erase,
+    });
+    assert!(!world.change(0, FollowersChange::Follow(user(602))));
+    let owners = |view: &MemoryView| read::record_owners(view, posts.slot(), &erased, 10);
+    for _ in 0..2 {
+        for owner in owners(&world.view) {
+            let user = erased.clone();
+            world.accept(EraseConsentRecords { owner, user });
+        }
+    }
+    assert!(owners(&world.view).is_empty());
+    world.deliver(0, u64::MAX);
+    let head = read::posts_head(&world.view, &posts);
+    assert_eq!((head.member_count, head.join_requests), (1, 0));
+    for follower in 1..=601 {
+        let counts = read::follow_counts(&world.view, &user(follower));
+        assert_eq!((counts.following, counts.requested), (0, 0), "{follower}");
+    }
+}
+
+#[test]
+fn followers_learn_of_a_ban_and_of_a_moderated_post() {
+    let (mut world, posts) = (World::default(), conversation(1));
+    world.step(&Op::Ban(2, true));
+    assert_eq!(world.end(2), Seq(0), "a user without posts");
+    world.post(1);
+    world.follow((0, 1));
+    let recipients = |world: &World| read::recipients(&world.view, &posts, world.end(1));
+    world.step(&Op::Ban(1, true));
+    assert_eq!(world.end(1), Seq(3));
+    assert_eq!(recipients(&world), [(user(0), false)]);
+    world.accept(ModerateMessage {
+        conversation: posts.clone(),
+        seq: Seq(1),
+        reactor: None,
+    });
+    assert_eq!(world.end(1), Seq(4));
+    assert_eq!(recipients(&world), [(user(0), false)]);
+}
+
+#[test]
+fn import_creates_posts_of_their_author_only() {
+    let mut world = World::default();
+    let post = |sender: u16| ImportMessage {
+        conversation: conversation(1),
+        seq: Seq(1),
+        sender: user(sender),
+        client_message_id: ClientMessageId::copied("old").expect("an id"),
+        sent_at: TimestampMs(1),
+        content: Bytes::from_static(b"hello"),
+        edits: None,
+        expiry: None,
+        is_continuation: false,
+    };
+    assert!(matches!(world.apply(post(2)), Reply::Rejected(_)));
+    let Reply::Sent(sent) = world.accept(post(1)) else {
+        panic!("the import has another reply");
+    };
+    world.messages.push((sent.message_id, 1, sent.seq));
+    world.follow((0, 1));
+    for reader in [0, 1] {
+        assert_eq!(world.page(reader, None, 10).0, [sent.message_id]);
+    }
 }

@@ -46,6 +46,7 @@ pub fn add(forms: &mut Forms) {
             join_rule: Some(JoinRule::OnRequest),
             large_group_threshold: Some(300),
         },
+        FollowersChange::Account,
     ]);
     forms.add_variants(&[
         FeedDelivery::Channel,

@@ -9,6 +9,8 @@
 
 use std::time::Duration;
 
+use carillon_core::command::ChangeFollowers;
+use carillon_core::feeds::FollowersChange;
 use carillon_core::{NodeId, UserId};
 use carillon_proto::internal::UpdateAccountRequest;
 use carillon_proto::v1;
@@ -63,6 +65,19 @@ impl Accounts {
                            and calls in time; repeat the call";
             Err(Failure::new(Reason::Timeout, message))
         })
+    }
+
+    /// Tells the streams that watch a feed with the user's posts that the account hides or shows them.
+    pub(crate) async fn announce_to_followers(
+        &self,
+        user: &UserId,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let command = ChangeFollowers {
+            author: user.clone(),
+            change: FollowersChange::Account,
+        };
+        self.shards.execute(&command, deadline).await.map(drop)
     }
 
     /// Tells another node of a changed account. Returns true when the node has applied it, and

@@ -113,7 +113,9 @@ impl Accounts {
         };
         let record = self.shards.execute(&command, deadline).await?;
         let account = convert::user(user, &record, now());
-        self.announce_account(&account, deadline).await
+        let is_everywhere = self.announce_account(&account, deadline).await?;
+        self.announce_to_followers(user, deadline).await?;
+        Ok(is_everywhere)
     }
 
     /// Reads users, in the order of `users`.

@@ -167,6 +167,10 @@ impl Call {
     }
 
     async fn change(&self, user: UserId, change: AccountChange) -> Result<v1::User, Failure> {
+        let changes_posts = matches!(
+            change,
+            AccountChange::Ban { .. } | AccountChange::Delete | AccountChange::Reactivate
+        );
         let command = ChangeAccount {
             user: user.clone(),
             change,
@@ -175,10 +179,11 @@ impl Call {
         // After an error the account may be changed nevertheless.
         self.gateway.accounts.cache.invalidate(&user);
         let account = changed?;
-        self.gateway
-            .accounts
-            .announce_account(&account, self.deadline)
-            .await?;
+        let accounts = &self.gateway.accounts;
+        accounts.announce_account(&account, self.deadline).await?;
+        if changes_posts {
+            accounts.announce_to_followers(&user, self.deadline).await?;
+        }
         Ok(account)
     }
 

@@ -5,12 +5,12 @@
 //! in the caller's shard, and the other user's shard records a block, too. A call returns after all
 //! its changes. If one of them fails, the caller can repeat the call.
 
-use carillon_core::command::{ChangeRelation, UpdateBlocker, UpdateContact};
+use carillon_core::command::{ChangeRelation, UpdateBlocker, UpdateContact, UpdateFollow};
 use carillon_core::contacts::{
     BlockMode, ContactChange, NICKNAME_BYTES_MAX, REQUEST_MESSAGE_BYTES_MAX, RelationChange,
     TAG_BYTES_MAX, TAGS_MAX,
 };
-use carillon_core::records::BlockerRecord;
+use carillon_core::records::{BlockerRecord, FollowRecord};
 use carillon_core::{ConversationId, UserId};
 use carillon_proto::v1;
 
@@ -56,6 +56,14 @@ impl Call {
                     version: changed.status.version,
                     is_blocking: changed.status.block_mode.is_some(),
                 },
+            };
+            self.execute(&command).await?;
+            // Only now does the other user's shard hide or show the posts. So the caller's streams must
+            // read the feed again. The record changes nothing.
+            let command = UpdateFollow {
+                user: self.user.clone(),
+                author: other.clone(),
+                record: FollowRecord::default(),
             };
             self.execute(&command).await?;
         }

@@ -1,22 +1,28 @@
 //! `Follow`, `Unfollow`, `AddFollowers`, `RemoveFollowers` and `GetAuthor`.
 //!
-//! The author's shard decides, and its fan-out tells the shards of the followers. A user who follows or
-//! unfollows does not wait for that: the call also writes the result to the user's shard.
+//! The author's shard decides, and its fan-out tells the shards of the followers. A call that adds a
+//! follower, and `Unfollow`, do not wait for that: they also write the result to the follower's shard.
 
+use bytes::Bytes;
 use carillon_auth::caller::Caller;
 use carillon_base::convert::conversation;
 use carillon_base::error::{Failure, Reason};
+use carillon_base::limits::PAGE_ENTRIES_MAX;
 use carillon_core::UserId;
 use carillon_core::command::{ChangeFollowers, UpdateFollow};
 use carillon_core::feeds::{FOLLOWS_MAX, FollowersChange};
-use carillon_core::records::{FollowRecord, Record as _};
+use carillon_core::records::{FollowRecord, FollowState, Record as _};
 use carillon_core::reply::GroupChanged;
-use carillon_core::settings::SettingsChange;
+use carillon_core::settings::{JoinRule, SettingsChange};
 use carillon_proto::{internal, v1};
+use futures_util::future::try_join_all;
 
 use crate::intake::consent::user_ids;
 use crate::unary::Call;
 use crate::unary::members::{admit_members, named_users};
+
+/// Maximum number of commands to the shards of new followers that one call has in flight.
+const UPDATES_IN_FLIGHT_MAX: usize = 256;
 
 impl Call {
     pub(super) async fn follow(
@@ -56,11 +62,11 @@ impl Call {
         admit_members(users.len())?;
         // No user can put their posts into the feed of another one.
         let change = if matches!(self.caller, Caller::User(_)) {
-            FollowersChange::Approve(users)
+            FollowersChange::Approve(users.clone())
         } else {
-            FollowersChange::Add(users)
+            FollowersChange::Add(users.clone())
         };
-        let added_ids = user_ids(&self.change_followers(change).await?.changed);
+        let added_ids = user_ids(&self.admit_followers(change, users).await?.changed);
         Ok(v1::AddFollowersResponse { added_ids })
     }
 
@@ -108,7 +114,65 @@ impl Call {
             join_rule,
             large_group_threshold,
         };
-        Ok(conversation(&self.change_followers(change).await?.summary))
+        let mut reply = self.change_followers(change).await?;
+        if join_rule == Some(JoinRule::Public) {
+            reply = self.approve_all().await?.unwrap_or(reply);
+        }
+        Ok(conversation(&reply.summary))
+    }
+
+    /// Approves the listed requests to follow the caller. Returns the last reply, if there are any.
+    async fn approve_all(&self) -> Result<Option<GroupChanged>, Failure> {
+        let (mut last, mut page_token) = (None, String::new());
+        loop {
+            let request = v1::ListFollowersRequest {
+                requests: true,
+                page_size: PAGE_ENTRIES_MAX,
+                page_token,
+            };
+            let page: v1::ListFollowersResponse = self.read(request).await?;
+            if !page.user_ids.is_empty() {
+                let users = named_users(page.user_ids)?;
+                let change = FollowersChange::Approve(users.clone());
+                last = Some(self.admit_followers(change, users).await?);
+            }
+            page_token = page.next_page_token;
+            if page_token.is_empty() {
+                return Ok(last);
+            }
+        }
+    }
+
+    /// Adds followers of the caller, in the shards of all. A retry writes to the shards of all `users`
+    /// who follow, because the first call may have ended before that.
+    async fn admit_followers(
+        &self,
+        change: FollowersChange,
+        users: Vec<UserId>,
+    ) -> Result<GroupChanged, Failure> {
+        let reply = self.change_followers(change).await?;
+        let query = internal::AuthorQuery {
+            user_id: self.user_id(),
+            reader_id: self.user_id(),
+            follower_ids: user_ids(&users),
+        };
+        let answer = self.query(self.user.slot(), query).await?;
+        let mut commands = Vec::with_capacity(users.len());
+        for (user, encoded) in users.into_iter().zip(&answer.follower_records) {
+            let (author, record) = (self.user.clone(), follow_record(encoded)?);
+            if record.state == FollowState::Following {
+                commands.push(UpdateFollow {
+                    user,
+                    author,
+                    record,
+                });
+            }
+        }
+        for commands in commands.chunks(UPDATES_IN_FLIGHT_MAX) {
+            let updates = try_join_all(commands.iter().map(|command| self.execute(command)));
+            updates.await?;
+        }
+        Ok(reply)
     }
 
     fn other_user(&self, id: String) -> Result<UserId, Failure> {
@@ -124,6 +188,7 @@ impl Call {
         let query = internal::AuthorQuery {
             user_id: author.as_str().to_owned(),
             reader_id: self.user_id(),
+            follower_ids: Vec::new(),
         };
         self.query(author.slot(), query).await
     }
@@ -143,13 +208,16 @@ impl Call {
         let command = ChangeFollowers { author, change };
         self.execute(&command).await?;
         let answer = self.author(&command.author).await?;
-        let record = FollowRecord::decode(&answer.follow);
         let command = UpdateFollow {
             user: self.user.clone(),
             author: command.author,
-            record: record.map_err(|error| Failure::internal(error.to_string()))?,
+            record: follow_record(&answer.follow)?,
         };
         self.execute(&command).await?;
         Ok(answer.author)
     }
+}
+
+fn follow_record(encoded: &Bytes) -> Result<FollowRecord, Failure> {
+    FollowRecord::decode(encoded).map_err(|error| Failure::internal(error.to_string()))
 }

@@ -28,6 +28,18 @@ impl Answerable for internal::AuthorQuery {
             FollowState::Requested => v1::FollowState::Requested,
             FollowState::Following => v1::FollowState::Following,
         };
+        let mut request_count = 0;
+        if caller == author && head.join_requests > 0 {
+            let (all, _) = read::join_requests(reader, &posts, None, head.join_requests as usize);
+            for (user, _) in &all {
+                request_count += u32::from(is_listed(reader, &author, user));
+            }
+        }
+        let mut follower_records = Vec::with_capacity(self.follower_ids.len());
+        for id in &self.follower_ids {
+            let record = read::follow_of(reader, &posts, &UserId::copied(id)?);
+            follower_records.push(record.encoded());
+        }
         Ok(internal::AuthorAnswer {
             author: Some(v1::Author {
                 user_id: self.user_id.clone(),
@@ -35,17 +47,19 @@ impl Answerable for internal::AuthorQuery {
                 join_rule: join_rule.into(),
                 follower_count: head.member_count.saturating_sub(1),
                 following_count: counts.following,
-                request_count: if caller == author {
-                    head.join_requests
-                } else {
-                    0
-                },
+                request_count,
                 state: state.into(),
             }),
             follow: follow.encoded(),
             follows: counts.following + counts.requested,
+            follower_records,
         })
     }
+}
+
+/// Whether an author sees a user in the lists of followers and of requests.
+fn is_listed(reader: &impl ReadView, author: &UserId, user: &UserId) -> bool {
+    user != author && read::contact(reader, author, user).block_mode.is_none()
 }
 
 impl Answerable for ClientRead<v1::ListFollowersRequest> {
@@ -61,9 +75,7 @@ impl Answerable for ClientRead<v1::ListFollowersRequest> {
             let members = page.members.into_iter();
             (members.map(|(user, _)| user).collect(), page.next)
         };
-        users.retain(|user| {
-            *user != author && read::contact(reader, &author, user).block_mode.is_none()
-        });
+        users.retain(|user| is_listed(reader, &author, user));
         Ok(v1::ListFollowersResponse {
             user_ids: users.iter().map(UserId::to_string).collect(),
             next_page_token: Self::TOKEN.after(next.as_ref()),

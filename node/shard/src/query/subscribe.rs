@@ -60,6 +60,10 @@ fn timeline(reader: &impl ReadView, topic: &TopicRequest) -> Result<TopicState, 
         state.visible_from = vec![1; state.members.len()];
         return Ok(state);
     }
+    if group.is_posts() {
+        // A push would bypass the checks of blocks and bans.
+        return Ok(state);
+    }
     // A later removal is an entry after `last_entry`, so the subscriber gets it.
     let Some(summary) = read::conversation(reader, &group).filter(|summary| summary.is_large)
     else {
