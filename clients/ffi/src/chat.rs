@@ -7,6 +7,7 @@ use std::time::Duration;
 use carillon_sdk as sdk;
 
 use crate::error::{HandleError, Result};
+use crate::feed::FeedHandle;
 use crate::incoming::IncomingHandle;
 use crate::input::{ChatOptions, unsigned};
 use crate::list::ListHandle;
@@ -76,6 +77,10 @@ impl ChatHandle {
             }
             None => self.chat.timeline(&id).await?,
         }))
+    }
+
+    pub async fn feed(&self) -> Result<FeedHandle> {
+        Ok(FeedHandle(self.chat.feed().await?))
     }
 
     pub async fn presence(&self, users: Vec<String>) -> Result<PresenceHandle> {

@@ -12,6 +12,7 @@
 
 mod chat;
 mod error;
+mod feed;
 mod incoming;
 mod input;
 mod list;

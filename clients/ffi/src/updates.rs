@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 use parking_lot::Mutex;
 
 use crate::model::{
-    ConversationRow, ListState, Presence, Status, TimelineItem, TimelineState, int,
+    ConversationRow, FeedState, ListState, Presence, Status, TimelineItem, TimelineState, int,
 };
 
 /// Defines the diff, the batch and the reader of one kind of view. UniFFI has no generic types.
@@ -82,6 +82,7 @@ updates!(
     TimelineItem,
     TimelineState
 );
+updates!(FeedUpdates, FeedUpdate, FeedDiff, TimelineItem, FeedState);
 
 /// A presence list has at most 200 short elements, so it crosses the interface without diffs.
 #[derive(uniffi::Object)]

@@ -61,6 +61,15 @@ def timeline_screen(conversation: str, snapshot: carillon.TimelineSnapshot) -> J
     }
 
 
+def feed_screen(snapshot: carillon.FeedSnapshot) -> Json:
+    return {
+        "view": "feed",
+        "has_older": snapshot.state.has_older,
+        "has_newer": snapshot.state.has_newer,
+        "items": [item_screen(item) for item in snapshot.items],
+    }
+
+
 async def show(view: AsyncIterable[T], screen: Callable[[T], Json]) -> None:
     async for snapshot in view:
         write(screen(snapshot))
@@ -69,6 +78,7 @@ async def show(view: AsyncIterable[T], screen: Callable[[T], Json]) -> None:
 class Runner:
     chat: Chat
     conversations: carillon.ConversationList
+    feed: carillon.Feed
     token: str
 
     def __init__(self, tasks: asyncio.TaskGroup) -> None:
@@ -119,9 +129,33 @@ class Runner:
                 await self.open(command["conversation"], command.get("around"))
             case "close":
                 self.close(command["conversation"])
+            case "open_feed":
+                self.feed = await self.chat.feed()
+                self.tasks.create_task(show(self.feed, feed_screen))
+            case _ if "conversation" not in command:
+                return await execute_in_feed(self.feed, command)
             case _:
                 return await execute_in(self.timelines[command["conversation"]][0], command)
         return {}
+
+
+async def execute_in_feed(feed: carillon.Feed, command: Json) -> Json:
+    match command["op"]:
+        case "post":
+            return {"id": await feed.post(command["text"])}
+        case "follow":
+            return {"state": "following" if await feed.follow(command["user"]) else "requested"}
+        case "unfollow":
+            await feed.unfollow(command["user"])
+        case "load_older_posts":
+            await feed.load_older()
+        case "jump_to_newest_posts":
+            await feed.jump_to_newest()
+        case "reload_feed":
+            await feed.reload()
+        case unknown:
+            raise ValueError(f"unknown command {unknown}")
+    return {}
 
 
 async def execute_in(timeline: carillon.Timeline, command: Json) -> Json:

@@ -641,6 +641,13 @@ impl Client {
         let _ = self.0.commands.send(Command::Watch(users, None)).await;
     }
 
+    /// Starts or stops watching the user's feed. [`crate::Event::FeedChanged`] comes at the start,
+    /// after each reconnect, and after changes. The cluster needs the feature `feeds`.
+    pub async fn watch_feed(&self, is_watched: bool) {
+        // If the session has ended, it watches no feed.
+        let _ = self.0.commands.send(Command::WatchFeed(is_watched)).await;
+    }
+
     fn full_id(&self, conversation: &str) -> String {
         ConversationId::named(self.user(), conversation).into()
     }

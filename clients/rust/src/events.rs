@@ -60,6 +60,9 @@ pub enum Event {
         /// The reason.
         error: ClientError,
     },
+    /// The user's feed may have changed ([`crate::Client::watch_feed`]). Read the shown part again,
+    /// with [`crate::proto::ListFeedRequest`].
+    FeedChanged,
     /// The current presence of a watched user, or a change of it.
     Presence(Presence),
     /// An ephemeral event of another user in a watched conversation, for example typing or a read

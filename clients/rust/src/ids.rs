@@ -24,6 +24,11 @@ impl ConversationId {
         Self(format!("direct:{first},{second}"))
     }
 
+    /// Returns the id of the conversation with the posts of a user.
+    pub fn posts(author: &str) -> Self {
+        Self(format!("posts:{author}"))
+    }
+
     /// Returns the conversation that `user` means by an id. `@bob` is the direct conversation with
     /// bob. Calls take such ids, too, but answers and events never contain them.
     pub fn named(user: &str, id: &str) -> Self {

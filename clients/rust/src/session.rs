@@ -57,6 +57,7 @@ pub(crate) enum Command {
     ),
     EphemeralEvent(v1::EphemeralEvent),
     Watch(Change, Option<WatchReply>),
+    WatchFeed(bool),
     SetActive(bool),
     Close(oneshot::Sender<()>),
 }
@@ -188,6 +189,10 @@ impl Session {
                     }
                     Some(Command::Watch(change, reply)) => {
                         self.watch.change(change, reply);
+                        Ok(())
+                    }
+                    Some(Command::WatchFeed(is_watched)) => {
+                        self.watch.set_feed(is_watched);
                         Ok(())
                     }
                     Some(Command::SetActive(is_active)) => {
@@ -424,6 +429,7 @@ impl Session {
                 self.push_event(Event::Ephemeral(event));
             }
             ServerFrame::EphemeralEvent(_) => {}
+            ServerFrame::FeedChanged(_) => self.watch.events.add_feed_change(),
             ServerFrame::WatchAck(ack) => self.watch.acknowledged(ack),
             ServerFrame::MessagesUpdated(update) => self.watch.events.update_messages(update),
             ServerFrame::LiveMessage(message) => self.watch.events.add_live_message(message),
@@ -568,6 +574,7 @@ impl Session {
                 Command::MarkRead(..)
                 | Command::EphemeralEvent(_)
                 | Command::SetActive(_)
+                | Command::WatchFeed(_)
                 | Command::Watch(_, None) => {}
                 Command::Close(done) => drop(done),
             }

@@ -63,6 +63,8 @@ struct Request {
 #[derive(Debug, Default)]
 pub(crate) struct Watch {
     lists: Lists,
+    /// Whether the application watches the feed. Each frame has the latest value.
+    feed: bool,
     waiting: VecDeque<Request>,
     /// The unanswered request, with its id.
     sent: Option<(u64, Request)>,
@@ -89,12 +91,20 @@ impl Watch {
         self.waiting.push_back(Request { change, reply });
     }
 
+    /// Starts or stops watching the feed.
+    pub(crate) fn set_feed(&mut self, feed: bool) {
+        if std::mem::replace(&mut self.feed, feed) != feed {
+            self.change(Change::Renew, None);
+        }
+    }
+
     /// Records that a new stream has started, which watches nothing.
     pub(crate) fn connected(&mut self) {
         if let Some((_, request)) = self.sent.take() {
             self.waiting.push_front(request);
         }
-        self.needs_renewal = !self.lists.conversations.is_empty() || !self.lists.users.is_empty();
+        self.needs_renewal =
+            self.feed || !self.lists.conversations.is_empty() || !self.lists.users.is_empty();
         self.not_before = None;
     }
 
@@ -121,6 +131,7 @@ impl Watch {
             conversation_ids: lists.conversations.into_iter().collect(),
             user_ids: lists.users,
             live_messages,
+            feed: self.feed,
         };
         Some((request_id, frame))
     }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use carillon_sdk::proto::attachment::Kind;
 use carillon_sdk::{
-    Chat, ConversationList, ConversationRow, Delivery, Error, ItemKind, Keyed, NewFile, Options,
-    Status, Timeline, TimelineItem, TokenSource, Updates, proto,
+    Chat, ConversationList, ConversationRow, Delivery, Error, Feed, ItemKind, Keyed, NewFile,
+    Options, Status, Timeline, TimelineItem, TokenSource, Updates, proto,
 };
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -15,6 +15,7 @@ use tokio::task::JoinHandle;
 #[derive(Default)]
 struct Runner {
     open: Option<(Chat, ConversationList)>,
+    feed: Option<Feed>,
     token: Arc<Mutex<String>>,
     /// The open timelines, each with the task that prints it.
     timelines: HashMap<String, (Timeline, JoinHandle<()>)>,
@@ -49,6 +50,18 @@ impl Runner {
             ("suspend", Some((chat, _))) => chat.suspend().await?,
             ("resume", Some((chat, _))) => chat.resume().await?,
             ("load_more", Some((_, list))) => list.load_more().await?,
+            ("open_feed", Some((chat, _))) => {
+                let feed = chat.feed().await?;
+                print_view(feed.updates(), |items, state| {
+                    let items: Vec<_> = items.iter().map(item_json).collect();
+                    json!({"view": "feed", "items": items, "has_older": state.has_older, "has_newer": state.has_newer})
+                });
+                self.feed = Some(feed);
+            }
+            _ if command["conversation"].is_null() => match &self.feed {
+                Some(feed) => return run_on_feed(feed, command).await,
+                None => return Err(invalid("the feed is not open")),
+            },
             ("open" | "close", Some((chat, _))) => {
                 let id = text(command, "conversation");
                 if let Some((timeline, printing)) = self.timelines.remove(id) {
@@ -109,6 +122,23 @@ impl Runner {
         self.open = Some((chat, list));
         Ok(())
     }
+}
+
+async fn run_on_feed(feed: &Feed, command: &Value) -> Result<Value, Error> {
+    match text(command, "op") {
+        "post" => return Ok(json!({"id": feed.post(text(command, "text")).await?})),
+        "follow" => {
+            let follows = feed.follow(text(command, "user")).await?;
+            let state = if follows { "following" } else { "requested" };
+            return Ok(json!({"state": state}));
+        }
+        "unfollow" => feed.unfollow(text(command, "user")).await?,
+        "load_older_posts" => feed.load_older().await?,
+        "jump_to_newest_posts" => feed.jump_to_newest().await?,
+        "reload_feed" => feed.reload().await?,
+        other => return Err(invalid(&format!("unknown command {other:?}"))),
+    }
+    Ok(json!({}))
 }
 
 async fn run_on_timeline(timeline: &Timeline, command: &Value) -> Result<Value, Error> {

@@ -7,6 +7,7 @@ use carillon_client::{ChatRequest, ConversationId};
 use carillon_proto::{json, v1};
 
 use crate::error::{Error, Result};
+use crate::feed::Feed;
 use crate::incoming::Incoming;
 use crate::list::{ConversationList, PresenceList};
 use crate::model::{NewReport, Progress, PushStatus, PushTarget, Status, Unsent};
@@ -190,6 +191,11 @@ impl Chat {
         Timeline::open(&self.worker, self.full_id(conversation), Some(seq)).await
     }
 
+    /// Opens the user's feed. It is not stored, so it is empty until the cluster has answered.
+    pub async fn feed(&self) -> Result<Feed> {
+        Feed::open(&self.worker).await
+    }
+
     /// Opens a view of who is online.
     ///
     /// # Errors
@@ -199,7 +205,8 @@ impl Chat {
     }
 
     /// Searches the messages of all conversations in the cluster, newest first. `page_token` is
-    /// empty for the first page. [`Chat::call`] takes a [`v1::SearchRequest`] with more options.
+    /// empty for the first page. [`Chat::call`] takes a [`v1::SearchRequest`] with a filter and an
+    /// order.
     pub async fn search(&self, query: &str, page_token: &str) -> Result<v1::SearchResponse> {
         self.call(v1::SearchRequest {
             query: query.to_owned(),

@@ -2,8 +2,8 @@
 //! and offers live views. The SDKs for Kotlin, Swift and Python wrap it.
 //!
 //! * [`Chat`] opens from its store without a network, and connects in the background.
-//! * [`ConversationList`], [`Timeline`] and [`PresenceList`] are live views. Each has its present
-//!   content, and [`Updates`] with [`Diff`]s.
+//! * [`ConversationList`], [`Timeline`], [`Feed`] and [`PresenceList`] are live views. Each has its
+//!   present content, and [`Updates`] with [`Diff`]s.
 //! * [`Incoming`] gives a bot each message of other users, until the bot acknowledges it.
 //! * [`decrypt_notification`] reads the payload of a notification without opening the store.
 //!
@@ -25,6 +25,7 @@ mod chat;
 mod diff;
 mod engine;
 mod error;
+mod feed;
 mod files;
 mod incoming;
 mod list;
@@ -46,11 +47,13 @@ pub use carillon_proto::v1 as proto;
 pub use chat::Chat;
 pub use diff::{Diff, Keyed};
 pub use error::Error;
+pub use feed::Feed;
 pub use incoming::{Incoming, IncomingMessage};
 pub use list::{ConversationList, PresenceList};
 pub use model::{
-    ConversationRow, Delivery, ItemKind, ListState, NewFile, NewMessage, NewReport, PushStatus,
-    PushTarget, PushTransport, Reaction, Status, TimelineItem, TimelineState, Unsent, User,
+    ConversationRow, Delivery, FeedState, ItemKind, ListState, NewFile, NewMessage, NewReport,
+    PushStatus, PushTarget, PushTransport, Reaction, Status, TimelineItem, TimelineState, Unsent,
+    User,
 };
 pub use options::{Limits, Options, TokenSource};
 pub use push::decrypt_notification;

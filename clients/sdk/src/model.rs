@@ -123,7 +123,7 @@ pub struct Reaction {
 /// A message in a timeline, with the user's unsent changes applied.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TimelineItem {
-    /// Unique in the timeline. It never changes, also not when the message is sent.
+    /// Unique in the view. It never changes, also not when the message is sent.
     pub id: String,
     /// The position in the conversation, once the message is sent.
     pub seq: Option<u64>,
@@ -177,6 +177,19 @@ pub struct TimelineState {
     pub receipts: Vec<v1::Receipt>,
     /// The last rejection of a read, an edit, a deletion, a reaction or a draft. The rejected
     /// change is undone. The next change clears the error.
+    pub error: Option<Error>,
+}
+
+/// What a feed has besides its items.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct FeedState {
+    /// Whether `load_older` can add items.
+    pub has_older: bool,
+    /// Whether the window has dropped its newest items. It then gets no new posts.
+    pub has_newer: bool,
+    /// Whether the window waits for its first items, or for a move.
+    pub is_loading: bool,
+    /// Why the last read has failed. The feed retries after a transient error.
     pub error: Option<Error>,
 }
 

@@ -64,6 +64,19 @@ pub struct ListState {
     pub has_more: bool,
 }
 
+/// What a feed has besides its items.
+#[derive(uniffi::Record)]
+pub struct FeedState {
+    /// Whether the window can get older items.
+    pub has_older: bool,
+    /// Whether the window has dropped its newest items. It then gets no new posts.
+    pub has_newer: bool,
+    /// Whether the window waits for its first items, or for a move.
+    pub is_loading: bool,
+    /// Why the last read has failed. The feed retries after a transient error.
+    pub error: Option<ErrorInfo>,
+}
+
 /// The numbers of entries in the outbox.
 #[derive(uniffi::Record)]
 pub struct Unsent {
@@ -157,6 +170,17 @@ impl From<sdk::ListState> for ListState {
         Self {
             unread_total: long(state.unread_total),
             has_more: state.has_more,
+        }
+    }
+}
+
+impl From<sdk::FeedState> for FeedState {
+    fn from(state: sdk::FeedState) -> Self {
+        Self {
+            has_older: state.has_older,
+            has_newer: state.has_newer,
+            is_loading: state.is_loading,
+            error: state.error.map(Into::into),
         }
     }
 }

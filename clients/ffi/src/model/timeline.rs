@@ -116,6 +116,8 @@ pub struct Media {
 pub struct TimelineItem {
     /// Unique in the timeline. It never changes, also not when the message is sent.
     pub id: String,
+    /// The full id of the conversation, such as `posts:bob` in a feed.
+    pub conversation_id: String,
     /// The position in the conversation, once the message is sent.
     pub seq: Option<i64>,
     /// The sender, or the user who made the change. Its id is empty if no user made it, as with a
@@ -268,6 +270,7 @@ impl From<sdk::TimelineItem> for TimelineItem {
         });
         Self {
             id: item.id,
+            conversation_id: item.message.conversation_id.clone(),
             seq: item.seq.map(long),
             sender: item.sender.into(),
             is_own: item.is_own,

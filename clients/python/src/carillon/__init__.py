@@ -2,6 +2,7 @@
 
 from ._chat import Chat, IncomingMessage
 from ._errors import ChatError
+from ._feed import Feed, FeedSnapshot
 from ._push import decrypt_notification
 from ._timeline import Timeline, TimelineSnapshot
 from ._views import ConversationList, ListSnapshot, PresenceList
@@ -14,6 +15,7 @@ from .carillon_ffi import (
     DeliveryState,
     ErrorInfo,
     Expiry,
+    FeedState,
     ItemKind,
     Limits,
     ListState,
@@ -52,6 +54,9 @@ __all__ = [
     "DeliveryState",
     "ErrorInfo",
     "Expiry",
+    "Feed",
+    "FeedSnapshot",
+    "FeedState",
     "IncomingMessage",
     "ItemKind",
     "Limits",

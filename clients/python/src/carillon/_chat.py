@@ -12,6 +12,7 @@ from typing import Any, Self, TypeVar
 
 from . import carillon_ffi as ffi
 from ._errors import ChatError, checked
+from ._feed import Feed
 from ._timeline import Timeline
 from ._views import ConversationList, PresenceList, View, follow
 
@@ -166,6 +167,10 @@ class Chat:
         `@bob` is the direct conversation with bob.
         """
         return self._own(Timeline(await checked(self._handle.timeline(conversation, around))))
+
+    async def feed(self) -> Feed:
+        """Opens the user's feed. It is empty until the cluster has answered."""
+        return self._own(Feed(await checked(self._handle.feed())))
 
     async def presence(self, users: Sequence[str]) -> PresenceList:
         """Opens a view of who is online. All such views together have at most 200 users."""

@@ -11,7 +11,7 @@ T = TypeVar("T")
 
 
 def fold(values: Iterable[T], diffs: Iterable[Any]) -> tuple[T, ...]:
-    """Returns the values after a batch of `RowDiff` or `ItemDiff`."""
+    """Returns the values after a batch of `RowDiff`, `ItemDiff` or `FeedDiff`."""
     folded = list(values)
     for diff in diffs:
         if diff.is_reset():

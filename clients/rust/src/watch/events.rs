@@ -34,7 +34,7 @@ pub(crate) struct WatchEvents {
     ready: VecDeque<(String, Event)>,
     live: VecDeque<v1::Message>,
     updates: VecDeque<v1::MessagesUpdated>,
-    /// The presences, and the ends of rooms.
+    /// The presences, the ends of rooms, and a change of the feed.
     others: VecDeque<Event>,
 }
 
@@ -139,6 +139,14 @@ impl WatchEvents {
             |event| !matches!(event, Event::Presence(older) if older.user_id == presence.user_id),
         );
         self.others.push_back(Event::Presence(presence));
+    }
+
+    /// Adds a change of the feed, unless one waits.
+    pub(crate) fn add_feed_change(&mut self) {
+        let is_change = |event: &Event| matches!(event, Event::FeedChanged);
+        if !self.others.iter().any(is_change) {
+            self.others.push_back(Event::FeedChanged);
+        }
     }
 
     pub(crate) fn has_next(&self) -> bool {

@@ -131,3 +131,21 @@ async fn live_messages_are_requested_when_client_wants_and_node_has_them() {
     let event = next_watched(&mut events).await;
     assert!(matches!(event, Event::LiveMessage(message) if message.seq == 9));
 }
+
+#[tokio::test]
+async fn feed_is_watched_again_after_a_reconnect() {
+    let cluster = FakeCluster::start(1).await;
+    let (bob, mut events) = connect(&cluster, "bob").await;
+    bob.watch_feed(true).await;
+    assert_watched(&cluster, 1, &[], &[]).await;
+    cluster.push("bob", Frame::FeedChanged(v1::FeedChanged {}));
+    let event = next_watched(&mut events).await;
+    assert!(matches!(event, Event::FeedChanged), "{event:?}");
+    cluster.break_streams(None);
+    assert_watched(&cluster, 2, &[], &[]).await;
+    bob.watch_feed(false).await;
+    assert_watched(&cluster, 3, &[], &[]).await;
+    let watches = cluster.recorded(|all| all.watches.clone());
+    let requested: Vec<_> = watches.iter().map(|watch| watch.feed).collect();
+    assert_eq!(requested, [true, true, false]);
+}

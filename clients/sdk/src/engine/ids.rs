@@ -37,6 +37,7 @@ pub(super) fn check_conversation(id: &str) -> Result<()> {
         Some(("support", rest)) => rest
             .split_once(',')
             .is_some_and(|(team, user)| is_group(team) && is_user(user)),
+        Some(("posts", author)) => is_user(author),
         Some(("broadcast", tag)) => is_name(tag, b"._-@+="),
         Some(_) => false,
     };

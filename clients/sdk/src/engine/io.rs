@@ -39,6 +39,7 @@ pub(crate) enum Effect {
 pub(crate) enum Request {
     Conversations(v1::ListConversationsRequest),
     Messages(v1::ListMessagesRequest),
+    Feed(v1::ListFeedRequest),
     Profiles(v1::GetProfilesRequest),
     Receipts(v1::ListReceiptsRequest),
     Watch(v1::Watch),
@@ -56,6 +57,7 @@ pub(crate) enum Request {
 pub(crate) enum Response {
     Conversations(v1::ListConversationsResponse),
     Messages(v1::ListMessagesResponse),
+    Feed(v1::ListFeedResponse),
     Profiles(Vec<v1::Profile>),
     Receipts(Vec<v1::Receipt>),
     Watch(v1::WatchAck),

@@ -123,10 +123,11 @@ impl Engine {
         Ok(())
     }
 
-    /// Resets what the list and the timelines know beyond the store.
+    /// Resets what the views know beyond the store.
     pub(super) fn forget_positions(&mut self) {
         self.list_sync = Default::default();
         self.broadcasts.publish(Vec::new(), ());
+        self.clear_feeds();
         self.conversations
             .values_mut()
             .for_each(|open| open.start_over());
@@ -187,6 +188,7 @@ impl Engine {
                 self.connections += 1;
                 self.list_sync.connected();
                 self.people.connected();
+                self.feeds_changed();
                 self.outbox
                     .values_mut()
                     .for_each(|pending| pending.connected());
@@ -241,6 +243,7 @@ impl Engine {
             } => {
                 self.report(&conversation_id, Some(error.into()));
             }
+            Event::FeedChanged => self.feeds_changed(),
             Event::Presence(presence) => self.people.update_presence(presence),
             Event::Ephemeral(event) => self.apply_ephemeral_event(event),
             // The next message of a room shows a gap by its position.

@@ -5,6 +5,7 @@
 //! run, only after the commit.
 
 mod change;
+mod feeds;
 mod fetch;
 mod ids;
 mod incoming;
@@ -32,6 +33,8 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::sync::watch;
 
+pub(crate) use self::feeds::{FeedMove, feed_item_id};
+use self::feeds::{FeedRead, FeedView};
 use self::fetch::PageCall;
 use self::incoming::IncomingQueue;
 pub(crate) use self::incoming::NextIncoming;
@@ -68,6 +71,7 @@ enum Purpose {
     Page(String, PageCall),
     /// For the queue of incoming messages, with the conversation's cursor at the call's start.
     Incoming(String, IncomingCursor),
+    Feed(FeedRead),
     Receipts(String),
     Profiles(Vec<String>),
     Watch,
@@ -101,6 +105,7 @@ pub(crate) struct Engine {
     incoming: IncomingQueue,
     list_sync: ListSync,
     lists: HashMap<ViewId, ListView>,
+    feeds: BTreeMap<ViewId, FeedView>,
     broadcasts: Publisher<v1::TimelineHead, ()>,
     conversations: BTreeMap<String, OpenConversation>,
     /// A copy of the store's outbox, by position.
@@ -145,6 +150,7 @@ impl Engine {
             incoming: IncomingQueue::default(),
             list_sync: ListSync::default(),
             lists: HashMap::new(),
+            feeds: BTreeMap::new(),
             broadcasts: Publisher::new().0,
             conversations: BTreeMap::new(),
             outbox: BTreeMap::new(),
@@ -224,6 +230,10 @@ impl Engine {
                     }
                     Some(Purpose::Outbox(position)) => self.answered(position, result),
                     Some(Purpose::Profiles(users)) => self.profiles_fetched(users, result),
+                    Some(Purpose::Feed(read)) => {
+                        self.feed_page_arrived(read, result);
+                        Ok(())
+                    }
                     Some(Purpose::Receipts(id)) => {
                         self.receipts_fetched(&id, result);
                         Ok(())
@@ -251,6 +261,7 @@ impl Engine {
         self.store.commit()?;
         self.refresh_views()?;
         self.advance_fetches()?;
+        self.advance_feeds()?;
         self.advance_people();
         self.publish_status();
         self.publish_progress()?;
@@ -270,6 +281,7 @@ impl Engine {
         self.lists.remove(&view);
         self.people.close_view(view);
         self.close_timeline(view);
+        self.close_feed(view);
     }
 
     /// Releases the store, and ends all views.

@@ -253,6 +253,7 @@ impl Engine {
         let watch = v1::Watch {
             conversation_ids: newest.map(|(id, _)| id.clone()).collect(),
             user_ids: self.people.users().into_iter().collect(),
+            feed: !self.feeds.is_empty(),
             // The session asks for live messages if its node has them.
             ..Default::default()
         };

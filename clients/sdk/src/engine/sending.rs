@@ -209,6 +209,8 @@ impl Engine {
                 }
             }
             (Response::Changed { revision }, action) => {
+                // No frame tells a feed of a reaction.
+                self.feed_source_changed(id);
                 // The copy keeps its revision, so that the cluster's copy replaces it.
                 if let Stored::Message(mut message) = self
                     .store

@@ -171,7 +171,9 @@ impl Engine {
         }
     }
 
+    /// Makes the timelines and the feeds read the store again.
     pub(super) fn touch_timelines(&mut self) {
+        (self.feeds.values_mut()).for_each(|feed| feed.is_dirty = true);
         self.conversations
             .values_mut()
             .for_each(|open| open.is_dirty = true);
@@ -221,11 +223,15 @@ impl Engine {
         let result =
             dirty.try_for_each(|(id, open)| self.refresh_conversation(id, open, &mut users));
         self.conversations = all;
+        self.want_outdated_profiles(users);
+        result
+    }
+
+    pub(super) fn want_outdated_profiles(&mut self, users: Users) {
         let outdated = users
             .into_iter()
             .filter(|(_, (_, is_outdated))| *is_outdated);
         self.people.want_profiles(outdated.map(|(id, _)| id));
-        result
     }
 
     fn refresh_conversation(
@@ -340,7 +346,7 @@ impl Engine {
         Ok(items)
     }
 
-    fn user_of(&self, id: &str, users: &mut Users) -> Result<User> {
+    pub(super) fn user_of(&self, id: &str, users: &mut Users) -> Result<User> {
         if !users.contains_key(id) {
             users.insert(id.to_owned(), self.stored_user(id)?);
         }
@@ -359,4 +365,4 @@ impl Engine {
 }
 
 /// The users that one refresh has read, each with whether the profile must be fetched.
-type Users = HashMap<String, (User, bool)>;
+pub(super) type Users = HashMap<String, (User, bool)>;

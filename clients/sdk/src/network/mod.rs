@@ -218,12 +218,14 @@ impl Context {
                 error = self.login_failure() => return Err(error),
             },
             Request::Messages(request) => Response::Messages(cluster.call(request).await?),
+            Request::Feed(request) => Response::Feed(cluster.call(request).await?),
             Request::Profiles(request) => Response::Profiles(cluster.call(request).await?.profiles),
             Request::Receipts(request) => Response::Receipts(cluster.call(request).await?.receipts),
             Request::Watch(watch) => {
                 let client = self.client()?;
                 let users: Vec<_> = watch.user_ids.iter().map(String::as_str).collect();
                 let ids: Vec<_> = watch.conversation_ids.iter().map(String::as_str).collect();
+                client.watch_feed(watch.feed).await;
                 let ack = client
                     .watch(&ids)
                     .await

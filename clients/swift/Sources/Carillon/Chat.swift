@@ -97,6 +97,11 @@ public final class Chat {
         Timeline(try await checked { try await handle.timeline(id: conversation, around: around) })
     }
 
+    /// Opens the user's feed. It is empty until the cluster has answered.
+    public func feed() async throws -> Feed {
+        Feed(try await checked { try await handle.feed() })
+    }
+
     /// Opens a view of who is online. All such views together have at most 200 users.
     public func presence(_ users: [String]) async throws -> PresenceList {
         PresenceList(try await checked { try await handle.presence(users: users) })

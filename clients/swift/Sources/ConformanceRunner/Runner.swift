@@ -21,6 +21,7 @@ private struct Command: Decodable {
 final class Runner {
     private var chat: Chat!
     private var list: ConversationList!
+    private var feed: Feed!
     private var incoming: Incoming?
     private var token = ""
     private var screens: [Screen] = []
@@ -61,6 +62,9 @@ final class Runner {
             guard let next = try await messages.next() else { return [:] }
             if command.ack == true { try await next.ack() }
             return ["conversation": next.conversationId, "text": next.message.text]
+        case "follow":
+            let follows = try await feed.follow(command.user!)
+            return ["state": follows ? "following" : "requested"]
         case "decrypt":
             let directory = URL(fileURLWithPath: command.directory!)
             let userInfo: [AnyHashable: Any] = ["carillon": command.payload!]
@@ -91,6 +95,15 @@ final class Runner {
         case "resume": try await chat.resume()
         case "flush": try await chat.flush(timeout: command.seconds!)
         case "load_more": try await list.loadMore()
+        case "open_feed":
+            let feed = try await chat.feed()
+            self.feed = feed
+            screens.append(Screen { screen(feed) })
+        case "post": return try await feed.post(command.text!)
+        case "unfollow": try await feed.unfollow(command.user!)
+        case "load_older_posts": try await feed.loadOlder()
+        case "jump_to_newest_posts": try await feed.jumpToNewest()
+        case "reload_feed": try await feed.reload()
         case "open":
             let id = command.conversation!
             timelines[id] = nil

@@ -57,6 +57,14 @@ func screen(_ timeline: Timeline, conversation: String) -> Json {
     ]
 }
 
+@MainActor
+func screen(_ feed: Feed) -> Json {
+    [
+        "view": "feed", "has_older": feed.state.hasOlder, "has_newer": feed.state.hasNewer,
+        "items": feed.items.map(screen),
+    ]
+}
+
 private func screen(_ item: TimelineItem) -> Json {
     let reactions = item.reactions.map { one -> Json in
         ["reaction": one.reaction, "count": one.count, "own": one.own]

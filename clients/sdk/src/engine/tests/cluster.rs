@@ -31,6 +31,8 @@ pub(super) struct Cluster {
     /// The live messages, each with the revision at which it was stored.
     pub(super) live: Vec<(u64, v1::Message)>,
     pub(super) hidden: BTreeSet<u64>,
+    /// The positions of bob's posts in the feed of alice.
+    pub(super) posts: BTreeSet<u64>,
     pub(super) read_seq: u64,
     /// Whether calls reach a restored cluster, of which the stream has not told yet.
     pub(super) is_restored: bool,
@@ -137,6 +139,7 @@ impl Cluster {
         Ok(match request {
             Request::Conversations(request) => Response::Conversations(self.list(&request)),
             Request::Messages(request) => Response::Messages(self.page(&request)),
+            Request::Feed(request) => Response::Feed(self.feed(&request)),
             Request::Profiles(request) => {
                 let profile = |user_id| v1::Profile {
                     user_id,
@@ -202,6 +205,26 @@ impl Cluster {
             history_generation: self.history_generation.clone(),
             inbox_head: self.inbox.len() as u64,
             ..Default::default()
+        }
+    }
+
+    /// Returns a short page, as if it were cut by its bytes.
+    fn feed(&self, request: &v1::ListFeedRequest) -> v1::ListFeedResponse {
+        let before: u64 = request.page_token.parse().unwrap_or(u64::MAX);
+        let mut older = self.posts.range(..before).rev();
+        let seqs = older.by_ref().take(request.page_size.min(8) as usize);
+        let post = |seq: &u64| v1::Message {
+            conversation_id: "posts:bob".to_owned(),
+            seq: *seq,
+            sender_id: "bob".to_owned(),
+            body: Some(Body::Content(v1::Content::plain("post"))),
+            ..Default::default()
+        };
+        let messages: Vec<_> = seqs.map(post).collect();
+        let next = older.next().map(|seq| (seq + 1).to_string());
+        v1::ListFeedResponse {
+            messages,
+            next_page_token: next.unwrap_or_default(),
         }
     }
 

@@ -138,6 +138,14 @@ impl Device {
         self.wait(REFRESH_INTERVAL_MS);
     }
 
+    /// Delivers a change of the feed, if there is a stream.
+    pub(super) fn receive_feed_change(&mut self) {
+        let connected = self.session.as_ref().filter(|one| one.stream.is_some());
+        if let Some(id) = connected.map(|session| session.id) {
+            self.input(Input::Event(id, Box::new(Event::FeedChanged)));
+        }
+    }
+
     pub(super) fn has_calls(&self) -> bool {
         !self.calls.is_empty()
     }

@@ -3,6 +3,7 @@
 
 mod cluster;
 mod device;
+mod feeds;
 mod incoming;
 mod live;
 

@@ -67,6 +67,9 @@ class Chat private constructor(private val handle: ChatHandle, token: (suspend (
     fun timeline(conversation: String, around: Long? = null): Timeline =
         Timeline(scope) { handle.timeline(conversation, around) }
 
+    /** Opens the user's feed. It is empty until the cluster has answered. */
+    fun feed(): Feed = Feed(scope) { handle.feed() }
+
     /** Opens a view of who is online. All such views together have at most 200 users. */
     fun presence(users: List<String>): PresenceList = PresenceList(scope) { handle.presence(users) }
 

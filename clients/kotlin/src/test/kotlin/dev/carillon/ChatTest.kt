@@ -228,6 +228,7 @@ class ChatTest {
             page.useTimeline(bob)
             page.sendAndDownload(bob, File(directory, "notes.txt").apply { writeText("Buy milk") })
             page.writeOffline(bob)
+            page.useFeed(bob)
             page.createGroup(bob)
         } finally {
             System.setOut(original)

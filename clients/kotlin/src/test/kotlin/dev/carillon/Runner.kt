@@ -37,6 +37,13 @@ private fun show(conversation: String, timeline: TimelineSnapshot) = write {
     put("items", JsonArray(timeline.items.map(::toJson)))
 }
 
+private fun show(feed: FeedSnapshot) = write {
+    put("view", "feed")
+    put("has_older", feed.state.hasOlder)
+    put("has_newer", feed.state.hasNewer)
+    put("items", JsonArray(feed.items.map(::toJson)))
+}
+
 private fun toJson(row: ConversationRow) = buildJsonObject {
     put("id", row.id)
     put("title", row.title)
@@ -93,9 +100,31 @@ private class Runner(private val scope: CoroutineScope, private val platform: Pl
     var chat: Chat? = null
     @Volatile private var token: String? = null
     private val timelines = mutableMapOf<String, Pair<Timeline, Job>>()
+    private lateinit var feed: Feed
+
+    /** Returns the field of the answer, if it has one. */
+    suspend fun answer(command: JsonObject): Pair<String, String>? {
+        val user = command.text("user").orEmpty()
+        when (command.text("op")) {
+            "open_feed" -> openFeed()
+            "post" -> return "id" to feed.post(command.text("text")!!)
+            "follow" -> return "state" to if (feed.follow(user)) "following" else "requested"
+            "unfollow" -> feed.unfollow(user)
+            "load_older_posts" -> feed.loadOlder()
+            "jump_to_newest_posts" -> feed.jumpToNewest()
+            "reload_feed" -> feed.reload()
+            else -> return execute(command)?.let { "id" to it }
+        }
+        return null
+    }
+
+    private fun openFeed() {
+        feed = chat!!.feed()
+        scope.launch { feed.snapshot.collect { show(it) } }
+    }
 
     /** Returns the id of the item that the command has sent, if any. */
-    suspend fun execute(command: JsonObject): String? {
+    private suspend fun execute(command: JsonObject): String? {
         val conversation = command.text("conversation").orEmpty()
         when (command.text("op")) {
             "start" -> start(command)
@@ -183,8 +212,8 @@ fun serve(platform: Platform): Unit = runBlocking {
     while (true) {
         val line = withContext(Dispatchers.IO) { input.readLine() } ?: break
         try {
-            val id = runner.execute(Json.parseToJsonElement(line).jsonObject)
-            write { putJsonObject("ok") { id?.let { put("id", it) } } }
+            val field = runner.answer(Json.parseToJsonElement(line).jsonObject)
+            write { putJsonObject("ok") { field?.let { put(it.first, it.second) } } }
         } catch (error: ChatException) {
             write {
                 putJsonObject("error") {

@@ -1,0 +1,293 @@
+//! The views of the user's feed. They are not stored.
+//!
+//! The cluster tells only that the feed has changed, so each read replaces the whole window. A view
+//! has one read in flight, and a change during a read causes one more.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use carillon_proto::v1;
+use tokio::sync::oneshot;
+
+use super::io::{Request, Response};
+use super::render::{self, Expiry};
+use super::time::Retry;
+use super::timelines::Users;
+use super::{Engine, PAGE_SIZE, Purpose, ViewId, unexpected};
+use crate::error::{Error, Result};
+use crate::model::{Delivery, FeedState, Status, TimelineItem};
+use crate::updates::{Publisher, Reader};
+
+/// Calls of one read. Only pages that are empty, or cut by their bytes, need more than two.
+const PAGES_MAX: usize = 50;
+
+/// What the app asks of the window before it is read again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FeedMove {
+    Older,
+    Newest,
+    Stay,
+}
+
+/// The window has `size` items. They follow the first `skipped` ones from the page token `start`.
+#[derive(Debug, Clone, Default)]
+struct Position {
+    start: String,
+    skipped: usize,
+    size: usize,
+}
+
+/// A read in flight.
+#[derive(Debug)]
+pub(super) struct FeedRead {
+    view: ViewId,
+    position: Position,
+    messages: Vec<v1::Message>,
+    pages: usize,
+}
+
+pub(super) struct FeedView {
+    publisher: Publisher<TimelineItem, FeedState>,
+    position: Position,
+    /// The result of the last read.
+    messages: Vec<v1::Message>,
+    has_older: bool,
+    has_newer: bool,
+    /// Whether that read was at another position, or there was none.
+    is_moving: bool,
+    /// Whether the feed may have changed since the last read began.
+    is_stale: bool,
+    retry: Retry,
+    error: Option<Error>,
+    /// The calls that wait for the end of a read, and whether it has ended.
+    waiting: Vec<oneshot::Sender<()>>,
+    is_read: bool,
+    /// When the first item expires, since the Unix epoch.
+    expires_at_ms: Option<i64>,
+    pub(super) is_dirty: bool,
+}
+
+impl FeedView {
+    fn move_to(&mut self, position: Position) {
+        (self.position, self.is_moving) = (position, true);
+    }
+}
+
+/// Returns the id of an item. A feed has several conversations, so `seq` is not enough.
+pub(crate) fn feed_item_id(conversation: &str, seq: u64) -> String {
+    format!("{conversation}#{seq}")
+}
+
+fn is_read_of(view: ViewId) -> impl Fn(&Purpose) -> bool {
+    move |purpose| matches!(purpose, Purpose::Feed(read) if read.view == view)
+}
+
+impl Engine {
+    pub(crate) fn open_feed(&mut self, view: ViewId) -> Reader<TimelineItem, FeedState> {
+        let (publisher, reader) = Publisher::new();
+        let feed = FeedView {
+            publisher,
+            position: self.newest_of_feed(),
+            messages: Vec::new(),
+            has_older: false,
+            has_newer: false,
+            is_moving: true,
+            is_stale: true,
+            retry: Retry::default(),
+            error: None,
+            waiting: Vec::new(),
+            is_read: false,
+            expires_at_ms: None,
+            is_dirty: true,
+        };
+        self.feeds.insert(view, feed);
+        reader
+    }
+
+    pub(super) fn close_feed(&mut self, view: ViewId) {
+        self.feeds.remove(&view);
+        self.cancel(is_read_of(view));
+    }
+
+    fn newest_of_feed(&self) -> Position {
+        Position {
+            size: PAGE_SIZE.min(self.limits.window_items_max as usize),
+            ..Position::default()
+        }
+    }
+
+    /// Moves a window, and reads it. The result comes when the read has ended, or cannot begin now.
+    pub(crate) fn move_feed(
+        &mut self,
+        view: ViewId,
+        to: FeedMove,
+    ) -> Result<oneshot::Receiver<()>> {
+        let (newest, size_max) = (self.newest_of_feed(), self.limits.window_items_max as usize);
+        let feed = (self.feeds.get_mut(&view)).ok_or_else(|| Error::closed("feed"))?;
+        let (read, result) = oneshot::channel();
+        if to == FeedMove::Older && !feed.has_older && !feed.is_moving {
+            return Ok(result);
+        }
+        feed.waiting.retain(|waiting| !waiting.is_closed());
+        feed.waiting.push(read);
+        match to {
+            // A list may ask for each frame in which it shows its end.
+            FeedMove::Older if feed.is_moving && feed.error.is_none() => return Ok(result),
+            FeedMove::Older if feed.is_moving => {}
+            FeedMove::Older => {
+                let wanted = feed.position.size + newest.size;
+                feed.move_to(Position {
+                    start: feed.position.start.clone(),
+                    skipped: wanted.saturating_sub(size_max),
+                    size: wanted.min(size_max),
+                });
+            }
+            FeedMove::Newest => feed.move_to(newest),
+            FeedMove::Stay => {}
+        }
+        (feed.is_stale, feed.is_read, feed.retry) = (true, false, Retry::default());
+        // That read began before the command.
+        self.cancel(is_read_of(view));
+        Ok(result)
+    }
+
+    /// Makes all feeds read again.
+    pub(super) fn feeds_changed(&mut self) {
+        (self.feeds.values_mut()).for_each(|feed| feed.is_stale = true);
+    }
+
+    /// Makes the feeds with messages of a conversation read again.
+    pub(super) fn feed_source_changed(&mut self, id: &str) {
+        for feed in self.feeds.values_mut() {
+            feed.is_stale |= (feed.messages.iter()).any(|message| message.conversation_id == id);
+        }
+    }
+
+    /// Drops the messages and page tokens of an earlier history generation.
+    pub(super) fn clear_feeds(&mut self) {
+        let newest = self.newest_of_feed();
+        for feed in self.feeds.values_mut() {
+            feed.move_to(newest.clone());
+            feed.messages.clear();
+            (feed.has_older, feed.has_newer) = (false, false);
+            (feed.is_stale, feed.is_dirty) = (true, true);
+        }
+    }
+
+    /// Updates the views, and starts the reads that are due.
+    pub(super) fn advance_feeds(&mut self) -> Result<()> {
+        let mut feeds = std::mem::take(&mut self.feeds);
+        let mut users = HashMap::new();
+        let result = feeds.iter_mut().try_for_each(|(view, feed)| {
+            self.start_feed_read(*view, feed);
+            self.refresh_feed(feed, &mut users)
+        });
+        self.feeds = feeds;
+        self.want_outdated_profiles(users);
+        result
+    }
+
+    fn start_feed_read(&mut self, view: ViewId, feed: &mut FeedView) {
+        if feed.is_stale
+            && self.is_connected()
+            && !self.is_waiting_for(is_read_of(view))
+            && feed.retry.is_due(&self.clock)
+        {
+            feed.is_stale = false;
+            let read = FeedRead {
+                view,
+                position: feed.position.clone(),
+                messages: Vec::new(),
+                pages: 0,
+            };
+            self.read_feed_page(feed.position.start.clone(), read);
+        }
+    }
+
+    fn read_feed_page(&mut self, page_token: String, read: FeedRead) {
+        let page_size = match read.position.skipped {
+            0 => read.position.size - read.messages.len(),
+            skipped => skipped,
+        };
+        let request = v1::ListFeedRequest {
+            page_token,
+            page_size: page_size as u32,
+            ..Default::default()
+        };
+        self.request(Purpose::Feed(read), Request::Feed(request));
+    }
+
+    pub(super) fn feed_page_arrived(&mut self, mut read: FeedRead, result: Result<Response>) {
+        let Some(feed) = self.feeds.get_mut(&read.view) else {
+            return;
+        };
+        let page = match result {
+            Ok(Response::Feed(page)) => page,
+            other => {
+                let error = other.err().unwrap_or_else(unexpected);
+                if error.is_transient || error.needs_token() {
+                    feed.is_stale = true;
+                    feed.retry.fail(&self.clock, &mut self.random);
+                }
+                (feed.error, feed.is_read) = (Some(error), true);
+                return;
+            }
+        };
+        let (position, token) = (&mut read.position, page.next_page_token);
+        if position.skipped > 0 && !token.is_empty() {
+            position.skipped = position.skipped.saturating_sub(page.messages.len());
+            position.start.clone_from(&token);
+        } else {
+            read.messages.extend(page.messages);
+        }
+        read.pages += 1;
+        if !token.is_empty() && read.messages.len() < position.size && read.pages < PAGES_MAX {
+            return self.read_feed_page(token, read);
+        }
+        position.skipped = 0;
+        (feed.has_older, feed.has_newer) = (!token.is_empty(), !position.start.is_empty());
+        (feed.position, feed.messages) = (read.position, read.messages);
+        (feed.retry, feed.error) = (Retry::default(), None);
+        (feed.is_moving, feed.is_read, feed.is_dirty) = (false, true, true);
+    }
+
+    fn refresh_feed(&self, feed: &mut FeedView, users: &mut Users) -> Result<()> {
+        let has_expired = (feed.expires_at_ms).is_some_and(|at| self.clock.has_reached_unix(at));
+        let items = if std::mem::take(&mut feed.is_dirty) || has_expired {
+            self.feed_items(feed, users)?
+        } else {
+            feed.publisher.current().values.clone()
+        };
+        let can_load =
+            feed.error.is_none() && matches!(self.status, Status::Connecting | Status::Online);
+        let state = FeedState {
+            has_older: feed.has_older,
+            has_newer: feed.has_newer,
+            is_loading: can_load && feed.is_moving,
+            error: feed.error.clone(),
+        };
+        feed.publisher.publish(items, state);
+        if std::mem::take(&mut feed.is_read) || !self.is_connected() {
+            // Dropping a sender ends the wait of its call.
+            feed.waiting.clear();
+        }
+        Ok(())
+    }
+
+    fn feed_items(&self, feed: &mut FeedView, users: &mut Users) -> Result<Vec<Arc<TimelineItem>>> {
+        let mut expiry = Expiry::new(&self.clock);
+        feed.messages.retain_mut(|message| {
+            expiry.apply(message);
+            message.content().is_some()
+        });
+        feed.expires_at_ms = expiry.next_ms();
+        let mut items = Vec::with_capacity(feed.messages.len());
+        for message in &feed.messages {
+            let id = feed_item_id(&message.conversation_id, message.seq);
+            let sender = self.user_of(&message.sender_id, users)?;
+            let item = render::item(id, message.clone(), sender, &self.user, Delivery::Sent);
+            items.push(Arc::new(item));
+        }
+        Ok(items)
+    }
+}
