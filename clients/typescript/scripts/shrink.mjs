@@ -6,9 +6,10 @@ const NAMES = `
   clearCache closeAfter closing deleteMessages deleteOutboxEntry diagnose endError exists fetchProfile
   hasUser histories inFlight inFlightMax isAtEnd isClosed isOpen isReading isStale lacksNext lead listen
   missing missingSeqs newer older onBreak onClosed onEnd onEphemeralEvent onEvent onFrame onOpen onProgress
-  onRejected onSend onSignal onTokenRejected outboxEntry post prefer putFile putHistory putMessage
+  onRejected onSend onSignal onTokenRejected outbox outboxEntry prefer putFile putHistory putMessage
   putOutboxEntry putProfiles putRow readReceipts refreshAt renewAtMs report retriesErrors retryAtMs running
-  saveCursor sendFrame sendTimeoutMs sends through tried typingEndsMs unacknowledgedBytes untilMs untyped wanted`;
+  saveCursor sendFrame sendTimeoutMs sends through tried typingEndsMs unacknowledgedBytes untilMs untyped
+  wanted`;
 
 export const shrink = {
   mangleProps: new RegExp(`^(${NAMES.trim().split(/\s+/).join("|")})$`),

@@ -21,7 +21,7 @@ const DEFAULT_LIMITS: Limits = {
 const USER = "(?:(?![,/])[!-~]){1,128}";
 const GROUP = "[\\w.-]{1,64}";
 const USER_ID = new RegExp(`^${USER}$`);
-const CONVERSATION_ID = new RegExp(`^(${GROUP}|(direct|support):${USER},${USER}|broadcast:${USER})$`);
+const CONVERSATION_ID = new RegExp(`^(${GROUP}|(direct|support):${USER},${USER}|(broadcast|posts):${USER})$`);
 
 /** A direct conversation has its users in byte order. */
 function isInOrder(id: string) {

@@ -19,7 +19,14 @@ export type PlainStatus = Omit<Status, "error"> & {
 export type Signal =
   | { type: "changed"; changes: Changes }
   /** To the leading tab: what a tab has on its screen, and whether it is in use. The answer is the status. */
-  | { type: "watch"; tab: string; conversations: string[]; users: string[]; isActive: boolean }
+  | {
+      type: "watch";
+      tab: string;
+      conversations: string[];
+      users: string[];
+      feed: string[];
+      isActive: boolean;
+    }
   /** To the leading tab: a frame for the stream. */
   | { type: "frame"; frame: contract.ClientFrame }
   /** A tab has begun to lead, and needs the others' `watch`. */
@@ -27,6 +34,7 @@ export type Signal =
   | { type: "status"; status: PlainStatus }
   | { type: "ephemeral"; event: contract.EphemeralEvent }
   | { type: "presence"; presence: contract.Presence }
+  | { type: "feed_changed" }
   /** What the store does not tell about a message in flight: its upload's progress, or that it waits. */
   | { type: "delivery"; conversation: string; id: string; delivery: Delivery }
   /** Only within a tab: `Context.status` has changed. */
@@ -44,8 +52,8 @@ export interface Context {
   post(signal: Signal): void;
   /** Returns the function that removes the listener. */
   listen(listener: (signal: Signal) => void): () => void;
-  /** Watches a conversation or a user until the returned function is called. */
-  watch(kind: "conversations" | "users", id: string): () => void;
+  /** Watches a conversation, a user, or the user's feed until the returned function is called. */
+  watch(kind: "conversations" | "users" | "feed", id: string): () => void;
   /** Reads a profile from the cluster into the store. */
   fetchProfile(userId: string): Promise<unknown>;
   /** Gives an error to the application, unless the chat is closed. */

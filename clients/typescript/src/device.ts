@@ -44,7 +44,7 @@ export class Device implements Context {
   readonly #tabs: Tabs;
   readonly #listeners = new Set<(signal: Signal) => void>();
   /** What the open views watch, oldest first. */
-  readonly #watched = new Set<{ kind: "conversations" | "users"; id: string }>();
+  readonly #watched = new Set<{ kind: string; id: string }>();
   #isWatchPending = false;
   /** Set while this tab leads, or waits for its turn. */
   #turn: AbortController | undefined;
@@ -217,6 +217,7 @@ export class Device implements Context {
         tab: this.#tabs.id,
         conversations: ids("conversations"),
         users: ids("users"),
+        feed: ids("feed"),
         isActive: Boolean(this.#turn) && this.isActive,
       });
     });

@@ -78,7 +78,7 @@ test("the bundles are within their limits", async () => {
 });
 
 test("the build shortens no name of the platform or of the public interfaces", () => {
-  const own = ["api", "contract", "core/model", "store/store"].map(name => `src/${name}.ts`);
+  const own = ["api", "contract", "core/model", "feed", "store/store"].map(name => `src/${name}.ts`);
   const libraries = globSync("node_modules/@typescript/*/lib/lib.{dom,es}*.d.ts", { cwd: root });
   expect(libraries.length).toBeGreaterThan(0);
   const members = [...own, ...libraries].flatMap(file =>
@@ -97,7 +97,7 @@ test("the examples of the guide compile", async () => {
   await run(join(root, "node_modules/.bin/tsc"));
 });
 
-test("the first chat of the guide sends its message, its bot answers, and both exit", async ({
+test("the first chat, the feed and the bot of the guide do their work, and exit", async ({
   onTestFinished,
 }) => {
   const cluster = await startCluster();
@@ -106,6 +106,10 @@ test("the first chat of the guide sends its message, its bot answers, and both e
   expect(await run("node", "first.mts")).toMatch(/Hello! sent\n$/);
 
   // The other entry points share the package's short names.
+  const feed = examples.find(code => code.includes("openFeed"))!;
+  writeFileSync(join(project, "feed.mts"), feed.replace("http://127.0.0.1:7801", cluster.endpoint));
+  expect(await run("node", "feed.mts")).toBe("alice: First light\n");
+
   const bot = examples.find(code => code.includes("incoming(chat)"))!;
   const once = bot.replace(
     "await ack();",

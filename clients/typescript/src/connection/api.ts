@@ -88,6 +88,8 @@ export type ConnectionEvent =
   | { type: "live_message"; data: contract.Message }
   // Edits, deletions, reactions and pins in a watched conversation.
   | { type: "messages_updated"; data: contract.MessagesUpdated }
+  // After a `watch` with `feed`: read the shown part of the feed again, with ListFeed.
+  | { type: "feed_changed"; data: contract.FeedChanged }
   | { type: "ephemeral_event"; data: contract.EphemeralEvent }
   | { type: "presence"; data: contract.Presence }
   | { type: "watch_ack"; data: contract.WatchAck }

@@ -86,13 +86,14 @@ export class Connection {
   readonly #watching = new Map<number | undefined, contract.Watch>();
 
   constructor(options: ConnectionOptions) {
-    const { endpoints = [globalThis.location?.origin], device = randomId(), cursor, stream = true } = options;
+    const { endpoints = [globalThis.location?.origin], cursor, stream = true } = options;
     STANDALONE: if (!globalThis.WebSocket) {
       throw new Error("cannot create a Chat: it needs Node.js 22 or later, or a global WebSocket");
     }
     // localStorage returns a string or null.
     if (cursor != null && cursor !== "now") this.#inbox = new ReorderBuffer((this.#cursor = Number(cursor)));
-    this.#options = { ...options, device };
+    STANDALONE: options = { ...options, device: options.device ?? randomId() };
+    this.#options = options;
     this.#endpoints = new Endpoints(endpoints, this.#options);
     this.#sends = new Sends((method, request) => this.call(method, request), options.sendTimeoutMs);
     this.#generation = this.#savedGeneration = this.#seenGeneration = options.historyGeneration || undefined;
@@ -125,8 +126,12 @@ export class Connection {
    * Names the conversations and users that are on the screen, instead of the previous ones, also for later
    * streams. The response is the event `watch_ack`, or `error`, after which the previous lists still apply.
    */
-  watch({ conversation_ids = [], user_ids = [], live_messages }: contract.Watch = {}) {
-    this.#watch.wanted = { conversation_ids: [...conversation_ids], user_ids: [...user_ids], live_messages };
+  watch(lists: contract.Watch = {}) {
+    STANDALONE: {
+      const { conversation_ids = [], user_ids = [] } = lists;
+      lists = { ...lists, conversation_ids: [...conversation_ids], user_ids: [...user_ids] };
+    }
+    this.#watch.wanted = lists;
     this.#sendWatch();
   }
 
@@ -413,7 +418,8 @@ export class Connection {
     STANDALONE: if (!this.#hasReader) this.#seenGeneration = this.#generation;
     this.#seenGeneration ||= this.#generation;
     if (this.#cursor === undefined) {
-      this.#cursor = this.#options.cursor === "now" ? head : (welcome.inbox_cursor ?? 0);
+      this.#cursor = head;
+      STANDALONE: if (this.#options.cursor !== "now") this.#cursor = welcome.inbox_cursor ?? 0;
       this.#inbox = new ReorderBuffer(this.#cursor);
     }
     if (head - this.#inbox.position > (this.#options.catchUpEntriesMax ?? Infinity)) {
@@ -459,6 +465,7 @@ export class Connection {
     else if (frame.timeline_head) this.#onTimelineHead(frame.timeline_head);
     else if (frame.timeline_message) this.#onTimelineMessage(frame.timeline_message);
     else if (frame.messages_updated) this.#onUpdate(frame.messages_updated);
+    else if (frame.feed_changed) this.#queue({ type: "feed_changed", data: {} });
     else if (frame.ephemeral_event) this.#onEphemeralEvent(frame.ephemeral_event);
     STANDALONE: if (frame.room_messages_skipped) this.#onSkipped(frame.room_messages_skipped);
   }

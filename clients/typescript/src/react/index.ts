@@ -1,4 +1,10 @@
 // React hooks. They use no DOM, so React Native can use them, too.
 export * from "./views.ts";
-export { useConversationSearch, useMembers, useSearch } from "./pages.ts";
-export type { MemberWithProfile, Pages } from "./pages.ts";
+export {
+  useConversationSearch,
+  useMembers,
+  useProfileSearch,
+  usePublicGroupSearch,
+  useSearch,
+} from "./pages.ts";
+export type { MemberWithProfile, Pages, SearchOptions } from "./pages.ts";

@@ -1,7 +1,15 @@
 // Hooks for calls that return pages. They need a network, and do not update themselves.
 import { useEffect, useMemo, useState } from "react";
 import type { Chat } from "../api.ts";
-import type { ConversationMatch, Member, Profile, SearchHit } from "../contract.ts";
+import type {
+  Conversation,
+  ConversationMatch,
+  Member,
+  Profile,
+  SearchFilter,
+  SearchHit,
+  SearchOrder,
+} from "../contract.ts";
 
 /** A search starts when the query has not changed for this time. */
 const SEARCH_DELAY_MS = 200;
@@ -21,6 +29,15 @@ export interface Pages<Item> {
 }
 
 export type MemberWithProfile = Member & { user_id: string; profile: Profile | undefined };
+
+export interface SearchOptions {
+  conversationId?: string;
+  /** A condition besides the query, which may then be empty. An equal one starts no new search. */
+  filter?: SearchFilter;
+  order?: SearchOrder;
+  /** The declared attribute by which `order` sorts. The query may then be empty. */
+  orderAttribute?: string;
+}
 
 type ReadPage<Item> = (token: string) => Promise<{ items: Item[]; next: string | undefined }>;
 
@@ -76,16 +93,23 @@ function usePages<Item>(read: ReadPage<Item> | undefined, firstDelayMs: number):
 export function useSearch(
   chat: Chat,
   query: string,
-  { conversationId }: { conversationId?: string } = {},
+  { conversationId, filter, order, orderAttribute }: SearchOptions = {},
 ): Pages<SearchHit> {
   const words = query.trim();
+  const options = JSON.stringify({
+    conversation_id: conversationId,
+    filter,
+    order,
+    order_attribute: orderAttribute,
+  });
+  const isEmpty = !words && !filter && !orderAttribute;
   const read = useMemo((): ReadPage<SearchHit> | undefined => {
-    if (!words) return;
+    if (isEmpty) return;
     return async page_token => {
-      const page = await chat.search(words, { conversation_id: conversationId, page_token });
+      const page = await chat.search(words, { ...JSON.parse(options), page_token });
       return { items: page.hits ?? [], next: page.next_page_token };
     };
-  }, [chat, words, conversationId]);
+  }, [chat, words, options, isEmpty]);
   return usePages(read, SEARCH_DELAY_MS);
 }
 
@@ -102,15 +126,50 @@ export function useConversationSearch(chat: Chat, query: string): Pages<Conversa
   return usePages(read, SEARCH_DELAY_MS);
 }
 
-/** Lists the members of a conversation with their profiles, 100 a page. Reads nothing without an id. */
-export function useMembers(chat: Chat, conversationId: string | undefined): Pages<MemberWithProfile> {
+/** Searches the users who are `searchable` by their names or ids, while the user types. */
+export function useProfileSearch(chat: Chat, query: string): Pages<Profile> {
+  const words = query.trim();
+  const read = useMemo((): ReadPage<Profile> | undefined => {
+    if (!words) return;
+    return async page_token => {
+      const page = await chat.call("SearchProfiles", { query: words, page_token });
+      return { items: page.profiles ?? [], next: page.next_page_token };
+    };
+  }, [chat, words]);
+  return usePages(read, SEARCH_DELAY_MS);
+}
+
+/** Searches the public groups and channels by their names, while the user types. An empty query lists all. */
+export function usePublicGroupSearch(chat: Chat, query: string): Pages<Conversation> {
+  const words = query.trim();
+  const read = useMemo((): ReadPage<Conversation> => {
+    return async page_token => {
+      const page = await chat.call("SearchPublicGroups", { query: words, page_token });
+      return { items: page.groups ?? [], next: page.next_page_token };
+    };
+  }, [chat, words]);
+  return usePages(read, words ? SEARCH_DELAY_MS : 0);
+}
+
+/**
+ * Lists the members of a conversation with their profiles, 100 a page. With `query` it searches them by name.
+ * Reads nothing without an id.
+ */
+export function useMembers(
+  chat: Chat,
+  conversationId: string | undefined,
+  { query = "" } = {},
+): Pages<MemberWithProfile> {
+  const words = query.trim() || undefined;
   const read = useMemo((): ReadPage<MemberWithProfile> | undefined => {
     if (!conversationId) return;
     return async page_token => {
       const request = { conversation_id: conversationId, page_size: MEMBERS_PAGE_SIZE, page_token };
-      const { members = [], next_page_token } = await chat.call("ListMembers", request);
+      const page = await chat.call("ListMembers", { ...request, query: words });
+      const { members = [], next_page_token } = page;
       const user_ids = members.map(member => member.user_id ?? "");
-      const { profiles = [] } = user_ids.length ? await chat.call("GetProfiles", { user_ids }) : {};
+      const { profiles = [] } =
+        words || !user_ids.length ? page : await chat.call("GetProfiles", { user_ids });
       const items = members.map(({ user_id = "", ...member }) => ({
         ...member,
         user_id,
@@ -118,6 +177,6 @@ export function useMembers(chat: Chat, conversationId: string | undefined): Page
       }));
       return { items, next: next_page_token };
     };
-  }, [chat, conversationId]);
-  return usePages(read, 0);
+  }, [chat, conversationId, words]);
+  return usePages(read, words ? SEARCH_DELAY_MS : 0);
 }

@@ -259,6 +259,8 @@ export class Leader {
     } else if (type === "presence") {
       this.#presences.set(data.user_id!, data);
       context.post({ type: "presence", presence: data });
+    } else if (type === "feed_changed") {
+      context.post({ type });
     } else if (type === "error") {
       context.report(new Error(`the cluster rejects a frame of the stream: ${data.message}`));
     }

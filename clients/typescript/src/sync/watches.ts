@@ -33,8 +33,11 @@ export class Watches {
       const newestFirst = [...this.#tabs.values()].flatMap(lists => lists[kind]).reverse();
       return [...new Set(newestFirst)].slice(0, WATCHED_MAX[kind]).sort();
     });
-    const text = JSON.stringify([conversation_ids, user_ids]);
-    if (always || text !== this.#sent) connection.watch({ conversation_ids, user_ids, live_messages: true });
+    // A node without the feature rejects the field, also if it is false.
+    const feed = [...this.#tabs.values()].some(lists => lists.feed.length) || undefined;
+    const watch = { conversation_ids, user_ids, feed, live_messages: true };
+    const text = JSON.stringify(watch);
+    if (always || text !== this.#sent) connection.watch(watch);
     this.#sent = text;
   }
 }

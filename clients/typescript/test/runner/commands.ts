@@ -5,15 +5,26 @@ import {
   type ConversationList,
   type Store,
   type Timeline,
+  type TimelineItem,
   type View,
 } from "../../src/index.ts";
+import { openFeed, type Feed } from "../../src/feed.ts";
 
 /** A command as the driver sends it. For `send_file` the runner's process adds the file in Base64. */
 export type Command = Record<string, any>;
 
+function itemScreen({ id, seq, sender, kind, text, edited, reactions, content, delivery }: TimelineItem) {
+  return {
+    ...{ id, seq: seq ?? null, sender, kind, text, edited, reactions },
+    attachments: (content?.attachments ?? []).map(one => Object.keys(one).find(key => key !== "fallback")),
+    delivery: delivery.state,
+    reason: delivery.state === "rejected" ? delivery.reason : "",
+  };
+}
+
 /** Returns the function that runs a command and prints its answer. The command `end` closes the chat. */
 export function commands(print: (line: string) => void, storeIn: (directory: string) => Store | undefined) {
-  let chat: Chat, list: ConversationList, token: string;
+  let chat: Chat, list: ConversationList, feed: Feed, token: string;
   const timelines = new Map<string, Timeline>();
 
   function show<Snapshot>(view: View<Snapshot>, toScreen: (snapshot: Snapshot) => object) {
@@ -55,14 +66,16 @@ export function commands(print: (line: string) => void, storeIn: (directory: str
       has_older: hasOlder,
       has_newer: hasNewer,
       typing,
-      items: items.map(({ id, seq = null, sender, kind, text, edited, reactions, content, delivery }) => ({
-        ...{ id, seq, sender, kind, text, edited, reactions },
-        attachments: (content?.attachments ?? []).map(one =>
-          Object.keys(one).find(key => key !== "fallback"),
-        ),
-        delivery: delivery.state,
-        reason: delivery.state === "rejected" ? delivery.reason : "",
-      })),
+      items: items.map(itemScreen),
+    }));
+  }
+
+  function showFeed() {
+    show((feed = openFeed(chat)), ({ items, hasOlder, hasNewer }) => ({
+      view: "feed",
+      has_older: hasOlder,
+      has_newer: hasNewer,
+      items: items.map(itemScreen),
     }));
   }
 
@@ -76,6 +89,13 @@ export function commands(print: (line: string) => void, storeIn: (directory: str
       suspend: () => chat.suspend(),
       resume: () => chat.resume(),
       load_more: () => list.loadMore(),
+      open_feed: showFeed,
+      load_older_posts: () => feed.loadOlder(),
+      jump_to_newest_posts: () => feed.jumpToNewest(),
+      reload_feed: () => feed.reload(),
+      post: async () => ({ id: await feed.post(text) }),
+      follow: async () => ({ state: (await feed.follow(command.user)) ? "following" : "requested" }),
+      unfollow: () => feed.unfollow(command.user),
       open: () => open(command),
       close: () => timeline.close(),
       load_older: () => timeline.loadOlder(),
