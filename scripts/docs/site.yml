@@ -49,6 +49,7 @@ nav:
       - sdks/swift.md
       - sdks/python.md
       - sdks/rust.md
+      - sdks/feeds.md
       - sdks/moderation.md
       - sdks/http.md
       - Wire protocol:

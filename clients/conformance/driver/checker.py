@@ -10,6 +10,7 @@ from .scenario import ITEM_FIELDS, ROW_FIELDS
 FIELDS = {
     "status": {"view", "state", "reason"},
     "list": {"view", "rows", "unread_total", "has_more"},
+    "feed": {"view", "has_older", "has_newer", "items"},
     "timeline": {"view", "conversation", "has_older", "has_newer", "typing", "items"},
 }
 STATES = ("connecting", "online", "offline", "suspended", "closed")
@@ -43,6 +44,16 @@ def check_list(screen: dict) -> None:
     require(not repeated([row["id"] for row in rows]), "a row is doubled", screen)
     pinned = [row["pinned"] for row in rows]
     require(pinned == sorted(pinned, reverse=True), "a pinned row is not first", screen)
+
+
+def check_feed(screen: dict) -> None:
+    items = screen["items"]
+    for item in items:
+        require(set(item) == {"id", "seq", *ITEM_FIELDS}, "an item has wrong fields", screen)
+        is_post = (item["kind"], item["delivery"]) == ("content", "sent")
+        require(is_post, "an item of a feed is no sent content", screen)
+    require(not repeated([item["id"] for item in items]), "an id is doubled", screen)
+    require(not repeated([item["text"] for item in items]), "a post is doubled", screen)
 
 
 @dataclasses.dataclass
@@ -185,7 +196,7 @@ class Checker:
 
     def __init__(self) -> None:
         self.timelines: dict[str, TimelineChecker] = {}
-        # By "status", "list", or the id of a conversation.
+        # By "status", "list", "feed", or the id of a conversation.
         self.views: dict[str, dict] = {}
 
     def timeline(self, conversation: str) -> TimelineChecker:
@@ -200,6 +211,8 @@ class Checker:
                 require(not was_closed or screen["state"] == "closed", "a closed chat reconnects")
             case "list":
                 check_list(screen)
+            case "feed":
+                check_feed(screen)
             case "timeline":
                 self.timeline(screen["conversation"]).check(screen)
         self.views[screen.get("conversation", screen["view"])] = screen

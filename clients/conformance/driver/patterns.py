@@ -39,7 +39,7 @@ def all_fit(patterns: list[dict], actual: list[dict]) -> bool:
 
 
 def view_fits(expected: dict, view: dict | None) -> bool:
-    """Returns whether a view fits the arguments of a step `status`, `list` or `timeline`."""
+    """Returns whether a view fits the arguments of the step that has the view's name."""
     if view is None:
         return False
     lines = view.get("rows", view.get("items"))

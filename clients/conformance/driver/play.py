@@ -21,6 +21,7 @@ POLL_SECONDS_MAX = 1.0
 REPEAT_SECONDS = 1.0
 # Commands of the runner protocol that need no more than their arguments.
 PLAIN_COMMANDS = {"suspend", "resume", "load_more", "foreground", "background"}
+PLAIN_COMMANDS |= {"open_feed", "load_older_posts", "jump_to_newest_posts", "reload_feed"}
 TIMELINE_COMMANDS = set(
     "load_older load_newer edit delete react unreact mark_read set_draft".split()
 )
@@ -99,6 +100,7 @@ class Play:
         name = name or self._scenario.conversation
         if name in USERS:
             return "direct:" + ",".join(sorted([self._id("alice"), self._id(name)]))
+        # This also holds for `posts:bob`.
         return self._id(name)
 
     async def _device(self, device: str = "phone") -> Device:
@@ -267,6 +269,21 @@ class Play:
         written.discarded = True
         await self._command("discard", id=written.id, **rest)
 
+    async def step_post(self, text: str, **device: str) -> None:
+        one = await self._device(**device)
+        id_ = (await one.command("post", text=text))["id"]
+        shown = {"includes": [{"id": id_, "text": text}]}
+        await self._expect(one.name, "feed", shown)
+
+    async def step_follow(
+        self, user: str, state: str = "following", device: str = "phone", error: str | None = None
+    ) -> None:
+        found = await (await self._device(device)).command("follow", error, user=self._id(user))
+        require(error or found == {"state": state}, f"expected the state {state}, found {found}")
+
+    async def step_unfollow(self, user: str, **device: str) -> None:
+        await (await self._device(**device)).command("unfollow", user=self._id(user))
+
     async def step_type_until_seen(self, device: str, by: str, conversation: str | None = None):
         # A node may drop typing, so the user keeps typing.
         watcher, id_ = await self._device(by), self._conversation(conversation)
@@ -315,7 +332,7 @@ class Play:
             match name:
                 case "user_id" | "member_id":
                     request[name] = self._id(value)
-                case "member_ids":
+                case "member_ids" | "user_ids":
                     request[name] = [self._id(one) for one in value]
                 case "seq" | "read_seq" | "through_seq":
                     request[name] = await self._seq(value, request["conversation_id"])
@@ -404,15 +421,21 @@ class Play:
             expected[key] = self._rows(expected[key])
         await self._expect(device, "list", expected)
 
-    async def step_timeline(
-        self, device: str = "phone", conversation: str | None = None, **expected
-    ):
+    def _with_items(self, expected: dict) -> dict:
         for key in {"items", "ends_with", "includes"} & set(expected):
             expected[key] = [
                 {**item, "sender": self._id(item["sender"])} if "sender" in item else item
                 for item in patterns.items(expected[key])
             ]
-        await self._expect(device, self._conversation(conversation), expected)
+        return expected
+
+    async def step_timeline(
+        self, device: str = "phone", conversation: str | None = None, **expected
+    ):
+        await self._expect(device, self._conversation(conversation), self._with_items(expected))
+
+    async def step_feed(self, device: str = "phone", **expected: object) -> None:
+        await self._expect(device, "feed", self._with_items(expected))
 
     async def step_stored(self, texts: object, conversation: str | None = None) -> None:
         async def stored_texts() -> list[str]:

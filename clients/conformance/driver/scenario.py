@@ -78,6 +78,13 @@ STEPS = {
     "set_draft": f"text! {COMMAND}",
     "retry": f"message! {COMMAND}",
     "discard": f"message! {COMMAND}",
+    "open_feed": "device",
+    "load_older_posts": "device",
+    "jump_to_newest_posts": "device",
+    "reload_feed": "device",
+    "post": "text! device",
+    "follow": "user! state device error",
+    "unfollow": "user! device",
     "type_until_seen": "device! by! conversation",
     "network": "mode! device",
     "cut": "device",
@@ -91,6 +98,7 @@ STEPS = {
     "status": "state! reason device",
     "list": "rows starts_with row_count unread_total has_more device",
     "timeline": "items ends_with includes has_older has_newer typing conversation device",
+    "feed": "items has_older has_newer device",
     "stored": "texts! conversation",
     "delivered": "rows!",
     "inbox_expired": "user",
@@ -152,11 +160,16 @@ def calls() -> dict[str, Call]:
 
 
 def expand(values: object) -> list:
-    """Returns a value or a list as a list, with `m1..m3` replaced by `m1`, `m2` and `m3`."""
+    """Returns a value or a list as a list, with `m1..m3` replaced by `m1`, `m2` and `m3`.
+
+    `m3..m1` counts down.
+    """
     expanded = []
     for value in values if isinstance(values, list) else [values]:
         if isinstance(value, str) and (match := RANGE.fullmatch(value)):
-            expanded += [f"{match[1]}{n}" for n in range(int(match[2]), int(match[3]) + 1)]
+            first, last = int(match[2]), int(match[3])
+            step = 1 if first <= last else -1
+            expanded += [f"{match[1]}{n}" for n in range(first, last + step, step)]
         else:
             expanded.append(value)
     return expanded

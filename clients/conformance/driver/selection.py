@@ -11,6 +11,7 @@ SELECTED = {
     "swift": """
         basics.send_and_receive basics.own_changes basics.two_devices basics.typing basics.files
         disconnects.suspend disconnects.token_expires disconnects.key_rotation
+        feeds.stays_current feeds.pages
         outbox.rejected_survives_a_kill outbox.full
         windows.jump windows.window_limit windows.long_list
         """.split(),
