@@ -8,9 +8,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use carillon_client::{Api, ConversationId, text};
 use carillon_proto::v1::notification::Kind;
-use carillon_tests::harness::{Cluster, ClusterOptions};
+use carillon_tests::harness::{Cluster, ClusterOptions, run_when_idle};
 use carillon_tests::push::{Answer, FakeProviders, Provider};
-use tokio::runtime::Runtime;
+use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep};
 
@@ -242,8 +242,11 @@ async fn measure_post(providers: FakeProviders) -> Result<()> {
 #[test]
 #[ignore = "a measurement: see docs/internals/measured-operations.md"]
 fn post_to_a_large_channel_in_real_time() -> Result<()> {
-    // With threads of their own, the providers do not delay the clients that measure.
-    let of_providers = Runtime::new()?;
+    // Real providers have their own machines, so these must not delay nodes or clients.
+    let of_providers = Builder::new_multi_thread()
+        .on_thread_start(|| run_when_idle().expect("a thread may lower its priority"))
+        .enable_all()
+        .build()?;
     let providers = of_providers.block_on(FakeProviders::start())?;
     Runtime::new()?.block_on(measure_post(providers))
 }

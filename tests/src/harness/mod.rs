@@ -40,7 +40,7 @@ pub use config::{ClusterOptions, NodeOptions, SmallDisk};
 pub use disk::{fill_disk_except, may_mount, require_small_disks};
 pub use http::{get as http_get, put as http_put};
 pub use network::{HUB, Network};
-pub use os::Signal;
+pub use os::{Signal, run_when_idle};
 pub use power::Volume;
 pub use process::{Pipe, Process};
 pub use relocation::copy_files;

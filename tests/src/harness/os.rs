@@ -56,6 +56,15 @@ pub fn signal(pid: u32, signal: Signal) -> io::Result<()> {
     check(result)
 }
 
+/// Lets this thread run only on a core that no other thread needs. It then stands for another machine.
+pub fn run_when_idle() -> io::Result<()> {
+    let parameters = libc::sched_param { sched_priority: 0 };
+    #[expect(unsafe_code, reason = "sched_setscheduler has no safe wrapper in std")]
+    // SAFETY: the call only reads `parameters`.
+    let result = unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &raw const parameters) };
+    check(result)
+}
+
 /// Makes the child process exit when the thread that starts it ends.
 pub fn die_with_parent(command: &mut Command) {
     let hook = || {
