@@ -38,7 +38,7 @@ fn moderator_deletes_direct_message_of_any_age() {
     let seq = Seq(chat.sent("direct:bob,eve", "eve", "insult").0);
     let left = |chat: &Chat| read::sent_since(&chat.view, &direct, sender, NEWEST).0;
     chat.now = chat.now.later(YEAR_MS);
-    assert_eq!(left(&chat), [seq]);
+    assert_eq!(left(&chat), [seq].into());
     let deletion = ModerateMessage {
         conversation: direct.clone(),
         seq,

@@ -16,6 +16,7 @@ impl Answerable for ClientRead<v1::ListMembersRequest> {
         let Page { after, limit } = self.page()?;
         let page = read::members_page(reader, &conversation, after.as_ref(), limit);
         Ok(v1::ListMembersResponse {
+            profiles: Vec::new(),
             members: page
                 .members
                 .iter()
