@@ -132,7 +132,7 @@ fn conversation_stays_archived_when_imported_messages_arrive() {
     chat.deliver_all("team");
     let row = UserKeys::new(&bo)
         .rows()
-        .get(&chat.view, &conversation("team"));
+        .get(&chat.view, conversation("team"));
     assert!(row.expect("a row").preferences.archived);
 }
 
@@ -148,5 +148,5 @@ fn posts_need_no_creation_and_have_only_their_author_as_sender() {
     assert_eq!(chat.apply(post("bo")).reply, refused);
     assert!(matches!(chat.apply(post("al")).reply, Reply::Sent(_)));
     let keys = ConversationKeys::new(&posts);
-    assert!(keys.members().get(&chat.view, &user("al")).is_some());
+    assert!(keys.members().get(&chat.view, user("al")).is_some());
 }

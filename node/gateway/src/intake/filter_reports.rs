@@ -15,7 +15,7 @@ use carillon_core::{ConversationId, Reply, RequestId, Seq, UserId};
 use carillon_proto::v1::filter::Pattern;
 use carillon_proto::{internal, v1};
 use carillon_routing::operation::{CommandSink, OperationError, RequestContext};
-use futures_util::StreamExt as _;
+use futures_util::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -167,7 +167,8 @@ impl Intake {
         };
         let waiting = ReceiverStream::new(waiting);
         let created = waiting.for_each_concurrent(REPORTS_IN_FLIGHT_MAX, create);
-        futures_util::future::join(created, self.run_late_reviews()).await;
+        // Without the box, the compiler cannot prove that the caller's future is `Send`.
+        futures_util::future::join(created.boxed(), self.run_late_reviews()).await;
     }
 
     /// Creates a report, or counts it as dropped.
