@@ -1501,12 +1501,89 @@ spec:
                   enabled: false
                 description: Full-text search in messages.
                 properties:
+                  attributes:
+                    description: |-
+                      Attributes of messages by which searches filter and sort. A change restarts the nodes one by
+                      one. They then index old messages in the background, and status.problems shows the progress.
+                    items:
+                      description: A declared attribute of messages.
+                      properties:
+                        name:
+                          description: Its name in the content of a message.
+                          maxLength: 64
+                          pattern: ^[A-Za-z0-9_.-]+$
+                          type: string
+                        type:
+                          description: |-
+                            The nodes reject new values of another type. Keyword: a short text that is compared exactly.
+                            Text: searched by its words. Number: a decimal. Time: RFC 3339, or milliseconds since 1970.
+                          enum:
+                          - Keyword
+                          - Text
+                          - Number
+                          - Time
+                          type: string
+                      required:
+                      - name
+                      - type
+                      type: object
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
                   enabled:
                     default: false
                     description: |-
                       Each node indexes the messages of its replicas, old ones included, on its volume. A change
                       restarts the nodes one by one.
                     type: boolean
+                  languages:
+                    description: |-
+                      Languages in which a word also finds its other forms. Default: English. With an empty list,
+                      words match only as they are written. A change has the same effect as one of attributes.
+                    items:
+                      enum:
+                      - Arabic
+                      - Armenian
+                      - Azerbaijani
+                      - Basque
+                      - Catalan
+                      - Czech
+                      - Danish
+                      - Dutch
+                      - English
+                      - Esperanto
+                      - Estonian
+                      - Finnish
+                      - French
+                      - German
+                      - Greek
+                      - Hindi
+                      - Hungarian
+                      - Indonesian
+                      - Irish
+                      - Italian
+                      - Lithuanian
+                      - Nepali
+                      - Norwegian
+                      - Persian
+                      - Polish
+                      - Portuguese
+                      - Romanian
+                      - Russian
+                      - Serbian
+                      - Sesotho
+                      - Spanish
+                      - Swedish
+                      - Tamil
+                      - Turkish
+                      - Ukrainian
+                      - Yiddish
+                      type: string
+                    maxItems: 8
+                    nullable: true
+                    type: array
                 type: object
               service:
                 default:

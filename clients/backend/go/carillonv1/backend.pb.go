@@ -557,8 +557,9 @@ func (x *GetUsersResponse) GetUsers() []*User {
 
 type SearchUsersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Prefixes of words, which must all match the user's name, id or attributes. Empty: all users. At
-	// most 100 characters (INVALID_ARGUMENT, reason TOO_LARGE, limit name_query_characters_max).
+	// Prefixes of words, which must all match the user's name, id or attributes. Only the first 256
+	// different words of a user count. Empty: all users. At most 100 characters (INVALID_ARGUMENT,
+	// reason TOO_LARGE, limit name_query_characters_max).
 	Query string `protobuf:"bytes,1,opt,name=query,proto3" json:"query,omitempty"`
 	// Maximum users per page; 0 means 50, and more than 500 mean 500. A page may have fewer users, or
 	// none, although there is a next page.
@@ -1267,8 +1268,10 @@ func (x *RevokeTokensResponse) GetUser() *User {
 
 type ImportMessagesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A direct conversation, or an existing group (NOT_FOUND, reason CONVERSATION_NOT_FOUND). Users
-	// must not have written there yet (FAILED_PRECONDITION, reason CONVERSATION_NOT_EMPTY).
+	// A direct conversation, the posts of a user, or an existing group (NOT_FOUND, reason
+	// CONVERSATION_NOT_FOUND). Users must not have written there yet (FAILED_PRECONDITION, reason
+	// CONVERSATION_NOT_EMPTY). The sender of each post must be its author (PERMISSION_DENIED, reason
+	// INSUFFICIENT_ROLE).
 	ConversationId string `protobuf:"bytes,1,opt,name=conversation_id,json=conversationId,proto3" json:"conversation_id,omitempty"`
 	// The seq of the first message: the conversation's `last_seq` plus one. Messages that exist
 	// already are skipped, so a call can be repeated. Any other position is rejected
@@ -1342,9 +1345,21 @@ type ImportedMessage struct {
 	// Its content, as in SendMessage.
 	Content *Content `protobuf:"bytes,3,opt,name=content,proto3" json:"content,omitempty"`
 	// When it was sent, milliseconds since the Unix epoch.
-	SentAtMs      int64 `protobuf:"varint,4,opt,name=sent_at_ms,json=sentAtMs,proto3" json:"sent_at_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SentAtMs int64 `protobuf:"varint,4,opt,name=sent_at_ms,json=sentAtMs,proto3" json:"sent_at_ms,omitempty"`
+	// The time of its last edit, milliseconds since the Unix epoch; 0: that of the last of `edits`,
+	// or never edited.
+	EditedAtMs int64 `protobuf:"varint,5,opt,name=edited_at_ms,json=editedAtMs,proto3" json:"edited_at_ms,omitempty"`
+	// Its earlier contents, oldest first; may be empty although it was edited. At most 32
+	// (INVALID_ARGUMENT, reason TOO_LARGE, limit edits_max).
+	Edits []*Edit `protobuf:"bytes,6,rep,name=edits,proto3" json:"edits,omitempty"`
+	// When it expires, milliseconds since the Unix epoch; 0: never. After a past time it expires at
+	// once.
+	ExpiresAtMs int64 `protobuf:"varint,7,opt,name=expires_at_ms,json=expiresAtMs,proto3" json:"expires_at_ms,omitempty"`
+	// It expires this number of seconds after another user reads it, as with Expiry; 0: never.
+	// Ignored with `expires_at_ms`.
+	ExpiresAfterReadS uint32 `protobuf:"varint,8,opt,name=expires_after_read_s,json=expiresAfterReadS,proto3" json:"expires_after_read_s,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ImportedMessage) Reset() {
@@ -1405,6 +1420,34 @@ func (x *ImportedMessage) GetSentAtMs() int64 {
 	return 0
 }
 
+func (x *ImportedMessage) GetEditedAtMs() int64 {
+	if x != nil {
+		return x.EditedAtMs
+	}
+	return 0
+}
+
+func (x *ImportedMessage) GetEdits() []*Edit {
+	if x != nil {
+		return x.Edits
+	}
+	return nil
+}
+
+func (x *ImportedMessage) GetExpiresAtMs() int64 {
+	if x != nil {
+		return x.ExpiresAtMs
+	}
+	return 0
+}
+
+func (x *ImportedMessage) GetExpiresAfterReadS() uint32 {
+	if x != nil {
+		return x.ExpiresAfterReadS
+	}
+	return 0
+}
+
 type ImportMessagesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The seq of the last message.
@@ -1450,6 +1493,234 @@ func (x *ImportMessagesResponse) GetLastSeq() uint64 {
 	return 0
 }
 
+type ImportAnnotationsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The conversation (NOT_FOUND, reason CONVERSATION_NOT_FOUND).
+	ConversationId string `protobuf:"bytes,1,opt,name=conversation_id,json=conversationId,proto3" json:"conversation_id,omitempty"`
+	// 1 to 500 reactions and pins, in their original order (INVALID_ARGUMENT, reason TOO_LARGE, limit
+	// imported_max). Those that exist already are skipped, so a call can be repeated.
+	Annotations   []*ImportedAnnotation `protobuf:"bytes,2,rep,name=annotations,proto3" json:"annotations,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportAnnotationsRequest) Reset() {
+	*x = ImportAnnotationsRequest{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportAnnotationsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportAnnotationsRequest) ProtoMessage() {}
+
+func (x *ImportAnnotationsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportAnnotationsRequest.ProtoReflect.Descriptor instead.
+func (*ImportAnnotationsRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *ImportAnnotationsRequest) GetConversationId() string {
+	if x != nil {
+		return x.ConversationId
+	}
+	return ""
+}
+
+func (x *ImportAnnotationsRequest) GetAnnotations() []*ImportedAnnotation {
+	if x != nil {
+		return x.Annotations
+	}
+	return nil
+}
+
+type ImportedAnnotation struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The seq of a message that ImportMessages has stored.
+	Seq uint64 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`
+	// The user who reacted to it or pinned it.
+	UserId string `protobuf:"bytes,2,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
+	// When they did so, milliseconds since the Unix epoch.
+	AddedAtMs int64 `protobuf:"varint,3,opt,name=added_at_ms,json=addedAtMs,proto3" json:"added_at_ms,omitempty"`
+	// The reaction, as in AddReaction (INVALID_ARGUMENT, reason INVALID_REACTION). Absent: the user
+	// pinned the message.
+	Reaction      *string `protobuf:"bytes,4,opt,name=reaction,proto3,oneof" json:"reaction,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportedAnnotation) Reset() {
+	*x = ImportedAnnotation{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportedAnnotation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportedAnnotation) ProtoMessage() {}
+
+func (x *ImportedAnnotation) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportedAnnotation.ProtoReflect.Descriptor instead.
+func (*ImportedAnnotation) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *ImportedAnnotation) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *ImportedAnnotation) GetUserId() string {
+	if x != nil {
+		return x.UserId
+	}
+	return ""
+}
+
+func (x *ImportedAnnotation) GetAddedAtMs() int64 {
+	if x != nil {
+		return x.AddedAtMs
+	}
+	return 0
+}
+
+func (x *ImportedAnnotation) GetReaction() string {
+	if x != nil && x.Reaction != nil {
+		return *x.Reaction
+	}
+	return ""
+}
+
+type ImportAnnotationsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The annotations that were not stored, in the order of the request: their message is deleted or
+	// was not imported, or a limit of reactions or pins is reached.
+	Rejected      []*RejectedAnnotation `protobuf:"bytes,1,rep,name=rejected,proto3" json:"rejected,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportAnnotationsResponse) Reset() {
+	*x = ImportAnnotationsResponse{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportAnnotationsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportAnnotationsResponse) ProtoMessage() {}
+
+func (x *ImportAnnotationsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportAnnotationsResponse.ProtoReflect.Descriptor instead.
+func (*ImportAnnotationsResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *ImportAnnotationsResponse) GetRejected() []*RejectedAnnotation {
+	if x != nil {
+		return x.Rejected
+	}
+	return nil
+}
+
+type RejectedAnnotation struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its position in the request, from 0.
+	Index uint32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	// Why it was not stored. The text is for people, and may change.
+	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RejectedAnnotation) Reset() {
+	*x = RejectedAnnotation{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RejectedAnnotation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RejectedAnnotation) ProtoMessage() {}
+
+func (x *RejectedAnnotation) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RejectedAnnotation.ProtoReflect.Descriptor instead.
+func (*RejectedAnnotation) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *RejectedAnnotation) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *RejectedAnnotation) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 type ListDeadLettersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Maximum entries per page; 0 means 50, and more than 500 mean 500.
@@ -1463,7 +1734,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[26]
+	mi := &file_carillon_v1_backend_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1475,7 +1746,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[26]
+	mi := &file_carillon_v1_backend_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1488,7 +1759,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{26}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListDeadLettersRequest) GetPageSize() uint32 {
@@ -1517,7 +1788,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[27]
+	mi := &file_carillon_v1_backend_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1529,7 +1800,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[27]
+	mi := &file_carillon_v1_backend_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1542,7 +1813,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{27}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ListDeadLettersResponse) GetEvents() []*DeadLetter {
@@ -1576,7 +1847,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[28]
+	mi := &file_carillon_v1_backend_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1588,7 +1859,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[28]
+	mi := &file_carillon_v1_backend_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1601,7 +1872,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{28}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *DeadLetter) GetEvent() *WebhookEvent {
@@ -1636,7 +1907,7 @@ type DeleteDeadLettersRequest struct {
 
 func (x *DeleteDeadLettersRequest) Reset() {
 	*x = DeleteDeadLettersRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[29]
+	mi := &file_carillon_v1_backend_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1648,7 +1919,7 @@ func (x *DeleteDeadLettersRequest) String() string {
 func (*DeleteDeadLettersRequest) ProtoMessage() {}
 
 func (x *DeleteDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[29]
+	mi := &file_carillon_v1_backend_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1661,7 +1932,7 @@ func (x *DeleteDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*DeleteDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{29}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *DeleteDeadLettersRequest) GetIds() []string {
@@ -1679,7 +1950,7 @@ type DeleteDeadLettersResponse struct {
 
 func (x *DeleteDeadLettersResponse) Reset() {
 	*x = DeleteDeadLettersResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[30]
+	mi := &file_carillon_v1_backend_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1691,7 +1962,7 @@ func (x *DeleteDeadLettersResponse) String() string {
 func (*DeleteDeadLettersResponse) ProtoMessage() {}
 
 func (x *DeleteDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[30]
+	mi := &file_carillon_v1_backend_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1704,7 +1975,7 @@ func (x *DeleteDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*DeleteDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{30}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{34}
 }
 
 type SendNotificationRequest struct {
@@ -1728,7 +1999,7 @@ type SendNotificationRequest struct {
 
 func (x *SendNotificationRequest) Reset() {
 	*x = SendNotificationRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[31]
+	mi := &file_carillon_v1_backend_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1740,7 +2011,7 @@ func (x *SendNotificationRequest) String() string {
 func (*SendNotificationRequest) ProtoMessage() {}
 
 func (x *SendNotificationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[31]
+	mi := &file_carillon_v1_backend_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1753,7 +2024,7 @@ func (x *SendNotificationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendNotificationRequest.ProtoReflect.Descriptor instead.
 func (*SendNotificationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{31}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SendNotificationRequest) GetUserIds() []string {
@@ -1799,7 +2070,7 @@ type SendNotificationResponse struct {
 
 func (x *SendNotificationResponse) Reset() {
 	*x = SendNotificationResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[32]
+	mi := &file_carillon_v1_backend_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1811,7 +2082,7 @@ func (x *SendNotificationResponse) String() string {
 func (*SendNotificationResponse) ProtoMessage() {}
 
 func (x *SendNotificationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[32]
+	mi := &file_carillon_v1_backend_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1824,7 +2095,7 @@ func (x *SendNotificationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendNotificationResponse.ProtoReflect.Descriptor instead.
 func (*SendNotificationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{32}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{36}
 }
 
 type TestPushTargetsRequest struct {
@@ -1837,7 +2108,7 @@ type TestPushTargetsRequest struct {
 
 func (x *TestPushTargetsRequest) Reset() {
 	*x = TestPushTargetsRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[33]
+	mi := &file_carillon_v1_backend_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1849,7 +2120,7 @@ func (x *TestPushTargetsRequest) String() string {
 func (*TestPushTargetsRequest) ProtoMessage() {}
 
 func (x *TestPushTargetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[33]
+	mi := &file_carillon_v1_backend_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1862,7 +2133,7 @@ func (x *TestPushTargetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestPushTargetsRequest.ProtoReflect.Descriptor instead.
 func (*TestPushTargetsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{33}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *TestPushTargetsRequest) GetUserId() string {
@@ -1883,7 +2154,7 @@ type TestPushTargetsResponse struct {
 
 func (x *TestPushTargetsResponse) Reset() {
 	*x = TestPushTargetsResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[34]
+	mi := &file_carillon_v1_backend_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1895,7 +2166,7 @@ func (x *TestPushTargetsResponse) String() string {
 func (*TestPushTargetsResponse) ProtoMessage() {}
 
 func (x *TestPushTargetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[34]
+	mi := &file_carillon_v1_backend_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1908,7 +2179,7 @@ func (x *TestPushTargetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestPushTargetsResponse.ProtoReflect.Descriptor instead.
 func (*TestPushTargetsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{34}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *TestPushTargetsResponse) GetDevices() []*Device {
@@ -1993,15 +2264,34 @@ const file_carillon_v1_backend_proto_rawDesc = "" +
 	"\x15ImportMessagesRequest\x12'\n" +
 	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x12\x1b\n" +
 	"\tfirst_seq\x18\x02 \x01(\x04R\bfirstSeq\x128\n" +
-	"\bmessages\x18\x03 \x03(\v2\x1c.carillon.v1.ImportedMessageR\bmessages\"\xa8\x01\n" +
+	"\bmessages\x18\x03 \x03(\v2\x1c.carillon.v1.ImportedMessageR\bmessages\"\xc8\x02\n" +
 	"\x0fImportedMessage\x12\x1b\n" +
 	"\tsender_id\x18\x01 \x01(\tR\bsenderId\x12*\n" +
 	"\x11client_message_id\x18\x02 \x01(\tR\x0fclientMessageId\x12.\n" +
 	"\acontent\x18\x03 \x01(\v2\x14.carillon.v1.ContentR\acontent\x12\x1c\n" +
 	"\n" +
-	"sent_at_ms\x18\x04 \x01(\x03R\bsentAtMs\"3\n" +
+	"sent_at_ms\x18\x04 \x01(\x03R\bsentAtMs\x12 \n" +
+	"\fedited_at_ms\x18\x05 \x01(\x03R\n" +
+	"editedAtMs\x12'\n" +
+	"\x05edits\x18\x06 \x03(\v2\x11.carillon.v1.EditR\x05edits\x12\"\n" +
+	"\rexpires_at_ms\x18\a \x01(\x03R\vexpiresAtMs\x12/\n" +
+	"\x14expires_after_read_s\x18\b \x01(\rR\x11expiresAfterReadS\"3\n" +
 	"\x16ImportMessagesResponse\x12\x19\n" +
-	"\blast_seq\x18\x01 \x01(\x04R\alastSeq\"T\n" +
+	"\blast_seq\x18\x01 \x01(\x04R\alastSeq\"\x86\x01\n" +
+	"\x18ImportAnnotationsRequest\x12'\n" +
+	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x12A\n" +
+	"\vannotations\x18\x02 \x03(\v2\x1f.carillon.v1.ImportedAnnotationR\vannotations\"\x8d\x01\n" +
+	"\x12ImportedAnnotation\x12\x10\n" +
+	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x17\n" +
+	"\auser_id\x18\x02 \x01(\tR\x06userId\x12\x1e\n" +
+	"\vadded_at_ms\x18\x03 \x01(\x03R\taddedAtMs\x12\x1f\n" +
+	"\breaction\x18\x04 \x01(\tH\x00R\breaction\x88\x01\x01B\v\n" +
+	"\t_reaction\"X\n" +
+	"\x19ImportAnnotationsResponse\x12;\n" +
+	"\brejected\x18\x01 \x03(\v2\x1f.carillon.v1.RejectedAnnotationR\brejected\"D\n" +
+	"\x12RejectedAnnotation\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\rR\x05index\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"T\n" +
 	"\x16ListDeadLettersRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -2027,8 +2317,7 @@ const file_carillon_v1_backend_proto_rawDesc = "" +
 	"\x16TestPushTargetsRequest\x12\x17\n" +
 	"\auser_id\x18\x01 \x01(\tR\x06userId\"H\n" +
 	"\x17TestPushTargetsResponse\x12-\n" +
-	"\adevices\x18\x01 \x03(\v2\x13.carillon.v1.DeviceR\adevices2\xa2\n" +
-	"\n" +
+	"\adevices\x18\x01 \x03(\v2\x13.carillon.v1.DeviceR\adevices2\x86\v\n" +
 	"\aBackend\x12P\n" +
 	"\vUpdateUsers\x12\x1f.carillon.v1.UpdateUsersRequest\x1a .carillon.v1.UpdateUsersResponse\x12L\n" +
 	"\bGetUsers\x12\x1c.carillon.v1.GetUsersRequest\x1a\x1d.carillon.v1.GetUsersResponse\"\x03\x90\x02\x01\x12U\n" +
@@ -2041,7 +2330,8 @@ const file_carillon_v1_backend_proto_rawDesc = "" +
 	"DeleteUser\x12\x1e.carillon.v1.DeleteUserRequest\x1a\x1f.carillon.v1.DeleteUserResponse\x12P\n" +
 	"\vSignOutUser\x12\x1f.carillon.v1.SignOutUserRequest\x1a .carillon.v1.SignOutUserResponse\x12S\n" +
 	"\fRevokeTokens\x12 .carillon.v1.RevokeTokensRequest\x1a!.carillon.v1.RevokeTokensResponse\x12Y\n" +
-	"\x0eImportMessages\x12\".carillon.v1.ImportMessagesRequest\x1a#.carillon.v1.ImportMessagesResponse\x12a\n" +
+	"\x0eImportMessages\x12\".carillon.v1.ImportMessagesRequest\x1a#.carillon.v1.ImportMessagesResponse\x12b\n" +
+	"\x11ImportAnnotations\x12%.carillon.v1.ImportAnnotationsRequest\x1a&.carillon.v1.ImportAnnotationsResponse\x12a\n" +
 	"\x0fListDeadLetters\x12#.carillon.v1.ListDeadLettersRequest\x1a$.carillon.v1.ListDeadLettersResponse\"\x03\x90\x02\x01\x12b\n" +
 	"\x11DeleteDeadLetters\x12%.carillon.v1.DeleteDeadLettersRequest\x1a&.carillon.v1.DeleteDeadLettersResponse\x12_\n" +
 	"\x10SendNotification\x12$.carillon.v1.SendNotificationRequest\x1a%.carillon.v1.SendNotificationResponse\x12\\\n" +
@@ -2059,7 +2349,7 @@ func file_carillon_v1_backend_proto_rawDescGZIP() []byte {
 	return file_carillon_v1_backend_proto_rawDescData
 }
 
-var file_carillon_v1_backend_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_carillon_v1_backend_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_carillon_v1_backend_proto_goTypes = []any{
 	(*User)(nil),                      // 0: carillon.v1.User
 	(*Ban)(nil),                       // 1: carillon.v1.Ban
@@ -2087,79 +2377,89 @@ var file_carillon_v1_backend_proto_goTypes = []any{
 	(*ImportMessagesRequest)(nil),     // 23: carillon.v1.ImportMessagesRequest
 	(*ImportedMessage)(nil),           // 24: carillon.v1.ImportedMessage
 	(*ImportMessagesResponse)(nil),    // 25: carillon.v1.ImportMessagesResponse
-	(*ListDeadLettersRequest)(nil),    // 26: carillon.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),   // 27: carillon.v1.ListDeadLettersResponse
-	(*DeadLetter)(nil),                // 28: carillon.v1.DeadLetter
-	(*DeleteDeadLettersRequest)(nil),  // 29: carillon.v1.DeleteDeadLettersRequest
-	(*DeleteDeadLettersResponse)(nil), // 30: carillon.v1.DeleteDeadLettersResponse
-	(*SendNotificationRequest)(nil),   // 31: carillon.v1.SendNotificationRequest
-	(*SendNotificationResponse)(nil),  // 32: carillon.v1.SendNotificationResponse
-	(*TestPushTargetsRequest)(nil),    // 33: carillon.v1.TestPushTargetsRequest
-	(*TestPushTargetsResponse)(nil),   // 34: carillon.v1.TestPushTargetsResponse
-	(*Profile)(nil),                   // 35: carillon.v1.Profile
-	(*ProfileUpdate)(nil),             // 36: carillon.v1.ProfileUpdate
-	(*Conversation)(nil),              // 37: carillon.v1.Conversation
-	(*Content)(nil),                   // 38: carillon.v1.Content
-	(*WebhookEvent)(nil),              // 39: carillon.v1.WebhookEvent
-	(*Device)(nil),                    // 40: carillon.v1.Device
-	(*SearchRequest)(nil),             // 41: carillon.v1.SearchRequest
-	(*SearchResponse)(nil),            // 42: carillon.v1.SearchResponse
+	(*ImportAnnotationsRequest)(nil),  // 26: carillon.v1.ImportAnnotationsRequest
+	(*ImportedAnnotation)(nil),        // 27: carillon.v1.ImportedAnnotation
+	(*ImportAnnotationsResponse)(nil), // 28: carillon.v1.ImportAnnotationsResponse
+	(*RejectedAnnotation)(nil),        // 29: carillon.v1.RejectedAnnotation
+	(*ListDeadLettersRequest)(nil),    // 30: carillon.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),   // 31: carillon.v1.ListDeadLettersResponse
+	(*DeadLetter)(nil),                // 32: carillon.v1.DeadLetter
+	(*DeleteDeadLettersRequest)(nil),  // 33: carillon.v1.DeleteDeadLettersRequest
+	(*DeleteDeadLettersResponse)(nil), // 34: carillon.v1.DeleteDeadLettersResponse
+	(*SendNotificationRequest)(nil),   // 35: carillon.v1.SendNotificationRequest
+	(*SendNotificationResponse)(nil),  // 36: carillon.v1.SendNotificationResponse
+	(*TestPushTargetsRequest)(nil),    // 37: carillon.v1.TestPushTargetsRequest
+	(*TestPushTargetsResponse)(nil),   // 38: carillon.v1.TestPushTargetsResponse
+	(*Profile)(nil),                   // 39: carillon.v1.Profile
+	(*ProfileUpdate)(nil),             // 40: carillon.v1.ProfileUpdate
+	(*Conversation)(nil),              // 41: carillon.v1.Conversation
+	(*Content)(nil),                   // 42: carillon.v1.Content
+	(*Edit)(nil),                      // 43: carillon.v1.Edit
+	(*WebhookEvent)(nil),              // 44: carillon.v1.WebhookEvent
+	(*Device)(nil),                    // 45: carillon.v1.Device
+	(*SearchRequest)(nil),             // 46: carillon.v1.SearchRequest
+	(*SearchResponse)(nil),            // 47: carillon.v1.SearchResponse
 }
 var file_carillon_v1_backend_proto_depIdxs = []int32{
-	35, // 0: carillon.v1.User.profile:type_name -> carillon.v1.Profile
+	39, // 0: carillon.v1.User.profile:type_name -> carillon.v1.Profile
 	1,  // 1: carillon.v1.User.ban:type_name -> carillon.v1.Ban
 	3,  // 2: carillon.v1.UpdateUsersRequest.users:type_name -> carillon.v1.UserUpdate
-	36, // 3: carillon.v1.UserUpdate.update:type_name -> carillon.v1.ProfileUpdate
+	40, // 3: carillon.v1.UserUpdate.update:type_name -> carillon.v1.ProfileUpdate
 	5,  // 4: carillon.v1.UserUpdate.tags:type_name -> carillon.v1.UserTags
 	4,  // 5: carillon.v1.UserUpdate.locked_fields:type_name -> carillon.v1.LockedFields
 	0,  // 6: carillon.v1.UpdateUsersResponse.users:type_name -> carillon.v1.User
 	0,  // 7: carillon.v1.GetUsersResponse.users:type_name -> carillon.v1.User
 	0,  // 8: carillon.v1.SearchUsersResponse.users:type_name -> carillon.v1.User
-	37, // 9: carillon.v1.SearchGroupsResponse.groups:type_name -> carillon.v1.Conversation
+	41, // 9: carillon.v1.SearchGroupsResponse.groups:type_name -> carillon.v1.Conversation
 	0,  // 10: carillon.v1.BanUserResponse.user:type_name -> carillon.v1.User
 	0,  // 11: carillon.v1.ReactivateUserResponse.user:type_name -> carillon.v1.User
 	0,  // 12: carillon.v1.DeleteUserResponse.user:type_name -> carillon.v1.User
 	0,  // 13: carillon.v1.RevokeTokensResponse.user:type_name -> carillon.v1.User
 	24, // 14: carillon.v1.ImportMessagesRequest.messages:type_name -> carillon.v1.ImportedMessage
-	38, // 15: carillon.v1.ImportedMessage.content:type_name -> carillon.v1.Content
-	28, // 16: carillon.v1.ListDeadLettersResponse.events:type_name -> carillon.v1.DeadLetter
-	39, // 17: carillon.v1.DeadLetter.event:type_name -> carillon.v1.WebhookEvent
-	40, // 18: carillon.v1.TestPushTargetsResponse.devices:type_name -> carillon.v1.Device
-	2,  // 19: carillon.v1.Backend.UpdateUsers:input_type -> carillon.v1.UpdateUsersRequest
-	7,  // 20: carillon.v1.Backend.GetUsers:input_type -> carillon.v1.GetUsersRequest
-	9,  // 21: carillon.v1.Backend.SearchUsers:input_type -> carillon.v1.SearchUsersRequest
-	11, // 22: carillon.v1.Backend.SearchGroups:input_type -> carillon.v1.SearchGroupsRequest
-	41, // 23: carillon.v1.Backend.SearchMessages:input_type -> carillon.v1.SearchRequest
-	13, // 24: carillon.v1.Backend.BanUser:input_type -> carillon.v1.BanUserRequest
-	15, // 25: carillon.v1.Backend.ReactivateUser:input_type -> carillon.v1.ReactivateUserRequest
-	17, // 26: carillon.v1.Backend.DeleteUser:input_type -> carillon.v1.DeleteUserRequest
-	19, // 27: carillon.v1.Backend.SignOutUser:input_type -> carillon.v1.SignOutUserRequest
-	21, // 28: carillon.v1.Backend.RevokeTokens:input_type -> carillon.v1.RevokeTokensRequest
-	23, // 29: carillon.v1.Backend.ImportMessages:input_type -> carillon.v1.ImportMessagesRequest
-	26, // 30: carillon.v1.Backend.ListDeadLetters:input_type -> carillon.v1.ListDeadLettersRequest
-	29, // 31: carillon.v1.Backend.DeleteDeadLetters:input_type -> carillon.v1.DeleteDeadLettersRequest
-	31, // 32: carillon.v1.Backend.SendNotification:input_type -> carillon.v1.SendNotificationRequest
-	33, // 33: carillon.v1.Backend.TestPushTargets:input_type -> carillon.v1.TestPushTargetsRequest
-	6,  // 34: carillon.v1.Backend.UpdateUsers:output_type -> carillon.v1.UpdateUsersResponse
-	8,  // 35: carillon.v1.Backend.GetUsers:output_type -> carillon.v1.GetUsersResponse
-	10, // 36: carillon.v1.Backend.SearchUsers:output_type -> carillon.v1.SearchUsersResponse
-	12, // 37: carillon.v1.Backend.SearchGroups:output_type -> carillon.v1.SearchGroupsResponse
-	42, // 38: carillon.v1.Backend.SearchMessages:output_type -> carillon.v1.SearchResponse
-	14, // 39: carillon.v1.Backend.BanUser:output_type -> carillon.v1.BanUserResponse
-	16, // 40: carillon.v1.Backend.ReactivateUser:output_type -> carillon.v1.ReactivateUserResponse
-	18, // 41: carillon.v1.Backend.DeleteUser:output_type -> carillon.v1.DeleteUserResponse
-	20, // 42: carillon.v1.Backend.SignOutUser:output_type -> carillon.v1.SignOutUserResponse
-	22, // 43: carillon.v1.Backend.RevokeTokens:output_type -> carillon.v1.RevokeTokensResponse
-	25, // 44: carillon.v1.Backend.ImportMessages:output_type -> carillon.v1.ImportMessagesResponse
-	27, // 45: carillon.v1.Backend.ListDeadLetters:output_type -> carillon.v1.ListDeadLettersResponse
-	30, // 46: carillon.v1.Backend.DeleteDeadLetters:output_type -> carillon.v1.DeleteDeadLettersResponse
-	32, // 47: carillon.v1.Backend.SendNotification:output_type -> carillon.v1.SendNotificationResponse
-	34, // 48: carillon.v1.Backend.TestPushTargets:output_type -> carillon.v1.TestPushTargetsResponse
-	34, // [34:49] is the sub-list for method output_type
-	19, // [19:34] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	42, // 15: carillon.v1.ImportedMessage.content:type_name -> carillon.v1.Content
+	43, // 16: carillon.v1.ImportedMessage.edits:type_name -> carillon.v1.Edit
+	27, // 17: carillon.v1.ImportAnnotationsRequest.annotations:type_name -> carillon.v1.ImportedAnnotation
+	29, // 18: carillon.v1.ImportAnnotationsResponse.rejected:type_name -> carillon.v1.RejectedAnnotation
+	32, // 19: carillon.v1.ListDeadLettersResponse.events:type_name -> carillon.v1.DeadLetter
+	44, // 20: carillon.v1.DeadLetter.event:type_name -> carillon.v1.WebhookEvent
+	45, // 21: carillon.v1.TestPushTargetsResponse.devices:type_name -> carillon.v1.Device
+	2,  // 22: carillon.v1.Backend.UpdateUsers:input_type -> carillon.v1.UpdateUsersRequest
+	7,  // 23: carillon.v1.Backend.GetUsers:input_type -> carillon.v1.GetUsersRequest
+	9,  // 24: carillon.v1.Backend.SearchUsers:input_type -> carillon.v1.SearchUsersRequest
+	11, // 25: carillon.v1.Backend.SearchGroups:input_type -> carillon.v1.SearchGroupsRequest
+	46, // 26: carillon.v1.Backend.SearchMessages:input_type -> carillon.v1.SearchRequest
+	13, // 27: carillon.v1.Backend.BanUser:input_type -> carillon.v1.BanUserRequest
+	15, // 28: carillon.v1.Backend.ReactivateUser:input_type -> carillon.v1.ReactivateUserRequest
+	17, // 29: carillon.v1.Backend.DeleteUser:input_type -> carillon.v1.DeleteUserRequest
+	19, // 30: carillon.v1.Backend.SignOutUser:input_type -> carillon.v1.SignOutUserRequest
+	21, // 31: carillon.v1.Backend.RevokeTokens:input_type -> carillon.v1.RevokeTokensRequest
+	23, // 32: carillon.v1.Backend.ImportMessages:input_type -> carillon.v1.ImportMessagesRequest
+	26, // 33: carillon.v1.Backend.ImportAnnotations:input_type -> carillon.v1.ImportAnnotationsRequest
+	30, // 34: carillon.v1.Backend.ListDeadLetters:input_type -> carillon.v1.ListDeadLettersRequest
+	33, // 35: carillon.v1.Backend.DeleteDeadLetters:input_type -> carillon.v1.DeleteDeadLettersRequest
+	35, // 36: carillon.v1.Backend.SendNotification:input_type -> carillon.v1.SendNotificationRequest
+	37, // 37: carillon.v1.Backend.TestPushTargets:input_type -> carillon.v1.TestPushTargetsRequest
+	6,  // 38: carillon.v1.Backend.UpdateUsers:output_type -> carillon.v1.UpdateUsersResponse
+	8,  // 39: carillon.v1.Backend.GetUsers:output_type -> carillon.v1.GetUsersResponse
+	10, // 40: carillon.v1.Backend.SearchUsers:output_type -> carillon.v1.SearchUsersResponse
+	12, // 41: carillon.v1.Backend.SearchGroups:output_type -> carillon.v1.SearchGroupsResponse
+	47, // 42: carillon.v1.Backend.SearchMessages:output_type -> carillon.v1.SearchResponse
+	14, // 43: carillon.v1.Backend.BanUser:output_type -> carillon.v1.BanUserResponse
+	16, // 44: carillon.v1.Backend.ReactivateUser:output_type -> carillon.v1.ReactivateUserResponse
+	18, // 45: carillon.v1.Backend.DeleteUser:output_type -> carillon.v1.DeleteUserResponse
+	20, // 46: carillon.v1.Backend.SignOutUser:output_type -> carillon.v1.SignOutUserResponse
+	22, // 47: carillon.v1.Backend.RevokeTokens:output_type -> carillon.v1.RevokeTokensResponse
+	25, // 48: carillon.v1.Backend.ImportMessages:output_type -> carillon.v1.ImportMessagesResponse
+	28, // 49: carillon.v1.Backend.ImportAnnotations:output_type -> carillon.v1.ImportAnnotationsResponse
+	31, // 50: carillon.v1.Backend.ListDeadLetters:output_type -> carillon.v1.ListDeadLettersResponse
+	34, // 51: carillon.v1.Backend.DeleteDeadLetters:output_type -> carillon.v1.DeleteDeadLettersResponse
+	36, // 52: carillon.v1.Backend.SendNotification:output_type -> carillon.v1.SendNotificationResponse
+	38, // 53: carillon.v1.Backend.TestPushTargets:output_type -> carillon.v1.TestPushTargetsResponse
+	38, // [38:54] is the sub-list for method output_type
+	22, // [22:38] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_backend_proto_init() }
@@ -2172,13 +2472,14 @@ func file_carillon_v1_backend_proto_init() {
 		(*User_Ban)(nil),
 		(*User_DeletedAtMs)(nil),
 	}
+	file_carillon_v1_backend_proto_msgTypes[27].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_backend_proto_rawDesc), len(file_carillon_v1_backend_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   35,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

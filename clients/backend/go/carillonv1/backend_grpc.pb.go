@@ -37,6 +37,7 @@ const (
 	Backend_SignOutUser_FullMethodName       = "/carillon.v1.Backend/SignOutUser"
 	Backend_RevokeTokens_FullMethodName      = "/carillon.v1.Backend/RevokeTokens"
 	Backend_ImportMessages_FullMethodName    = "/carillon.v1.Backend/ImportMessages"
+	Backend_ImportAnnotations_FullMethodName = "/carillon.v1.Backend/ImportAnnotations"
 	Backend_ListDeadLetters_FullMethodName   = "/carillon.v1.Backend/ListDeadLetters"
 	Backend_DeleteDeadLetters_FullMethodName = "/carillon.v1.Backend/DeleteDeadLetters"
 	Backend_SendNotification_FullMethodName  = "/carillon.v1.Backend/SendNotification"
@@ -83,6 +84,10 @@ type BackendClient interface {
 	// Imports messages from another system into a conversation, with their original times, before
 	// users write there. They do not count as unread. The API key also needs the scope `chat.write`.
 	ImportMessages(ctx context.Context, in *ImportMessagesRequest, opts ...grpc.CallOption) (*ImportMessagesResponse, error)
+	// Adds reactions and pins to imported messages, with their original users and times. The users
+	// need not be members. No user is notified, and no webhook is called. The API key also needs the
+	// scope `chat.write`.
+	ImportAnnotations(ctx context.Context, in *ImportAnnotationsRequest, opts ...grpc.CallOption) (*ImportAnnotationsResponse, error)
 	// Lists the webhook events that the application backend has rejected (docs/backend/webhooks.md), oldest
 	// rejection first. The API key also needs the scope `chat.read`.
 	ListDeadLetters(ctx context.Context, in *ListDeadLettersRequest, opts ...grpc.CallOption) (*ListDeadLettersResponse, error)
@@ -216,6 +221,16 @@ func (c *backendClient) ImportMessages(ctx context.Context, in *ImportMessagesRe
 	return out, nil
 }
 
+func (c *backendClient) ImportAnnotations(ctx context.Context, in *ImportAnnotationsRequest, opts ...grpc.CallOption) (*ImportAnnotationsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ImportAnnotationsResponse)
+	err := c.cc.Invoke(ctx, Backend_ImportAnnotations_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *backendClient) ListDeadLetters(ctx context.Context, in *ListDeadLettersRequest, opts ...grpc.CallOption) (*ListDeadLettersResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListDeadLettersResponse)
@@ -296,6 +311,10 @@ type BackendServer interface {
 	// Imports messages from another system into a conversation, with their original times, before
 	// users write there. They do not count as unread. The API key also needs the scope `chat.write`.
 	ImportMessages(context.Context, *ImportMessagesRequest) (*ImportMessagesResponse, error)
+	// Adds reactions and pins to imported messages, with their original users and times. The users
+	// need not be members. No user is notified, and no webhook is called. The API key also needs the
+	// scope `chat.write`.
+	ImportAnnotations(context.Context, *ImportAnnotationsRequest) (*ImportAnnotationsResponse, error)
 	// Lists the webhook events that the application backend has rejected (docs/backend/webhooks.md), oldest
 	// rejection first. The API key also needs the scope `chat.read`.
 	ListDeadLetters(context.Context, *ListDeadLettersRequest) (*ListDeadLettersResponse, error)
@@ -351,6 +370,9 @@ func (UnimplementedBackendServer) RevokeTokens(context.Context, *RevokeTokensReq
 }
 func (UnimplementedBackendServer) ImportMessages(context.Context, *ImportMessagesRequest) (*ImportMessagesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ImportMessages not implemented")
+}
+func (UnimplementedBackendServer) ImportAnnotations(context.Context, *ImportAnnotationsRequest) (*ImportAnnotationsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ImportAnnotations not implemented")
 }
 func (UnimplementedBackendServer) ListDeadLetters(context.Context, *ListDeadLettersRequest) (*ListDeadLettersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListDeadLetters not implemented")
@@ -583,6 +605,24 @@ func _Backend_ImportMessages_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Backend_ImportAnnotations_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ImportAnnotationsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackendServer).ImportAnnotations(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backend_ImportAnnotations_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackendServer).ImportAnnotations(ctx, req.(*ImportAnnotationsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Backend_ListDeadLetters_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListDeadLettersRequest)
 	if err := dec(in); err != nil {
@@ -705,6 +745,10 @@ var Backend_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ImportMessages",
 			Handler:    _Backend_ImportMessages_Handler,
+		},
+		{
+			MethodName: "ImportAnnotations",
+			Handler:    _Backend_ImportAnnotations_Handler,
 		},
 		{
 			MethodName: "ListDeadLetters",

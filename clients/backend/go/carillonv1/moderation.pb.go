@@ -441,7 +441,8 @@ type Report struct {
 	CreatedAtMs int64 `protobuf:"varint,5,opt,name=created_at_ms,json=createdAtMs,proto3" json:"created_at_ms,omitempty"`
 	// The number of users who have reported it.
 	ReporterCount uint32 `protobuf:"varint,6,opt,name=reporter_count,json=reporterCount,proto3" json:"reporter_count,omitempty"`
-	// What the first 20 reporters have stated, without erased users.
+	// The first 20 statements, without those of erased users: one of each reporter, and one for each
+	// text that a filter has reported.
 	Statements []*ReportStatement `protobuf:"bytes,7,rep,name=statements,proto3" json:"statements,omitempty"`
 	// Copies of the reported messages, oldest first, without those of erased users.
 	Messages []*ReportedMessage `protobuf:"bytes,8,rep,name=messages,proto3" json:"messages,omitempty"`
@@ -1531,6 +1532,9 @@ type DeleteMessagesResponse struct {
 	NotFoundSeqs []uint64 `protobuf:"varint,3,rep,packed,name=not_found_seqs,json=notFoundSeqs,proto3" json:"not_found_seqs,omitempty"`
 	// Call again with this token, also if nothing was deleted; empty once the deletion is complete.
 	NextPageToken string `protobuf:"bytes,4,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// With `sender_id`: this call has left out old messages, because their segment of the cold tier is
+	// lost. Repeat the whole deletion once the operator has repaired it.
+	Incomplete    bool `protobuf:"varint,8,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1591,6 +1595,13 @@ func (x *DeleteMessagesResponse) GetNextPageToken() string {
 		return x.NextPageToken
 	}
 	return ""
+}
+
+func (x *DeleteMessagesResponse) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
 }
 
 // A word or a domain that users may not show to others.
@@ -2167,12 +2178,15 @@ const file_carillon_v1_moderation_proto_rawDesc = "" +
 	"\bsince_ms\x18\x04 \x01(\x03R\asinceMs\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x05 \x01(\tR\tpageToken\x12\x16\n" +
-	"\x06reason\x18\x06 \x01(\tR\x06reason\"\xbe\x01\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\"\xde\x01\n" +
 	"\x16DeleteMessagesResponse\x12)\n" +
 	"\x10deleted_messages\x18\x01 \x01(\rR\x0fdeletedMessages\x12+\n" +
 	"\x11deleted_reactions\x18\x02 \x01(\rR\x10deletedReactions\x12$\n" +
 	"\x0enot_found_seqs\x18\x03 \x03(\x04R\fnotFoundSeqs\x12&\n" +
-	"\x0fnext_page_token\x18\x04 \x01(\tR\rnextPageToken\"\xbb\x01\n" +
+	"\x0fnext_page_token\x18\x04 \x01(\tR\rnextPageToken\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\b \x01(\bR\n" +
+	"incomplete\"\xbb\x01\n" +
 	"\x06Filter\x12\x14\n" +
 	"\x04word\x18\x01 \x01(\tH\x00R\x04word\x12\x18\n" +
 	"\x06domain\x18\x02 \x01(\tH\x00R\x06domain\x122\n" +
