@@ -138,7 +138,7 @@ impl Erasure {
             if all.pass_number > 0 {
                 sleep_until(quiet_from).await;
             }
-            // The first pass may overtake deliveries and reports that were still on their way.
+            // The first pass may overtake deliveries and reports that were still in flight.
             let (before, is_quiet) = (all.messages, all.pass_number > 0);
             let used = self.used_slots().await?;
             all = EraseUserResponse {

@@ -1,4 +1,4 @@
-//! Parses what follows `attr:` in a query. Nobody types that by chance, so what is no valid
+//! Parses what follows `attr:` in a query. No user types that by chance, so what is no valid
 //! condition is an error, and not searched as words.
 
 use std::ops::{Bound, Range};

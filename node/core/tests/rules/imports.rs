@@ -144,8 +144,8 @@ fn posts_need_no_creation_and_have_only_their_author_as_sender() {
         sender: user(sender),
         ..old(1)
     };
-    let refused = rejected(CommandError::InsufficientRole);
-    assert_eq!(chat.apply(post("bo")).reply, refused);
+    let rejected = rejected(CommandError::InsufficientRole);
+    assert_eq!(chat.apply(post("bo")).reply, rejected);
     assert!(matches!(chat.apply(post("al")).reply, Reply::Sent(_)));
     let keys = ConversationKeys::new(&posts);
     assert!(keys.members().get(&chat.view, user("al")).is_some());
