@@ -8,6 +8,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use carillon_proto::json::descriptor;
 use carillon_proto::v1;
+use http::StatusCode;
 use prost_reflect::{DynamicMessage, MessageDescriptor};
 
 use crate::client::{PostOutcome, WebhookClient, outcome_of};
@@ -32,6 +33,8 @@ pub(crate) enum FailureKind {
     NoResponse,
     /// The status says that the same request will fail again, as 400 and 413 do.
     Rejected,
+    /// The status is 503, as from a proxy that has no backend.
+    Unavailable,
     /// Any other status, or an invalid body.
     Error,
 }
@@ -84,6 +87,9 @@ pub(crate) async fn request(
             return outcome.map_err(|error| failure(FailureKind::Error, error));
         }
         PostOutcome::Rejected(_) => FailureKind::Rejected,
+        PostOutcome::Retry(..) if status == StatusCode::SERVICE_UNAVAILABLE => {
+            FailureKind::Unavailable
+        }
         PostOutcome::Retry(..) => FailureKind::Error,
     };
     let why = format!("the application backend returned {status}");
