@@ -1,5 +1,5 @@
-//! Parses what follows `attr:` in a query. No user types that by chance, so what is no valid
-//! condition is an error, and not searched as words.
+//! Parses what follows `attr:` in a query. No user types that by chance, so an invalid condition
+//! is an error, and is not searched as words.
 
 use std::ops::{Bound, Range};
 

@@ -121,7 +121,7 @@ fn report_remains(last: &proto::EraseUserResponse, skip_compaction: bool) -> any
              --skip-compaction",
         )?;
     }
-    output::line("the files of a standby have the deleted bytes until you run this command there")?;
+    output::line("if the cluster has a standby, run this command there too, to clear its files")?;
     if last.segments_damaged > 0 || last.ranges_lost > 0 {
         output::line(
             "lost cold-tier segments may still have data of the user; repair or abandon them as \
