@@ -307,6 +307,7 @@ async fn users_find_only_public_groups() -> Result<()> {
     let request = v1::CreateConversationRequest {
         conversation_id: cast.id("open"),
         name: "Quokka fans".to_owned(),
+        request_id: "r".to_owned(),
         update: Some(v1::ConversationUpdate {
             join_rule: v1::JoinRule::Public.into(),
             announcement: Some("for members".to_owned()),

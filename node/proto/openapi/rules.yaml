@@ -27,6 +27,8 @@ types:
   # Calls without a calling user have no `@user`.
   full_conversation_id: {pattern: '<group_id>|direct:<user_id>,<user_id>|support:<group_id>,<user_id>|posts:<user_id>|broadcast:<id>'}
   conversation_id: {pattern: '<full_conversation_id>|@<user_id>'}
+  # Posts have no row in the list of conversations.
+  id_with_row: {pattern: '<group_id>|direct:<user_id>,<user_id>|support:<group_id>,<user_id>|broadcast:<id>|@<user_id>'}
   report_id: {pattern: '(0|[1-9][0-9]{0,3})-(0|[1-9][0-9]{0,19})', format: report-id}
   event_id: {pattern: '[a-z_]+/[!-~]+', format: event-id}
   media_url: {pattern: 'media:[0-9a-f]{32}'}
@@ -121,7 +123,7 @@ messages:
   UnpinMessageRequest: {conversation_id: required conversation_id, seq: required}
   ListPinsRequest: {conversation_id: required conversation_id}
   HideMessagesRequest:
-    conversation_id: required conversation_id
+    conversation_id: required id_with_row
     seqs: items=HIDDEN_MAX
     through_seq: any
     forms: [seqs -through_seq, through_seq -seqs]
@@ -186,7 +188,7 @@ messages:
   SyncRequest: {inbox_cursor: any, wait_ms: max=SYNC_WAIT_MS_MAX, history_generation: any}
   ListConversationsRequest: {which: any, filter: any, changed_after: nonempty change_token}
   MarkReadRequest: {conversation_id: required conversation_id, read_seq: any}
-  HideConversationRequest: {conversation_id: required conversation_id}
+  HideConversationRequest: {conversation_id: required id_with_row}
   UpdateConversationStateRequest: {conversation_id: required conversation_id, notifications: any, draft: any}
   NotificationSetting: {level: any, until_ms: time}
   Draft: {text: max=DRAFT_BYTES_MAX, reply_to_seq: max=NUMBER_MAX, updated_at_ms: any}

@@ -228,6 +228,7 @@ async fn write_messages(cluster: &Cluster, marked: &mut Marked) -> Result<()> {
     call!(cy, UpdateProfileRequest, {"update": {
         "name": said, "avatar_url": link(), "status": {"text": said}, "attributes": {MARKER: said},
     }}, marked);
+    call!(cy, UpdateSettingsRequest, {"update": {"searchable": true}});
     // The report copies the message, its edit and the profile.
     call!(bo, CreateReportRequest, {
         "request_id": "r2", "conversation_id": DIRECT, "user_id": "cy", "seqs": [sent.seq],

@@ -7,7 +7,8 @@ use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Va
 
 /// More than the number of choices in any `oneof`.
 const CHOICES_MAX: usize = 64;
-/// Depth from which a `oneof` gets its first choice. This ends the recursion of forwarded contents.
+/// Depth from which a `oneof` gets its first choice that is no message, or else its first. This ends
+/// the recursion of forwarded contents and of filters.
 const CHOOSING_DEPTH_MAX: usize = 4;
 
 /// Returns encoded messages of a type: one for each choice of its `oneof`s.
@@ -19,15 +20,15 @@ pub fn samples(kind: &MessageDescriptor) -> BTreeSet<Vec<u8>> {
 }
 
 fn message(kind: &MessageDescriptor, choice: usize, depth: usize) -> DynamicMessage {
-    let choice = if depth < CHOOSING_DEPTH_MAX {
-        choice
-    } else {
-        0
-    };
     let is_chosen = |field: &FieldDescriptor| {
         field.containing_oneof().is_none_or(|oneof| {
-            let chosen = oneof.fields().nth(choice.min(oneof.fields().len() - 1));
-            chosen.as_ref() == Some(field)
+            let index = if depth < CHOOSING_DEPTH_MAX {
+                choice.min(oneof.fields().len() - 1)
+            } else {
+                let is_scalar = |field: FieldDescriptor| field.kind().as_message().is_none();
+                oneof.fields().position(is_scalar).unwrap_or(0)
+            };
+            oneof.fields().nth(index).as_ref() == Some(field)
         })
     };
     let mut message = DynamicMessage::new(kind.clone());

@@ -347,6 +347,7 @@ fn only_small_and_often_read_kinds_are_cached() {
         CONVERSATION_ROW,
         CURSOR,
         ROLE,
+        FOLLOW,
     ];
     assert_eq!(cached, expected);
     assert!(!is_cached(&[0, 0]));

@@ -212,7 +212,9 @@ pub fn searches_filter_sort_and_find_names(place: &Place) {
     let call = |method: &str, request: Value| place.call("seller", method, &request);
     call("UpdateProfile", json!({"update": {"name": "Sam Vendor"}}));
     let update = json!({"join_rule": "JOIN_RULE_PUBLIC"});
-    let market = json!({"conversation_id": "market", "name": "Flea market", "update": update});
+    let market = json!({
+        "conversation_id": "market", "name": "Flea market", "request_id": "r", "update": update,
+    });
     call("CreateConversation", market);
     for (id, price) in [("lamp", "10"), ("bike", "120"), ("cup", "9.5")] {
         let content = json!({"text": price, "attributes": {"price": price}});
