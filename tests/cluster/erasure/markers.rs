@@ -241,7 +241,7 @@ async fn write_groups(cluster: &Cluster, marked: &mut Marked) -> Result<()> {
     let (bo, cy, said) = (api(cluster, "bo")?, api(cluster, "cy")?, said());
     call!(cy, CreateConversationRequest, {
         "conversation_id": "of-cy", "name": said, "member_ids": ["bo"], "request_id": "r",
-        "update": {"announcement": said},
+        "update": {"announcement": said, "join_rule": "JOIN_RULE_PUBLIC"},
     }, marked);
     bo.create_group(Some("of-bo".into()), "Of Bo", &["cy"])
         .await?;
@@ -264,6 +264,8 @@ async fn write_groups(cluster: &Cluster, marked: &mut Marked) -> Result<()> {
         "conversation_id": "desk", "name": "Desk", "request_id": "r",
         "kind": "CONVERSATION_KIND_SUPPORT_TEAM",
     });
+    call!(bo, FollowRequest, {"user_id": "cy"});
+    cy.send("posts:cy", text(said.clone())).await?;
     cy.send(SUPPORT, text(said.clone())).await?;
     call!(cy, CloseSupportConversationRequest, {"conversation_id": SUPPORT});
     call!(cy, RateSupportConversationRequest, {
@@ -362,6 +364,7 @@ async fn answers(cluster: &Cluster) -> Result<Vec<String>> {
     read!(backend, ListReportsRequest, {});
     read!(backend, ListDeadLettersRequest, {});
     read!(bo, ListFeedRequest, {"with_inbox": true, "page_size": 500});
+    read!(bo, ListFeedRequest, {"page_size": 500});
     read!(bo, ListPinsRequest, {"conversation_id": "of-bo"});
     all.push(format!("{:?}", inbox(cluster).await?));
     // The call fails for system messages, and may fail for deleted messages.
@@ -395,12 +398,9 @@ async fn inbox(cluster: &Cluster) -> Result<Vec<v1::InboxEntry>> {
 /// Checks that all answers have the marker, or that none has.
 pub(super) async fn check_calls(cluster: &Cluster, is_marked: bool) -> Result<()> {
     let check = async || {
-        for answer in answers(cluster).await? {
-            ensure!(
-                answer.contains(MARKER) == is_marked,
-                "marker expected: {is_marked}; {answer}"
-            );
-        }
+        let mut wrong = answers(cluster).await?;
+        wrong.retain(|answer| answer.contains(MARKER) != is_marked);
+        ensure!(wrong.is_empty(), "marker expected: {is_marked}; {wrong:#?}");
         anyhow::Ok(())
     };
     if is_marked {
