@@ -64,7 +64,8 @@ pub(super) fn content(post: &Value, entry: &mut Entry<'_>) -> v1::Content {
     content.attachments.extend(attached_file(post, entry));
     content.attachments.extend(location(post, entry));
     if crate::content::is_empty(&content) {
-        content.text = text(&post["sticker_emoji"]).unwrap_or_default();
+        let words = text(&post["sticker_emoji"]).or_else(|| missing_file_text(post));
+        content.text = words.unwrap_or_default();
     }
     for field in UNSUPPORTED_FIELDS {
         if !post[field].is_null() {
@@ -90,6 +91,16 @@ pub(super) fn reaction(reaction: &Value) -> String {
             .and_then(|id| Path::new(id).file_stem()?.to_str());
         format!(":{}:", name.unwrap_or("custom_emoji"))
     })
+}
+
+/// The text of a message that had only a file which was not exported. Replies and pins need the
+/// message.
+fn missing_file_text(post: &Value) -> Option<String> {
+    let field = ["photo", "file"]
+        .into_iter()
+        .find(|field| !post[field].is_null())?;
+    let name = text(&post["file_name"]).unwrap_or_else(|| field.to_owned());
+    Some(format!("[{name} not exported]"))
 }
 
 fn attached_file(post: &Value, entry: &mut Entry<'_>) -> Option<v1::Attachment> {

@@ -51,10 +51,11 @@ fn telegram_full_and_single_chat_exports_are_read() {
             None,
             "us [image photos/photo_1.jpg]",
         ),
+        line("user1", 1_600_000_004_000, None, "[file not exported]"),
     ];
     assert_eq!(export.contents("direct:user1,user2"), expected);
-    assert_eq!(export.contents("chat77").len(), 3);
-    assert_eq!(export.contents(notes).len(), 3);
+    assert_eq!(export.contents("chat77").len(), 4);
+    assert_eq!(export.contents(notes).len(), 4);
     assert_eq!(export.members(notes), ["user1"]);
     assert_eq!(export.members("chat77"), ["user3", "user1"]);
     assert_eq!(export.count(Omission::SystemMessage), 3);
