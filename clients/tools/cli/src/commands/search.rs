@@ -37,7 +37,7 @@ pub struct SearchArguments {
     filter: Option<String>,
     /// Words and filters, such as from:ann or has:image
     ///
-    /// More filters: after:2026-03-01, -without, "an exact phrase", 'attr:price>=10'.
+    /// More filters: after:2026-03-01, -without, '"an exact phrase"', 'attr:price>=10'.
     #[arg(required_unless_present_any = ["by", "filter"], allow_hyphen_values = true)]
     query: Vec<String>,
 }
