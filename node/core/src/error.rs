@@ -24,7 +24,7 @@ pub enum CommandError {
     #[codec(tag = 3)]
     ConversationExists,
     /// The caller's role does not allow the action.
-    #[error("the caller's role in the group does not allow this; ask its owner or an admin")]
+    #[error("the caller's role in the conversation does not allow this; ask its owner or an admin")]
     #[codec(tag = 4)]
     InsufficientRole,
     /// The group would be too large.
@@ -161,7 +161,7 @@ pub enum CommandError {
         field: ProfileField,
     },
     /// A request was rejected, or the caller was removed, was muted, or has just joined and left.
-    #[error("the group does not let the caller join for now; try again later")]
+    #[error("the conversation does not let the caller join for now; try again later")]
     #[codec(tag = 26)]
     JoinRequestRejected {
         /// When the caller may ask again.

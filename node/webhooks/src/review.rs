@@ -247,7 +247,8 @@ impl Shared {
         let is_rejected = kind == FailureKind::Rejected;
         let probe = self.prober.check().await;
         if probe.is_some_and(|probe| (probe.kind == FailureKind::Rejected) == is_rejected) {
-            if was_working && !matches!(kind, FailureKind::NoConnection | FailureKind::Unavailable) {
+            if was_working && !matches!(kind, FailureKind::NoConnection | FailureKind::Unavailable)
+            {
                 tracing::warn!(
                     sender = sender_id,
                     error = why,
