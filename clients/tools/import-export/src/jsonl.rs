@@ -205,8 +205,8 @@ fn item(line: Value) -> serde_json::Result<Item> {
     })
 }
 
-/// Writes one line. Writes nothing for [`Item::Member`] and [`Item::Pin`], because the lines of
-/// conversations and messages have them.
+/// Writes one line. Writes nothing for [`Item::Member`], [`Item::Read`] and [`Item::Pin`], because
+/// the lines of conversations, states and messages have them.
 ///
 /// # Errors
 /// The errors of `out`.
@@ -227,7 +227,7 @@ pub fn write(out: &mut dyn Write, item: &Item) -> io::Result<()> {
             muted_until_ms: conversation.muted_until_ms.clone(),
             settings: conversation.settings.as_deref().map(json::to_value),
         },
-        Item::Member { .. } | Item::Pin { .. } => return Ok(()),
+        Item::Member { .. } | Item::Read { .. } | Item::Pin { .. } => return Ok(()),
         Item::State {
             conversation,
             user,

@@ -282,6 +282,13 @@ pub enum Item {
         /// The choices, without the conversation's id.
         state: Box<v1::UpdateConversationStateRequest>,
     },
+    /// When a member has last read a conversation.
+    Read {
+        conversation: String,
+        user: String,
+        /// The time in milliseconds since 1970; 0 for never.
+        at_ms: i64,
+    },
     Message(Box<Message>),
     Pin {
         conversation: String,

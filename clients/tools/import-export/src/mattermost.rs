@@ -70,14 +70,14 @@ pub(crate) fn read(input: impl BufRead, sink: &mut dyn ItemSink) -> Result<(), R
                         .iter()
                         .filter_map(|member| text(&member["username"])),
                 );
-                match between(members, &mut known, entry)? {
+                match between(members, text(&value["header"]), &mut known, entry)? {
                     Some(id) => direct_choices(value, participants, &id, entry),
                     None => entry.skip(Omission::EmptyConversation),
                 }
             }
             "direct_post" => {
                 let members = entry.ids(value, "channel_members");
-                let conversation = between(members, &mut known, entry)?;
+                let conversation = between(members, None, &mut known, entry)?;
                 thread(value, conversation.as_deref(), &users, entry)
             }
             _ => Ok(()),
@@ -175,8 +175,12 @@ fn choices(
     user: &str,
     entry: &mut Entry<'_>,
 ) -> io::Result<()> {
-    if is_set(&member["last_viewed_at"]) {
-        entry.omit_part(Omission::ReadPosition, conversation);
+    if let Some(at_ms) = milliseconds(&member["last_viewed_at"]) {
+        entry.sink.push(Item::Read {
+            conversation: conversation.to_owned(),
+            user: user.to_owned(),
+            at_ms,
+        })?;
     }
     let notify = &member["notify_props"];
     let named = |field: &str| match notify[field].as_str()? {
@@ -215,9 +219,6 @@ fn direct_choices(
     id: &str,
     entry: &mut Entry<'_>,
 ) -> io::Result<()> {
-    if text(&channel["header"]).is_some() {
-        entry.omit_part(Omission::UnsupportedPart, "header");
-    }
     for member in participants {
         if let Some(user) = text(&member["username"]) {
             choices(member, id, &user, entry)?;
@@ -253,6 +254,7 @@ fn channel(channel: &Value, entry: &mut Entry<'_>) -> io::Result<()> {
 /// `None` if there are no users.
 fn between(
     mut members: Vec<String>,
+    mut header: Option<String>,
     known: &mut HashSet<String>,
     entry: &mut Entry<'_>,
 ) -> io::Result<Option<String>> {
@@ -269,13 +271,23 @@ fn between(
         }
     };
     if known.insert(id.clone()) {
+        // A direct conversation has no announcement.
+        let announcement = header.take_if(|_| kind == Kind::Group);
+        let settings = announcement.map(|words| v1::ConversationUpdate {
+            announcement: Some(words),
+            ..Default::default()
+        });
         entry.sink.push(Item::Conversation(Conversation {
             id: id.clone(),
             kind,
             name,
             members,
+            settings: settings.map(Box::new),
             ..Conversation::default()
         }))?;
+    }
+    if header.is_some() {
+        entry.omit_part(Omission::UnsupportedPart, "header");
     }
     Ok(Some(id))
 }

@@ -74,7 +74,7 @@ omissions! {
     MemberNotAdded = "members who were not added",
     Role = "roles and mutes of members",
     State = "favorites, notification levels and drafts of members",
-    ReadPosition = "read positions; all imported messages count as read",
+    ReadPosition = "read positions before unread messages, which become the mark as unread",
     Account = "email addresses, phone numbers and preferences of users",
     AccessLimit = "limits of guests and teams; all users can join public groups",
     Deactivation = "deactivations of users whom the cluster already has",

@@ -65,6 +65,10 @@ struct Collected {
     /// The last [`PINS_MAX`] pins apart from messages, the last one first.
     pins: VecDeque<Pin>,
     states: BTreeMap<String, v1::UpdateConversationStateRequest>,
+    /// When members have last read it, in milliseconds since 1970.
+    read_at_ms: BTreeMap<String, i64>,
+    /// The time and the sender of the newest message.
+    newest: Option<(i64, String)>,
 }
 
 impl<'a> ExportSorter<'a> {
@@ -138,7 +142,14 @@ impl<'a> ExportSorter<'a> {
                 }
             }
             let mut states = std::mem::take(&mut collected.states);
+            let behind = collected.members_with_unread();
             let conversation = collected.describe(id, &self.users, omissions);
+            // The cluster counts imported messages as read, and no call moves a read position back.
+            for user in behind.into_iter().filter(|_| !conversation.is_archived) {
+                let location = format!("{}, user {user}", conversation.id);
+                omissions.add(Omission::ReadPosition, &location);
+                states.entry(user).or_default().marked_unread = Some(true);
+            }
             for member in conversation
                 .members
                 .iter()
@@ -259,6 +270,15 @@ impl<'a> ExportSorter<'a> {
         state.draft = new.draft.or(state.draft.take());
     }
 
+    fn read(&mut self, conversation: &str, mut user: String, at_ms: i64) {
+        let Some(id) = self.conversation_id(conversation) else {
+            return;
+        };
+        self.user_map.apply(&mut user);
+        let known_ms = self.collected(id).read_at_ms.entry(user).or_default();
+        *known_ms = at_ms.max(*known_ms);
+    }
+
     fn pin(&mut self, original: &str, mut pin: Pin) {
         let Some(id) = self.conversation_id(original) else {
             return;
@@ -322,6 +342,10 @@ impl<'a> ExportSorter<'a> {
         let (number, position) = (collected.number, collected.senders.len());
         let sender = collected.senders.entry(message.sender.clone());
         sender.or_insert(position);
+        let newest = collected.newest.as_ref();
+        if newest.is_none_or(|(at_ms, _)| *at_ms <= message.sent_at_ms) {
+            collected.newest = Some((message.sent_at_ms, message.sender.clone()));
+        }
         let Range { start, end } = self.spool.append(&message.encode_to_vec())?;
         let time = message.sent_at_ms as u64 * 1_000 + u64::from(message.fraction_us);
         if let Some([high, low]) = message.reply_to.as_deref().map(key) {
@@ -372,6 +396,11 @@ impl ItemSink for ExportSorter<'_> {
                 user,
                 state,
             } => self.state(&conversation, user, *state),
+            Item::Read {
+                conversation,
+                user,
+                at_ms,
+            } => self.read(&conversation, user, at_ms),
             Item::Pin { conversation, pin } => self.pin(&conversation, pin),
             Item::Message(message) => self.message(*message)?,
             Item::File(piece) => self.file(piece)?,
@@ -385,6 +414,16 @@ impl ItemSink for ExportSorter<'_> {
 }
 
 impl Collected {
+    /// Returns the members who have neither read nor sent the newest message.
+    fn members_with_unread(&self) -> Vec<String> {
+        let Some((newest_ms, sender)) = &self.newest else {
+            return Vec::new();
+        };
+        let all = self.read_at_ms.iter();
+        let behind = all.filter(|&(user, at_ms)| at_ms < newest_ms && user != sender);
+        behind.map(|(user, _)| user.clone()).collect()
+    }
+
     /// Returns the whole description of the conversation.
     fn describe(
         mut self,

@@ -213,8 +213,13 @@ pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Resul
         zone: TimeZone::system(),
         previous_ms: 0,
     };
-    if let Some(exporter) = converter.exporter.clone() {
-        converter.name(&exporter, name, sink)?;
+    if let Some(exporter) = converter.exporter.clone().filter(|_| !name.is_empty()) {
+        converter.named.insert(exporter.clone());
+        let (mut user, fields) = (User::named(exporter, name), &outline.exporter);
+        let username = fields["username"].as_str().unwrap_or_default();
+        let username = Value::from(username.trim_start_matches('@'));
+        user.describe([("username", &username), ("description", &fields["bio"])]);
+        sink.push(Item::User(user))?;
     }
     for chat in &outline.chats {
         converter.chat(chat, &mut scanner, sink)?;

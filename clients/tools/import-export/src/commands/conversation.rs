@@ -50,6 +50,8 @@ struct ConversationImport<'a> {
     id: &'a str,
     owner: Api,
     progress: Progress<'a>,
+    /// The number of messages that this run has added.
+    new_messages: u64,
 }
 
 /// A message whose files are uploaded.
@@ -60,11 +62,11 @@ struct Prepared {
     message: Message,
 }
 
-/// Imports what the cluster lacks of a conversation.
+/// Imports what the cluster lacks of a conversation. Returns the number of new messages.
 pub(super) async fn import<'a>(
     import: &'a Import<'a>,
     exported: &'a ExportedConversation,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<u64> {
     let conversation = &exported.conversation;
     let owner = &conversation.members[0];
     // An earlier run has completed the conversation, and then banned all its members.
@@ -75,10 +77,11 @@ pub(super) async fn import<'a>(
         import
             .omissions
             .add(Omission::BannedOwner, &conversation.id);
-        return Ok(());
+        return Ok(0);
     }
-    let Err(error) = import_as(import, exported, owner).await else {
-        return Ok(());
+    let error = match import_as(import, exported, owner).await {
+        Ok(new_messages) => return Ok(new_messages),
+        Err(error) => error,
     };
     // The owner has left since the last run, or a newer export starts with another member.
     let is_outsider = |error: &ClientError| has_reason(error, &OUTSIDER);
@@ -125,7 +128,7 @@ async fn import_as<'a>(
     import: &'a Import<'a>,
     exported: &'a ExportedConversation,
     owner: &str,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<u64> {
     let conversation = &exported.conversation;
     let mut this = ConversationImport {
         import,
@@ -134,6 +137,7 @@ async fn import_as<'a>(
         id: &conversation.id,
         owner: import.chat.as_user(owner)?,
         progress: Progress::new(import, exported),
+        new_messages: 0,
     };
     let existing = this.catch_up().await?;
     // Any user can create an empty group with this id, and wait for the messages.
@@ -180,7 +184,9 @@ async fn import_as<'a>(
     annotated.context("cannot set its reactions and pins")?;
     let states = this.set_states().await;
     states.context("cannot set the choices of its members")?;
-    this.mute(is_ours).await.context("cannot mute its members")
+    let muted = this.mute(is_ours).await;
+    muted.context("cannot mute its members")?;
+    Ok(this.new_messages)
 }
 
 impl ConversationImport<'_> {
@@ -388,6 +394,7 @@ impl ConversationImport<'_> {
                 part,
             ) {
                 (Ok(_), _) => {
+                    self.new_messages += part.len() as u64;
                     part.iter()
                         .for_each(|message| self.progress.record(message.index));
                     for (what, location) in omitted {

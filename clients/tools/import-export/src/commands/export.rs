@@ -217,6 +217,11 @@ async fn all_of(user: &Api) -> anyhow::Result<Vec<(String, v1::ConversationState
 impl Export<'_> {
     /// Writes what the user has chosen for a conversation.
     fn state(&mut self, id: &str, user: &str, mut known: v1::ConversationState) -> io::Result<()> {
+        // An import cannot store a read position.
+        if known.unread > 0 && matches!(self.out, ExportWriter::Lines(_)) {
+            self.omissions.add(Omission::ReadPosition, id);
+            known.marked_unread = true;
+        }
         // Positions differ between clusters.
         if let Some(draft) = &mut known.draft
             && std::mem::take(&mut draft.reply_to_seq) != 0

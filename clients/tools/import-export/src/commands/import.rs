@@ -75,8 +75,8 @@ pub struct ImportArguments {
     report: ReportArguments,
 }
 
-/// The results of the conversations, by id.
-type Outcomes<'a> = BTreeMap<&'a str, anyhow::Result<()>>;
+/// The results of the conversations, by id: the numbers of their new messages.
+type Outcomes<'a> = BTreeMap<&'a str, anyhow::Result<u64>>;
 
 pub async fn import(
     arguments: ImportArguments,
@@ -184,7 +184,8 @@ fn report(
 ) -> anyhow::Result<ExitCode> {
     let rows = export.conversations().iter().map(|exported| {
         let outcome = outcomes.get(exported.conversation.id.as_str());
-        let outcome = outcome.map(|done| done.as_ref().map_err(|error| format!("{error:#}")));
+        let outcome = outcome.map(|done| done.as_ref().copied());
+        let outcome = outcome.map(|done| done.map_err(|error| format!("{error:#}")));
         (&exported.conversation, exported.messages, outcome)
     });
     match output {
@@ -205,7 +206,9 @@ fn report(
                     messages.to_string(),
                     match outcome {
                         None => String::new(),
-                        Some(Ok(())) => "imported".to_owned(),
+                        Some(Ok(new)) if new == messages => "imported".to_owned(),
+                        Some(Ok(0)) => "no new messages".to_owned(),
+                        Some(Ok(new)) => format!("imported, {new} new"),
                         Some(Err(why)) => printable(&format!("not imported: {why}")),
                     },
                 ]);
@@ -221,6 +224,7 @@ fn report(
                     "public": conversation.is_public(),
                     "members": conversation.members.len(),
                     "messages": messages,
+                    "new_messages": outcome.clone().and_then(Result::ok),
                     "imported": outcome.as_ref().is_some_and(Result::is_ok),
                     "problem": outcome.and_then(Result::err),
                 })

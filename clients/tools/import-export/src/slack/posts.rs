@@ -89,7 +89,11 @@ pub(super) fn message(
         ])
     {
         names.users.insert(sender.clone(), name.clone());
-        let user = User::named(sender.clone(), name);
+        let mut user = User::named(sender.clone(), name);
+        user.profile.get_or_insert_default().avatar_url = first_text([
+            &post["user_profile"]["image_72"],
+            &post["bot_profile"]["icons"]["image_72"],
+        ]);
         entry.sink.push(Item::User(user))?;
     }
     let content = content(post, names, entry);
@@ -133,6 +137,10 @@ fn content(post: &Value, names: &Names, entry: &mut Entry<'_>) -> v1::Content {
     merge_blocks(&mut marked, post, entry);
     let previews = append_cards(&mut marked, post, entry);
     let mut content = names.markup().content(&marked);
+    // An app may have another name in each message.
+    if let Some(name) = text(&post["username"]).filter(|_| !post["bot_id"].is_null()) {
+        content.attributes.insert("author".to_owned(), name);
+    }
     // Until 2018 a message had at most one file.
     let single = Some(&post["file"]).filter(|file| file.is_object() && post["files"].is_null());
     for file in entry.list(post, "files").iter().chain(single) {

@@ -162,6 +162,7 @@ async fn imports_complete_and_exports_come_back_whole() -> Result<()> {
     import_continues_after_system_messages_and_rejected_messages(&first).await?;
     import_continues_when_the_owner_is_another_user(&first).await?;
     newer_mattermost_export_continues_after_an_edited_post(&first).await?;
+    unread_conversations_are_marked(&first).await?;
     merged_accounts_become_notes(&first).await?;
     pages::examples_keep_the_meaning(&first).await?;
     pages::unreadable_messages_change_the_exit_code(&first)?;
@@ -276,13 +277,56 @@ async fn newer_mattermost_export_continues_after_an_edited_post(cluster: &Cluste
         json!({"type": "post", "post": {"team": "t", "channel": "c", "user": "ida",
             "create_at": at_ms, "message": text}})
     };
-    for posts in [
-        vec![post(1, "typo")],
-        vec![post(1, "edited"), post(2, "new")],
+    let newer = [post(1, "edited"), post(2, "new")];
+    for (posts, new) in [
+        (&[post(1, "typo")][..], 1),
+        (&newer[..], 1),
+        (&newer[..], 0),
     ] {
-        cluster.import("mattermost", &cluster.file("import.jsonl", lines(&posts))?)?;
+        let report = cluster.import("mattermost", &cluster.file("import.jsonl", lines(posts))?)?;
+        assert_eq!(
+            report["conversations"][0]["new_messages"], new,
+            "{report:#}"
+        );
     }
     assert_eq!(texts(&cluster.api("ida")?, "t.c").await?, ["typo", "new"]);
+    Ok(())
+}
+
+async fn is_marked_unread(api: &Api, id: &str) -> Result<bool> {
+    let request = v1::UpdateConversationStateRequest {
+        conversation_id: id.to_owned(),
+        ..Default::default()
+    };
+    let state = api.call(request).await?.state.context("no state")?;
+    Ok(state.marked_unread)
+}
+
+async fn unread_conversations_are_marked(cluster: &Cluster) -> Result<()> {
+    let members = [
+        ("writer", 10, false),
+        ("reader", 20, false),
+        ("late", 19, true),
+        ("absent", 0, true),
+    ];
+    let mut file = Vec::new();
+    for (user, at_ms, _) in members {
+        let channels = json!([{"name": "unread", "last_viewed_at": at_ms}]);
+        file.push(json!({"type": "user", "user": {"username": user,
+            "teams": [{"name": "t", "channels": channels}]}}));
+    }
+    for (user, at_ms) in [("writer", 20), ("late", 10)] {
+        file.push(
+            json!({"type": "post", "post": {"team": "t", "channel": "unread",
+            "user": user, "create_at": at_ms, "message": "hi"}}),
+        );
+    }
+    let report = cluster.import("mattermost", &cluster.file("import.jsonl", lines(&file))?)?;
+    assert_eq!(left_out(&report, Omission::ReadPosition), 2, "{report:#}");
+    for (user, _, expected) in members {
+        let is_marked = is_marked_unread(&cluster.api(user)?, "t.unread").await?;
+        assert_eq!(is_marked, expected, "{user}");
+    }
     Ok(())
 }
 
@@ -494,6 +538,23 @@ async fn export_comes_back_whole(source: &Cluster, target: &Cluster) -> Result<(
     jon.call(update_member("kai", Change::MuteSeconds(3_600)))
         .await?;
 
+    // The export must see that Ida has not read the messages of Kai.
+    let unread = v1::UpdateConversationStateRequest {
+        conversation_id: "band".to_owned(),
+        ..Default::default()
+    };
+    let delivered = async {
+        while ida
+            .call(unread.clone())
+            .await?
+            .state
+            .unwrap_or_default()
+            .unread
+            == 0
+        {}
+        anyhow::Ok(())
+    };
+    tokio::time::timeout(PATIENCE, delivered).await??;
     let file = source.file("export.jsonl", "")?;
     let report = source.run(
         &[&["export", "--as", "ida"], &ids[..], &["--to"]].concat(),
@@ -513,6 +574,9 @@ async fn export_comes_back_whole(source: &Cluster, target: &Cluster) -> Result<(
             .zip(&expected)
             .for_each(|(actual, expected)| assert_eq!(actual, expected));
     }
+
+    assert!(is_marked_unread(&target.api("ida")?, "band").await?);
+    assert!(!is_marked_unread(&target.api("ida")?, "news").await?);
 
     // Without its files, a message still arrives.
     source.run(

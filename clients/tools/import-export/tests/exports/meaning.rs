@@ -175,7 +175,44 @@ fn mattermost_keeps_access_choices_mentions_and_the_reactions_of_replies() {
         (1_500, 2_000)
     );
     assert_eq!(reactions(&messages[1]), json!([["👍🏿", ["jon"], [3_000]]]));
-    assert_eq!(export.count(Omission::ReadPosition), 1);
+    let marked = export.get("t.open").states["ida2"].marked_unread;
+    assert_eq!(marked, None, "the newest message is her own");
+}
+
+#[test]
+fn header_of_a_mattermost_group_becomes_its_announcement() {
+    let between = |members: &[&str]| json!({"type": "direct_channel", "direct_channel": {"members": members, "header": "Plans"}});
+    let file = lines(&[between(&["a", "b", "c"]), between(&["a", "b"])]);
+    let export = Parsed::new(file, Format::Mattermost);
+    let group = &export.sorted.conversations()[0].conversation;
+    let settings = group.settings.as_deref().expect("settings");
+    assert_eq!(to_value(settings), json!({"announcement": "Plans"}));
+    assert_eq!(export.count(Omission::UnsupportedPart), 1);
+}
+
+#[test]
+fn slack_apps_and_the_telegram_exporter_keep_their_profiles() {
+    let profile = |export: &Parsed| {
+        let user = export.sorted.users().next().expect("a user");
+        to_value(user.profile.as_deref().expect("a profile"))
+    };
+    let post = json!({"type": "message", "bot_id": "B1", "username": "Builds", "text": "green",
+        "ts": "1.000100", "bot_profile": {"name": "CI", "icons": {"image_72": "https://ci"}}});
+    let export = slack(&[
+        ("channels.json", json!([{"id": "C1", "name": "c"}])),
+        ("c/1970-01-01.json", json!([post])),
+    ]);
+    assert_eq!(profile(&export), json!({"avatar_url": "https://ci"}));
+    assert_eq!(
+        export.messages("C1")[0].content.attributes["author"],
+        "Builds"
+    );
+
+    let file = json!({"chats": {"list": []}, "personal_information":
+        {"user_id": 1, "first_name": "Ida", "username": "@ida", "bio": "Sails"}});
+    let export = Parsed::new(file.to_string(), Format::Telegram);
+    let expected = json!({"attributes": {"username": "ida", "description": "Sails"}});
+    assert_eq!(profile(&export), expected);
 }
 
 #[test]
