@@ -1,6 +1,7 @@
 """Files and server-side encryption in a real S3 server: MinIO, with its built-in KMS."""
 
 import base64
+import contextlib
 import dataclasses
 import os
 import pathlib
@@ -23,6 +24,7 @@ from client import CALL_SECONDS_MAX, Caller, attached, direct, rejected, text, u
 from cluster import Cluster, free_ports
 
 FILE = b"a secret of the uploader"
+ERASED_FILE = b"a marker of the erased user"
 KEY_ID, SECRET_KEY, KMS_KEY = "carillon", "carillon-secret", "chat"
 SLOW_SECONDS_MAX = 60.0
 URL_TTL_SECONDS = 8
@@ -40,6 +42,16 @@ class Minio:
     def keys(self, prefix: str) -> list[str]:
         listed = self.client.list_objects_v2(Bucket="chat", Prefix=prefix)
         return [entry["Key"] for entry in listed.get("Contents", [])]
+
+    def keys_with(self, marker: bytes) -> list[str]:
+        """Returns the objects of the whole bucket whose decrypted body has the marker."""
+        found = []
+        for key in self.keys(""):
+            # The node may delete an object after the listing.
+            with contextlib.suppress(self.client.exceptions.NoSuchKey):
+                if marker in self.client.get_object(Bucket="chat", Key=key)["Body"].read():
+                    found.append(key)
+        return found
 
     def encryption(self, key: str) -> tuple[str | None, str | None]:
         head = self.client.head_object(Bucket="chat", Key=key)
@@ -117,9 +129,9 @@ def channels(cluster: Cluster, open_channel) -> list[grpc.Channel]:
     return [open_channel(node.client) for node in cluster.nodes]
 
 
-def upload(user: Caller, mime_type: str = "image/png") -> str:
-    made = user.CreateUpload(chat.CreateUploadRequest(mime_type=mime_type, size_bytes=len(FILE)))
-    status, _, body = http(made.method, made.upload_url, FILE, made.headers)
+def upload(user: Caller, mime_type: str = "image/png", data: bytes = FILE) -> str:
+    made = user.CreateUpload(chat.CreateUploadRequest(mime_type=mime_type, size_bytes=len(data)))
+    status, _, body = http(made.method, made.upload_url, data, made.headers)
     assert status == 200, body
     return made.url
 
@@ -222,7 +234,7 @@ def test_old_messages_and_backups_are_encrypted(caller, channels, minio):
 
 def test_erasure_deletes_files_and_segments_from_the_bucket(caller, channels, minio):
     ann, eve = caller("ann"), caller("eve")
-    of_ann, sent = upload(ann), upload(eve)
+    of_ann, sent = upload(ann), upload(eve, data=ERASED_FILE)
     send(ann, of_ann)
     send(eve, of_ann)
     send(eve, sent)
@@ -243,12 +255,14 @@ def test_erasure_deletes_files_and_segments_from_the_bucket(caller, channels, mi
     segments = wait_until(lambda: set(minio.keys("old/segments/")) - before, SLOW_SECONDS_MAX)
     stub = moderation_pb2_grpc.ModerationStub(channels[0])
     links = stub.ReadMedia(moderation.ReadMediaRequest(urls=[sent]), timeout=CALL_SECONDS_MAX).urls
-    assert http("GET", links[0])[2] == FILE
+    assert http("GET", links[0])[2] == ERASED_FILE
+    assert kept(sent) in minio.keys_with(ERASED_FILE)
     request = admin.EraseUserRequest(user_id=eve.user)
     *_, last = admin_pb2_grpc.AdminStub(channels[0]).EraseUser(request, timeout=2 * SLOW_SECONDS_MAX)
     assert (last.done, last.messages, last.files) == (True, ERASED_MESSAGES + 2, 1)
     # The claim has only a random name. It stays, so that the upload's URL cannot replace the file.
     digits = sent.removeprefix("media:")
     assert {key for key in minio.keys("media/") if digits in key} <= {f"media/claims/{digits}"}
+    assert minio.keys_with(ERASED_FILE) == []
     assert http("GET", signed(ann, of_ann))[2] == FILE
     wait_until(lambda: not segments & set(minio.keys("old/segments/")), SLOW_SECONDS_MAX)

@@ -209,6 +209,15 @@ class Play:
         found = [one["push_target"]["app_id"] for one in devices if "push_target" in one]
         require(found == app_ids, f"expected targets of {app_ids}, found {devices}")
 
+    async def step_report(self, message: str) -> None:
+        bob = self._id("bob")
+        await self._command("report", message=message, text=message, user=bob)
+        await self._poll(
+            lambda: self._site.call(self._id("carol"), "ListReports"),
+            lambda page: any(one.get("user_id") == bob for one in page.get("reports", [])),
+            "a report about bob",
+        )
+
     async def step_set_token(self, token_seconds: int, device: str = "phone") -> None:
         token = self._site.token(self._id(DEVICES[device]), token_seconds)
         await (await self._device(device)).command("set_token", token=token)

@@ -55,6 +55,7 @@ STEPS = {
     "decrypt": "text! created_at_ms! outdated",
     "set_push_target": "app_id! error",
     "delete_push_target": "",
+    "report": "message!",
     "foreground": "device",
     "background": "device",
     "kill": "device",

@@ -51,3 +51,12 @@ push_target:
     - set_push_target: {app_id: com.example.other, error: PUSH_NOT_CONFIGURED}
     - set_push_target: com.example.chat
     - delete_push_target
+
+report:
+  about: A report of a message reaches the moderators.
+  steps:
+    - say: one
+    - start
+    - open
+    - timeline: [one]
+    - report: one

@@ -251,28 +251,62 @@ fn post_to_a_large_channel_in_real_time() -> Result<()> {
     Runtime::new()?.block_on(measure_post(providers))
 }
 
-/// Returns the CPU time of all nodes for a send, in microseconds.
-async fn send_cost_us(cluster: &Cluster, senders: &Senders) -> Result<f64> {
-    let before_s = cpu_s(cluster)?;
-    let acks = senders.during(wait(MEASURED_FOR)).await?;
-    Ok((cpu_s(cluster)? - before_s) * 1e6 / acks.0.len() as f64)
+/// The CPU time of all nodes, and the number of sends that took it.
+#[derive(Default)]
+struct Cost {
+    used_s: f64,
+    sends: usize,
 }
 
-/// Prints what a send of the text `says` costs without and with a feature. Both clusters run at the
-/// same time, so that a change of the machine's speed affects both.
+impl Cost {
+    /// Sends for this time, and adds what it took.
+    async fn measure(
+        &mut self,
+        cluster: &Cluster,
+        senders: &Senders,
+        time: Duration,
+    ) -> Result<()> {
+        let before_s = cpu_s(cluster)?;
+        let acks = senders.during(wait(time)).await?;
+        self.used_s += cpu_s(cluster)? - before_s;
+        self.sends += acks.0.len();
+        Ok(())
+    }
+
+    fn send_us(&self) -> f64 {
+        self.used_s * 1e6 / self.sends as f64
+    }
+}
+
+/// Prints what a send of the text `says` costs without and with a feature. Both clusters get sends
+/// at the same time, so that a change of the machine's speed affects both. If the machine is too
+/// small for that, `CARILLON_TEST_TURNS` lets them take turns.
 pub(crate) async fn compare_sends(
     (off, on): (&Cluster, &Cluster),
     feature: &str,
     says: &'static str,
 ) -> Result<()> {
-    let (to_off, to_on) = tokio::try_join!(Senders::start(off, says), Senders::start(on, says))?;
+    let turns = variable("CARILLON_TEST_TURNS", 0)?;
+    let to_off = Senders::start(off, says).await?;
+    let to_on = Senders::start(on, says).await?;
     for round in 1..=ROUNDS {
-        let (off_us, on_us) =
-            tokio::try_join!(send_cost_us(off, &to_off), send_cost_us(on, &to_on))?;
+        let (mut of_off, mut of_on) = (Cost::default(), Cost::default());
+        if turns == 0 {
+            tokio::try_join!(
+                of_off.measure(off, &to_off, MEASURED_FOR),
+                of_on.measure(on, &to_on, MEASURED_FOR)
+            )?;
+        }
+        for _ in 0..turns {
+            of_off.measure(off, &to_off, MEASURED_FOR / turns).await?;
+            of_on.measure(on, &to_on, MEASURED_FOR / turns).await?;
+        }
+        let (off_us, on_us) = (of_off.send_us(), of_on.send_us());
         let percent = (on_us / off_us - 1.0) * 100.0;
         println!(
             "round {round}: CPU time for a send: {off_us:.0} µs without {feature}, \
-             {on_us:.0} µs with it, {percent:+.1} %"
+             {on_us:.0} µs with it, {percent:+.1} %; {} and {} sends in {MEASURED_FOR:?}",
+            of_off.sends, of_on.sends
         );
     }
     Ok(())

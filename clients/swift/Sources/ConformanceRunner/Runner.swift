@@ -94,6 +94,12 @@ final class Runner {
         case "suspend": try await chat.suspend()
         case "resume": try await chat.resume()
         case "flush": try await chat.flush(timeout: command.seconds!)
+        case "report":
+            let message = ReportedMessage(seq: command.seq!, text: command.text!)
+            let report = NewReport(
+                reason: .spam, userId: command.user!, conversationId: command.conversation!,
+                messages: [message])
+            try await chat.report(report)
         case "load_more": try await list.loadMore()
         case "open_feed":
             let feed = try await chat.feed()

@@ -156,6 +156,21 @@ fn api_key_create_prints_only_the_secret_on_stdout() {
 }
 
 #[test]
+fn api_key_create_writes_restrictions_into_the_entry() {
+    let line = "api-key create bot --scope chat.write --expires-in 90d \
+                --for-user bot-* --for-user ann --for-conversation team";
+    let (output, _, err) = run(&mut carillon(&line.split(' ').collect::<Vec<_>>()));
+    assert!(output.status.success(), "{err}");
+    for part in [
+        "\nexpires_at = \"2",
+        "\nusers = [\"bot-*\", \"ann\"]",
+        "\nconversations = [\"team\"]",
+    ] {
+        assert!(err.contains(part), "{part} in {err}");
+    }
+}
+
+#[test]
 fn credential_errors_name_their_file_and_its_origin() {
     let scratch = Scratch::new("token");
     std::fs::create_dir_all(scratch.path()).expect("a directory");

@@ -22,6 +22,8 @@ pub fn moderator_handles_abuse(place: &Place) {
     report_is_resolved_once(place);
     messages_and_files_are_deleted(place);
     group_is_moderated(place);
+    owner_restricts_members(place);
+    account_is_restricted(place);
     filters_are_changed(place);
 }
 
@@ -90,6 +92,45 @@ fn group_is_moderated(place: &Place) {
     assert_eq!(members["members"][0]["role"], "MEMBER_ROLE_OWNER");
     ask(place, "moderation group delete den --confirm den");
     assert_fails(place, "send --as vic -c den hi", "cannot send to den");
+}
+
+fn owner_restricts_members(place: &Place) {
+    ask(place, "group create --as olga --id porch");
+    ask(place, "group add --as olga porch pete");
+    let set = |option: &str| ask(place, &format!("group set --as olga porch {option}"));
+    let admins = "GROUP_PERMISSION_ADMINS";
+    let group = set("--mention-all-permission admins");
+    assert_eq!(group["mention_all_permission"], admins, "{group}");
+    assert_ne!(group["list_members_permission"], admins, "{group}");
+    let group = set("--list-members-permission admins");
+    assert_eq!(group["list_members_permission"], admins, "{group}");
+    let group = set("--slow-mode-seconds 3600 --join-rule public");
+    assert_eq!(group["slow_mode_s"], 3600, "{group}");
+    ask(place, "send --as pete -c porch one");
+    assert_fails(place, "send --as pete -c porch two", "slow mode");
+
+    // Each removal bans for a day, so only the limit shows that the node gets the number.
+    let remove = "group remove --as olga porch pete --ban-seconds";
+    assert_fails(place, &format!("{remove} 315360001"), "315360000");
+    let removed = ask(place, &format!("{remove} 604800"));
+    assert_eq!(removed["removed_ids"], json!(["pete"]), "{removed}");
+    assert_fails(place, "group join --as pete porch", "cannot join porch");
+}
+
+fn account_is_restricted(place: &Place) {
+    let locked = ask(place, "user set lola --name Lola --lock name");
+    assert_eq!(
+        locked["users"][0]["locked_fields"],
+        json!(["name"]),
+        "{locked}"
+    );
+    let unlocked = place.ask(&["user", "set", "lola", "--lock", ""]);
+    assert!(
+        unlocked["users"][0]["locked_fields"][0].is_null(),
+        "{unlocked}"
+    );
+    let revoked = table(place, "user revoke-tokens lola");
+    assert!(revoked.contains("tokens from before"), "{revoked}");
 }
 
 fn filters_are_changed(place: &Place) {

@@ -133,6 +133,18 @@ class ChatTest {
     }
 
     @Test
+    fun `only another user reports a message`() = test {
+        val writer = open(ann)
+        writer.timeline("@$ben").send("spam")
+        val reader = open(ben)
+        val item = reader.timeline("@$ann").items.first { it.sent().isNotEmpty() }.single()
+        val message = ReportedMessage(item.seq!!, item.text)
+        val report = NewReport(ReportReason.SPAM, ann, "@$ann", listOf(message))
+        reader.report(report)
+        assertReason("INVALID_REQUEST") { writer.report(report) }
+    }
+
+    @Test
     fun `presence follows a user`() = test {
         val users = open(ann).presence(listOf(ben)).users
         users.first { it.singleOrNull()?.online == false }
