@@ -16,6 +16,8 @@ from cluster import Cluster
 
 # The machine may be busy, and these tests are not about overload.
 CLIENTS = '[clients]\nload_shedding_delay = "0s"\n'
+# The examples of docs/sdks/feeds.md filter by this attribute.
+SEARCH = '[search]\n[search.attributes]\nprice = "number"\n'
 # The tests receive notifications on a port of their own.
 PUSH = """[push]
 delay = "100ms"
@@ -37,7 +39,7 @@ with (
     tempfile.TemporaryDirectory() as media,
     tempfile.TemporaryDirectory() as keys,
     Cluster(
-        nodes=1, shards=2, extra=f'{CLIENTS}{push_section(keys)}[media]\nstore = "file://{media}"\n[search]\n'
+        nodes=1, shards=2, extra=f'{CLIENTS}{push_section(keys)}[media]\nstore = "file://{media}"\n{SEARCH}'
     ) as cluster,
 ):
     os.environ["CARILLON_ENDPOINT"] = f"http://{cluster.nodes[0].client}"

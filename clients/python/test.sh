@@ -18,7 +18,7 @@ mypy=("$FFI_TOOLS/bin/mypy" --config-file clients/python/pyproject.toml --no-err
 # These see the installed package, as an app does.
 mkdir -p "$out/page"
 awk -v to="$out/page" '/^```/ {file = ""} file {print >file} /^```python$/ {file = to "/line_" NR ".py"}' \
-    docs/sdks/python.md
+    docs/sdks/{python,feeds}.md
 "${mypy[@]}" --python-executable "$python" clients/python/{examples,tests} "$out/page"
 rm -r "$out/page"
 

@@ -302,6 +302,33 @@ async fn erase_user_deletes_their_reactions_and_invitations() -> Result<()> {
     cluster.check_checksums(OFFLOAD_LIMIT).await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn erased_authors_leave_the_next_page_of_a_feed() -> Result<()> {
+    let cluster = Cluster::start(ClusterOptions::default()).await?;
+    let reader = api(&cluster, "reader")?;
+    // The posts of Al fan out. Bo is popular.
+    for (author, threshold) in [("al", 500), ("bo", 0)] {
+        let (own, posts) = (api(&cluster, author)?, format!("posts:{author}"));
+        let request = v1::UpdateConversationRequest {
+            conversation_id: posts.clone(),
+            update: Some(v1::ConversationUpdate {
+                large_group_threshold: Some(threshold),
+                ..Default::default()
+            }),
+        };
+        own.call(request).await?;
+        own.send(posts.as_str(), text("a post")).await?;
+        let user_id = author.to_owned();
+        reader.call(v1::FollowRequest { user_id }).await?;
+        let before = reader.call(v1::ListFeedRequest::default()).await?;
+        ensure!(before.messages.len() == 1, "{author}: {before:?}");
+        erase(&admin(&cluster)?, author, false).await?;
+        let after = reader.call(v1::ListFeedRequest::default()).await?;
+        ensure!(after.messages.is_empty(), "{author}: {after:?}");
+    }
+    Ok(())
+}
+
 /// The erased message shares a segment with messages of other users, which must stay.
 #[tokio::test(flavor = "multi_thread")]
 async fn erased_texts_leave_calls_disks_cold_tier_and_later_backups() -> Result<()> {

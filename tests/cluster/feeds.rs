@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
-use carillon_client::{Api, text};
+use anyhow::{Context as _, Result, ensure};
+use carillon_client::{Api, Client, text};
 use carillon_proto::v1;
 use carillon_tests::eventually;
 use carillon_tests::harness::Cluster;
@@ -25,13 +25,14 @@ const POSTS_OF_EACH: u32 = 3;
 const PAGE_SIZE: usize = 50;
 /// Number of measurements of each call.
 const SAMPLES: usize = 500;
-/// Pause between two measurements, so that one user stays within the rate limits.
+/// Pause between two measurements, so that the fan-out of one call does not slow the next.
 const PAUSE: Duration = Duration::from_millis(40);
 /// Number of concurrent calls during the setup.
 const CONCURRENT: usize = 16;
 /// Time limit until the fan-out has delivered the setup.
 const DELIVERED_LIMIT: Duration = Duration::from_secs(900);
 const LEADERS_LIMIT: Duration = Duration::from_secs(60);
+const PENDING: &str = "carillon_deliveries_pending ";
 const READER: &str = "reader";
 const POST: &str = "A post of ordinary length, which says what has happened today and why.";
 
@@ -55,25 +56,54 @@ async fn add_followers(author: &Api, count: u32) -> Result<()> {
     Ok(())
 }
 
+/// Returns a client of the user for each node, in the order of the nodes.
+fn on_each_node(cluster: &Cluster, user: &str) -> Result<Vec<Api>> {
+    let mut apis = Vec::new();
+    for address in cluster.client_addresses() {
+        let builder = Client::builder(vec![address]).user(user);
+        apis.push(builder.prefer_first().api()?);
+    }
+    Ok(apis)
+}
+
+/// Waits until the outboxes are empty, so that no fan-out competes with the measured calls.
+async fn wait_delivered(cluster: &Cluster) -> Result<()> {
+    eventually(DELIVERED_LIMIT, async || {
+        for id in cluster.node_ids() {
+            let page = cluster.metrics(id).await?;
+            let pending = page.lines().find_map(|line| line.strip_prefix(PENDING));
+            let pending: f64 = pending
+                .context("no metric of pending deliveries")?
+                .parse()?;
+            ensure!(pending < 1.0, "node {id} has {pending} pending deliveries");
+        }
+        Ok(())
+    })
+    .await
+}
+
 /// Measures two calls in turns, prints their times, and returns the ratio of their medians.
+///
+/// Each call gets the number of the sample, and rotates over the nodes with it. So both pay the hop
+/// to their leader equally often.
 async fn compare(
-    (name, one): (&str, impl AsyncFn() -> Result<()>),
-    (other_name, other): (&str, impl AsyncFn() -> Result<()>),
+    (name, one): (&str, impl AsyncFn(usize) -> Result<()>),
+    (other_name, other): (&str, impl AsyncFn(usize) -> Result<()>),
 ) -> Result<f64> {
     let (mut ones, mut others) = (Vec::new(), Vec::new());
-    for _ in 0..SAMPLES {
-        ones.push(measure(&one).await?);
-        others.push(measure(&other).await?);
+    for sample in 0..SAMPLES {
+        ones.push(measure(&one, sample).await?);
+        others.push(measure(&other, sample).await?);
     }
     let ratio = median(name, ones).as_secs_f64() / median(other_name, others).as_secs_f64();
     println!("ratio of the medians: {ratio:.2}");
     Ok(ratio)
 }
 
-async fn measure(call: &impl AsyncFn() -> Result<()>) -> Result<Duration> {
+async fn measure(call: &impl AsyncFn(usize) -> Result<()>, sample: usize) -> Result<Duration> {
     tokio::time::sleep(PAUSE).await;
     let began = Instant::now();
-    call().await?;
+    call(sample).await?;
     Ok(began.elapsed())
 }
 
@@ -103,8 +133,14 @@ async fn post_to_many_followers() -> Result<()> {
         Ok(())
     })
     .await?;
+    wait_delivered(&cluster).await?;
     println!("added {followers} followers in {:.1?}", began.elapsed());
-    let post = async |api: &Api, author: &str| {
+    let (stars, anns) = (
+        on_each_node(&cluster, "star")?,
+        on_each_node(&cluster, "ann")?,
+    );
+    let post = async |apis: &[Api], author: &str, sample: usize| {
+        let api = &apis[sample % apis.len()];
         api.send(posts(author).as_str(), text(POST)).await?;
         anyhow::Ok(())
     };
@@ -113,8 +149,12 @@ async fn post_to_many_followers() -> Result<()> {
         format!("post to {FEW_FOLLOWERS} followers"),
     );
     let ratio = compare(
-        (many.as_str(), async || post(&star, "star").await),
-        (few.as_str(), async || post(&ann, "ann").await),
+        (many.as_str(), async |sample: usize| {
+            post(&stars, "star", sample).await
+        }),
+        (few.as_str(), async |sample: usize| {
+            post(&anns, "ann", sample).await
+        }),
     );
     let ratio = ratio.await?;
     ensure!(
@@ -160,12 +200,16 @@ async fn first_page_of_many_authors() -> Result<()> {
         Ok(())
     })
     .await?;
-    let feed = async || {
+    wait_delivered(&cluster).await?;
+    let readers = on_each_node(&cluster, READER)?;
+    let feed = async |sample: usize| {
+        let reader = &readers[sample % readers.len()];
         let page = reader.call(v1::ListFeedRequest::default()).await?;
         ensure!(page.messages.len() == PAGE_SIZE, "the page is not full");
         anyhow::Ok(())
     };
-    let history = async || {
+    let history = async |sample: usize| {
+        let reader = &readers[sample % readers.len()];
         let request = v1::ListMessagesRequest {
             conversation_id: "direct:friend,reader".to_owned(),
             ..Default::default()

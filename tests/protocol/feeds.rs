@@ -181,6 +181,14 @@ async fn moderate_watched_author(cast: &Cast, members: u32) -> Result<()> {
     let user_id = ann.clone();
     backend.call(v1::ReactivateUserRequest { user_id }).await?;
     cast.shows((&mut phone, &reader), &["kept"]).await?;
+    let user_id = ann.clone();
+    backend.call(v1::DeleteUserRequest { user_id }).await?;
+    let next = cast.feed(&reader, 50, false).await?;
+    assert!(next.is_empty(), "{ann} is deleted, but shows {next:?}");
+    cast.shows((&mut phone, &reader), &[]).await?;
+    let user_id = ann.clone();
+    backend.call(v1::ReactivateUserRequest { user_id }).await?;
+    cast.shows((&mut phone, &reader), &["kept"]).await?;
     cast.shadow_block(&reader, &ann).await?;
     cast.shows((&mut phone, &reader), &[]).await
 }

@@ -328,7 +328,8 @@ class ChatTest(unittest.IsolatedAsyncioTestCase):
             await until(conversations, lambda now: replies <= {row.preview for row in now.rows})
 
     def test_page_runs(self) -> None:
-        page = (PACKAGE / "../../docs/sdks/python.md").read_text()
+        pages = PACKAGE / "../../docs/sdks"
+        page = (pages / "python.md").read_text() + (pages / "feeds.md").read_text()
         programs = re.findall(r"```python\n(.*?)```\n(?:\n```text\n(.*?)```)?", page, re.DOTALL)
         self.assertGreater(len(programs), 5)
         for program, output in programs:

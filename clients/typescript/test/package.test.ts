@@ -46,9 +46,8 @@ declare module "react-native" {
 
 const root = fileURLToPath(new URL("..", import.meta.url));
 const read = (path: string) => readFileSync(join(root, path), "utf8");
-const examples = [...read("../../docs/sdks/typescript.md").matchAll(/^```ts\n(.*?)^```/gms)].map(
-  match => match[1]!,
-);
+const pages = read("../../docs/sdks/typescript.md") + read("../../docs/sdks/feeds.md");
+const examples = [...pages.matchAll(/^```ts\n(.*?)^```/gms)].map(match => match[1]!);
 let project: string;
 
 const run = (command: string, ...args: string[]) =>

@@ -9,7 +9,8 @@ from servers import Site, User
 
 @pytest.fixture(scope="session")
 def site(tmp_path_factory) -> Iterator[Site]:
-    with Site(1, tmp_path_factory.mktemp("media")).running() as running:
+    attributes = '[search.attributes]\nprice = "number"\n'
+    with Site(1, tmp_path_factory.mktemp("media"), attributes).running() as running:
         yield running
 
 

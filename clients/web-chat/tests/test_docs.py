@@ -24,6 +24,32 @@ MAIN = """
     import App from "./App.tsx";
     createRoot(document.getElementById("root")!).render(<StrictMode><App /></StrictMode>);
 """
+# Uses the hooks that neither the tutorial nor the web chat runs.
+HOOKS = """
+    import { openChat } from "@carillon/client";
+    import { useProfileSearch, usePublicGroupSearch, useSearch } from "@carillon/client/react";
+    import { useFeed } from "@carillon/client/react/feed";
+    import { createRoot } from "react-dom/client";
+    const chat = await openChat({ endpoints: ["http://127.0.0.1:7801"], user: "ALICE" });
+    function App() {
+      const feed = useFeed(chat);
+      const order = "SEARCH_ORDER_ATTRIBUTE_ASCENDING";
+      const hits = useSearch(chat, "", { order, orderAttribute: "price" });
+      const profiles = useProfileSearch(chat, "BOB");
+      const groups = usePublicGroupSearch(chat, "zither");
+      return (
+        <main>
+          <button onClick={() => feed.follow("BOB")}>Follow</button>
+          {feed.items.map(item => <p className="post" key={item.id}>{item.text}</p>)}
+          {hits.items.map(hit => <p className="hit" key={hit.snippet}>{hit.snippet}</p>)}
+          {profiles.items.map(one => <p className="profile" key={one.user_id}>{one.name}</p>)}
+          {groups.items.map(one => <p className="group" key={one.conversation_id}>{one.name}</p>)}
+          {[hits, profiles, groups].map(pages => pages.error?.message)}
+        </main>
+      );
+    }
+    createRoot(document.getElementById("root")!).render(<App />);
+"""
 TUTORIAL_LINES_MAX = 99
 # The options of Vite's template for React with TypeScript.
 COMPILER_OPTIONS = {
@@ -110,6 +136,26 @@ def test_react_page_compiles_and_its_first_app_works(site, projects, alice, bob,
         page.click(".carillon-row", "Bob")
         page.send("Yes!")
         page.shows("[data-delivery=sent] .carillon-text", "Lunch?", "Yes!")
+
+
+def test_hooks_show_feed_and_search_results(site, projects, alice, bob, visit):
+    for text, price in [("Desk", "45"), ("Lamp", "9.5"), ("Bike", "120")]:
+        bob.say(f"@{alice.id}", text, attributes={"price": price})
+    alice.wait_until_found("Bike")
+    bob.say(f"posts:{bob.id}", "First light")
+    bob.call("UpdateSettings", update={"searchable": True})
+    public = {"join_rule": "JOIN_RULE_PUBLIC"}
+    bob.call("CreateConversation", name="Zither players", request_id="zither", update=public)
+    files = {"main.tsx": HOOKS.replace("ALICE", alice.id).replace("BOB", bob.id)}
+    with serve(build(projects / "hooks", files, site.nodes[0].web)) as url:
+        page = visit(url)
+        page.shows(".hit", "Lamp", "Desk", "Bike")
+        page.shows(".profile", "Bob")
+        page.shows(".group", "Zither players")
+        page.click("button", "Follow")
+        page.shows(".post", "First light")
+        bob.say(f"posts:{bob.id}", "Sunset")
+        page.shows(".post", "Sunset", "First light")
 
 
 def test_web_chat_compiles_as_a_copy_in_a_vite_project(projects):
