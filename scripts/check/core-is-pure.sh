@@ -3,6 +3,9 @@
 # they stay free of I/O, clocks and randomness, and the core does not depend on the control.
 set -euo pipefail
 libraries="anyhow bytes either itertools proc-macro2 prost prost-derive quote syn thiserror thiserror-impl unicode-ident xxhash-rust"
+# icu_normalizer with its dependencies. Its tables are compiled in, and a test has their checksum (decision 0096).
+normalizer=(displaydoc icu-{collections,locale-core,normalizer,normalizer-data,provider} litemap potential-utf smallvec
+    stable-deref-trait synstructure tinystr utf-types utf{8,16}-iter write16 writeable {yoke,zerofrom,zerovec}{,-derive} zerotrie)
 
 check() {
     local package=$1 allowed="$* $libraries" found crate
@@ -20,5 +23,5 @@ check() {
 }
 
 check carillon-codec carillon-codec-derive
-check carillon-core carillon-codec carillon-codec-derive
-check carillon-control carillon-core carillon-codec carillon-codec-derive
+check carillon-core carillon-codec carillon-codec-derive "${normalizer[@]}"
+check carillon-control carillon-core carillon-codec carillon-codec-derive "${normalizer[@]}"
