@@ -15,7 +15,10 @@ function typeOf(schema) {
   if (schema.allOf && !schema.properties) return typeOf(schema.allOf[0]);
   if (schema.$ref) {
     // A schema whose name ends in Input adds only limits, which these types do not have.
-    const name = schema.$ref.split("/").at(-1).replace(/Input$/, "");
+    const name = schema.$ref
+      .split("/")
+      .at(-1)
+      .replace(/Input$/, "");
     used.add(name);
     return name;
   }
