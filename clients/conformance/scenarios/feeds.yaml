@@ -27,6 +27,7 @@ stays_current:
     # The new stream watches the feed, too.
     - BlockUser: {user: alice, user_id: carol}
     - feed: [four, three, mine, first]
+    - unfollow: carol
     - follow: {user: carol, error: RECIPIENT_BLOCKED}
     - unfollow: bob
     - feed: [mine]
