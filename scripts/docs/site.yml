@@ -25,17 +25,20 @@ nav:
           - chat/retention.md
           - chat/scheduled-messages.md
           - chat/search.md
+          - chat/attributes.md
       - Conversations:
           - chat/conversation-list.md
           - chat/conversation-state.md
           - chat/groups.md
           - chat/large-groups.md
           - chat/channels.md
+          - chat/feeds.md
           - chat/rooms.md
           - chat/broadcasts.md
           - chat/support.md
       - Users:
           - chat/profiles.md
+          - chat/name-search.md
           - chat/settings.md
           - chat/contacts.md
           - chat/consent.md
@@ -49,6 +52,7 @@ nav:
       - sdks/swift.md
       - sdks/python.md
       - sdks/rust.md
+      - sdks/feeds.md
       - sdks/moderation.md
       - sdks/http.md
       - Wire protocol:

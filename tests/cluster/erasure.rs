@@ -5,6 +5,7 @@
 mod markers;
 
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use carillon_client::admin_proto as proto;
@@ -15,13 +16,17 @@ use carillon_formats::backup::{ChunkError, ChunkName, Content};
 use carillon_formats::segment::Block;
 use carillon_proto::v1;
 use carillon_tests::eventually;
-use carillon_tests::harness::{Cluster, ClusterOptions};
+use carillon_tests::harness::{Cluster, ClusterOptions, is_simulated};
+use carillon_tests::push::FakeProviders;
 
 use super::backup::{address, files_in, try_backup};
 use super::tiers::{
     self, GROUP, MESSAGES, OFFLOAD_LIMIT, ORPHAN_TTL, admin, api, reactions, wait_offloaded,
 };
+use super::webhooks::ReceivedEvents;
 
+/// How long a node caches an account.
+const ACCOUNT_CACHE_TTL: Duration = Duration::from_secs(10);
 const PICTURE: &[u8] = b"a face";
 /// Groups with a few old messages each; many groups share a block of a segment. Cy wrote one
 /// message.
@@ -45,6 +50,7 @@ async fn notes(cluster: &Cluster) -> Result<()> {
                 client_message_id: format!("{id}-{seq}"),
                 content: Some(text(if is_cy { CY_SAID } else { BO_SAID })),
                 sent_at_ms: 1_500_000_000_000 + seq as i64,
+                ..Default::default()
             }
         });
         server.import_messages(&id, 2, messages.collect()).await?;
@@ -106,6 +112,29 @@ pub(super) async fn erase(
     Ok(last)
 }
 
+/// Erases a user in a source, and then from the disks of its standby.
+pub(super) async fn check_standby(source: &Cluster, standby: &Cluster) -> Result<()> {
+    api(source, "cy")?
+        .send("direct:cy,cy", text(CY_SAID))
+        .await?;
+    let marked = || -> Result<Vec<_>> {
+        let mut files = Vec::new();
+        for id in standby.node_ids() {
+            files.extend(markers::marked_files(standby.node(id).data_dir())?);
+        }
+        Ok(files)
+    };
+    let early = erase(&admin(standby)?, "cy", false).await;
+    let why = format!("{:#}", early.err().context("the standby erased a user")?);
+    ensure!(why.contains("in the primary cluster first"), "{why}");
+    ensure!(!marked()?.is_empty(), "the standby lacks the message");
+    erase(&admin(source)?, "cy", false).await?;
+    erase(&admin(standby)?, "cy", false).await?;
+    let left = marked()?;
+    ensure!(left.is_empty(), "these files have the marker: {left:?}");
+    Ok(())
+}
+
 /// Returns the sender of each message of a conversation, and whether the message has content.
 async fn said(cluster: &Cluster, user: &str, conversation: &str) -> Result<Vec<(String, bool)>> {
     let range = Range::forward_from(1);
@@ -123,7 +152,7 @@ async fn said(cluster: &Cluster, user: &str, conversation: &str) -> Result<Vec<(
 async fn erase_user_deletes_all_messages() -> Result<()> {
     let (cold, media) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let mut options = tiers::options(&cold);
-    let files = format!("\n[media]\nstore = \"file://{}\"\n", media.path().display());
+    let files = super::media::config(media.path());
     options.extra_config.push_str(&files);
     let mut cluster = Cluster::start(options).await?;
     tiers::import(&cluster).await?;
@@ -238,7 +267,11 @@ async fn erase_user_deletes_their_reactions_and_invitations() -> Result<()> {
     let before = reactions(&bo, "stayed", 2).await?;
     assert_eq!(before, [("🎉".into(), 1), ("👍".into(), 2)], "a dry run");
 
+    let started = Instant::now();
     erase(&admin, "al", false).await?;
+    // All nodes have confirmed, so the erasure need not wait for their caches.
+    let (took, is_virtual) = (started.elapsed(), is_simulated());
+    ensure!(!is_virtual || took < ACCOUNT_CACHE_TTL, "it took {took:?}");
     let request = v1::ListInvitationsRequest {
         conversation_id: "left".to_owned(),
         ..Default::default()
@@ -269,6 +302,33 @@ async fn erase_user_deletes_their_reactions_and_invitations() -> Result<()> {
     cluster.check_checksums(OFFLOAD_LIMIT).await
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn erased_authors_leave_the_next_page_of_a_feed() -> Result<()> {
+    let cluster = Cluster::start(ClusterOptions::default()).await?;
+    let reader = api(&cluster, "reader")?;
+    // The posts of Al fan out. Bo is popular.
+    for (author, threshold) in [("al", 500), ("bo", 0)] {
+        let (own, posts) = (api(&cluster, author)?, format!("posts:{author}"));
+        let request = v1::UpdateConversationRequest {
+            conversation_id: posts.clone(),
+            update: Some(v1::ConversationUpdate {
+                large_group_threshold: Some(threshold),
+                ..Default::default()
+            }),
+        };
+        own.call(request).await?;
+        own.send(posts.as_str(), text("a post")).await?;
+        let user_id = author.to_owned();
+        reader.call(v1::FollowRequest { user_id }).await?;
+        let before = reader.call(v1::ListFeedRequest::default()).await?;
+        ensure!(before.messages.len() == 1, "{author}: {before:?}");
+        erase(&admin(&cluster)?, author, false).await?;
+        let after = reader.call(v1::ListFeedRequest::default()).await?;
+        ensure!(after.messages.is_empty(), "{author}: {after:?}");
+    }
+    Ok(())
+}
+
 /// The erased message shares a segment with messages of other users, which must stay.
 #[tokio::test(flavor = "multi_thread")]
 async fn erased_texts_leave_calls_disks_cold_tier_and_later_backups() -> Result<()> {
@@ -278,8 +338,14 @@ async fn erased_texts_leave_calls_disks_cold_tier_and_later_backups() -> Result<
     let config = options.extra_config.replace("compact_after = \"3s\"\n", "");
     let config = config.replace("scan_interval = \"1s\"", "scan_interval = \"5s\"");
     let config = config.replace("disk_cache_bytes = 0", "disk_cache_bytes = 10000000");
-    let files = format!("\n[media]\nstore = \"file://{}\"\n", media.path().display());
-    options.extra_config = config + ORPHAN_TTL + &files + "\n[search]\n";
+    let files = super::media::config(media.path());
+    let (backend, providers) = (
+        ReceivedEvents::listen().await?,
+        FakeProviders::start().await?,
+    );
+    let (webhooks, _secret) = backend.config(&["message_created", "notification_created"])?;
+    let push = providers.config("");
+    options.extra_config = config + ORPHAN_TTL + &files + &webhooks + &push + "\n[search]\n";
     let cluster = Cluster::start(ClusterOptions {
         shards: 1,
         ..options
@@ -293,7 +359,7 @@ async fn erased_texts_leave_calls_disks_cold_tier_and_later_backups() -> Result<
         "Cy's message was not offloaded"
     );
     let admin = admin(&cluster)?;
-    markers::write_everything(&cluster).await?;
+    markers::write_everything(&cluster, &providers).await?;
     // The scan also fills the disk cache.
     let written = erase(&admin, "cy", true).await?;
     markers::check_calls(&cluster, true).await?;

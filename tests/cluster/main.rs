@@ -1,6 +1,7 @@
 //! Clusters under faults, changes and upgrades. Each test starts its own cluster.
 
 mod archive;
+mod attributes;
 mod audit;
 mod backup;
 mod bans;
@@ -14,6 +15,7 @@ mod damage;
 mod disk_full;
 mod erasure;
 mod faults;
+mod feeds;
 mod filters;
 mod issuers;
 mod large_groups;

@@ -23,6 +23,7 @@ mod checks;
 mod clock;
 mod cold;
 pub mod consent;
+mod encryption;
 mod fit;
 mod issuers;
 mod limits;
@@ -56,13 +57,14 @@ use tracing_subscriber::filter::{Directive, EnvFilter, ParseError};
 pub use crate::audit::AuditConfig;
 pub use crate::clock::ClockConfig;
 pub use crate::cold::{ColdConfig, OffloadAfter};
+pub use crate::encryption::{BackupsConfig, EncryptionConfig, EncryptionMode};
 pub use crate::issuers::{IssuerConfig, key_url};
 pub use crate::limits::LimitConfig;
 pub use crate::log_archive::LogArchiveConfig;
 pub use crate::media::{MediaConfig, UploadBudget};
 pub use crate::raft::RaftConfig;
 pub use crate::restore::RestoreConfig;
-pub use crate::search::SearchConfig;
+pub use crate::search::{AttributeType, SearchConfig};
 pub use crate::security::{AuthConfig, ClientCertificate, TlsConfig};
 pub use crate::storage::{DiskConfig, LogConfig, StoreConfig};
 pub use crate::web::WebConfig;
@@ -174,6 +176,9 @@ pub struct Config {
     pub media: Option<MediaConfig>,
     /// The cold tier. Without it all messages stay on the nodes' disks.
     pub cold: Option<ColdConfig>,
+    /// The stores of backups and of the log archive.
+    #[serde(default)]
+    pub backups: BackupsConfig,
     /// Continuous log archiving. Without it you can restore backups, but no other point in time.
     pub log_archive: Option<LogArchiveConfig>,
     /// Full-text search. Without it search is disabled.
@@ -376,6 +381,9 @@ pub struct ClientConfig {
     /// Who may add users to groups unless their `can_add` says otherwise: `everyone`, `contacts` or
     /// `nobody`. The same on all nodes. Default: `everyone`.
     pub can_add: consent::WhoConfig,
+    /// Whether `SearchProfiles` finds users unless their `searchable` says otherwise. The same on
+    /// all nodes. Default: false.
+    pub searchable: bool,
     /// Strangers whom a user may contact in a day. 0: no limit. Application backends have no limit.
     /// The same on all nodes. Default: 50, in development mode no limit.
     pub new_contacts_per_day: Option<u32>,
@@ -463,6 +471,7 @@ impl Default for ClientConfig {
             message_change_window: Duration::from_secs(24 * 60 * 60),
             allow_messages_from_non_contacts: true,
             can_add: consent::WhoConfig::default(),
+            searchable: false,
             new_contacts_per_day: None,
             reports_per_day: None,
             reserved_kinds: Vec::new(),

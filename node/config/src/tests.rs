@@ -258,6 +258,66 @@ fn errors_do_not_repeat_secrets() {
 }
 
 #[test]
+fn encryption_that_would_not_work_names_its_field() {
+    let with = |section: &str, encryption: &str| {
+        load(&format!(
+            "{MINIMAL}\n{section}\nencryption = {{ {encryption} }}"
+        ))
+    };
+    let (media, cold) = ("[media]\nstore = 's3://a/b'", "[cold]\nstore = 's3://a/c'");
+    for section in [media, cold, "[backups]"] {
+        with(section, "mode = 's3'").expect(section);
+        with(section, "mode = 'kms', kms_key_id = 'alias/a'").expect(section);
+        with(section, "mode = 'sse-c'").expect_err(section);
+    }
+    for (section, encryption, field) in [
+        (media, "mode = 's3', kms_key_id = 'a'", "media.encryption"),
+        (
+            "[cold]\nstore = 'gs://a/b'",
+            "mode = 's3'",
+            "cold.encryption",
+        ),
+        (
+            "[backups]",
+            "mode = 'kms', kms_key_id = 'a b'",
+            "backups.encryption",
+        ),
+    ] {
+        let error = with(section, encryption).expect_err(field).to_string();
+        assert!(error.contains(field), "{error}");
+    }
+}
+
+#[test]
+fn declared_attributes_keep_their_names_and_are_checked() {
+    let declared = |lines: &str| load(&format!("{MINIMAL}\n[search.attributes]\n{lines}"));
+    let config = declared("'shop.orderId' = 'number'").expect("valid");
+    let expected = [("shop.orderId".to_owned(), AttributeType::Number)];
+    let attributes = config.search.expect("configured").attributes;
+    assert_eq!(Vec::from_iter(attributes), expected);
+    let many = Vec::from_iter((0..33).map(|number| format!("a{number} = 'text'"))).join("\n");
+    for lines in ["price = 'float'", "'a=b' = 'text'", many.as_str()] {
+        assert!(declared(lines).is_err(), "{lines}");
+    }
+}
+
+#[test]
+fn search_languages_need_a_stemmer() {
+    let languages = |line: &str| {
+        let config = load(&format!("{MINIMAL}\n[search]\n{line}"));
+        config.map(|config| config.search.expect("configured").languages)
+    };
+    assert_eq!(languages("").expect("valid"), ["english"]);
+    assert!(languages("languages = []").expect("valid").is_empty());
+    let unknown = languages("languages = ['german', 'klingon']").expect_err("no stemmer");
+    let unknown = unknown.to_string();
+    assert!(
+        unknown.contains("klingon") && unknown.contains("french"),
+        "{unknown}"
+    );
+}
+
+#[test]
 fn caches_and_streams_fit_under_memory_limit() {
     const MIB: usize = 1 << 20;
     let fitted = |memory_mib: usize| {

@@ -21,6 +21,7 @@
 //! - [`consent`]: who may write to a user or add them, invitations, the budget of new contacts.
 //! - [`devices`]: device events, and how many devices of a user may be connected.
 //! - [`users`]: profiles and accounts.
+//! - [`names`]: the search for users and groups by name.
 //! - [`user_settings`]: privacy, notifications and quiet hours.
 //! - [`batch_context`]: settings of the leader that apply to a whole batch.
 //! - [`webhooks`]: webhook events, webhook positions and dead letters.
@@ -33,6 +34,7 @@
 //! - [`system_message`]: the contents of system messages.
 //! - [`settings`]: a group's profile and rules, and changes to them.
 //! - [`joining`]: limits of join requests.
+//! - [`feeds`]: posts, followers and feeds.
 //! - [`support`]: support conversations between customers and a team.
 //! - [`reports`]: what users report to moderators.
 //! - [`files`]: uploaded files, and what keeps them.
@@ -65,12 +67,14 @@ pub mod decision;
 pub mod delivery;
 pub mod devices;
 pub mod error;
+pub mod feeds;
 pub mod files;
 pub mod ids;
 pub mod joining;
 pub mod keys;
 pub mod memory;
 pub mod merge;
+pub mod names;
 pub mod notifications;
 pub mod offloading;
 pub mod permissions;

@@ -12,6 +12,7 @@ mod consent;
 mod contacts;
 mod conversation;
 mod devices;
+mod feeds;
 mod files;
 mod filters;
 mod inbox;
@@ -41,6 +42,7 @@ pub use self::conversation::{
     MembershipPeriod, MessageChanges, MessageRecord, OutboxRecord, OwnerRecord, ReaderRecord,
 };
 pub use self::devices::DeviceRecord;
+pub use self::feeds::{FollowCounts, FollowRecord, FollowState};
 pub use self::files::{FileRecord, FileState, ReferenceRecord};
 pub use self::filters::{FILTERS_SLOT, FiltersRecord};
 pub use self::inbox::{
@@ -61,7 +63,7 @@ pub use self::reports::{
 pub use self::roles::{RoleEpoch, RoleRecord, ShardRole, SourcePosition, SourceShard};
 pub use self::schedule::ScheduledRecord;
 pub use self::support::SupportRecord;
-pub use self::users::UserRecord;
+pub use self::users::{IndexedGroupCount, UserRecord};
 pub use self::webhooks::{DeadLetterRecord, WebhookRecord};
 use crate::ids::{MESSAGE_ID_EPOCH_MS, MessageId, ShardId, TimestampMs};
 use crate::user_settings::UserSettings;
@@ -106,8 +108,11 @@ records! {
     ExpiredRecord: "inbox expiry position";
     FileRecord: "file";
     FiltersRecord: "filters";
+    FollowCounts: "follow counts", plain: true;
+    FollowRecord: "follow", plain: true;
     InboxEntry: "inbox entry";
     InboxRecord: "inbox entry";
+    IndexedGroupCount: "count of indexed groups", plain: true;
     InvitationRecord: "invitation";
     InviteCodeRecord: "invite code";
     JoinRecord: "join request";

@@ -39,6 +39,7 @@ mod history;
 mod intake;
 mod live;
 mod metrics;
+mod name_index;
 mod read_marks;
 mod redirects;
 mod service;
@@ -65,6 +66,7 @@ use carillon_routing::query::TypedQuery;
 use carillon_routing::router::Router;
 use carillon_routing::sessions::Sessions;
 use carillon_services::media::{Files, Media};
+use carillon_services::search::Attributes;
 use carillon_webhooks::review::Review;
 use carillon_webhooks::transient::TransientEvents;
 use tokio::sync::{Semaphore, watch};
@@ -103,6 +105,8 @@ pub struct GatewayOptions {
     pub audit: AuditConfig,
     /// The configured features.
     pub features: Features,
+    /// The attributes of messages that the configuration declares.
+    pub attributes: Attributes,
     /// Sends commands and queries to the shards.
     pub router: Arc<Router>,
     /// The cluster as this node knows it.
@@ -185,6 +189,7 @@ impl Gateway {
             limits,
             audit,
             features,
+            attributes,
             router,
             cluster,
             calls,
@@ -212,15 +217,17 @@ impl Gateway {
             metrics.clone(),
         );
         let admission = Arc::new(Admission::new(limits.clone(), security, audit));
+        let cache = Arc::<accounts::cache::AccountCache>::default();
         let intake = Arc::new(Intake {
             admission: admission.clone(),
             shards: shards.clone(),
             filters: Filters::new(cluster.clone(), shards.clone()),
-            reports: FilterReports::new(metrics.clone()),
+            reports: FilterReports::new(cache.active_users.clone(), metrics.clone()),
             webhook: review,
             media,
             files,
             has_search: features.is_configured("search"),
+            attributes,
         });
         let sessions = Arc::new(SessionTable::new(
             node_id,
@@ -233,7 +240,7 @@ impl Gateway {
             cluster: cluster.clone(),
             calls,
             shards: shards.clone(),
-            cache: Arc::default(),
+            cache,
         });
         let redirects = Arc::new(Redirects::new(
             scheduler,

@@ -34,7 +34,7 @@ queries! {
     //   checks further fields, and then calls `read`.
     client_reads {
         100 ListMembersRequest(request.conversation_id: ConversationId)
-            -> ListMembersResponse, after UserId, for list_members;
+            -> ListMembersResponse, after UserId;
         101 ListInvitationsRequest(request.conversation_id: ConversationId)
             -> ListInvitationsResponse, after UserId, for list_invitations;
         102 ListJoinRequestsRequest(request.conversation_id: ConversationId)
@@ -51,6 +51,10 @@ queries! {
             -> ListSupportConversationsResponse, after (TimestampMs, UserId);
         108 ListEditsRequest(request.conversation_id: ConversationId)
             -> ListEditsResponse;
+        111 ListFollowersRequest(user_id: UserId)
+            -> ListFollowersResponse, after UserId, for list_followers;
+        112 ListFollowingRequest(user_id: UserId)
+            -> ListFollowingResponse, after UserId, for list_following;
     }
     // `tag Kind: Message(the fields that select the shard) -> Answer`; query.proto has the messages.
     of_one_slot {
@@ -67,6 +71,8 @@ queries! {
         10 ConversationList: ConversationListQuery(user_id) -> internal::ConversationListAnswer;
         11 ConversationIds: ConversationIdsQuery(user_id) -> internal::ConversationIdsAnswer;
         12 LargeGroups: LargeGroupsQuery(user_id) -> internal::LargeGroupsAnswer;
+        86 FeedSources: FeedSourcesQuery(user_id) -> internal::FeedSourcesAnswer;
+        87 Author: AuthorQuery(user_id) -> internal::AuthorAnswer;
         13 Settings: SettingsQuery(user_id) -> v1::UserSettings;
         73 Filters: FiltersQuery(slot) -> internal::FiltersAnswer;
         14 Delivered: DeliveredQuery(user_id) -> internal::DeliveredAnswer;
@@ -81,6 +87,7 @@ queries! {
             -> internal::SenderConversationsAnswer;
         64 FileUse: FileUseQuery(slot) -> internal::FileUseAnswer;
         17 SearchNames: SearchNamesQuery(slot) -> internal::SearchNamesAnswer;
+        96 MembersById: MembersByIdQuery(conversation_id) -> internal::MembersByIdAnswer;
         18 ReadCheck: ReadCheckQuery(conversation_id) -> internal::ReadCheckAnswer;
         19 PushTargets: PushTargetsQuery(user_id) -> internal::PushTargetsAnswer;
     }
@@ -91,6 +98,8 @@ queries! {
             -> internal::LargeGroupSummariesAnswer;
         53 Devices: DevicesQuery(user_ids) -> internal::DevicesAnswer;
         54 Users: UsersQuery(user_ids) -> internal::UsersAnswer;
+        94 NameIndex: NameIndexQuery(first_slot, last_slot) -> internal::NameIndexAnswer;
+        95 NamedUsers: NamedUsersQuery(user_ids) -> internal::UsersAnswer;
         55 Consent: ConsentQuery(user_ids) -> internal::ConsentAnswer;
         56 Feed: FeedQuery(conversation_ids) -> internal::FeedAnswer;
         // The shard's leader checks the slots of an application backend's search.
@@ -101,6 +110,8 @@ queries! {
             -> internal::SenderConversationsAnswer;
         63 Files: FilesQuery(urls) -> internal::FilesAnswer;
         65 Uploads: UploadsQuery(first_slot, last_slot) -> internal::UploadsAnswer;
+        99 FileHolders: FileHoldersQuery(first_slot, last_slot) -> internal::FileHoldersAnswer;
+        66 UsedSlots: UsedSlotsQuery(first_slot, last_slot) -> internal::UsedSlotsAnswer;
         80 AuditRecords: AuditRecordsQuery(first_slot, last_slot) -> internal::AuditRecordsAnswer;
         59 ColdTier: ColdTierQuery(first_slot, last_slot) -> internal::ColdTierAnswer;
         60 RewriteSegments: RewriteSegmentsQuery(first_slot, last_slot)

@@ -8,13 +8,17 @@ use tantivy::schema::{
 use tantivy::tokenizer::TokenizerManager;
 use tantivy::{IndexSettings, IndexSortByField, Order, TantivyDocument, Term};
 
+use crate::attributes::AttributeType;
 use crate::query::ContentKind;
+use crate::stems::Stemmers;
 use crate::tokenizer::MessageTokenizer;
-use crate::{Document, SlotRange};
+use crate::words::words;
+use crate::{Definition, Document, SlotRange};
 
 pub(crate) const CONVERSATION_KEY: &str = "conversation";
 pub(crate) const SEQ: &str = "seq";
 pub(crate) const SENT: &str = "sent";
+pub(crate) const VALUES: &str = "values";
 const TOKENIZER: &str = "message";
 
 /// Maximum length of an exact value in bytes: a sender, or an attribute with its value. The rest is
@@ -25,12 +29,14 @@ const TAG_BYTES_MAX: usize = 512;
 pub(crate) struct Fields {
     /// The words.
     text: Field,
-    /// The sender, the kinds of content and the attributes, each with a letter as prefix.
+    /// The sender, the kinds of content, the attributes and the stems, each with a letter as prefix.
     tag: Field,
     /// The slot and the conversation.
     conversation_key: Field,
     seq: Field,
     sent: Field,
+    /// The keys of the values of declared attributes.
+    values: Field,
 }
 
 impl Fields {
@@ -47,6 +53,7 @@ impl Fields {
                 .add_bytes_field(CONVERSATION_KEY, BytesOptions::default().set_fast()),
             seq: schema.add_u64_field(SEQ, number.clone()),
             sent: schema.add_i64_field(SENT, number),
+            values: schema.add_bytes_field(VALUES, BytesOptions::default().set_fast()),
         };
         (schema.build(), fields)
     }
@@ -68,7 +75,7 @@ impl Fields {
         tokenizers
     }
 
-    pub fn document(&self, document: &Document) -> TantivyDocument {
+    pub fn document(&self, document: &Document, definition: &Definition) -> TantivyDocument {
         let mut fields = TantivyDocument::new();
         fields.add_text(self.text, &document.text);
         for name in &document.file_names {
@@ -83,6 +90,11 @@ impl Fields {
         for (name, value) in &document.attributes {
             tag(Tag::Attribute(name, value));
         }
+        let stemmers = Stemmers::new(&definition.languages);
+        for text in std::iter::once(&document.text).chain(&document.file_names) {
+            stemmers.for_each(text, |stem| tag(Tag::Stem(stem)));
+        }
+        self.add_declared(&mut fields, document, definition, &stemmers);
         fields.add_bytes(
             self.conversation_key,
             &conversation_key(document.slot, &document.conversation),
@@ -90,6 +102,32 @@ impl Fields {
         fields.add_u64(self.seq, document.seq);
         fields.add_i64(self.sent, document.sent_at_ms);
         fields
+    }
+
+    /// Adds the values of declared attributes. A value of another type is left out.
+    fn add_declared(
+        &self,
+        fields: &mut TantivyDocument,
+        document: &Document,
+        definition: &Definition,
+        stemmers: &Stemmers,
+    ) {
+        for (name, value) in &document.attributes {
+            let Some(attribute) = definition.attributes.get(name) else {
+                continue;
+            };
+            if let Some(key) = attribute.key(value) {
+                fields.add_bytes(self.values, &key);
+            }
+            if attribute.kind == AttributeType::Text {
+                for word in words(value) {
+                    fields.add_bytes(self.tag, &Tag::AttributeWord(name, &word.text).bytes());
+                }
+                stemmers.for_each(value, |stem| {
+                    fields.add_bytes(self.tag, &Tag::AttributeStem(name, stem).bytes());
+                });
+            }
+        }
     }
 
     pub fn word(&self, word: &str) -> Term {
@@ -110,6 +148,12 @@ pub(crate) enum Tag<'a> {
     Sender(&'a str),
     Has(ContentKind),
     Attribute(&'a str, &'a str),
+    /// A word of an attribute that is declared as a text.
+    AttributeWord(&'a str, &'a str),
+    /// The stem of such a word, after its language.
+    AttributeStem(&'a str, &'a str),
+    /// The stem of a word, after its language.
+    Stem(&'a str),
     Withheld,
 }
 
@@ -118,7 +162,11 @@ impl Tag<'_> {
         let mut bytes = match self {
             Tag::Sender(sender) => format!("s{sender}"),
             Tag::Has(has) => format!("h{}", has.name()),
-            Tag::Attribute(name, value) => format!("a{name}={value}"),
+            // Names and values may have any character, so only a length separates them.
+            Tag::Attribute(name, value) => format!("a{}:{name}{value}", name.len()),
+            Tag::AttributeWord(name, word) => format!("t{}:{name}{word}", name.len()),
+            Tag::AttributeStem(name, stem) => format!("u{}:{name}{stem}", name.len()),
+            Tag::Stem(stem) => format!("f{stem}"),
             Tag::Withheld => "w".to_owned(),
         }
         .into_bytes();

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use tantivy::query::doc_predicate_query::{DocPredicateQuery, FunctionPredicate};
@@ -18,6 +19,8 @@ use crate::fields::{Fields, SENT, Tag};
 use crate::query::{Condition, Phrase};
 use crate::scope::Scope;
 use crate::segment::{Segments, hash};
+use crate::stems::Forms;
+use crate::values::ValuesQuery;
 use crate::words::Word;
 
 /// Maximum number of words that a prefix such as `wor*` matches: the most frequent ones in the
@@ -28,6 +31,11 @@ const WORDS_BETWEEN: u64 = 256;
 
 /// Score of a matching whole word. It outweighs short texts and repeated characters.
 const WHOLE_SCORE: f32 = 100.0;
+/// Score of a word as it was typed, beyond that of the message's length. It outweighs the other
+/// forms of all words of a query.
+const EXACT_SCORE: f32 = 100.0;
+/// Score of any form of a word.
+const FORM_SCORE: f32 = 1.0;
 
 pub(crate) struct Planner<'a> {
     pub fields: Fields,
@@ -40,6 +48,8 @@ pub(crate) struct Planner<'a> {
     pub until: Option<Instant>,
     /// False once the time limit has cut off the words of a prefix.
     pub is_complete: Cell<bool>,
+    /// See [`ValuesQuery::is_cut_off`].
+    pub is_cut_off: Arc<AtomicBool>,
 }
 
 type PlanResult = tantivy::Result<Box<dyn Query>>;
@@ -74,6 +84,21 @@ impl Planner<'_> {
             Condition::From(sender) => self.tag(Tag::Sender(sender)),
             Condition::Has(has) => self.tag(Tag::Has(*has)),
             Condition::Attribute(name, value) => self.tag(Tag::Attribute(name, value)),
+            Condition::AttributeWord(attribute, word, forms) => {
+                let stems = forms.iter().flat_map(|forms| &forms.stems);
+                let stems = stems.map(|stem| Tag::AttributeStem(&attribute.name, stem));
+                let any = stems.chain([Tag::AttributeWord(&attribute.name, word)]);
+                Box::new(BooleanQuery::union(any.map(|tag| self.tag(tag)).collect()))
+            }
+            Condition::Values(_, keys) => Box::new(ValuesQuery {
+                keys: keys.clone(),
+                scope: self.scope.selector.clone().map(|selector| DocRangeQuery {
+                    segments: self.segments.clone(),
+                    selector,
+                }),
+                until: self.until,
+                is_cut_off: self.is_cut_off.clone(),
+            }),
             Condition::In(conversation) => {
                 let conversation = (hash(conversation.as_bytes()), 0);
                 self.within(Arc::new(DocSelector::Conversations(vec![conversation])))
@@ -114,7 +139,7 @@ impl Planner<'_> {
 
     fn phrase(&self, phrase: &Phrase) -> Box<dyn Query> {
         let words: Box<dyn Query> = match phrase.words.as_slice() {
-            [word] => self.word(word),
+            [word] => self.word_forms(word, phrase.forms.as_ref()),
             words => Box::new(PhraseQuery::new_with_offset(self.terms(words))),
         };
         if !self.is_scored || phrase.whole.is_empty() {
@@ -126,6 +151,22 @@ impl Planner<'_> {
         });
         let all = std::iter::once((Occur::Must, words)).chain(whole);
         Box::new(BooleanQuery::new(all.collect()))
+    }
+
+    /// Returns a query for a word and its other forms.
+    fn word_forms(&self, word: &Word, forms: Option<&Forms>) -> Box<dyn Query> {
+        let Some(forms) = forms.filter(|forms| !forms.stems.is_empty()) else {
+            return self.word(word);
+        };
+        let stems = forms.stems.iter().map(|stem| self.tag(Tag::Stem(stem)));
+        let stems: Box<dyn Query> = Box::new(BooleanQuery::union(stems.collect()));
+        // The word also matches without a stem: with other accents, and before a reindexing.
+        let mut any = vec![self.word(word)];
+        any.push(Box::new(ConstScoreQuery::new(stems, FORM_SCORE)));
+        if self.is_scored {
+            any.push(Box::new(ConstScoreQuery::new(self.word(word), EXACT_SCORE)));
+        }
+        Box::new(BooleanQuery::union(any))
     }
 
     fn word(&self, word: &Word) -> Box<dyn Query> {

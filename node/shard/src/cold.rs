@@ -18,7 +18,7 @@ use carillon_store::ShardReader;
 use tokio::time::Instant;
 
 use crate::conversation_list_cache::ConversationListCache;
-use crate::{READ_INDEX_TIMEOUT, Replica};
+use crate::{READ_INDEX_TIMEOUT, Replica, Services};
 use carillon_routing::operation::AttemptError;
 use carillon_routing::query::{Answer, AnswerKind, Query};
 use carillon_services::cold::{ColdError, ColdTier};
@@ -54,13 +54,22 @@ fn is_small(query: &Query) -> bool {
 async fn tiered_answer(
     reader: &ShardReader,
     lists: &Arc<ConversationListCache>,
-    cold: Option<&Arc<ColdTier>>,
+    services: &Services,
     query: &Arc<Query>,
 ) -> Result<Answer, AttemptError> {
+    let cold = services.cold.as_ref();
+    let is_background = matches!(
+        **query,
+        Query::NotificationSources(_) | Query::MemberSummaries(_)
+    );
+    let background = services.background.as_ref().filter(|_| is_background);
     // These queries serve many conversations at once, so they leave out lost messages.
     let skips_lost = matches!(
         **query,
-        Query::MessagesByRef(_) | Query::MessagesBySender(_) | Query::NotificationSources(_)
+        Query::MessagesByRef(_)
+            | Query::MessagesBySender(_)
+            | Query::SentSince(_)
+            | Query::NotificationSources(_)
     );
     let (mut rehydrated, mut ranges_lost) = (RehydratedRanges::default(), 0);
     let is_small = is_small(query);
@@ -75,12 +84,16 @@ async fn tiered_answer(
         };
         let (mut answer, missing, had) = if is_small {
             read()
+        } else if let Some(background) = background {
+            background.spawn_blocking(read).await.map_err(failed)?
         } else {
             tokio::task::spawn_blocking(read).await.map_err(failed)?
         };
         let Some(first) = missing.first() else {
-            if let Ok(AnswerKind::MessagesBySender(page)) = &mut answer.result {
-                page.ranges_lost = ranges_lost;
+            match &mut answer.result {
+                Ok(AnswerKind::MessagesBySender(page)) => page.ranges_lost = ranges_lost,
+                Ok(AnswerKind::SentSince(page)) => page.ranges_lost = ranges_lost,
+                _ => {}
             }
             return Ok(answer);
         };
@@ -144,8 +157,7 @@ async fn tombstones(
 impl Replica {
     /// Answers a query from the state of this replica and the cold tier.
     pub(super) async fn tiered_answer(&self, query: &Arc<Query>) -> Result<Answer, AttemptError> {
-        let cold = self.services.cold.as_ref();
-        tiered_answer(&self.reader, &self.shared.lists, cold, query).await
+        tiered_answer(&self.reader, &self.shared.lists, &self.services, query).await
     }
 
     /// Loads an offloaded range back into the shard's state.
@@ -190,9 +202,9 @@ impl Replica {
         done.await.map(|_| back(messages_lost)).map_err(failed)
     }
 
-    /// Requests the compaction of segments with deleted messages. The answer says whether it is
-    /// done.
-    pub(super) fn request_compaction(
+    /// Requests the compaction of segments with deleted messages. The answer says whether it was
+    /// done within a short wait.
+    pub(super) async fn request_compaction(
         &self,
         query: &Query,
         request: u64,
@@ -200,8 +212,10 @@ impl Replica {
         if !query.is_within(self.reader.slots()) {
             return Err(AttemptError::Moved);
         }
-        let cold = self.services.cold.as_ref();
-        let damaged = cold.map_or(Some(0), |cold| cold.request_compaction(self.shard, request));
+        let damaged = match &self.services.cold {
+            Some(cold) => cold.request_compaction(self.shard, request).await,
+            None => Some(0),
+        };
         Ok(Answer::of(AnswerKind::RewriteSegments(
             RewriteSegmentsAnswer {
                 done: damaged.is_some(),

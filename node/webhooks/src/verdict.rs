@@ -8,6 +8,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use carillon_proto::json::descriptor;
 use carillon_proto::v1;
+use http::StatusCode;
 use prost_reflect::{DynamicMessage, MessageDescriptor};
 
 use crate::client::{PostOutcome, WebhookClient, outcome_of};
@@ -26,10 +27,14 @@ pub(crate) struct RequestFailure {
 /// How a request has failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FailureKind {
-    /// There was no connection, or no response in time.
+    /// There was no connection, so the backend has not seen the request.
+    NoConnection,
+    /// The connection broke, or there was no response in time.
     NoResponse,
     /// The status says that the same request will fail again, as 400 and 413 do.
     Rejected,
+    /// The status is 503, as from a proxy that has no backend.
+    Unavailable,
     /// Any other status, or an invalid body.
     Error,
 }
@@ -39,6 +44,8 @@ pub(crate) enum FailureKind {
 pub enum ReviewOutcome {
     /// The message is accepted unchanged.
     Accepted,
+    /// The backend is down, and the failure policy accepts the message. It needs a late review.
+    Unreviewed,
     /// The message is accepted with this content.
     Changed(v1::Content),
     /// The message is rejected for this reason.
@@ -65,7 +72,14 @@ pub(crate) async fn request(
     };
     let id = format!("{:032x}", rand::random::<u128>());
     let answer = client.ask(&id, body).await;
-    let (status, answer) = answer.map_err(|error| failure(FailureKind::NoResponse, error))?;
+    let (status, answer) = answer.map_err(|error| {
+        let of_client = error.downcast_ref::<hyper_util::client::legacy::Error>();
+        if of_client.is_some_and(|error| error.is_connect()) {
+            failure(FailureKind::NoConnection, error)
+        } else {
+            failure(FailureKind::NoResponse, error)
+        }
+    })?;
     let kind = match outcome_of(status) {
         PostOutcome::Accepted => {
             let answer = answer.context("the response body is too long or incomplete");
@@ -73,6 +87,9 @@ pub(crate) async fn request(
             return outcome.map_err(|error| failure(FailureKind::Error, error));
         }
         PostOutcome::Rejected(_) => FailureKind::Rejected,
+        PostOutcome::Retry(..) if status == StatusCode::SERVICE_UNAVAILABLE => {
+            FailureKind::Unavailable
+        }
         PostOutcome::Retry(..) => FailureKind::Error,
     };
     let why = format!("the application backend returned {status}");

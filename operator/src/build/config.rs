@@ -4,8 +4,8 @@
 
 use carillon_crds::cluster::spec::Section;
 use carillon_crds::cluster::{
-    ColdTier, FailurePolicy, ImClusterSpec, Media, NodeConfig, Review, ReviewKind, WebhookEvent,
-    Webhooks,
+    AttributeType, ColdTier, Encryption, EncryptionMode, FailurePolicy, ImClusterSpec, Media,
+    NodeConfig, Review, ReviewKind, SearchAttribute, SearchLanguage, WebhookEvent, Webhooks,
 };
 use carillon_crds::quantity;
 use carillon_operator_plan::MemberName;
@@ -159,10 +159,15 @@ fn common(context: &Context<'_>) -> Map<String, Value> {
         set("auth", Value::Object(table));
     }
     if spec.search.enabled {
-        set(
-            "search",
-            merged(&spec.config.search, json!({"enabled": true})),
-        );
+        let mut search = merged(&spec.config.search, json!({"enabled": true}));
+        if !spec.search.attributes.is_empty() {
+            search["attributes"] = attributes(&spec.search.attributes);
+        }
+        if let Some(languages) = &spec.search.languages {
+            let name = |language: &SearchLanguage| format!("{language:?}").to_lowercase();
+            search["languages"] = json!(Vec::from_iter(languages.iter().map(name)));
+        }
+        set("search", search);
     }
     if let Some(webhooks) = &spec.webhooks {
         set("webhooks", self::webhooks(webhooks));
@@ -177,6 +182,9 @@ fn common(context: &Context<'_>) -> Map<String, Value> {
         set("cold", merged(&spec.config.cold, self::cold(cold)));
     }
     let archive = spec.backups.as_ref();
+    if let Some(own) = archive.and_then(|backups| backups.encryption.as_ref()) {
+        set("backups", json!({"encryption": encryption(own)}));
+    }
     if let Some(archive) = archive.and_then(|backups| backups.log_archive.as_ref()) {
         let table = json!({
             "store": archive.store,
@@ -206,6 +214,19 @@ fn merged(section: &Section, own: Value) -> Value {
     let mut all = without_nulls(section);
     all.extend(own.as_object().cloned().unwrap_or_default());
     Value::Object(all)
+}
+
+fn attributes(declared: &[SearchAttribute]) -> Value {
+    let entries = declared.iter().map(|attribute| {
+        let kind = match attribute.r#type {
+            AttributeType::Keyword => "keyword",
+            AttributeType::Text => "text",
+            AttributeType::Number => "number",
+            AttributeType::Time => "time",
+        };
+        (attribute.name.clone(), json!(kind))
+    });
+    Value::Object(entries.collect())
 }
 
 fn webhooks(webhooks: &Webhooks) -> Value {
@@ -279,6 +300,9 @@ fn media(media: &Media) -> Value {
     if let Some(deletes) = media.delete_restored_files {
         table["delete_restored_files"] = json!(deletes);
     }
+    if let Some(own) = &media.encryption {
+        table["encryption"] = encryption(own);
+    }
     table
 }
 
@@ -304,7 +328,18 @@ fn cold(cold: &ColdTier) -> Value {
     if let Some(bytes) = cold.hot_shard_size_max.as_deref().and_then(quantity::bytes) {
         table["hot_shard_bytes_max"] = json!(bytes);
     }
+    if let Some(own) = &cold.encryption {
+        table["encryption"] = encryption(own);
+    }
     table
+}
+
+fn encryption(encryption: &Encryption) -> Value {
+    let mode = match encryption.mode {
+        EncryptionMode::S3 => "s3",
+        EncryptionMode::Kms => "kms",
+    };
+    clean(&json!({"mode": mode, "kms_key_id": encryption.kms_key_id}))
 }
 
 fn tls(of_clients: bool) -> Value {

@@ -130,18 +130,18 @@ fn nodes_get_the_encryption_of_each_bucket() {
         spec["cold"]["encryption"] = json!({"mode": "KMS", "kmsKeyId": "old"});
         spec["backups"]["encryption"] = json!({"mode": "KMS"});
     });
-    let objects = crate::example::all(&cluster);
-    let pod = objects.iter().find(|object| object.kind.kind == "Pod");
-    let env = &pod.expect("a Pod").body["spec"]["containers"][0]["env"];
-    let env = env.as_array().expect("a list");
-    for (name, value) in [
-        ("CARILLON_MEDIA_AWS_SERVER_SIDE_ENCRYPTION", "AES256"),
-        ("CARILLON_COLD_AWS_SERVER_SIDE_ENCRYPTION", "aws:kms"),
-        ("CARILLON_COLD_AWS_SSE_KMS_KEY_ID", "old"),
-        ("CARILLON_BACKUP_AWS_SERVER_SIDE_ENCRYPTION", "aws:kms"),
+    let join: toml::Table = files(&context(&cluster)).join.parse().expect("valid TOML");
+    for (section, wanted) in [
+        ("media", "mode = 's3'"),
+        ("cold", "mode = 'kms'\nkms_key_id = 'old'"),
+        ("backups", "mode = 'kms'"),
     ] {
-        let wanted = json!({"name": name, "value": value});
-        assert!(env.contains(&wanted), "{wanted} is not in {env:?}");
+        let wanted: toml::Table = wanted.parse().expect("valid TOML");
+        assert_eq!(
+            join[section]["encryption"].as_table(),
+            Some(&wanted),
+            "{section}"
+        );
     }
 }
 
@@ -342,9 +342,17 @@ fn node_accepts_the_generated_configuration() {
         config["tracing"] = tracing.clone();
         config["search"] = json!({"memory_bytes": 20_000_000});
         config["cold"] = json!({"cache_bytes": 1_000_000});
+        object["spec"]["search"]["attributes"] = json!([{"name": "shop.id", "type": "Number"}]);
+        object["spec"]["search"]["languages"] = json!(["German", "Ukrainian"]);
     });
     let files = files(&context(&cluster));
-    for setting in ["[tracing]", "memory_bytes", "cache_bytes"] {
+    for setting in [
+        "[tracing]",
+        "memory_bytes",
+        "cache_bytes",
+        "\"ukrainian\"",
+        "\"shop.id\" = \"number\"",
+    ] {
         assert!(files.join.contains(setting), "{}", files.join);
     }
     let folder = tempfile::tempdir().expect("a folder");

@@ -2,14 +2,16 @@
 //!
 //! All formats pass through here, so no reader checks limits or ids.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
 use carillon_core::ConversationId;
+use carillon_core::annotations::{PINS_MAX, Reaction};
 use carillon_core::apply::MEMBERS_MAX;
 use carillon_core::ids::NAME_BYTES_MAX;
+use carillon_core::records::EDITS_MAX;
 use carillon_core::settings::{
     ANNOUNCEMENT_BYTES_MAX, ATTRIBUTE_NAME_BYTES_MAX, ATTRIBUTES_BYTES_MAX, AVATAR_URL_BYTES_MAX,
 };
@@ -23,11 +25,13 @@ use crate::external_sort::{RecordWriter, Sorter, Spool};
 use crate::sorted_export::{key, stored_message};
 use crate::{
     Conversation, ExportedConversation, FilePiece, Item, ItemSink, Kind, Message, Omission,
-    Omissions, SortedExport, User, UserMap, ids,
+    Omissions, Pin, SortedExport, User, UserMap, ids,
 };
 
 /// The latest time of a message, in milliseconds: the end of the year 9999.
 const TIME_MS_MAX: i64 = 253_402_300_799_999;
+/// Maximum size of the earlier contents of a message, in bytes, so that each call fits a request.
+const EDITS_BYTES_MAX: usize = 256 << 10;
 
 /// Builds a [`SortedExport`] from the items of a file.
 pub struct ExportSorter<'a> {
@@ -58,6 +62,13 @@ struct Collected {
     /// The senders, with their positions in the order of their first message.
     senders: HashMap<String, usize>,
     has_annotations: bool,
+    /// The last [`PINS_MAX`] pins apart from messages, the last one first.
+    pins: VecDeque<Pin>,
+    states: BTreeMap<String, v1::UpdateConversationStateRequest>,
+    /// When members have last read it, in milliseconds since 1970.
+    read_at_ms: BTreeMap<String, i64>,
+    /// The time and the sender of the newest message.
+    newest: Option<(i64, String)>,
 }
 
 impl<'a> ExportSorter<'a> {
@@ -119,10 +130,33 @@ impl<'a> ExportSorter<'a> {
         });
         let firsts: Vec<u64> = firsts.collect();
         let mut conversations = Vec::new();
-        for (id, collected) in self.conversations {
+        for (id, mut collected) in self.conversations {
             let (number, has_annotations) = (collected.number, collected.has_annotations);
             let (messages, first) = (counts[number as usize], firsts[number as usize]);
-            let conversation = collected.describe(id, omissions);
+            let mut pins = Vec::new();
+            for pin in std::mem::take(&mut collected.pins) {
+                let [high, low] = key(&pin.message);
+                match by_id.find(&[number, high, low])? {
+                    Some(_) => pins.push(pin),
+                    None => omissions.add(Omission::Pin, &format!("{id}, message {}", pin.message)),
+                }
+            }
+            let mut states = std::mem::take(&mut collected.states);
+            let behind = collected.members_with_unread();
+            let conversation = collected.describe(id, &self.users, omissions);
+            // The cluster counts imported messages as read, and no call moves a read position back.
+            for user in behind.into_iter().filter(|_| !conversation.is_archived) {
+                let location = format!("{}, user {user}", conversation.id);
+                omissions.add(Omission::ReadPosition, &location);
+                states.entry(user).or_default().marked_unread = Some(true);
+            }
+            for member in conversation
+                .members
+                .iter()
+                .filter(|_| conversation.is_archived)
+            {
+                states.entry(member.clone()).or_default().archived = Some(true);
+            }
             // A direct conversation exists only with a message.
             let is_direct = conversation.kind == Kind::Direct;
             if conversation.members.is_empty() || (is_direct && messages == 0) {
@@ -133,6 +167,8 @@ impl<'a> ExportSorter<'a> {
                 conversation,
                 messages,
                 has_annotations,
+                pins,
+                states,
                 number,
                 first,
             });
@@ -155,6 +191,10 @@ impl<'a> ExportSorter<'a> {
             users.iter_mut().for_each(|user| self.user_map.apply(user));
             return Some(ids::direct(&users[0], &users[1]));
         }
+        if let Some(mut author) = ids::author(id).map(str::to_owned) {
+            self.user_map.apply(&mut author);
+            return Some(ids::posts_id(&author));
+        }
         match ConversationId::copied(id) {
             Ok(id) if !id.is_group() => None,
             _ => Some(ids::group_id(id)),
@@ -171,9 +211,15 @@ impl<'a> ExportSorter<'a> {
 
     fn user(&mut self, mut user: User) {
         self.user_map.apply(&mut user.id);
-        let known = self.users.get(&user.id);
-        if known.is_some_and(|known| !known.name.is_empty()) {
-            return;
+        user.profile
+            .take_if(|profile| **profile == v1::ProfileUpdate::default());
+        if let Some(known) = self.users.get_mut(&user.id) {
+            // One active account is enough.
+            user.is_deactivated &= known.is_deactivated;
+            known.is_deactivated = user.is_deactivated;
+            if !known.name.is_empty() {
+                return;
+            }
         }
         if cut(&mut user.name, USER_NAME_BYTES_MAX) {
             self.omit(Omission::LongName, &format!("user {}", user.id));
@@ -205,15 +251,63 @@ impl<'a> ExportSorter<'a> {
         }
     }
 
-    fn message(&mut self, mut message: Message) -> io::Result<()> {
-        if content::fit(&mut message.content) {
-            self.omit(Omission::LongContent, &message.location());
+    fn state(
+        &mut self,
+        conversation: &str,
+        mut user: String,
+        new: v1::UpdateConversationStateRequest,
+    ) {
+        // The conversation itself is counted.
+        let Some(id) = self.conversation_id(conversation) else {
+            return;
+        };
+        self.user_map.apply(&mut user);
+        let state = self.collected(id).states.entry(user).or_default();
+        state.pinned = new.pinned.or(state.pinned);
+        state.archived = new.archived.or(state.archived);
+        state.marked_unread = new.marked_unread.or(state.marked_unread);
+        state.notifications = new.notifications.or(state.notifications.take());
+        state.draft = new.draft.or(state.draft.take());
+    }
+
+    fn read(&mut self, conversation: &str, mut user: String, at_ms: i64) {
+        let Some(id) = self.conversation_id(conversation) else {
+            return;
+        };
+        self.user_map.apply(&mut user);
+        let known_ms = self.collected(id).read_at_ms.entry(user).or_default();
+        *known_ms = at_ms.max(*known_ms);
+    }
+
+    fn pin(&mut self, original: &str, mut pin: Pin) {
+        let Some(id) = self.conversation_id(original) else {
+            return;
+        };
+        pin.message = message_id(&pin.message, original, &id);
+        if !pin.user.is_empty() {
+            self.user_map.apply(&mut pin.user);
         }
+        let pins = &mut self.collected(id).pins;
+        pins.retain(|other| other.message != pin.message);
+        pins.push_front(pin);
+        if pins.len() > PINS_MAX
+            && let Some(oldest) = pins.pop_back()
+        {
+            self.omit(
+                Omission::Pin,
+                &format!("{original}, message {}", oldest.message),
+            );
+        }
+    }
+
+    fn message(&mut self, mut message: Message) -> io::Result<()> {
+        fit_message(&mut message, self.omissions);
         let conversation = match self.conversation_id(&message.conversation) {
             None => Err(Omission::UnsupportedMessage),
             Some(_) if message.sender.is_empty() => Err(Omission::NoSender),
             Some(_) if !(0..=TIME_MS_MAX).contains(&message.sent_at_ms) => Err(Omission::NoTime),
             Some(_) if content::is_empty(&message.content) => Err(Omission::NoText),
+            Some(_) if has_expired(&message) => Err(Omission::ExpiredMessage),
             Some(id) => Ok(id),
         };
         let conversation = match conversation {
@@ -223,16 +317,9 @@ impl<'a> ExportSorter<'a> {
                 return Ok(());
             }
         };
-        // If two accounts are now one user, their conversations are merged, and may use the same
-        // ids for different messages.
         let original = std::mem::replace(&mut message.conversation, conversation.clone());
-        let suffix = if original != conversation {
-            format!("-{:08x}", xxh3_64(original.as_bytes()) as u32)
-        } else {
-            String::new()
-        };
         for id in std::iter::once(&mut message.id).chain(&mut message.reply_to) {
-            *id = ids::message_id(&format!("{id}{suffix}"));
+            *id = message_id(id, &original, &conversation);
         }
         // A position in another cluster would refer to the wrong message.
         if std::mem::take(&mut message.content.reply_to_seq) != 0 && message.reply_to.is_none() {
@@ -240,7 +327,12 @@ impl<'a> ExportSorter<'a> {
         }
         let mut map = |user: &mut String| self.user_map.apply(user);
         map(&mut message.sender);
-        content::visit_users(&mut message.content, &mut map);
+        if !message.pinned_by.is_empty() {
+            map(&mut message.pinned_by);
+        }
+        for content in message.contents_mut() {
+            content::visit_users(content, &mut map);
+        }
         let reactions = message.reactions.iter_mut();
         reactions
             .flat_map(|reaction| &mut reaction.user_ids)
@@ -250,6 +342,10 @@ impl<'a> ExportSorter<'a> {
         let (number, position) = (collected.number, collected.senders.len());
         let sender = collected.senders.entry(message.sender.clone());
         sender.or_insert(position);
+        let newest = collected.newest.as_ref();
+        if newest.is_none_or(|(at_ms, _)| *at_ms <= message.sent_at_ms) {
+            collected.newest = Some((message.sent_at_ms, message.sender.clone()));
+        }
         let Range { start, end } = self.spool.append(&message.encode_to_vec())?;
         let time = message.sent_at_ms as u64 * 1_000 + u64::from(message.fraction_us);
         if let Some([high, low]) = message.reply_to.as_deref().map(key) {
@@ -295,6 +391,17 @@ impl ItemSink for ExportSorter<'_> {
                 collected.admins.extend(is_admin.then(|| user.clone()));
                 collected.members.push(user);
             }
+            Item::State {
+                conversation,
+                user,
+                state,
+            } => self.state(&conversation, user, *state),
+            Item::Read {
+                conversation,
+                user,
+                at_ms,
+            } => self.read(&conversation, user, at_ms),
+            Item::Pin { conversation, pin } => self.pin(&conversation, pin),
             Item::Message(message) => self.message(*message)?,
             Item::File(piece) => self.file(piece)?,
         }
@@ -307,11 +414,34 @@ impl ItemSink for ExportSorter<'_> {
 }
 
 impl Collected {
+    /// Returns the members who have neither read nor sent the newest message.
+    fn members_with_unread(&self) -> Vec<String> {
+        let Some((newest_ms, sender)) = &self.newest else {
+            return Vec::new();
+        };
+        let all = self.read_at_ms.iter();
+        let behind = all.filter(|&(user, at_ms)| at_ms < newest_ms && user != sender);
+        behind.map(|(user, _)| user.clone()).collect()
+    }
+
     /// Returns the whole description of the conversation.
-    fn describe(mut self, id: String, omissions: &Omissions) -> Conversation {
+    fn describe(
+        mut self,
+        id: String,
+        users: &BTreeMap<String, User>,
+        omissions: &Omissions,
+    ) -> Conversation {
+        // The import acts as the first member, and a group needs an owner who can sign in.
+        let put_active_first = |members: &mut [String]| {
+            let is_active = |id: &String| users.get(id).is_none_or(|user| !user.is_deactivated);
+            if let Some(position) = members.iter().position(is_active) {
+                members[..=position].rotate_right(1);
+            }
+        };
         if let Some((first, second)) = ids::direct_pair(&id) {
             let mut members = vec![first.to_owned(), second.to_owned()];
             members.dedup();
+            put_active_first(&mut members);
             return Conversation {
                 id,
                 kind: Kind::Direct,
@@ -319,11 +449,14 @@ impl Collected {
                 ..Conversation::default()
             };
         }
+        if let Some(author) = ids::author(&id) {
+            return described_posts(author, self.description.unwrap_or_default(), self.members);
+        }
         let mut group = self.description.unwrap_or_else(|| Conversation {
             name: id.clone(),
             ..Conversation::default()
         });
-        if group.kind == Kind::Direct {
+        if matches!(group.kind, Kind::Direct | Kind::Posts) {
             group.kind = Kind::Group;
         }
         group.admins.append(&mut self.admins);
@@ -338,10 +471,13 @@ impl Collected {
         members.append(&mut self.members);
         let mut seen = HashSet::new();
         members.retain(|member| seen.insert(member.clone()));
+        put_active_first(&mut members);
         for member in members.drain(members.len().min(MEMBERS_MAX as usize)..) {
             omissions.add(Omission::ExcessMember, &format!("{id}, user {member}"));
         }
         group.admins.retain(|admin| Some(admin) != members.first());
+        group.admins.sort_unstable();
+        group.admins.dedup();
         if cut(&mut group.name, NAME_BYTES_MAX) {
             omissions.add(Omission::LongName, &id);
         }
@@ -354,6 +490,80 @@ impl Collected {
             ..group
         }
     }
+}
+
+/// Returns the description of a user's posts: the author, the followers and the rules that posts have.
+fn described_posts(author: &str, listed: Conversation, further: Vec<String>) -> Conversation {
+    let mut members = vec![author.to_owned()];
+    members.extend(listed.members.into_iter().chain(further));
+    let mut seen = HashSet::new();
+    members.retain(|member| seen.insert(member.clone()));
+    Conversation {
+        id: ids::posts_id(author),
+        kind: Kind::Posts,
+        members,
+        settings: listed.settings.map(|settings| {
+            Box::new(v1::ConversationUpdate {
+                join_rule: settings.join_rule,
+                large_group_threshold: settings.large_group_threshold,
+                ..Default::default()
+            })
+        }),
+        ..Conversation::default()
+    }
+}
+
+/// Returns the id of a message in the cluster. If two accounts are now one user, their conversations
+/// are merged, and may use the same ids for different messages.
+fn message_id(id: &str, original_conversation: &str, conversation: &str) -> String {
+    if original_conversation == conversation {
+        return ids::message_id(id);
+    }
+    let hash = xxh3_64(original_conversation.as_bytes()) as u32;
+    ids::message_id(&format!("{id}-{hash:08x}"))
+}
+
+fn has_expired(message: &Message) -> bool {
+    message.expires_at_ms != 0 && message.expires_at_ms <= jiff::Timestamp::now().as_millisecond()
+}
+
+/// Drops the parts of a message for which the cluster would reject it, or a whole call.
+fn fit_message(message: &mut Message, omissions: &Omissions) {
+    let location = message.location();
+    for content in message.contents_mut() {
+        if content::fit(content) {
+            omissions.add(Omission::LongContent, &location);
+        }
+    }
+    let (mut bytes, mut count) = (0, 0);
+    // The newest contents stay.
+    for mut edit in std::mem::take(&mut message.edits).into_iter().rev() {
+        message.edited_at_ms = message.edited_at_ms.max(edit.replaced_at_ms);
+        (bytes, count) = (bytes + edit.encoded_len(), count + 1);
+        match &mut edit.content {
+            Some(content)
+                if bytes <= EDITS_BYTES_MAX
+                    && count <= EDITS_MAX
+                    && !content::is_empty(content) =>
+            {
+                content.reply_to_seq = 0;
+                message.edits.insert(0, edit);
+            }
+            _ => omissions.add(Omission::Edit, &location),
+        }
+    }
+    message.reactions.retain(|reaction| {
+        let error = Reaction::parse(reaction.reaction.clone()).err();
+        if let Some(error) = &error {
+            for user in &reaction.user_ids {
+                omissions.add(
+                    Omission::Reaction,
+                    &format!("{location}, user {user}: {error}"),
+                );
+            }
+        }
+        error.is_none()
+    });
 }
 
 /// Drops the settings for which the cluster would reject the whole group.

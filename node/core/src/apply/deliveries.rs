@@ -9,10 +9,11 @@ use super::inbox::{CachedInbox, plan_expiry};
 use super::notifications::{self, Delivered};
 use super::rewind::rewind;
 use super::unread::{add, clear_read_timeline_only, discount, leave, read_through};
-use super::{Apply, ApplyContext, Delivery, SideEffect, contacts, webhooks};
+use super::{Apply, ApplyContext, Delivery, SideEffect, contacts, following, names, webhooks};
 use crate::command::Deliver;
 use crate::consent::InvitationChange;
 use crate::error::CommandError;
+use crate::feeds::FeedDelivery;
 use crate::ids::{InboxSeq, Seq};
 use crate::keys::{BlockKind, UserKeys};
 use crate::records::{ALL_TIMELINE_ONLY, InboxRecord, SKIP_STRIDES, Skips};
@@ -22,6 +23,12 @@ use crate::view::View;
 
 impl Apply for Deliver {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        if let Some(author) = self.conversation.author() {
+            following::deliver(view, cx, &author, self);
+            return Ok(());
+        }
+        let is_channel = self.delivery_info.feed == Some(FeedDelivery::Channel);
+        let mut changes_feeds = false;
         let capacity = if cx.with_deliveries {
             self.users.len()
         } else {
@@ -88,6 +95,7 @@ impl Apply for Deliver {
             } else if let Some(last) = self.delivery_info.last_message {
                 row.activate(last.seq, last.at);
             }
+            let was_in_large = row.is_large() && !row.left;
             if let Some(size) = self.delivery_info.size {
                 row.timeline_only_through = match size {
                     GroupSize::Large => ALL_TIMELINE_ONLY,
@@ -96,12 +104,28 @@ impl Apply for Deliver {
                 view.put(&keys.large().key(&record.conversation), b"");
                 clear_read_timeline_only(view, &keys, &record.conversation, &mut row);
             }
+            if is_channel && was_outside != is_outside {
+                changes_feeds = true;
+                let key = keys.channels().key(&record.conversation);
+                if is_outside {
+                    view.delete(&key);
+                } else {
+                    view.put(&key, b"");
+                }
+            }
             row.left = is_outside;
+            match (was_in_large, row.is_large() && !row.left) {
+                (false, true) => names::add_member(view, cx, &record.conversation, &user),
+                (true, false) => names::remove_member(view, cx, &record.conversation, &user),
+                _ => {}
+            }
             if row.left {
                 leave(view, &keys, &record.conversation, &mut row);
             } else if counts {
                 let level = row.preferences.level(self.at);
-                if level.is_none_or(|level| level == NotificationLevel::All) {
+                // An imported message is not new.
+                let is_new = self.delivery_info.reads.is_none();
+                if is_new && level.is_none_or(|level| level == NotificationLevel::All) {
                     row.preferences.archived = false;
                 }
                 if self.seq > row.read_seq {
@@ -163,6 +187,7 @@ impl Apply for Deliver {
             seq: self.seq,
             size: self.delivery_info.size,
             changes_invitations: self.delivery_info.invitation.is_some(),
+            changes_feeds,
             deliveries,
         });
         Ok(())

@@ -114,6 +114,25 @@ impl<I: ParsePart, R> Table<I, R> {
         range
     }
 
+    /// The records whose ids begin with `prefix` and whose whole keys are after `last_key`; none if
+    /// no key can be both. `last_key` may be any bytes.
+    pub fn with_prefix_after(self, prefix: &[u8], last_key: &[u8]) -> Option<KeyRange<I, R>> {
+        let mut from = self.prefix.clone();
+        from.push(prefix);
+        let to = from.clone().after_prefix();
+        if let Some(rest) = last_key.strip_prefix(&*from) {
+            from.push(rest);
+            from = from.successor();
+        } else if *last_key > *from {
+            return None;
+        }
+        Some(KeyRange {
+            from,
+            to,
+            ..self.all()
+        })
+    }
+
     /// The records from `first` to before `end`; none unless `first` is smaller.
     pub fn range(self, first: I, end: I) -> KeyRange<I, R> {
         KeyRange {
@@ -192,6 +211,27 @@ impl<I: ParsePart, R> KeyRange<I, R> {
                 key,
                 value,
                 id_at: self.id_at,
+                types: PhantomData,
+            })
+        });
+    }
+
+    /// Passes the entries of ascending ranges to `visit` until it returns `Break`. The prefixes of
+    /// their tables must have the same length.
+    pub fn scan_all(
+        ranges: &[Self],
+        view: &impl ReadView,
+        mut visit: impl FnMut(Entry<'_, I, R>) -> ControlFlow<()>,
+    ) {
+        let id_at = ranges.first().map_or(0, |range| range.id_at);
+        debug_assert!(ranges.iter().all(|range| range.id_at == id_at));
+        let bounds = ranges.iter().map(|range| (&*range.from, &*range.to));
+        let bounds: Vec<(&[u8], &[u8])> = bounds.collect();
+        view.scan_ranges(&bounds, &mut |key, value| {
+            visit(Entry {
+                key,
+                value,
+                id_at,
                 types: PhantomData,
             })
         });

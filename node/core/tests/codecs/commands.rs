@@ -133,7 +133,16 @@ fn any_timed_command() -> impl Strategy<Value = Command> {
                         sender,
                         client_message_id,
                         sent_at: TimestampMs(at),
+                        edits: (seq > u64::MAX / 2).then(|| Box::new(ImportedEdits {
+                            at: TimestampMs(at),
+                            former: vec![carillon_core::records::EditRecord {
+                                until: TimestampMs(at),
+                                content: content.clone(),
+                            }],
+                        })),
                         content,
+                        expiry: None,
+                        is_continuation: at > 0,
                     }
                 )
             ),
@@ -231,6 +240,7 @@ fn any_delivery_info() -> impl Strategy<Value = DeliveryInfo> {
                     is_mutual,
                 }),
                 invitation: None,
+                feed: None,
             },
         )
 }
@@ -352,6 +362,7 @@ fn any_user_command() -> impl Strategy<Value = Command> {
             time_zone,
             can_message: None,
             can_add: None,
+            searchable: hides_presence,
         }
     });
     prop_oneof![
@@ -478,6 +489,21 @@ fn any_own_command() -> impl Strategy<Value = Command> {
                     annotation,
                     is_set,
                     reactor: None,
+                })
+            }),
+        (
+            any_conversation(),
+            any_user(),
+            any::<(u64, i64)>(),
+            any_annotation()
+        )
+            .prop_map(|(conversation, user, (seq, at), annotation)| {
+                Command::from(ImportAnnotation {
+                    conversation,
+                    seq: Seq(seq),
+                    user,
+                    annotation,
+                    at: TimestampMs(at),
                 })
             }),
         (any_conversation(), any_user(), any::<(u64, bool)>()).prop_map(

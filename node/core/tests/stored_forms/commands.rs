@@ -34,6 +34,7 @@ pub fn add(forms: &mut Forms) {
         user_commands(),
         crate::reports::commands(),
         crate::files::commands(),
+        crate::feeds::commands(),
         shard_commands(),
         crate::audit::commands(),
         crate::push::commands(),
@@ -82,6 +83,25 @@ fn message_commands() -> Vec<Command> {
             client_message_id: id("m-1"),
             sent_at: TimestampMs(400),
             content: "hi".into(),
+            edits: Some(Box::new(ImportedEdits {
+                at: TimestampMs(500),
+                former: vec![carillon_core::records::EditRecord {
+                    until: TimestampMs(500),
+                    content: "ho".into(),
+                }],
+            })),
+            expiry: Some(Expiry {
+                after_s: 600,
+                starts_on_read: false,
+            }),
+            is_continuation: true,
+        }),
+        Command::from(ImportAnnotation {
+            conversation: id("team"),
+            seq: Seq(300),
+            user: id("ann"),
+            annotation: Annotation::Pin,
+            at: TimestampMs(400),
         }),
         Command::from(ChangeMessage {
             conversation: id("team"),
@@ -311,6 +331,7 @@ fn user_commands() -> Vec<Command> {
                 time_zone: Some(text("Europe/Berlin")),
                 can_message: Some(Who::Contacts),
                 can_add: Some(Who::Nobody),
+                searchable: Some(true),
             },
         }),
         Command::from(NotifyHidden {
@@ -355,6 +376,7 @@ fn shard_commands() -> Vec<Command> {
                     is_mutual: true,
                 }),
                 invitation: Some(InvitationChange::End),
+                feed: None,
             },
             users: vec![id("bob")],
             leaving: vec![id("cy")],

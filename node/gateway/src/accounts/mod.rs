@@ -105,15 +105,17 @@ impl Accounts {
     }
 
     /// Erases a user's account data and bans the user permanently. Messages in conversations are
-    /// erased separately.
-    pub async fn erase_account(&self, user: &UserId, deadline: Instant) -> Result<(), Failure> {
+    /// erased separately. Returns whether all nodes have confirmed that they reject the user.
+    pub async fn erase_account(&self, user: &UserId, deadline: Instant) -> Result<bool, Failure> {
         let command = ChangeAccount {
             user: user.clone(),
             change: AccountChange::Erase,
         };
         let record = self.shards.execute(&command, deadline).await?;
         let account = convert::user(user, &record, now());
-        self.announce_account(&account, deadline).await
+        let is_everywhere = self.announce_account(&account, deadline).await?;
+        self.announce_to_followers(user, deadline).await?;
+        Ok(is_everywhere)
     }
 
     /// Reads users, in the order of `users`.

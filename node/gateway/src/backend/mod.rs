@@ -167,6 +167,10 @@ impl Call {
     }
 
     async fn change(&self, user: UserId, change: AccountChange) -> Result<v1::User, Failure> {
+        let changes_posts = matches!(
+            change,
+            AccountChange::Ban { .. } | AccountChange::Delete | AccountChange::Reactivate
+        );
         let command = ChangeAccount {
             user: user.clone(),
             change,
@@ -175,10 +179,11 @@ impl Call {
         // After an error the account may be changed nevertheless.
         self.gateway.accounts.cache.invalidate(&user);
         let account = changed?;
-        self.gateway
-            .accounts
-            .announce_account(&account, self.deadline)
-            .await?;
+        let accounts = &self.gateway.accounts;
+        accounts.announce_account(&account, self.deadline).await?;
+        if changes_posts {
+            accounts.announce_to_followers(&user, self.deadline).await?;
+        }
         Ok(account)
     }
 
@@ -244,6 +249,15 @@ impl backend_server::Backend for Users {
         let (call, request) = self.begin(request)?;
         let last_seq = call.import(request).await?;
         Ok(v1::ImportMessagesResponse { last_seq }.into())
+    }
+
+    async fn import_annotations(
+        &self,
+        request: tonic::Request<v1::ImportAnnotationsRequest>,
+    ) -> Result<tonic::Response<v1::ImportAnnotationsResponse>, Status> {
+        let (call, request) = self.begin(request)?;
+        let rejected = call.import_annotations(request).await?;
+        Ok(v1::ImportAnnotationsResponse { rejected }.into())
     }
 
     async fn search_users(

@@ -1,23 +1,29 @@
 //! Creates the reports that filters ask for, once the text is stored. No sender waits for that.
+//! A text that was accepted without a review takes the same way, to [`super::late_reviews`].
 //!
-//! Owner of the state: [`FilterReports`] has the queue. A node that fails loses it.
+//! Owner of the state: [`FilterReports`] has the queue. A node that fails loses it. Invariant: no
+//! report is stored after the erasure of its user has begun its scan.
 
 use std::sync::Arc;
 
+use carillon_auth::caller::Caller;
+use carillon_base::clock::now;
 use carillon_base::error::Failure;
 use carillon_core::command::{CreateReport, SpendFilterReportBudget, SpendReportBudget};
 use carillon_core::reports::{ReportComment, ReportReason, ReportSubject, Statement};
 use carillon_core::{ConversationId, Reply, RequestId, Seq, UserId};
-use carillon_proto::v1;
 use carillon_proto::v1::filter::Pattern;
+use carillon_proto::{internal, v1};
 use carillon_routing::operation::{CommandSink, OperationError, RequestContext};
-use futures_util::StreamExt as _;
+use futures_util::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
+use crate::accounts::active_users::ActiveUsers;
 use crate::intake::Intake;
+use crate::intake::late_reviews::{LateReview, LateReviews, Source};
 use crate::metrics::GatewayMetrics;
 
 /// Maximum number of reports that filters create about one user in a day.
@@ -35,25 +41,35 @@ pub(crate) struct FilterReports {
     queue: mpsc::Sender<Waiting>,
     /// [`Intake::create_reports`] takes it.
     waiting: Mutex<Option<mpsc::Receiver<Waiting>>>,
-    metrics: Arc<GatewayMetrics>,
+    active_users: Arc<ActiveUsers>,
+    pub(super) late: LateReviews,
+    pub(super) metrics: Arc<GatewayMetrics>,
 }
 
-/// A text that a filter reports if its request succeeds.
+/// Why a text is flagged.
+enum Cause {
+    /// A filter reports it. The comment names the filter and the field, and quotes the text.
+    Filter(ReportComment),
+    /// It needs a late review, with this encoded request.
+    Unreviewed(Vec<u8>),
+}
+
+/// A text that is reported, or reviewed late, if its request succeeds.
 pub(crate) struct Flagged {
-    user: UserId,
-    conversation: Option<ConversationId>,
-    /// Names the filter and the field, and quotes the text.
-    comment: ReportComment,
+    source: Source,
+    cause: Cause,
     queue: mpsc::Sender<Waiting>,
     metrics: Arc<GatewayMetrics>,
 }
 
 impl FilterReports {
-    pub fn new(metrics: Arc<GatewayMetrics>) -> Self {
+    pub fn new(active_users: Arc<ActiveUsers>, metrics: Arc<GatewayMetrics>) -> Self {
         let (queue, waiting) = mpsc::channel(REPORTS_WAITING_MAX);
         Self {
             queue,
             waiting: Mutex::new(Some(waiting)),
+            active_users,
+            late: LateReviews::default(),
             metrics,
         }
     }
@@ -70,10 +86,33 @@ impl FilterReports {
             None => "",
         };
         let comment = format!("The filter {pattern:?} matches {field}: {text}");
-        Arc::new(Flagged {
+        let source = Source {
             user: user.clone(),
             conversation: conversation.cloned(),
-            comment: ReportComment::cut(&comment),
+        };
+        self.flagged(source, Cause::Filter(ReportComment::cut(&comment)))
+    }
+
+    /// Flags a text that the failure policy has accepted. `request` is its encoded `ReviewRequest`.
+    pub(super) fn flag_unreviewed(
+        &self,
+        user: &UserId,
+        conversation: Option<&ConversationId>,
+        request: Vec<u8>,
+    ) -> Result<Arc<Flagged>, Failure> {
+        // The ids may be slices of a receive buffer, which a long outage must not hold.
+        let conversation = conversation.map(|id| ConversationId::copied(id.as_str()));
+        let source = Source {
+            user: UserId::copied(user.as_str())?,
+            conversation: conversation.transpose()?,
+        };
+        Ok(self.flagged(source, Cause::Unreviewed(request)))
+    }
+
+    fn flagged(&self, source: Source, cause: Cause) -> Arc<Flagged> {
+        Arc::new(Flagged {
+            source,
+            cause,
             queue: self.queue.clone(),
             metrics: self.metrics.clone(),
         })
@@ -106,28 +145,55 @@ impl CommandSink for ReportingSink {
 }
 
 impl Intake {
-    /// Creates the waiting reports, until the node stops.
+    /// Creates the waiting reports and runs the late reviews, until the node stops.
     pub(crate) async fn create_reports(&self) {
         let waiting = self.reports.waiting.lock().take();
         let Some(waiting) = waiting else {
             return;
         };
         let create = |(flagged, seq): Waiting| async move {
-            if let Err(error) = self.create_report(&flagged, seq).await {
-                tracing::debug!(%error, user = %flagged.user, "report of a filter dropped");
-                self.reports.metrics.filter_reports_dropped.inc();
+            match &flagged.cause {
+                Cause::Filter(comment) => self.report(&flagged.source, seq, comment.clone()).await,
+                Cause::Unreviewed(request) => {
+                    let (source, request) = (flagged.source.clone(), request.clone());
+                    self.add_late_review(LateReview {
+                        source,
+                        seq,
+                        request,
+                    })
+                    .await;
+                }
             }
         };
         let waiting = ReceiverStream::new(waiting);
-        waiting
-            .for_each_concurrent(REPORTS_IN_FLIGHT_MAX, create)
-            .await;
+        let created = waiting.for_each_concurrent(REPORTS_IN_FLIGHT_MAX, create);
+        // Without the box, the compiler cannot prove that the caller's future is `Send`.
+        futures_util::future::join(created.boxed(), self.run_late_reviews()).await;
     }
 
-    async fn create_report(&self, flagged: &Flagged, seq: Option<Seq>) -> Result<(), Failure> {
-        let (limits, user) = (&self.admission.limits, &flagged.user);
+    /// Creates a report, or counts it as dropped.
+    pub(super) async fn report(&self, source: &Source, seq: Option<Seq>, comment: ReportComment) {
+        if let Err(error) = self.create_report(source, seq, comment).await {
+            tracing::debug!(%error, user = %source.user, "report of a filter dropped");
+            self.reports.metrics.filter_reports_dropped.inc();
+        }
+    }
+
+    async fn create_report(
+        &self,
+        source: &Source,
+        seq: Option<Seq>,
+        comment: ReportComment,
+    ) -> Result<(), Failure> {
+        let (limits, user) = (&self.admission.limits, &source.user);
+        // The quote would bring back the text of an erased user. An erasure that the check does not
+        // see yet waits for this activity.
+        let _activity = self.reports.active_users.begin(&Caller::Anyone, user);
         let deadline = Instant::now() + limits.op_timeout;
-        let subject = Box::new(match &flagged.conversation {
+        if self.is_deleted(user, deadline).await? {
+            return Ok(());
+        }
+        let subject = Box::new(match &source.conversation {
             Some(conversation) => ReportSubject::Messages {
                 conversation: conversation.clone(),
                 user: user.clone(),
@@ -149,12 +215,31 @@ impl Intake {
             reporter: None,
             statement: Box::new(Statement {
                 reason: ReportReason::Filter,
-                comment: flagged.comment.clone(),
+                comment,
                 unverified_texts: Vec::new(),
             }),
             profile: None,
             has_webhook: limits.reports.has_webhook,
         };
         self.shards.create_report(command, deadline).await
+    }
+
+    /// Asks the user's shard, because the cache of this node may be behind.
+    pub(super) async fn is_deleted(
+        &self,
+        user: &UserId,
+        deadline: Instant,
+    ) -> Result<bool, Failure> {
+        let query = internal::UsersQuery {
+            user_ids: vec![user.as_str().to_owned()],
+            now_ms: now().0,
+            ..Default::default()
+        };
+        let mut answer = self.shards.query(user.slot(), query, deadline).await?;
+        let restriction = answer.users.pop().and_then(|found| found.restriction);
+        Ok(matches!(
+            restriction,
+            Some(v1::user::Restriction::DeletedAtMs(_))
+        ))
     }
 }

@@ -6,7 +6,7 @@
 //! | in | step | applies to |
 //! |---|---|---|
 //! | [`Draft`] | 1. the ids, the expiry and the time to send | all |
-//! | [`Intake::check`] | 2. the size and the form of the [`content`] | all |
+//! | [`Intake::check`] | 2. the size and the form of the [`content`], and the types of declared attributes | all |
 //! | | 3. the conversation: its rate limit, and no user writes to a broadcast | sent and scheduled messages |
 //! | [`Intake::review`] | 4. the prices of indexing a long text, and of files | all but imports |
 //! | | 5. the [`filters`]; `check` already passes a short text without a match | all but imports and the backend's own messages |
@@ -15,7 +15,8 @@
 //!
 //! So a content that the first three steps reject costs no request to another system. The files
 //! come before the webhook, so that they cannot change after it. A content that the webhook
-//! replaces takes steps 2 and 6 again. Add a rule for all content to `check` if it needs no I/O,
+//! replaces takes steps 2 and 6 again, and a masked one step 2 for its attributes.
+//! Add a rule for all content to `check` if it needs no I/O,
 //! and else to `review`.
 //!
 //! The sender's own rate limits come before all steps: see [`crate::admission`]. An overloaded shard
@@ -23,7 +24,8 @@
 //!
 //! Other checks of requests:
 //! - [`screening`]: filters and reviews the [`visible_text`] of other requests, such as names.
-//!   [`filter_reports`]: creates the reports that filters ask for.
+//!   [`filter_reports`]: creates the reports that filters ask for. [`late_reviews`]: reviews what
+//!   was accepted while the review webhook was down.
 //! - [`request_size`]: counts the fields of a request before it is decoded.
 //! - [`direct`]: replaces conversation ids of the form `@bob`.
 //! - [`consent`]: asks users before they are added, and spends the budget of new contacts.
@@ -40,6 +42,7 @@ mod draft;
 pub(crate) mod emoji;
 pub(crate) mod filter_reports;
 pub(crate) mod filters;
+mod late_reviews;
 pub(crate) mod media;
 pub(crate) mod request_size;
 pub(crate) mod retry_order;
@@ -54,14 +57,18 @@ use carillon_base::error::Failure;
 use carillon_config::ReviewKind;
 use carillon_core::files::{CONTENT_FILES_MAX, named_files};
 use carillon_core::{CommandError, UserId};
+use carillon_proto::v1;
 use carillon_services::media::{Files, Media};
+use carillon_services::search::{Attributes, check_attributes};
 use carillon_webhooks::review::Review;
+use prost::Message as _;
 
 use crate::admission::Admission;
 use crate::admission::work::INDEXED_BYTES_FREE;
 pub(crate) use crate::intake::draft::{Draft, NewMessage, Purpose};
 use crate::intake::filter_reports::FilterReports;
 use crate::intake::filters::Filters;
+use crate::intake::reviews::Passed;
 use crate::shards::Shards;
 
 /// A caller, and the user for whom it acts.
@@ -96,6 +103,8 @@ pub struct Intake {
     pub(crate) files: Arc<Files>,
     /// Whether texts are indexed for the search.
     pub(crate) has_search: bool,
+    /// The declared attributes.
+    pub(crate) attributes: Attributes,
 }
 
 impl Intake {
@@ -109,6 +118,7 @@ impl Intake {
         draft: Draft<'a, P>,
     ) -> Result<Checked<'a, P>, Failure> {
         content::check(&draft.content)?;
+        self.check_attributes(&draft.content)?;
         if P::HAS_CONVERSATION_LIMIT {
             let caller = draft.actor.caller;
             if draft.conversation.is_broadcast() && matches!(caller, Caller::User(_)) {
@@ -158,14 +168,27 @@ impl Intake {
             self.admission.pay_files(caller, user, files)?;
         }
         self.filter_draft(&mut draft).await?;
+        self.check_attributes(&draft.content)?;
         let (holder, user) = (draft.holder(), draft.actor.user);
         self.store_media(&holder, user, &draft.content).await?;
-        if let Some(webhook) = self.webhook_for(&draft)
-            && let Some(replacement) = reviews::ask(webhook, &draft).await?
-        {
-            content::check(&replacement)?;
-            self.store_media(&holder, user, &replacement).await?;
-            draft.content = replacement;
+        if let Some(webhook) = self.webhook_for(&draft) {
+            let passed = reviews::ask(webhook, &draft).await?;
+            match passed {
+                Passed::Changed(changed) => {
+                    let replacement = bytes::Bytes::from(prost::Message::encode_to_vec(&*changed));
+                    content::check(&replacement)?;
+                    self.check_attributes(&replacement)?;
+                    self.store_media(&holder, user, &replacement).await?;
+                    draft.content = replacement;
+                }
+                // Moderators see a text that a filter reports anyway.
+                Passed::Unreviewed(request) if draft.flagged.is_none() => {
+                    let conversation = Some(&draft.conversation);
+                    draft.flagged =
+                        Some(self.reports.flag_unreviewed(user, conversation, request)?);
+                }
+                Passed::Unchanged | Passed::Unreviewed(_) => {}
+            }
         }
         Ok(Accepted(draft))
     }
@@ -173,6 +196,15 @@ impl Intake {
     /// What happens to messages and why, while the review webhook does not work.
     pub fn review_outage(&self) -> Option<String> {
         self.webhook.as_ref()?.outage()
+    }
+
+    /// Checks the types of the declared attributes in a content whose form is checked.
+    fn check_attributes(&self, encoded: &[u8]) -> Result<(), Failure> {
+        if self.attributes.is_empty() || content::is_plain(encoded) {
+            return Ok(());
+        }
+        let content = v1::Content::decode(encoded).unwrap_or_default();
+        check_attributes(&self.attributes, &content.attributes)
     }
 
     /// Whether the content is so long that indexing its text may have a price.

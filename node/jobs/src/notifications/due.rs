@@ -9,8 +9,9 @@ use std::sync::atomic::Ordering;
 
 use carillon_base::clock;
 use carillon_core::decision::Pending;
+use carillon_core::keys::SlotKeys;
 use carillon_core::notifications::{Due, DueJob, Job, JobSchedule, Priority, Wakeup};
-use carillon_core::{Slot, SlotRange, TimestampMs, read};
+use carillon_core::{ReadView, Slot, SlotRange, TimestampMs, read};
 use carillon_store::ShardReader;
 use hashbrown::HashSet;
 use parking_lot::Mutex;
@@ -112,20 +113,8 @@ impl ShardJobs {
             let Some(slot) = self.take_slot(priority, reader.slots(), now, &mut claimed) else {
                 break;
             };
-            let has_skipped = Cell::new(false);
-            let is_claimed = |job: &Job| {
-                let is_claimed = claimed.contains(job);
-                has_skipped.set(has_skipped.get() || is_claimed);
-                is_claimed
-            };
-            let due = read::due_jobs(reader, (slot, priority), now, room.jobs, is_claimed);
+            let due = self.unclaimed_jobs(reader, (slot, priority), now, room.jobs, &claimed);
             let mut next = due.next;
-            // The job may have moved here from another priority, where its claim does not look.
-            if has_skipped.get() {
-                let at = clock::now().max(now).later(RECHECK_MS);
-                let due = Due { priority, at };
-                self.note(&[Wakeup { slot, due }]);
-            }
             for job in due.jobs {
                 if room.is_empty() {
                     next = Some(Wakeup { slot, due: job.due });
@@ -150,6 +139,31 @@ impl ShardJobs {
             self.note(next.as_slice());
         }
         found
+    }
+
+    /// Reads at most `limit` due jobs of a slot that are not claimed.
+    fn unclaimed_jobs(
+        &self,
+        view: &impl ReadView,
+        (slot, priority): (Slot, Priority),
+        now: TimestampMs,
+        limit: usize,
+        claimed: &HashSet<Job>,
+    ) -> read::DueJobs {
+        let has_skipped = Cell::new(false);
+        let is_claimed = |job: &Job| {
+            let is_claimed = claimed.contains(job);
+            has_skipped.set(has_skipped.get() || is_claimed);
+            is_claimed
+        };
+        let jobs = read::due_jobs(view, (slot, priority), now, limit, is_claimed);
+        // The job may have moved here while it was claimed. Its claim looks only at its old place.
+        if has_skipped.get() {
+            let at = clock::now().max(now).later(RECHECK_MS);
+            let due = Due { priority, at };
+            self.note(&[Wakeup { slot, due }]);
+        }
+        jobs
     }
 
     /// Schedules all slots, if the schedule may lack jobs.
@@ -177,12 +191,14 @@ impl ShardJobs {
         state.schedule.take(priority, slots, now)
     }
 
-    /// Ends a claim. The job may be where it was found, so that place is read again.
-    fn release(&self, job: &DueJob, at: TimestampMs) {
+    /// Ends a claim. If the job may be where it was found, that place is read at `recheck_at`.
+    fn release(&self, job: &DueJob, recheck_at: Option<TimestampMs>) {
         let mut state = self.state.lock();
         state.ended.push(job.job.clone());
-        let (slot, due) = (job.slot, Due { at, ..job.due });
-        state.schedule.note(Wakeup { slot, due });
+        if let Some(at) = recheck_at {
+            let (slot, due) = (job.slot, Due { at, ..job.due });
+            state.schedule.note(Wakeup { slot, due });
+        }
     }
 }
 
@@ -193,6 +209,8 @@ pub struct Claim {
     /// The number of notifications that it has sent.
     pub sends: usize,
     reserved_sends: usize,
+    /// The job is no longer where it was found.
+    has_moved: bool,
     shard: Arc<ShardJobs>,
     worker: Arc<Notifications>,
 }
@@ -212,9 +230,17 @@ impl Claim {
             job,
             sends: 0,
             reserved_sends,
+            has_moved: false,
             shard: shard.clone(),
             worker: worker.clone(),
         }
+    }
+
+    /// Ends the claim after the job's command. Reads the store, so it may block. That one key costs
+    /// a tenth of the scan that it saves.
+    pub fn finish(mut self, reader: &ShardReader) {
+        let DueJob { slot, due, job } = &self.job;
+        self.has_moved = reader.get(&SlotKeys(*slot).job(*due, job)).is_none();
     }
 }
 
@@ -225,16 +251,17 @@ impl Drop for Claim {
             .running(self.job.due.priority)
             .fetch_sub(1, Ordering::Relaxed);
         worker.budget.lock().settle(self.reserved_sends, self.sends);
-        self.shard
-            .release(&self.job, clock::now().later(RECHECK_MS));
+        let recheck_at = (!self.has_moved).then(|| clock::now().later(RECHECK_MS));
+        self.shard.release(&self.job, recheck_at);
         worker.wake.notify_one();
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use carillon_core::MessageId;
+    use carillon_core::memory::MemoryView;
     use carillon_core::push::TokenHash;
+    use carillon_core::{MessageId, View as _};
 
     use super::*;
 
@@ -269,13 +296,32 @@ mod tests {
         assert!(jobs.note(&[wakeup(Priority::Direct, 8)]));
     }
 
+    #[tokio::test]
+    async fn job_that_changed_its_priority_while_claimed_is_found_again() {
+        let (found, moved) = (wakeup(Priority::Bulk, 1), wakeup(Priority::Direct, 2));
+        let (slot, job) = (found.slot, Job::Release(TokenHash(4), MessageId(1)));
+        let (jobs, mut claimed) = (ShardJobs::default(), HashSet::from([job.clone()]));
+        let mut view = MemoryView::new();
+        view.put(&SlotKeys(slot).job(moved.due, &job), b"");
+        jobs.note(&[moved]);
+        let mut scan = |now| {
+            let slot = jobs.take_slot(Priority::Direct, SLOTS, now, &mut claimed)?;
+            let due = jobs.unclaimed_jobs(&view, (slot, Priority::Direct), now, 1, &claimed);
+            Some(due.jobs.len())
+        };
+        assert_eq!(scan(TimestampMs(2)), Some(0));
+        let due = found.due;
+        jobs.release(&DueJob { slot, due, job }, None);
+        assert_eq!(scan(TimestampMs(i64::MAX)), Some(1));
+    }
+
     #[test]
     fn job_is_found_again_after_its_claim() {
         let Wakeup { slot, due } = wakeup(Priority::Bulk, 1);
         let job = Job::Release(TokenHash(4), MessageId(1));
         let (jobs, mut claimed) = (ShardJobs::default(), HashSet::new());
         claimed.insert(job.clone());
-        jobs.release(&DueJob { slot, due, job }, TimestampMs(2));
+        jobs.release(&DueJob { slot, due, job }, Some(TimestampMs(2)));
         let taken = jobs.take_slot(Priority::Bulk, SLOTS, TimestampMs(2), &mut claimed);
         assert_eq!((taken, claimed.len()), (Some(slot), 0));
     }

@@ -46,6 +46,7 @@ use carillon_shard::events::ShardObserver;
 use carillon_shard::replicas::Replicas;
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -55,11 +56,11 @@ use self::pace::{Budget, PagePace};
 use self::reports::Reports;
 
 /// Minimum time between two rounds. What becomes due meanwhile shares queries and log entries.
-const ROUND_INTERVAL: Duration = Duration::from_millis(40);
+const ROUND_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of jobs in a batch. Its shard applies nothing else during its command.
-const BATCH_JOBS_MAX: usize = 32;
+const BATCH_JOBS_MAX: usize = 16;
 /// Maximum number of members who are told at once, for the same reason.
-const TOLD_MEMBERS_MAX: usize = 64;
+const TOLD_MEMBERS_MAX: usize = 32;
 /// Maximum number of running jobs of one priority on this node.
 const RUNNING_JOBS_MAX: usize = 1_024;
 /// Time limit for commands.
@@ -127,6 +128,11 @@ impl Notifications {
             pages: Mutex::new(PagePace::new(config.sends_per_s, now)),
             reports: Reports::default(),
         }))
+    }
+
+    /// The runtime whose threads have a low priority.
+    pub fn background(&self) -> Handle {
+        Handle::clone(&self.background)
     }
 
     /// Runs the due jobs until the node stops.

@@ -75,7 +75,7 @@ use carillon_routing::router::Router;
 use carillon_routing::watermarks::Watermarks;
 use carillon_services::cold::ColdTier;
 use carillon_services::media::{Files, Media};
-use carillon_services::search::Search;
+use carillon_services::search::{Search, declared_attributes};
 use carillon_shard::Services;
 use carillon_shard::conversation_list_cache::ConversationListCache;
 use carillon_shard::events::{Observers, ShardObserver};
@@ -330,6 +330,7 @@ async fn run_until(
     tokio::spawn(node.clone().run_controller());
     tokio::spawn(node.clone().drain_clients());
     tokio::spawn(node.clone().collect_media());
+    tokio::spawn(node.clone().rebuild_file_references());
     tokio::spawn(node.clone().run_scrub());
     tokio::spawn(node.clone().save_findings());
     tokio::spawn(node.clone().compare_replicas());
@@ -392,7 +393,7 @@ impl Node {
             watermarks,
             local,
         } = data;
-        let rewind = rewind::read(&store)?;
+        let rewind = watch::Sender::new(rewind::read(&store)?);
         let data = &config.data_dir;
         let snapshots = prepare_directory(data).context("snapshots directory")?;
         let reserve = Reserve::new(&config.disk, &config.log, &config.store);
@@ -427,6 +428,7 @@ impl Node {
             media.clone(),
             router.clone(),
             cluster.clone(),
+            rewind.subscribe(),
             archive_retention,
         );
         let push = config.push.as_ref();
@@ -439,6 +441,7 @@ impl Node {
             limits: limits(&config)?,
             audit: config.audit.clone(),
             features: Features::configured(&config),
+            attributes: declared_attributes(config.search.as_ref()),
             router: router.clone(),
             cluster: cluster.clone(),
             calls: calls.clone(),
@@ -531,6 +534,7 @@ impl Node {
                 disk_monitor: disk_monitor.clone(),
                 tracer,
                 observers,
+                background: notifications.as_ref().map(|worker| worker.background()),
                 timers,
                 cold,
                 search,
@@ -553,7 +557,7 @@ impl Node {
             connection_metrics,
             scrub_metrics: ScrubMetrics::register(&mut metrics),
             problems: ProblemState::register(&mut metrics),
-            rewind: watch::Sender::new(rewind),
+            rewind,
             page: MetricsPage::new(metrics),
             started: Instant::now(),
             stopping: AtomicBool::new(false),

@@ -19,7 +19,9 @@ impl Answerable for SubscribeQuery {
         let topics = self.topics.iter().map(|topic| match kind {
             TopicKind::Inbox => inbox(reader, topic),
             TopicKind::Timeline => timeline(reader, topic),
-            TopicKind::Presence => Ok(TopicState::default()),
+            TopicKind::Presence | TopicKind::Feed | TopicKind::FeedSource => {
+                Ok(TopicState::default())
+            }
             TopicKind::Watchers => Ok(TopicState {
                 last_entry: read::revision(reader, &ConversationId::copied(&topic.id)?).0,
                 ..TopicState::default()
@@ -56,6 +58,10 @@ fn timeline(reader: &impl ReadView, topic: &TopicRequest) -> Result<TopicState, 
         state.last_entry = summary.map_or(0, |summary| summary.last_seq.0);
         state.members = users.map(|(index, _)| index).collect();
         state.visible_from = vec![1; state.members.len()];
+        return Ok(state);
+    }
+    if group.is_posts() {
+        // A push would bypass the checks of blocks and bans.
         return Ok(state);
     }
     // A later removal is an entry after `last_entry`, so the subscriber gets it.

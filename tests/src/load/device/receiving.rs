@@ -45,6 +45,7 @@ impl Device {
                 if !crate::load::stream::asks_to_reconnect(&disconnect) {
                     self.anomaly(format!("disconnected: {disconnect:?}"));
                 }
+                self.fail_attempts(&format!("disconnected: {}", disconnect.message));
                 return StreamDecision::Reconnect;
             }
             Some(
@@ -53,6 +54,7 @@ impl Device {
                 | server_frame::Frame::WatchAck(_)
                 | server_frame::Frame::MessagesUpdated(_)
                 | server_frame::Frame::LiveMessage(_)
+                | server_frame::Frame::FeedChanged(_)
                 | server_frame::Frame::EphemeralEvent(_)
                 | server_frame::Frame::RoomMessagesSkipped(_)
                 | server_frame::Frame::Presence(_),

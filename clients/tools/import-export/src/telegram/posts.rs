@@ -1,5 +1,7 @@
 //! The contents of Telegram's messages.
 
+use std::path::Path;
+
 use carillon_proto::v1;
 use carillon_proto::v1::text_style::Style;
 use serde_json::Value;
@@ -48,32 +50,57 @@ pub(super) fn content(post: &Value, entry: &mut Entry<'_>) -> v1::Content {
         words.start_line(line);
     }
     let mut content = words.content;
-    for field in ["forwarded_from", "author"] {
+    for field in [
+        "forwarded_from",
+        "saved_from",
+        "author",
+        "via_bot",
+        "performer",
+        "title",
+    ] {
         let value = text(&post[field]).map(|value| (field.to_owned(), value));
         content.attributes.extend(value);
     }
     content.attachments.extend(attached_file(post, entry));
     content.attachments.extend(location(post, entry));
     if crate::content::is_empty(&content) {
-        content.text = text(&post["sticker_emoji"]).unwrap_or_default();
+        let words = text(&post["sticker_emoji"]).or_else(|| missing_file_text(post));
+        content.text = words.unwrap_or_default();
     }
     for field in UNSUPPORTED_FIELDS {
         if !post[field].is_null() {
             entry.omit_part(Omission::UnsupportedPart, field);
         }
     }
-    for reaction in entry.list(post, "reactions") {
-        let emoji = reaction["emoji"].as_str().unwrap_or_default();
-        entry.omit_part(Omission::Reaction, emoji);
-    }
     if integer(&post["poll"]["total_voters"]).is_some_and(|voters: u64| voters > 0) {
         entry.omit_part(Omission::UnsupportedPart, "votes");
     }
-    // Old exports give this date to messages that were never edited.
-    if text(&post["edited"]).is_some_and(|date| !date.starts_with("1970-")) {
-        entry.omit(Omission::Edit);
-    }
     content
+}
+
+/// Returns the emoji of a reaction, or a name for a custom one.
+pub(super) fn reaction(reaction: &Value) -> String {
+    if reaction["type"] == "paid" {
+        return "⭐".to_owned();
+    }
+    text(&reaction["emoji"]).unwrap_or_else(|| {
+        // A number, or the path of the picture.
+        let id = text(&reaction["document_id"]).filter(|id| !id.starts_with(NOT_EXPORTED));
+        let name = id
+            .as_deref()
+            .and_then(|id| Path::new(id).file_stem()?.to_str());
+        format!(":{}:", name.unwrap_or("custom_emoji"))
+    })
+}
+
+/// The text of a message that had only a file which was not exported. Replies and pins need the
+/// message.
+fn missing_file_text(post: &Value) -> Option<String> {
+    let field = ["photo", "file"]
+        .into_iter()
+        .find(|field| !post[field].is_null())?;
+    let name = text(&post["file_name"]).unwrap_or_else(|| field.to_owned());
+    Some(format!("[{name} not exported]"))
 }
 
 fn attached_file(post: &Value, entry: &mut Entry<'_>) -> Option<v1::Attachment> {

@@ -1,6 +1,9 @@
 //! Imports and exports with real nodes. The programs `carillon` and `carillon-node` must be beside
 //! `carillon-import-export`: `make build` builds them.
 
+mod pages;
+mod posts;
+
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -82,6 +85,13 @@ impl Cluster {
         Ok(serde_json::from_slice(&output.stdout)?)
     }
 
+    /// Runs an import that must say that it has skipped something, and returns its report.
+    fn import_incomplete(&self, format: &str, file: &Path) -> Result<Value> {
+        let output = self.command(&["import", "--from", format], file).output()?;
+        assert_eq!(output.status.code(), Some(3), "{output:?}");
+        Ok(serde_json::from_slice(&output.stdout)?)
+    }
+
     fn import(&self, format: &str, file: &Path) -> Result<Value> {
         self.run(&["import", "--from", format], file)
     }
@@ -152,9 +162,13 @@ async fn imports_complete_and_exports_come_back_whole() -> Result<()> {
     import_continues_after_system_messages_and_rejected_messages(&first).await?;
     import_continues_when_the_owner_is_another_user(&first).await?;
     newer_mattermost_export_continues_after_an_edited_post(&first).await?;
+    unread_conversations_are_marked(&first).await?;
     merged_accounts_become_notes(&first).await?;
+    pages::examples_keep_the_meaning(&first).await?;
+    pages::unreadable_messages_change_the_exit_code(&first)?;
     files_beside_an_export_are_uploaded(&first).await?;
     export_comes_back_whole(&first, &second).await?;
+    posts::posts_come_back_with_their_followers(&first, &second).await?;
     memory_is_flat(&second)
 }
 
@@ -208,7 +222,8 @@ async fn import_continues_after_system_messages_and_rejected_messages(
     for (reply, target) in [(5, "m1"), (6, "m4"), (7, "m2")] {
         file[reply + 1]["message"]["reply_to"] = target.into();
     }
-    let report = cluster.import("jsonl", &cluster.file("club.jsonl", lines(&file[..5]))?)?;
+    let report =
+        cluster.import_incomplete("jsonl", &cluster.file("club.jsonl", lines(&file[..5]))?)?;
     assert_eq!(
         left_out(&report, Omission::RejectedMessage),
         1,
@@ -218,7 +233,7 @@ async fn import_continues_after_system_messages_and_rejected_messages(
     owner.add_members("club", &["guest"]).await?;
     let whole = cluster.file("club.jsonl", lines(&file))?;
     for _ in 0..2 {
-        let report = cluster.import("jsonl", &whole)?;
+        let report = cluster.import_incomplete("jsonl", &whole)?;
         assert_eq!(left_out(&report, Omission::Gap), 1, "{report:#}");
         assert_eq!(
             texts(&owner, "club").await?,
@@ -262,13 +277,56 @@ async fn newer_mattermost_export_continues_after_an_edited_post(cluster: &Cluste
         json!({"type": "post", "post": {"team": "t", "channel": "c", "user": "ida",
             "create_at": at_ms, "message": text}})
     };
-    for posts in [
-        vec![post(1, "typo")],
-        vec![post(1, "edited"), post(2, "new")],
+    let newer = [post(1, "edited"), post(2, "new")];
+    for (posts, new) in [
+        (&[post(1, "typo")][..], 1),
+        (&newer[..], 1),
+        (&newer[..], 0),
     ] {
-        cluster.import("mattermost", &cluster.file("import.jsonl", lines(&posts))?)?;
+        let report = cluster.import("mattermost", &cluster.file("import.jsonl", lines(posts))?)?;
+        assert_eq!(
+            report["conversations"][0]["new_messages"], new,
+            "{report:#}"
+        );
     }
     assert_eq!(texts(&cluster.api("ida")?, "t.c").await?, ["typo", "new"]);
+    Ok(())
+}
+
+async fn is_marked_unread(api: &Api, id: &str) -> Result<bool> {
+    let request = v1::UpdateConversationStateRequest {
+        conversation_id: id.to_owned(),
+        ..Default::default()
+    };
+    let state = api.call(request).await?.state.context("no state")?;
+    Ok(state.marked_unread)
+}
+
+async fn unread_conversations_are_marked(cluster: &Cluster) -> Result<()> {
+    let members = [
+        ("writer", 10, false),
+        ("reader", 20, false),
+        ("late", 19, true),
+        ("absent", 0, true),
+    ];
+    let mut file = Vec::new();
+    for (user, at_ms, _) in members {
+        let channels = json!([{"name": "unread", "last_viewed_at": at_ms}]);
+        file.push(json!({"type": "user", "user": {"username": user,
+            "teams": [{"name": "t", "channels": channels}]}}));
+    }
+    for (user, at_ms) in [("writer", 20), ("late", 10)] {
+        file.push(
+            json!({"type": "post", "post": {"team": "t", "channel": "unread",
+            "user": user, "create_at": at_ms, "message": "hi"}}),
+        );
+    }
+    let report = cluster.import("mattermost", &cluster.file("import.jsonl", lines(&file))?)?;
+    assert_eq!(left_out(&report, Omission::ReadPosition), 2, "{report:#}");
+    for (user, _, expected) in members {
+        let is_marked = is_marked_unread(&cluster.api(user)?, "t.unread").await?;
+        assert_eq!(is_marked, expected, "{user}");
+    }
     Ok(())
 }
 
@@ -374,8 +432,14 @@ async fn snapshot(api: &Api, ids: &[&str]) -> Result<Vec<String>> {
             let is_pinned = message.annotations.as_ref().is_some_and(|all| all.pinned);
             let (sender, at, reactions) =
                 (&message.sender_id, message.sent_at_ms, message.reactions());
+            let (edited, expires) = (message.edited_at_ms, message.expires_at_ms);
+            let request = v1::ListEditsRequest {
+                conversation_id: (*id).to_owned(),
+                seq: message.seq,
+            };
+            let edits = api.call(request).await?.edits;
             seen.push(format!(
-                "{sender} {at} {answered:?} {content} {is_pinned} {reactions:?}"
+                "{sender} {at} {answered:?} {content} {is_pinned} {reactions:?} {edited} {edits:?} {expires}"
             ));
         }
     }
@@ -465,9 +529,32 @@ async fn export_comes_back_whole(source: &Cluster, target: &Cluster) -> Result<(
         .await?
         .seq;
     kai.add_reaction("band", seq, "🎸").await?;
+    let request = json!({"conversation_id": "band", "client_message_id": "brief",
+        "content": {"text": "typo"}, "expiry": {"after_seconds": 86_400}});
+    let request: v1::SendMessageRequest = carillon_proto::json::from_value(request)?;
+    let seq = kai.call(request).await?.seq;
+    kai.edit_message("band", seq, v1::Content::plain("edited"))
+        .await?;
     jon.call(update_member("kai", Change::MuteSeconds(3_600)))
         .await?;
 
+    // The export must see that Ida has not read the messages of Kai.
+    let unread = v1::UpdateConversationStateRequest {
+        conversation_id: "band".to_owned(),
+        ..Default::default()
+    };
+    let delivered = async {
+        while ida
+            .call(unread.clone())
+            .await?
+            .state
+            .unwrap_or_default()
+            .unread
+            == 0
+        {}
+        anyhow::Ok(())
+    };
+    tokio::time::timeout(PATIENCE, delivered).await??;
     let file = source.file("export.jsonl", "")?;
     let report = source.run(
         &[&["export", "--as", "ida"], &ids[..], &["--to"]].concat(),
@@ -475,7 +562,7 @@ async fn export_comes_back_whole(source: &Cluster, target: &Cluster) -> Result<(
     )?;
     assert_eq!(
         (&report["messages"], &report["files"]),
-        (&11.into(), &5.into())
+        (&12.into(), &5.into())
     );
     let expected = snapshot(&ida, &ids).await?;
     for _ in 0..2 {
@@ -487,6 +574,9 @@ async fn export_comes_back_whole(source: &Cluster, target: &Cluster) -> Result<(
             .zip(&expected)
             .for_each(|(actual, expected)| assert_eq!(actual, expected));
     }
+
+    assert!(is_marked_unread(&target.api("ida")?, "band").await?);
+    assert!(!is_marked_unread(&target.api("ida")?, "news").await?);
 
     // Without its files, a message still arrives.
     source.run(
