@@ -173,15 +173,17 @@ fn media_of(kind: &mut Kind) -> Option<&mut v1::Media> {
 /// A place in a content that may refer to a file.
 pub enum FileReference<'a> {
     Media(&'a mut v1::Media),
-    /// A text that may be the address of an upload: an attribute, or the picture of a sticker.
-    Address(&'a mut String),
+    /// The address of a sticker or an avatar.
+    Picture(&'a mut String),
+    /// The value of an attribute, which may be the address of an upload.
+    Attribute(&'a mut String),
 }
 
 impl FileReference<'_> {
     pub fn url(&mut self) -> &mut String {
         match self {
             Self::Media(media) => &mut media.url,
-            Self::Address(url) => url,
+            Self::Picture(url) | Self::Attribute(url) => url,
         }
     }
 }
@@ -189,12 +191,12 @@ impl FileReference<'_> {
 /// Calls `visit` for each place in a content that may refer to a file.
 pub fn visit_files<'a>(content: &'a mut v1::Content, visit: &mut impl FnMut(FileReference<'a>)) {
     for value in content.attributes.values_mut() {
-        visit(FileReference::Address(value));
+        visit(FileReference::Attribute(value));
     }
     let attachments = content.attachments.iter_mut();
     for kind in attachments.filter_map(|attachment| attachment.kind.as_mut()) {
         match kind {
-            Kind::Sticker(sticker) => visit(FileReference::Address(&mut sticker.url)),
+            Kind::Sticker(sticker) => visit(FileReference::Picture(&mut sticker.url)),
             Kind::Forwarded(forwarded) => {
                 let messages = forwarded.messages.iter_mut();
                 for content in messages.filter_map(|message| message.content.as_mut()) {

@@ -29,6 +29,8 @@ enum Line {
         name: String,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         profile: Option<Value>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        settings: Option<Value>,
         #[serde(default, skip_serializing_if = "Not::not")]
         deactivated: bool,
     },
@@ -119,11 +121,13 @@ fn item(line: Value) -> serde_json::Result<Item> {
             user_id,
             name,
             profile,
+            settings,
             deactivated,
         } => Item::User(User {
             id: user_id,
             name,
             profile: profile.map(json::from_value).transpose()?.map(Box::new),
+            settings: settings.map(json::from_value).transpose()?.map(Box::new),
             is_deactivated: deactivated,
         }),
         Line::Conversation {
@@ -216,6 +220,7 @@ pub fn write(out: &mut dyn Write, item: &Item) -> io::Result<()> {
             user_id: user.id.clone(),
             name: user.name.clone(),
             profile: user.profile.as_deref().map(json::to_value),
+            settings: user.settings.as_deref().map(json::to_value),
             deactivated: user.is_deactivated,
         },
         Item::Conversation(conversation) => Line::Conversation {

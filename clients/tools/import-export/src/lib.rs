@@ -64,6 +64,8 @@ pub struct User {
     pub name: String,
     /// The rest of the profile, without the name.
     pub profile: Option<Box<v1::ProfileUpdate>>,
+    /// The user's settings, such as the level of notifications.
+    pub settings: Option<Box<v1::UserSettings>>,
     /// Whether the user can no longer sign in.
     pub is_deactivated: bool,
 }

@@ -30,6 +30,13 @@ const LINE_KINDS: [&str; 7] = [
     "version",
 ];
 
+/// The levels of notifications by their names, the highest first.
+const LEVELS: [(&str, v1::NotificationLevel); 3] = [
+    ("all", v1::NotificationLevel::All),
+    ("mention", v1::NotificationLevel::Mentions),
+    ("none", v1::NotificationLevel::None),
+];
+
 pub(crate) fn read(input: impl BufRead, sink: &mut dyn ItemSink) -> Result<(), ReadError> {
     // The conversations between users, and the users. Users precede the posts that mention them.
     let (mut known, mut users) = (HashSet::new(), HashSet::new());
@@ -106,9 +113,20 @@ fn person(user: &Value, entry: &mut Entry<'_>) -> io::Result<()> {
     if name.is_empty() {
         name = first_text([&user["nickname"], &user["display_name"]]).unwrap_or_default();
     }
-    entry
-        .sink
-        .push(Item::User(described(User::named(id.clone(), name), user)))?;
+    let mut account = described(User::named(id.clone(), name), user);
+    // Carillon has one level for all devices. The higher one loses no notification.
+    let levels = ["mobile", "desktop"].map(|device| level(&user["notify_props"][device]));
+    let is_chosen = |level: &v1::NotificationLevel| levels.contains(&Some(*level));
+    let account_level = LEVELS.map(|(_, level)| level).into_iter().find(is_chosen);
+    if account_level == Some(v1::NotificationLevel::None) {
+        account.settings = Some(Box::new(v1::UserSettings {
+            notifications: account_level.map(setting),
+            ..Default::default()
+        }));
+    }
+    // At this level Mattermost notifies of all direct messages, which the setting would silence.
+    let channel_level = account_level.filter(|level| *level == v1::NotificationLevel::Mentions);
+    entry.sink.push(Item::User(account))?;
     if text(&user["email"]).is_some() {
         entry.omit_part(Omission::Account, &id);
     }
@@ -121,7 +139,7 @@ fn person(user: &Value, entry: &mut Entry<'_>) -> io::Result<()> {
                 entry.omit_part(Omission::UnreadablePart, "channels");
                 continue;
             };
-            choices(channel, &conversation, &id, entry)?;
+            choices(channel, &conversation, &id, channel_level, entry)?;
             entry.sink.push(Item::Member {
                 conversation,
                 user: id.clone(),
@@ -168,11 +186,24 @@ fn described(mut user: User, fields: &Value) -> User {
     user
 }
 
+fn level(name: &Value) -> Option<v1::NotificationLevel> {
+    let found = LEVELS.into_iter().find(|(known, _)| name == *known);
+    found.map(|(_, level)| level)
+}
+
+fn setting(level: v1::NotificationLevel) -> v1::NotificationSetting {
+    v1::NotificationSetting {
+        level: level.into(),
+        until_ms: 0,
+    }
+}
+
 /// Passes on what a member has chosen for a conversation.
 fn choices(
     member: &Value,
     conversation: &str,
     user: &str,
+    default_level: Option<v1::NotificationLevel>,
     entry: &mut Entry<'_>,
 ) -> io::Result<()> {
     if let Some(at_ms) = milliseconds(&member["last_viewed_at"]) {
@@ -183,23 +214,14 @@ fn choices(
         })?;
     }
     let notify = &member["notify_props"];
-    let named = |field: &str| match notify[field].as_str()? {
-        "all" => Some(v1::NotificationLevel::All),
-        "mention" => Some(v1::NotificationLevel::Mentions),
-        "none" => Some(v1::NotificationLevel::None),
-        _ => None,
-    };
     // This is how Mattermost mutes a channel.
     let muted = (notify["mark_unread"] == "mention").then_some(v1::NotificationLevel::None);
-    let level = muted
-        .or_else(|| named("mobile"))
-        .or_else(|| named("desktop"));
+    let chosen = muted
+        .or_else(|| level(&notify["mobile"]))
+        .or_else(|| level(&notify["desktop"]));
     let state = v1::UpdateConversationStateRequest {
         pinned: (member["favorite"] == true).then_some(true),
-        notifications: level.map(|level| v1::NotificationSetting {
-            level: level.into(),
-            until_ms: 0,
-        }),
+        notifications: chosen.or(default_level).map(setting),
         ..Default::default()
     };
     if state == v1::UpdateConversationStateRequest::default() {
@@ -221,11 +243,11 @@ fn direct_choices(
 ) -> io::Result<()> {
     for member in participants {
         if let Some(user) = text(&member["username"]) {
-            choices(member, id, &user, entry)?;
+            choices(member, id, &user, None, entry)?;
         }
     }
     for user in entry.ids(channel, "favorited_by") {
-        choices(&json!({"favorite": true}), id, &user, entry)?;
+        choices(&json!({"favorite": true}), id, &user, None, entry)?;
     }
     Ok(())
 }

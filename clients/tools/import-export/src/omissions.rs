@@ -75,7 +75,7 @@ omissions! {
     Role = "roles and mutes of members",
     State = "favorites, notification levels and drafts of members",
     ReadPosition = "read positions before unread messages, which become the mark as unread",
-    Account = "email addresses, phone numbers and preferences of users",
+    Account = "email addresses, phone numbers and display preferences of users",
     AccessLimit = "limits of guests and teams; all users can join public groups",
     Deactivation = "deactivations of users whom the cluster already has",
     BannedOwner = "conversations that were not compared, because their deactivated owner is banned",

@@ -27,14 +27,18 @@ impl Accounts {
             Some(Restriction::Ban(_)) => _ = self.banned.insert(user.id.clone()),
             None => {}
         }
-        let profile = known.profile.as_ref();
-        let is_new = profile.is_none_or(|profile| profile.changed_at_ms == 0);
-        let needs_tag = user.is_deactivated && is_new && known.restriction.is_none();
+        let needs_tag = user.is_deactivated && is_new(known);
         if needs_tag || known.tags == [PENDING_TAG] {
             self.pending.insert(user.id.clone());
         }
         needs_tag
     }
+}
+
+/// Whether the cluster has neither a profile nor a restriction of the user.
+fn is_new(known: &v1::User) -> bool {
+    let profile = known.profile.as_ref();
+    known.restriction.is_none() && profile.is_none_or(|profile| profile.changed_at_ms == 0)
 }
 
 fn tagged(user: &str, tags: Vec<String>) -> v1::UserUpdate {
@@ -60,7 +64,8 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Sets the parts of the users' profiles that are empty in the cluster.
+    /// Sets the parts of the users' profiles that are empty in the cluster, and the settings of
+    /// new users.
     pub async fn profiles(&self) -> anyhow::Result<Accounts> {
         let mut accounts = Accounts::default();
         for users in self.export.users().collect::<Vec<_>>().chunks(USERS_MAX) {
@@ -77,6 +82,10 @@ impl Import<'_> {
                     self.omissions
                         .add(Omission::Deactivation, &format!("user {}", user.id));
                 }
+                // Before the profile, which tells a later run that the user is not new.
+                if is_new(&known) {
+                    self.set_settings(user).await?;
+                }
                 let update = self.profile_update(user, known).await?;
                 if needs_tag {
                     updates.push(v1::UserUpdate {
@@ -91,6 +100,27 @@ impl Import<'_> {
             updated.context("cannot set the profiles of the users")?;
         }
         Ok(accounts)
+    }
+
+    async fn set_settings(&self, user: &User) -> anyhow::Result<()> {
+        let Some(settings) = &user.settings else {
+            return Ok(());
+        };
+        let request = v1::UpdateSettingsRequest {
+            update: Some(v1::UserSettings::clone(settings)),
+        };
+        let invalid = [Reason::InvalidRequest, Reason::InvalidTimeZone];
+        match self.chat.as_user(&user.id)?.call(request).await {
+            Ok(_) => {}
+            Err(error) if has_reason(&error, &invalid) => {
+                let location = format!("user {}: {error}", user.id);
+                self.omissions.add(Omission::Setting, &location);
+            }
+            Err(error) => {
+                return Err(error).context(format!("cannot set the settings of {}", user.id));
+            }
+        }
+        Ok(())
     }
 
     async fn profile_update(

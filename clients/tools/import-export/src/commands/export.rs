@@ -489,6 +489,7 @@ impl Export<'_> {
                     id: profile.user_id,
                     name: profile.name,
                     profile: (rest != v1::ProfileUpdate::default()).then(|| Box::new(rest)),
+                    settings: None,
                     is_deactivated: profile.deleted,
                 }))?;
             }

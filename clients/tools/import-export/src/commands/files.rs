@@ -80,7 +80,7 @@ impl<'a> Files<'a> {
     /// Whether the import copies the file at this place.
     fn is_copied(&self, reference: &mut FileReference<'_>) -> bool {
         is_upload(reference.url())
-            || (self.has_paths() && matches!(reference, FileReference::Media(_)))
+            || (self.has_paths() && !matches!(reference, FileReference::Attribute(_)))
     }
 
     /// Whether the addresses of files are paths beside the export.
@@ -114,7 +114,7 @@ impl<'a> Files<'a> {
             .as_mut()
             .filter(|url| is_upload(url) || self.has_paths())
         {
-            let reference = FileReference::Address(url);
+            let reference = FileReference::Picture(url);
             self.upload(user, reference, location).await?;
             avatar.take_if(|url| !is_upload(url));
         }

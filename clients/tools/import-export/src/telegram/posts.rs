@@ -5,6 +5,7 @@ use std::path::Path;
 use carillon_proto::v1;
 use carillon_proto::v1::text_style::Style;
 use serde_json::Value;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::user_id;
 use crate::Omission;
@@ -122,9 +123,32 @@ fn attached_file(post: &Value, entry: &mut Entry<'_>) -> Option<v1::Attachment> 
         size_bytes: size_bytes.unwrap_or_default(),
         ..Default::default()
     };
+    let emoji = text(&post["sticker_emoji"]);
+    // An animated sticker stays a file, because apps show a sticker's URL as a picture.
+    let is_picture = media.mime_type.starts_with("image/") || media.url.ends_with(".webp");
+    if post["media_type"] == "sticker" && is_picture {
+        return Some(sticker(media.url, emoji));
+    }
     let size = (number("width"), number("height"));
     let duration_ms = number("duration_seconds").saturating_mul(1_000);
-    Some(file(media, size, duration_ms))
+    Some(v1::Attachment {
+        fallback: emoji.unwrap_or_default(),
+        ..file(media, size, duration_ms)
+    })
+}
+
+/// The export names neither the pack nor the sticker. It stores each sticker once, so the path
+/// identifies it.
+fn sticker(path: String, emoji: Option<String>) -> v1::Attachment {
+    let sticker = v1::Sticker {
+        pack_id: "telegram".to_owned(),
+        sticker_id: format!("{:016x}", xxh3_64(path.as_bytes())),
+        url: path,
+    };
+    v1::Attachment {
+        fallback: emoji.unwrap_or_else(|| "Sticker".to_owned()),
+        kind: Some(v1::attachment::Kind::Sticker(sticker)),
+    }
 }
 
 fn location(post: &Value, entry: &mut Entry<'_>) -> Option<v1::Attachment> {
@@ -209,6 +233,18 @@ fn style(part: &Value) -> Option<Style> {
             return Some(Style::CodeLanguage(
                 text(&part["language"]).unwrap_or_default(),
             ));
+        }
+        "link" => {
+            let url = text(&part["text"])?;
+            let scheme = url.split_once("://").map(|(scheme, _)| scheme);
+            let has_scheme = scheme.is_some_and(|scheme| !scheme.contains(['.', '/']));
+            let prefix = if has_scheme { "" } else { "https://" };
+            return Some(Style::LinkUrl(format!("{prefix}{url}")));
+        }
+        "email" => return Some(Style::LinkUrl(format!("mailto:{}", text(&part["text"])?))),
+        "phone" => {
+            let number = text(&part["text"])?.replace(' ', "");
+            return Some(Style::LinkUrl(format!("tel:{number}")));
         }
         "text_link" => return text(&part["href"]).map(Style::LinkUrl),
         _ => return Some(Style::UserId(user_id(&text(&part["user_id"])?))),

@@ -163,6 +163,7 @@ async fn imports_complete_and_exports_come_back_whole() -> Result<()> {
     import_continues_when_the_owner_is_another_user(&first).await?;
     newer_mattermost_export_continues_after_an_edited_post(&first).await?;
     unread_conversations_are_marked(&first).await?;
+    silenced_account_stays_silent_until_its_user_decides(&first).await?;
     merged_accounts_become_notes(&first).await?;
     pages::examples_keep_the_meaning(&first).await?;
     pages::unreadable_messages_change_the_exit_code(&first)?;
@@ -330,6 +331,29 @@ async fn unread_conversations_are_marked(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+async fn silenced_account_stays_silent_until_its_user_decides(cluster: &Cluster) -> Result<()> {
+    let file = [
+        json!({"type": "user", "user": {"username": "hermit",
+            "notify_props": {"mobile": "none", "desktop": "none"}}}),
+        json!({"type": "post", "post": {"team": "t", "channel": "cave", "user": "hermit",
+            "create_at": 1, "message": "hi"}}),
+    ];
+    let file = cluster.file("import.jsonl", lines(&file))?;
+    let api = cluster.api("hermit")?;
+    for expected in [Some(v1::NotificationLevel::None), None] {
+        cluster.import("mattermost", &file)?;
+        let known = api.call(v1::GetSettingsRequest {}).await?.settings;
+        let setting = known.context("no settings")?.notifications;
+        assert_eq!(setting.map(|setting| setting.level()), expected);
+        let update = Some(v1::UserSettings {
+            notifications: Some(v1::NotificationSetting::default()),
+            ..Default::default()
+        });
+        api.call(v1::UpdateSettingsRequest { update }).await?;
+    }
+    Ok(())
+}
+
 async fn merged_accounts_become_notes(cluster: &Cluster) -> Result<()> {
     let day = json!([{"type": "message", "user": "W1", "text": "work", "ts": "1.000001"},
         {"type": "message", "user": "W2", "text": "home", "ts": "2.000001"}]);
@@ -379,6 +403,14 @@ async fn files_beside_an_export_are_uploaded(cluster: &Cluster) -> Result<()> {
         .collect();
     assert_eq!(download(&api, &urls[0]).await?, b"a photo");
     assert_eq!(urls[1..], paths[1..]);
+
+    cluster.file("telegram/stickers/1.webp", "RIFF....WEBP")?;
+    let chat = json!({"id": 6, "type": "private_group", "messages": [{"id": 1, "date_unixtime": 1,
+        "from_id": "user1", "file": "stickers/1.webp", "media_type": "sticker"}]});
+    let file = cluster.file("telegram/result.json", chat.to_string())?;
+    cluster.import("telegram", &file)?;
+    let urls = self::urls(&messages(&api, "chat6").await?[0]);
+    assert_eq!(download(&api, &urls[0]).await?, b"RIFF....WEBP");
 
     cluster.file("mattermost/data/1/a.txt", "a file")?;
     let post = json!({"type": "post", "post": {"team": "t", "channel": "files", "user": "user1",

@@ -250,6 +250,56 @@ fn telegram_keeps_access_creator_reactions_pins_and_edits() {
 }
 
 #[test]
+fn telegram_keeps_bare_links_and_stickers() {
+    let part = |kind, text| json!({"type": kind, "text": text});
+    let extras = [
+        json!({"text": [part("link", "a.example/?to=http://b"), part("link", "http://b.example"),
+            part("email", "c@a.example"), part("phone", "+1 555 0100")]}),
+        json!({"file": "stickers/s.webp", "media_type": "sticker", "sticker_emoji": "👋"}),
+        json!({"file": "stickers/s.tgs", "media_type": "sticker", "sticker_emoji": "🎉"}),
+    ];
+    let messages = (1..).zip(extras).map(|(id, mut message)| {
+        (message["id"], message["date_unixtime"]) = (json!(id), json!(id));
+        message["from_id"] = json!("user1");
+        message
+    });
+    let chat = json!({"id": 7, "type": "private_group", "messages": messages.collect::<Value>()});
+    let messages = Parsed::new(chat.to_string(), Format::Telegram).messages("chat7");
+    let content = |index: usize| to_value(&messages[index].content);
+    let urls = [
+        "https://a.example/?to=http://b",
+        "http://b.example",
+        "mailto:c@a.example",
+        "tel:+15550100",
+    ];
+    for (index, url) in urls.into_iter().enumerate() {
+        assert_eq!(content(0)["styles"][index]["link_url"], url);
+    }
+    let [still, animated] = [1, 2].map(|index| content(index)["attachments"][0].clone());
+    assert_eq!(still["sticker"]["url"], "stickers/s.webp");
+    assert_eq!(still["fallback"], "👋");
+    assert_eq!(animated["file"]["media"]["url"], "stickers/s.tgs");
+    assert_eq!(animated["fallback"], "🎉");
+}
+
+#[test]
+fn mattermost_level_of_mentions_spares_direct_messages() {
+    let channels = json!([{"name": "a", "notify_props": {"mobile": "default"}},
+        {"name": "b", "notify_props": {"mobile": "all"}}]);
+    let file = lines(&[
+        json!({"type": "user", "user": {"username": "ida", "teams": [{"name": "t", "channels": channels}],
+            "notify_props": {"mobile": "none", "desktop": "mention"}}}),
+        json!({"type": "direct_channel", "direct_channel": {"members": ["ida", "jon"]}}),
+    ]);
+    let export = Parsed::new(file, Format::Mattermost);
+    let level = |id| to_value(&export.get(id).states["ida"])["notifications"]["level"].clone();
+    assert_eq!(level("t.a"), "NOTIFICATION_LEVEL_MENTIONS");
+    assert_eq!(level("t.b"), "NOTIFICATION_LEVEL_ALL");
+    assert!(export.get("direct:ida,jon").states.is_empty());
+    assert!(export.sorted.users().all(|user| user.settings.is_none()));
+}
+
+#[test]
 fn telegram_dates_are_read_in_all_their_forms() {
     let dates = json!([
         "2020-09-13T12:26:40Z",
