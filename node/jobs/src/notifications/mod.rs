@@ -56,11 +56,11 @@ use self::pace::{Budget, PagePace};
 use self::reports::Reports;
 
 /// Minimum time between two rounds. What becomes due meanwhile shares queries and log entries.
-const ROUND_INTERVAL: Duration = Duration::from_millis(20);
+const ROUND_INTERVAL: Duration = Duration::from_millis(40);
 /// Maximum number of jobs in a batch. Its shard applies nothing else during its command.
-const BATCH_JOBS_MAX: usize = 16;
+const BATCH_JOBS_MAX: usize = 32;
 /// Maximum number of members who are told at once, for the same reason.
-const TOLD_MEMBERS_MAX: usize = 32;
+const TOLD_MEMBERS_MAX: usize = 64;
 /// Maximum number of running jobs of one priority on this node.
 const RUNNING_JOBS_MAX: usize = 1_024;
 /// Time limit for commands.
