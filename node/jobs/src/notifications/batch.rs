@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_base::clock;
+use carillon_core::UserId;
 use carillon_core::command::BeginNotifications;
 use carillon_core::decision::{Decision, Outgoing, Pending};
-use carillon_core::{TimestampMs, UserId};
 use carillon_proto::v1;
 use carillon_push::{Permit, Wait};
 use carillon_routing::notifications::{Source, Unanswered};
@@ -85,7 +85,8 @@ impl Notifications {
                 Ok(None) => (pending.decide(None, &active, self.delays), None),
                 Err(Unanswered) => {
                     self.context.metrics.count_postponed("shard_unavailable");
-                    (pending.postponed(retry_at(&pending, Duration::ZERO)), None)
+                    let wait = postponement(&pending, Duration::ZERO);
+                    (pending.postponed(clock::after(wait)), None)
                 }
             };
             items.push(Item {
@@ -116,19 +117,24 @@ impl Notifications {
         let mut results = results.into_iter();
         let (pending, permits) = (&item.pending, &mut item.permits);
         item.decision.postpone(|_| {
-            let (reason, wait_min) = match results.next()? {
+            let (reason, wait) = match results.next()? {
                 Ok(permit) => {
                     permits.push(permit);
                     return None;
                 }
-                Err(Wait::TargetBusy | Wait::UpstreamBusy) => ("provider_busy", Duration::ZERO),
-                Err(Wait::UpstreamDown(until)) => (
-                    "provider_unavailable",
-                    until.saturating_duration_since(Instant::now()),
-                ),
+                Err(Wait::TargetBusy) => ("provider_busy", postponement(pending, Duration::ZERO)),
+                Err(Wait::UpstreamBusy) => {
+                    let wait = postponement(pending, Duration::ZERO);
+                    let wait = self.early_retries.lock().shorten(wait, Instant::now());
+                    ("provider_busy", wait)
+                }
+                Err(Wait::UpstreamDown(until)) => {
+                    let wait_min = until.saturating_duration_since(Instant::now());
+                    ("provider_unavailable", postponement(pending, wait_min))
+                }
             };
             self.context.metrics.count_postponed(reason);
-            Some(retry_at(pending, wait_min))
+            Some(clock::after(wait))
         });
         true
     }
@@ -218,8 +224,8 @@ impl Notifications {
     }
 }
 
-/// When to decide again on a notification that cannot be sent within `wait_min`.
-fn retry_at(pending: &Pending, wait_min: Duration) -> TimestampMs {
+/// The wait of a notification that cannot be sent within `wait_min`.
+fn postponement(pending: &Pending, wait_min: Duration) -> Duration {
     let age = super::between(pending.changed_at(), clock::now());
-    clock::after(pace::postponement(age, wait_min, rand::random()))
+    pace::postponement(age, wait_min, rand::random())
 }

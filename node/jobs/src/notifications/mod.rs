@@ -52,7 +52,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use self::due::{Claim, Room, ShardJobs};
 pub use self::metrics::NotificationMetrics;
-use self::pace::{Budget, PagePace};
+use self::pace::{Budget, EarlyRetries, PagePace};
 use self::reports::Reports;
 
 /// Minimum time between two rounds. What becomes due meanwhile shares queries and log entries.
@@ -100,6 +100,7 @@ pub struct Notifications {
     /// The number of claims, for each of [`Priority::ALL`].
     running: [AtomicUsize; 3],
     pages: Mutex<PagePace>,
+    early_retries: Mutex<EarlyRetries>,
     reports: Reports,
 }
 
@@ -126,6 +127,7 @@ impl Notifications {
             budget: Mutex::new(Budget::new(config.sends_per_s, now)),
             running: Default::default(),
             pages: Mutex::new(PagePace::new(config.sends_per_s, now)),
+            early_retries: Mutex::new(EarlyRetries::new(config.sends_per_s, now)),
             reports: Reports::default(),
         }))
     }

@@ -19,6 +19,8 @@ const MEMBERS_PER_S_MIN: f64 = 2_000.0;
 /// Bounds of a postponement, before its jitter of up to a half.
 const POSTPONEMENT_MIN: Duration = Duration::from_secs(1);
 const POSTPONEMENT_MAX: Duration = Duration::from_secs(200);
+/// The part of `push.sends_per_s` that may return early to busy providers.
+const EARLY_RETRIES_PER_SEND: f64 = 0.25;
 
 /// The token bucket of `push.sends_per_s`.
 pub struct Budget {
@@ -100,6 +102,34 @@ pub fn postponement(age: Duration, wait_min: Duration, jitter: f64) -> Duration 
     wait.max(wait_min).mul_f64(1.0 + jitter / 2.0)
 }
 
+/// Shortens the postponements for busy providers, up to a rate. The end of a large post is old when
+/// its turn comes, so a short stall would otherwise delay it by a quarter of that age.
+pub struct EarlyRetries {
+    interval: Duration,
+    free_at: Instant,
+}
+
+impl EarlyRetries {
+    /// A queue without retries.
+    pub fn new(sends_per_s: u32, now: Instant) -> Self {
+        let retries_per_s = f64::from(sends_per_s.max(1)) * EARLY_RETRIES_PER_SEND;
+        Self {
+            interval: Duration::from_secs_f64(1.0 / retries_per_s),
+            free_at: now,
+        }
+    }
+
+    /// Returns the wait for the next place in the queue, or `postponement` if that is shorter.
+    pub fn shorten(&mut self, postponement: Duration, now: Instant) -> Duration {
+        let at = self.free_at.max(now + POSTPONEMENT_MIN);
+        if at >= now + postponement {
+            return postponement;
+        }
+        self.free_at = at + self.interval;
+        at - now
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -151,6 +181,16 @@ mod tests {
         assert_eq!(pace.reserve(2_000, 1, start), start + second);
         assert_eq!(pace.reserve(1, 1, start), start + second * 2);
         assert_eq!(pace.reserve(1, 1, start + second * 9), start + second * 9);
+    }
+
+    #[test]
+    fn short_stall_delays_old_notifications_briefly_and_a_long_one_causes_few_writes() {
+        let (now, long) = (Instant::now(), Duration::from_secs(15));
+        let mut retries = EarlyRetries::new(2_000, now);
+        let waits = Vec::from_iter((0..100_000).map(|_| retries.shorten(long, now)));
+        assert_eq!(waits[0], Duration::from_secs(1));
+        assert_eq!(waits[1_000], Duration::from_secs(3));
+        assert_eq!(waits.iter().filter(|wait| **wait < long).count(), 7_000);
     }
 
     #[test]
