@@ -313,6 +313,8 @@ async fn incremental_backup_survives_deletion_of_earlier_backup() -> Result<()> 
     let list = admin.list_backups(&address(&store)).await?.backups;
     let names: Vec<&str> = list.iter().map(|backup| backup.name.as_str()).collect();
     ensure!(names == ["first", "second"], "{names:?}");
+    let status = admin.get_backup_status().await?;
+    ensure!(status.last_backup.as_ref() == list.last(), "{status:?}");
 
     // Files that both backups need remain until both are deleted.
     delete(&admin, &store, &first).await?;

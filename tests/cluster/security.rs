@@ -224,6 +224,14 @@ async fn credentials_grant_only_their_permissions() -> Result<()> {
         let admin = operate(credentials)?;
         let looked = admin.get_cluster().await;
         assert_eq!(looked.is_ok(), may_look, "{looked:?}");
+        // The messages above are load, but a viewer gets no ids.
+        if may_look {
+            let load = admin
+                .get_load(admin_proto::GetLoadRequest::default())
+                .await?;
+            assert_eq!(load.ids_hidden, !may_change);
+            assert!(may_change || !format!("{load:?}").contains("alice"));
+        }
         // The join token lets nodes join, so a viewer cannot read it.
         let token = admin.get_join_token().await;
         assert_eq!(token.is_ok(), may_change, "{token:?}");

@@ -21,6 +21,7 @@ mod inbox;
 mod joining;
 mod large_groups;
 mod live_messages;
+mod load;
 mod messages;
 mod moderation;
 mod name_search;

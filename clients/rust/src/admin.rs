@@ -325,6 +325,28 @@ impl AdminClient {
         stubs::admin::list_moves(&self.caller, request).await
     }
 
+    /// Returns the main metrics of the last hour.
+    pub async fn get_metric_history(
+        &self,
+        request: admin::GetMetricHistoryRequest,
+    ) -> Result<admin::GetMetricHistoryResponse, ClientError> {
+        stubs::admin::get_metric_history(&self.caller, request).await
+    }
+
+    /// Returns the load of the slots, and the busiest conversations and senders.
+    pub async fn get_load(
+        &self,
+        request: admin::GetLoadRequest,
+    ) -> Result<admin::GetLoadResponse, ClientError> {
+        stubs::admin::get_load(&self.caller, request).await
+    }
+
+    /// Returns the times to which the cluster can be restored.
+    pub async fn get_backup_status(&self) -> Result<admin::GetBackupStatusResponse, ClientError> {
+        let caller = self.caller.with_extra_time(STORE_EXTRA);
+        stubs::admin::get_backup_status(&caller, admin::GetBackupStatusRequest {}).await
+    }
+
     /// Returns how much data of each shard is on the nodes' disks and in the cold tier.
     pub async fn get_tiers(&self) -> Result<admin::GetTiersResponse, ClientError> {
         let request = admin::GetTiersRequest {};

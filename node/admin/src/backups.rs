@@ -1,6 +1,7 @@
 //! Admin calls that create, list, verify and delete backups, and repair segments.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use carillon_base::clock;
 use carillon_base::error::{Failure, Reason};
@@ -11,11 +12,13 @@ use carillon_jobs::backup::{
     make, repair,
 };
 use carillon_jobs::{JobContext, offload};
+use carillon_peer::NodeControl;
 use carillon_proto::admin::{
     Backup, CreateBackupRequest, CreateBackupResponse, DeleteBackupsRequest, DeleteBackupsResponse,
     ListBackupsResponse, LogArchive, RepairSegmentsResponse, VerifyBackupRequest,
     VerifyBackupResponse,
 };
+use carillon_proto::internal::BackupLocation;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -54,7 +57,7 @@ fn check_name(name: &str) -> Result<(), Status> {
     Err(Failure::new(Reason::InvalidName, text).into_status())
 }
 
-fn backup_to_proto(info: BackupInfo) -> Backup {
+pub(super) fn backup_to_proto(info: BackupInfo) -> Backup {
     let BackupInfo {
         cluster,
         name,
@@ -137,6 +140,7 @@ impl AdminService {
         let (answers, receiver) = mpsc::channel(ANSWERS_AHEAD);
         tokio::spawn(created(
             self.jobs.clone(),
+            self.node.clone(),
             backup_store,
             cluster,
             request,
@@ -275,6 +279,7 @@ impl AdminService {
 /// Creates a backup, and cancels it if the client disconnects.
 async fn created(
     jobs: JobContext,
+    node: Arc<dyn NodeControl>,
     backup_store: BackupStore,
     cluster: String,
     request: BackupRequest,
@@ -303,6 +308,15 @@ async fn created(
         }
     };
     drop(progress);
+    if let Some(Ok(manifest)) = &result {
+        let location = BackupLocation {
+            store: request.store.clone(),
+            taken_at_ms: manifest.at_ms,
+        };
+        if let Err(error) = node.record_backup(location).await {
+            tracing::warn!(name, %error, "cannot record the backup; the backup status may lack it");
+        }
+    }
     let end = match result {
         Some(Ok(manifest)) => Ok(CreateBackupResponse {
             done: Some(backup_to_proto(BackupInfo {

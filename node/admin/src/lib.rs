@@ -1,10 +1,11 @@
 //! The `carillon.admin.v1` service. Any node answers for the whole cluster, and asks the others.
 //!
 //! [`AdminService`] answers the calls. [`GuardedAdmin`] adds access control and the audit log. The
-//! node's program serves both. Has no state, except that it runs one benchmark at a time.
+//! node's program serves both. Its only state is the running benchmark and the last backup status.
 
 mod actor;
 mod audit;
+mod backup_status;
 mod backups;
 mod benchmark;
 mod canary;
@@ -12,6 +13,7 @@ mod convert;
 mod erasure;
 mod errors;
 mod guard;
+mod history;
 mod meta_recovery;
 mod observation;
 mod overview;
@@ -24,7 +26,6 @@ mod settings;
 mod shards;
 mod tiers;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -68,12 +69,17 @@ use carillon_proto::admin::{
     CancelDemotionRequest, CancelDemotionResponse, CancelPromotionRequest, CancelPromotionResponse,
     DemoteRequest, DemoteResponse, ListAuditRecordsRequest, ListAuditRecordsResponse,
 };
+use carillon_proto::admin::{
+    GetBackupStatusRequest, GetBackupStatusResponse, GetLoadRequest, GetLoadResponse,
+    GetMetricHistoryRequest, GetMetricHistoryResponse,
+};
 use carillon_proto::internal::{FlushRequest, RestartRequest, StatusResponse};
 use carillon_routing::calls::{CallError, Client};
 use carillon_routing::identity::random_id;
 use tonic::{Request, Response, Status};
 
 use crate::actor::AdminActor;
+use crate::backup_status::CheckedBackups;
 use crate::backups::Answers;
 use crate::convert::node_state_from_proto;
 use crate::errors::{
@@ -81,6 +87,7 @@ use crate::errors::{
     no_such_node, status_with_reason,
 };
 pub use crate::guard::{AdminTransport, GuardedAdmin};
+use crate::observation::Round;
 pub use crate::placement::{plan_placement, remaining_work};
 use crate::settings::cluster_settings_to_proto;
 
@@ -106,6 +113,7 @@ pub struct AdminService {
     node: Arc<dyn NodeControl>,
     mode: Mode,
     benchmarks: tokio::sync::Semaphore,
+    checked_backups: tokio::sync::Mutex<Option<CheckedBackups>>,
 }
 
 impl AdminService {
@@ -123,6 +131,7 @@ impl AdminService {
             node,
             mode,
             benchmarks: tokio::sync::Semaphore::new(1),
+            checked_backups: tokio::sync::Mutex::default(),
         }
     }
 
@@ -136,15 +145,6 @@ impl AdminService {
                 [("node_id", node.0.to_string())],
             ),
         })
-    }
-
-    async fn all_statuses(&self) -> BTreeMap<NodeId, Option<StatusResponse>> {
-        let mut statuses = self.jobs.calls.statuses().await;
-        let (me, meta) = (self.jobs.cluster.me(), self.jobs.cluster.meta());
-        if meta.map.node(me).is_some() {
-            statuses.insert(me, Some(self.node.status()));
-        }
-        statuses
     }
 
     async fn descriptor(&self, shard: ShardId) -> Result<ShardDescriptor, Status> {
@@ -215,7 +215,7 @@ impl AdminService {
                         .is_some_and(|status| status.role() == Role::Leader)
             })
         };
-        let statuses = self.all_statuses().await;
+        let statuses = self.all_statuses(Round::Shared).await;
         let leader = statuses
             .iter()
             .find(|(_, status)| status.as_ref().is_some_and(has_leader))
@@ -262,6 +262,21 @@ impl Admin for AdminService {
     ) -> Result<Response<ListShardsResponse>, Status> {
         let wanted = request.into_inner().shard_id;
         self.shards(wanted).await.map(Response::new)
+    }
+
+    async fn get_metric_history(
+        &self,
+        request: Request<GetMetricHistoryRequest>,
+    ) -> Result<Response<GetMetricHistoryResponse>, Status> {
+        let history = self.metric_history(request.into_inner()).await;
+        history.map(Response::new)
+    }
+
+    async fn get_load(
+        &self,
+        request: Request<GetLoadRequest>,
+    ) -> Result<Response<GetLoadResponse>, Status> {
+        self.load(request).await.map(Response::new)
     }
 
     async fn list_moves(
@@ -571,6 +586,13 @@ impl Admin for AdminService {
         request: Request<CreateBackupRequest>,
     ) -> Result<Response<Self::CreateBackupStream>, Status> {
         self.create(request.into_inner()).await.map(Response::new)
+    }
+
+    async fn get_backup_status(
+        &self,
+        _: Request<GetBackupStatusRequest>,
+    ) -> Result<Response<GetBackupStatusResponse>, Status> {
+        Ok(Response::new(self.backup_status().await))
     }
 
     async fn list_backups(

@@ -18,6 +18,7 @@ use tonic::Status;
 use crate::AdminService;
 use crate::convert::node_state_to_proto;
 use crate::errors::{map_peer_error, status_with_reason};
+use crate::observation::Round;
 use crate::quorum::quorums;
 use crate::recovery::{position_from_proto, reason};
 
@@ -26,7 +27,7 @@ const CONFIRMATION: &str = "meta group";
 
 impl AdminService {
     pub(super) async fn meta_recovery(&self) -> PlanShardRecoveryResponse {
-        let (meta, statuses) = self.observed().await;
+        let (meta, statuses) = self.observed_in(Round::Own).await;
         let replicas = meta.map.nodes.iter().map(async |node| {
             let node_id = node.node_id;
             let replica_id = ReplicaId(node_id.0);

@@ -17,17 +17,44 @@ use crate::quorum::{Statuses, quorums};
 /// must also see a cluster whose nodes cannot reach each other.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How the other nodes are asked for their status.
+#[derive(Clone, Copy)]
+pub(super) enum Round {
+    /// Together with concurrent calls. A node whose last request has timed out gets little time.
+    Shared,
+    /// Each node gets the full time, because a recovery treats those that do not answer as lost.
+    Own,
+}
+
 impl AdminService {
+    /// The status of each node.
+    pub(super) async fn all_statuses(&self, round: Round) -> Statuses {
+        let mut statuses = match round {
+            Round::Shared => self.jobs.calls.shared_statuses().await,
+            Round::Own => self.jobs.calls.statuses().await,
+        };
+        let (me, meta) = (self.jobs.cluster.me(), self.jobs.cluster.meta());
+        if meta.map.node(me).is_some() {
+            statuses.insert(me, Some(self.node.status()));
+        }
+        statuses
+    }
+
     /// The meta group's state, and the status of each node.
     pub(super) async fn observed(&self) -> (Arc<MetaState>, Statuses) {
+        self.observed_in(Round::Shared).await
+    }
+
+    /// The same, from this kind of round.
+    pub(super) async fn observed_in(&self, round: Round) -> (Arc<MetaState>, Statuses) {
         let cluster = &self.jobs.cluster;
-        let mut statuses = self.all_statuses().await;
+        let mut statuses = self.all_statuses(round).await;
         if self.catch_up(&statuses).await {
             let meta = cluster.meta();
             let is_new = |node: &NodeId| !statuses.contains_key(node);
             let nodes = meta.map.nodes.iter().map(|node| node.node_id);
             if nodes.clone().any(|node| is_new(&node)) {
-                statuses = self.all_statuses().await;
+                statuses = self.all_statuses(round).await;
             }
         }
         (cluster.meta(), statuses)
@@ -51,7 +78,7 @@ impl AdminService {
                     .await;
             }
             (None, _) => {
-                self.catch_up(&self.all_statuses().await).await;
+                self.catch_up(&self.all_statuses(Round::Shared).await).await;
             }
         }
         cluster.meta()

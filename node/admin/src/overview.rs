@@ -6,12 +6,14 @@ use carillon_base::clock::now;
 use carillon_config::newest_version;
 use carillon_control::map::{META_SHARD, MetaState, ShardDescriptor};
 use carillon_core::ids::ShardId;
+use carillon_proto::KUBERNETES_MANAGER_PREFIX;
 use carillon_proto::admin::replica_status::Role;
 use carillon_proto::admin::{
-    Event, GetClusterResponse, ListEventsResponse, ListMovesResponse, ListNodesResponse,
-    ListShardsResponse, Move, NodeStatus, PlacedReplica, ReplicaStatus, ShardState, ShardStatus,
+    Event, GetClusterResponse, KubernetesResource, ListEventsResponse, ListMovesResponse,
+    ListNodesResponse, ListShardsResponse, Move, NodeStatus, PlacedReplica, ReplicaStatus,
+    ShardState, ShardStatus,
 };
-use carillon_proto::internal::SnapshotProgress;
+use carillon_proto::internal::{RoundTrip, SnapshotProgress};
 use tonic::Status;
 
 use crate::AdminService;
@@ -63,6 +65,14 @@ impl AdminService {
             standby: meta.standby.as_ref().map(standby_to_proto),
             promotion: meta.promotion.as_ref().map(promotion_to_proto),
             demotion: meta.demotion.as_ref().map(demotion_to_proto),
+            kubernetes: meta.manager.as_ref().and_then(|manager| {
+                let resource = manager.name.strip_prefix(KUBERNETES_MANAGER_PREFIX)?;
+                let (namespace, name) = resource.split_once('/')?;
+                Some(KubernetesResource {
+                    namespace: namespace.to_owned(),
+                    name: name.to_owned(),
+                })
+            }),
         }
     }
 
@@ -77,11 +87,13 @@ impl AdminService {
             .map(|silence| (silence.node_id, silence.unreachable_ms))
             .collect();
         let nodes = meta.map.nodes.iter().map(|node| {
-            let answered = statuses
-                .remove(&node.node_id)
-                .flatten()
-                .and_then(|status| status.node);
+            let status = statuses.remove(&node.node_id).flatten();
+            let round_trips_us = status
+                .as_ref()
+                .map_or_else(Vec::new, |status| in_node_order(&meta, &status.round_trips));
+            let answered = status.and_then(|status| status.node);
             NodeStatus {
+                round_trips_us,
                 node_id: node.node_id.0,
                 client_address: node.client_address.clone(),
                 peer_address: node.peer_address.clone(),
@@ -251,6 +263,15 @@ impl AdminService {
             events: events.collect(),
         }
     }
+}
+
+/// The round trip to each node of the map, in microseconds; 0 if there is none.
+fn in_node_order(meta: &MetaState, round_trips: &[RoundTrip]) -> Vec<u32> {
+    let to_nodes = meta.map.nodes.iter().map(|node| {
+        let found = round_trips.iter().find(|to| to.node_id == node.node_id.0);
+        found.map_or(0, |to| to.duration_us)
+    });
+    to_nodes.collect()
 }
 
 fn placed_replicas(meta: &MetaState, shard: &ShardDescriptor) -> Vec<PlacedReplica> {

@@ -24,6 +24,7 @@ use tonic::Status;
 
 use crate::convert::node_state_to_proto;
 use crate::errors::status_with_reason;
+use crate::observation::Round;
 use crate::{AdminActor, AdminService};
 
 /// Timeout for a node's answer about the end of its log.
@@ -43,7 +44,7 @@ impl AdminService {
     ) -> Result<PlanShardRecoveryResponse, Status> {
         let shard = self.descriptor(ShardId(shard_id)).await?;
         let meta = self.jobs.cluster.meta();
-        let statuses = self.all_statuses().await;
+        let statuses = self.all_statuses(Round::Own).await;
         let replicas = meta.replicas_of(&shard).into_iter().map(async |replica| {
             let status = replica_status(&statuses, shard_id, replica);
             let end = match meta.node_state(replica.node_id) {

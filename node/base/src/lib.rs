@@ -16,7 +16,7 @@
 //! - [`security`]: certificates, tokens and API keys.
 //! - [`disk`]: disk space. [`files`]: the limit of open files. [`memory`]: the memory limit.
 //!   [`objects`]: access to object stores. [`damage`]: data that a node must not use.
-//! - [`metrics`], [`trace`], [`stderr`], [`exit`], [`shareable!`].
+//! - [`metrics`], their [`history`], [`cpu`], [`trace`], [`stderr`], [`exit`], [`shareable!`].
 
 pub mod background;
 pub mod cgroup;
@@ -25,6 +25,7 @@ pub mod concealment;
 pub mod connections;
 pub mod convert;
 pub mod cork;
+pub mod cpu;
 mod credit;
 pub mod damage;
 pub mod disk;
@@ -32,6 +33,7 @@ pub mod error;
 pub mod exit;
 pub mod failing;
 pub mod files;
+pub mod history;
 pub mod http;
 pub mod leader_epoch;
 pub mod limits;

@@ -27,6 +27,11 @@ impl DurationHistogram {
     pub fn observe(&self, duration: Duration, events: u64) {
         self.0.observe(duration, events);
     }
+
+    /// The counts since the start.
+    pub fn counts(&self) -> HistogramCounts {
+        self.0.counts()
+    }
 }
 
 impl TypedMetric for DurationHistogram {

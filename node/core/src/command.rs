@@ -61,7 +61,7 @@ pub use self::users::{
 };
 use crate::conversation_state::ConversationState;
 use crate::devices::{ConcurrentDevices, DeviceEvent};
-use crate::ids::{Slot, SlotRange};
+use crate::ids::{ConversationId, Slot, SlotRange};
 use crate::records::{ContactRecord, ScheduledRecord, SupportRecord, UserRecord};
 use crate::reply::{
     GroupChanged, GroupCreated, ItemsAccepted, MessageChanged, MessageSent, MessagesHidden,
@@ -110,6 +110,16 @@ pub trait RoutedCommand: TypedCommand {
     fn slot(&self) -> Slot;
 }
 
+/// The field of a command, if it has the name `conversation`.
+macro_rules! if_conversation {
+    (conversation, $field:expr) => {
+        Some($field)
+    };
+    ($other:ident, $field:expr) => {
+        None
+    };
+}
+
 /// Defines [`Command`] and the properties of all commands. Each row has the tag, the command, the
 /// field whose slot determines its shard, the type of its reply, and the constants of
 /// [`TypedCommand`] that are true for it.
@@ -149,9 +159,19 @@ macro_rules! commands {
 
         impl Command {
             /// The slot that determines the command's shard; none when any shard accepts it.
-            fn slot(&self) -> Option<Slot> {
+            pub fn slot(&self) -> Option<Slot> {
                 match self {
                     $($($(Command::$command(command) => Some(command.$subject.slot()),)?)+)+
+                    _ => None,
+                }
+            }
+
+            /// The conversation that determines the command's shard, if one does.
+            pub fn conversation(&self) -> Option<&ConversationId> {
+                match self {
+                    $($($(Command::$command(_command) => {
+                        if_conversation!($subject, &_command.$subject)
+                    })?)+)+
                     _ => None,
                 }
             }

@@ -279,6 +279,16 @@ impl GatewayMetrics {
         self.deliveries.get()
     }
 
+    /// The times until sends were acknowledged.
+    pub fn send_duration(&self) -> &DurationHistogram {
+        &self.send_duration
+    }
+
+    /// The times until messages were queued to streams.
+    pub fn delivery_duration(&self) -> &DurationHistogram {
+        &self.delivery_duration
+    }
+
     /// The number of answered sends and calls, including errors.
     pub fn requests(&self) -> u64 {
         let sends = [

@@ -13,6 +13,7 @@ mod handshakes;
 mod node_control;
 mod receive;
 mod replacement;
+mod round_trips;
 mod service;
 
 use std::sync::Arc;
@@ -363,6 +364,8 @@ impl Peers {
             frames::STREAMS => return self.sessions.on_streams_frame(link.peer(), frame.body),
             frames::CLOCK_REQUEST => return clocks::on_request(link, frame.body),
             frames::CLOCK_ANSWER => return clocks::on_answer(link, frame.body),
+            frames::ECHO_REQUEST => return round_trips::on_request(link, frame.body),
+            frames::ECHO_ANSWER => return round_trips::on_answer(link, frame.body),
             frames::LEADERSHIP => {
                 let mut body = frame.body;
                 let Some(epoch) = LeaderEpoch::read(&mut body) else {

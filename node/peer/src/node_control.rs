@@ -4,9 +4,12 @@ use carillon_base::error::Failure;
 use carillon_control::map::{Merge, SupportedVersions};
 use carillon_core::ids::{NodeId, ReplicaId, ShardId};
 use carillon_proto::admin::{
-    ClockState, GetDrainRequest, GetDrainResponse, PlanPlacementRequest, PlanPlacementResponse,
+    ClockState, GetDrainRequest, GetDrainResponse, GetLoadRequest, GetLoadResponse,
+    PlanPlacementRequest, PlanPlacementResponse,
 };
-use carillon_proto::internal::{EraseFromDiskRequest, EraseFromDiskResponse, StatusResponse};
+use carillon_proto::internal::{
+    BackupLocation, EraseFromDiskRequest, EraseFromDiskResponse, MetricSample, StatusResponse,
+};
 use carillon_proto::v1::User;
 use carillon_raft::LogEnd;
 use carillon_shard::Replica;
@@ -17,6 +20,18 @@ use futures_util::future::BoxFuture;
 pub trait NodeControl: Send + Sync + 'static {
     /// The status of this node and its replicas, for the admin service of any node.
     fn status(&self) -> StatusResponse;
+
+    /// The samples of this node's metrics after a time, oldest first.
+    fn metric_samples(&self, since_ms: i64) -> Vec<MetricSample>;
+
+    /// The load that this node has counted as a leader.
+    fn load(&self, request: GetLoadRequest) -> GetLoadResponse;
+
+    /// Remembers where this node has created a backup. Its status reports that.
+    ///
+    /// # Errors
+    /// When the record cannot be stored.
+    fn record_backup(&self, location: BackupLocation) -> BoxFuture<'_, anyhow::Result<()>>;
 
     /// The progress of a node's drain, and what the drain would break. `None` unless this node
     /// leads the meta group.

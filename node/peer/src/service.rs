@@ -16,7 +16,8 @@ use carillon_core::ids::{NodeId, ShardId};
 use carillon_jobs::JobContext;
 use carillon_jobs::backup::{copy_source_file, take_part};
 use carillon_proto::admin::{
-    GetDrainRequest, GetDrainResponse, PlanPlacementRequest, PlanPlacementResponse, ReplicaChecksum,
+    GetDrainRequest, GetDrainResponse, GetLoadRequest, GetLoadResponse, PlanPlacementRequest,
+    PlanPlacementResponse, ReplicaChecksum,
 };
 use carillon_proto::internal::change_replicas_request::Change;
 use carillon_proto::internal::peer_server::Peer;
@@ -30,6 +31,7 @@ use carillon_proto::internal::{
     SnapshotChunk, SplitShardRequest, SplitShardResponse, StatusRequest, StatusResponse,
     TransferLeaderRequest, TransferLeaderResponse, UpdateAccountRequest, UpdateAccountResponse,
 };
+use carillon_proto::internal::{GetMetricSamplesRequest, GetMetricSamplesResponse};
 use carillon_raft::{MembershipChange, TransferError};
 use carillon_routing::activity;
 use carillon_routing::convert::{
@@ -501,6 +503,23 @@ impl Peer for PeerService {
         let user = user.ok_or_else(|| Status::invalid_argument("user is missing"))?;
         self.node.update_account(user).await?;
         Ok(Response::new(UpdateAccountResponse {}))
+    }
+
+    async fn get_metric_samples(
+        &self,
+        request: Request<GetMetricSamplesRequest>,
+    ) -> Result<Response<GetMetricSamplesResponse>, Status> {
+        let (_, GetMetricSamplesRequest { since_ms }) = self.admitted(request)?;
+        let samples = self.node.metric_samples(since_ms);
+        Ok(Response::new(GetMetricSamplesResponse { samples }))
+    }
+
+    async fn get_load(
+        &self,
+        request: Request<GetLoadRequest>,
+    ) -> Result<Response<GetLoadResponse>, Status> {
+        let (_, request) = self.admitted(request)?;
+        Ok(Response::new(self.node.load(request)))
     }
 
     async fn get_activity(

@@ -60,3 +60,6 @@ pub const HISTORY_GENERATION_METADATA_KEY: &str = "carillon-history-generation";
 
 /// The metadata key with the name of the person who makes a call. It is used only for records.
 pub const ACTOR_METADATA_KEY: &str = "carillon-actor";
+/// The Kubernetes operator manages the cluster settings under this name, followed by
+/// `NAMESPACE/NAME`.
+pub const KUBERNETES_MANAGER_PREFIX: &str = "ImCluster ";

@@ -98,6 +98,7 @@ pub struct Link {
     state: watch::Sender<LinkState>,
     /// The epoch in which the peer last sent data.
     active_epoch: AtomicU64,
+    round_trip_us: AtomicU64,
     frames: AtomicU64,
     packets: AtomicU64,
     bytes: AtomicU64,
@@ -135,6 +136,7 @@ impl Link {
             correlation: AtomicU64::new(1),
             state: watch::Sender::new(state),
             active_epoch: AtomicU64::new(0),
+            round_trip_us: AtomicU64::new(0),
             frames: AtomicU64::new(0),
             packets: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
@@ -163,6 +165,19 @@ impl Link {
     pub fn is_responsive(&self) -> bool {
         let state = *self.state.borrow();
         state.up && self.active_epoch.load(Ordering::Acquire) == state.epoch.0
+    }
+
+    /// Records a measured round trip, in microseconds.
+    pub fn record_round_trip(&self, duration_us: u64) {
+        self.round_trip_us
+            .store(duration_us.max(1), Ordering::Relaxed);
+    }
+
+    /// The last round trip, in microseconds. `None` before the first one, and while the peer does
+    /// not respond.
+    pub fn round_trip_us(&self) -> Option<u64> {
+        let duration_us = self.round_trip_us.load(Ordering::Relaxed);
+        (duration_us > 0 && self.is_responsive()).then_some(duration_us)
     }
 
     /// Watches the state of the connection.

@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::time::Duration;
 
 use carillon_core::ids::NodeId;
 use carillon_proto::internal::peer_client::PeerClient;
@@ -15,13 +14,11 @@ use parking_lot::Mutex;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
-use tonic::{Request, Status};
+use tonic::{Request, Response, Status};
 
 use crate::cluster::Cluster;
 use crate::identity::Identity;
-
-/// A node that does not return its status within this time counts as unreachable.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+use crate::rounds::{ANSWER_TIMEOUT, Answers, Rounds, SharedRound};
 
 /// Why a node cannot be called.
 #[derive(Debug, thiserror::Error)]
@@ -47,6 +44,8 @@ pub struct PeerCalls {
     pub(crate) cluster: Arc<Cluster>,
     identity: Arc<Identity>,
     clients: Mutex<HashMap<NodeId, (String, Client)>>,
+    rounds: Rounds,
+    status_round: SharedRound<StatusResponse>,
 }
 
 impl PeerCalls {
@@ -56,6 +55,8 @@ impl PeerCalls {
             cluster,
             identity,
             clients: Mutex::default(),
+            rounds: Rounds::default(),
+            status_round: SharedRound::default(),
         }
     }
 
@@ -85,17 +86,47 @@ impl PeerCalls {
     /// The status of another node; `None` if it does not answer in time.
     pub async fn status_of(&self, node: NodeId) -> Option<StatusResponse> {
         let mut client = self.client(node).ok()?;
-        let response = tokio::time::timeout(STATUS_TIMEOUT, client.status(StatusRequest {}));
+        let response = tokio::time::timeout(ANSWER_TIMEOUT, client.status(StatusRequest {}));
         Some(response.await.ok()?.ok()?.into_inner())
     }
 
     /// The status of all other nodes in the map. They are asked concurrently.
     pub async fn statuses(&self) -> BTreeMap<NodeId, Option<StatusResponse>> {
-        let meta = self.cluster.meta();
-        let nodes = meta.map.nodes.iter().map(|node| node.node_id);
-        let others: Vec<NodeId> = nodes.filter(|node| *node != self.cluster.me()).collect();
+        let others = self.others();
         let statuses = join_all(others.iter().map(|node| self.status_of(*node))).await;
         others.into_iter().zip(statuses).collect()
+    }
+
+    /// Like [`Self::statuses`], for showing them. Concurrent callers share their requests, and an
+    /// unreachable node gets little time. Do not decide that a node is lost with it.
+    pub async fn shared_statuses(&self) -> Answers<StatusResponse> {
+        let status = |mut client: Client| async move { client.status(StatusRequest {}).await };
+        // The nodes are read when the round begins.
+        let round = async { self.ask(self.others(), status).await };
+        self.status_round.join(round).await
+    }
+
+    /// All other nodes in the map.
+    pub fn others(&self) -> Vec<NodeId> {
+        let meta = self.cluster.meta();
+        let nodes = meta.map.nodes.iter().map(|node| node.node_id);
+        nodes.filter(|node| *node != self.cluster.me()).collect()
+    }
+
+    /// Calls these nodes concurrently. Waits only briefly for those whose last call has timed out.
+    pub async fn ask<T, F>(&self, nodes: Vec<NodeId>, call: impl Fn(Client) -> F) -> Answers<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<Response<T>, Status>> + Send + 'static,
+    {
+        let mut requests = Vec::new();
+        for node in nodes {
+            let response = self.client(node).ok().map(&call);
+            requests.push((node, async move {
+                response?.await.ok().map(Response::into_inner)
+            }));
+        }
+        self.rounds.run(requests).await
     }
 }
 

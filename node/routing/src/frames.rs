@@ -7,7 +7,7 @@
 //! - answer: status (u8), and the data that belongs to it
 //! - push: see [`crate::pushes`]
 //! - leadership: the [`LeaderEpoch`] in which the sending node leads the frame's shard
-//! - clocks: see the module `clocks` of `carillon-peer`
+//! - clocks, echoes: see the modules `clocks` and `round_trips` of `carillon-peer`
 //! - streams: an encoded [`NodeReport`](carillon_control::streams::NodeReport)
 //!
 //! A node ignores frames of unknown kinds. So a later release may send a new kind to nodes of this
@@ -50,6 +50,10 @@ pub const CLOCK_REQUEST: FrameKind = FrameKind(FrameKind::USER_FIRST + 16);
 pub const CLOCK_ANSWER: FrameKind = FrameKind(FrameKind::USER_FIRST + 17);
 /// On a Raft link, in a packet of its own: the correlation is the sending node's watermark.
 pub const WATERMARK: FrameKind = FrameKind(FrameKind::USER_FIRST + 18);
+/// A request that measures the round trip.
+pub const ECHO_REQUEST: FrameKind = FrameKind(FrameKind::USER_FIRST + 19);
+/// The answer to it.
+pub const ECHO_ANSWER: FrameKind = FrameKind(FrameKind::USER_FIRST + 20);
 
 /// Followed by an encoded core reply.
 const STATUS_REPLY: u8 = 0;

@@ -16,7 +16,7 @@
 //!   [`convert`]: conversions for the internal protocol.
 //! - [`identity`]: who this node is. [`join`]: joining a cluster. [`dial`]: connections to other
 //!   nodes. [`calls`]: calls to them. [`watermarks`]: detects old copies of a node's data.
-//!   `moved`: finds nodes at new addresses.
+//!   `moved`: finds nodes at new addresses. [`rounds`]: requests to all nodes.
 //!
 //! Services, shards, the gateway and all layers above them use this crate. It uses only the
 //! configuration, `carillon-base`, and the libraries below.
@@ -39,6 +39,7 @@ mod push;
 pub mod pushes;
 pub mod query;
 pub mod resolve;
+pub mod rounds;
 pub mod router;
 pub mod scatter_gather;
 pub mod sessions;

@@ -9,6 +9,7 @@
 //! - [`timers`]: expiry, retention and scheduled messages
 //! - `subscribers`, `publish`: the nodes with streams that need news of the shard
 //! - [`merge`]: the steps of a merge
+//! - [`load`]: the commands of a shard, by slot, conversation and sender
 //! - [`flush`], [`snapshot`]: durable state, and its transfer to other nodes
 //!
 //! The node itself, its jobs, the links to other nodes and the admin API use this crate. The
@@ -26,7 +27,7 @@ pub mod events;
 pub mod fanout;
 pub mod flush;
 mod invitees;
-mod load;
+pub mod load;
 pub mod machine;
 pub mod merge;
 pub mod meta;
@@ -65,7 +66,7 @@ use crate::checksums::Checksums;
 use crate::conversation_list_cache::ConversationListCache;
 use crate::events::Observers;
 use crate::fanout::Fanout;
-use crate::load::Load;
+use crate::load::{Load, LoadCounter};
 use crate::machine::MachineEnded;
 use crate::proposal_batcher::ProposalBatcher;
 pub use crate::proposal_pause::{ProposalPause, ReplicaCheckpoint};
@@ -273,6 +274,11 @@ impl Replica {
     /// Applied commands per second, averaged over about a minute.
     pub fn load_per_second(&self) -> u64 {
         self.shared.load.per_second()
+    }
+
+    /// The commands that this replica has proposed recently. Hold the lock only briefly.
+    pub fn load_counter(&self) -> &Mutex<LoadCounter> {
+        &self.shared.load.counter
     }
 
     /// Adds the load of an absorbed shard, which the average would show only after minutes.

@@ -1,12 +1,22 @@
 //! The load of a replica: applied commands per second, averaged over about a minute. Followers
 //! apply the same commands as the leader, so the value stays valid after a change of leader.
 //!
+//! The leader also counts each command by slot, conversation and sender: see [`LoadCounter`].
+//!
 //! Owner of the state: this module.
+
+mod counter;
+mod minutes;
+mod sketch;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+
+pub use self::counter::{LoadCounter, combine};
+pub use self::minutes::LoadMinutes;
+pub use self::sketch::Counts;
 
 /// Time constant of the average: after this time it reflects two thirds of a change.
 const MEAN_OVER: Duration = Duration::from_secs(60);
@@ -16,6 +26,8 @@ const MEAN_OVER: Duration = Duration::from_secs(60);
 pub struct Load {
     applied: AtomicU64,
     mean: Mutex<Mean>,
+    /// Apart from the state machine, only the node's samples and `GetLoad` take this lock.
+    pub(crate) counter: Mutex<LoadCounter>,
 }
 
 #[derive(Debug)]
@@ -35,6 +47,7 @@ impl Load {
     fn since(at: Instant) -> Self {
         Self {
             applied: AtomicU64::new(0),
+            counter: Mutex::new(LoadCounter::new(at)),
             mean: Mutex::new(Mean {
                 at,
                 applied: 0,

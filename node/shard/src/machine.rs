@@ -148,7 +148,7 @@ impl Machine for ShardMachine {
                 all.push(Vec::new());
                 continue;
             };
-            let commands = match BatchReader::new(payload.clone()) {
+            let mut commands = match BatchReader::new(payload.clone()) {
                 Ok(commands) => commands,
                 Err(error) => damaged_entry(self.shard, entry.index, &error),
             };
@@ -165,11 +165,18 @@ impl Machine for ShardMachine {
             if !entry.proposed_here {
                 context = context.without_deliveries();
             }
-            for command in commands {
+            while let Some((command, bytes)) = commands.next_sized() {
                 let command = match command {
                     Ok(command) => command,
                     Err(error) => damaged_entry(self.shard, entry.index, &error),
                 };
+                if entry.proposed_here {
+                    self.shared
+                        .load
+                        .counter
+                        .lock()
+                        .count(&command, bytes, slots);
+                }
                 let mut effect = apply(&mut batch, &mut context, command);
                 if self.shared.searched.is_some() {
                     self.searched.extend(

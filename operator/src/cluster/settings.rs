@@ -5,6 +5,7 @@ use carillon_crds::quantity;
 use carillon_operator_plan::{
     ClusterSettings, NodeId, PlacementState, Rule, ShardSettings, Subject,
 };
+use carillon_proto::KUBERNETES_MANAGER_PREFIX;
 use carillon_proto::admin as proto;
 use proto::placement_rule::Subject as ProtoSubject;
 
@@ -12,7 +13,8 @@ use super::MemberAddresses;
 
 /// The name under which an ImCluster manages settings. The cluster shows it in its errors.
 fn manager_name(addresses: &MemberAddresses<'_>) -> String {
-    format!("ImCluster {}/{}", addresses.namespace, addresses.cluster)
+    let (namespace, name) = (&addresses.namespace, &addresses.cluster);
+    format!("{KUBERNETES_MANAGER_PREFIX}{namespace}/{name}")
 }
 
 fn own_manager<'a>(

@@ -177,6 +177,14 @@ impl BatchReader {
         self.remaining_commands as usize
     }
 
+    /// Like [`Iterator::next`], with the bytes that the command has in the batch.
+    #[inline]
+    pub fn next_sized(&mut self) -> Option<(Result<Command, DecodeError>, usize)> {
+        let before = self.rest.len();
+        let command = self.next()?;
+        Some((command, before - self.rest.len()))
+    }
+
     /// The bytes of all remaining commands, for a Raft group with another kind of commands.
     ///
     /// # Errors

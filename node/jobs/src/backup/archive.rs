@@ -95,6 +95,11 @@ impl Archive {
         })
     }
 
+    /// The URL of the archive's store, if log archiving is configured.
+    pub fn store(&self) -> Option<&str> {
+        self.store.as_deref()
+    }
+
     /// The age of the last checkpoint, if this node writes the archive.
     pub fn lag(&self) -> Option<Duration> {
         let lag_ms = now().0.saturating_sub((*self.complete_at_ms.lock())?);

@@ -65,6 +65,22 @@ impl BackupStore {
         Ok(backups)
     }
 
+    /// The newest completed backup of a cluster that is not known to be damaged.
+    ///
+    /// # Errors
+    /// When the store does not answer, or a file in it is damaged.
+    pub async fn newest(&self, cluster: &str) -> anyhow::Result<Option<BackupInfo>> {
+        let Some((name, manifest)) = self.undamaged(cluster).await?.pop() else {
+            return Ok(None);
+        };
+        Ok(Some(BackupInfo {
+            verification: self.verification(cluster, &name).await?,
+            cluster: cluster.to_owned(),
+            name,
+            manifest: Some(manifest),
+        }))
+    }
+
     /// Whether an unfinished backup is running (true) or was abandoned (false). `None` if there is
     /// none.
     async fn is_in_progress(&self, cluster: &str, name: &str) -> anyhow::Result<Option<bool>> {

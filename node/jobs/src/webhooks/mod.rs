@@ -172,6 +172,11 @@ impl Webhooks {
         }
     }
 
+    /// The number of failed requests since the start.
+    pub fn failures(&self) -> u64 {
+        self.metrics.failed.get()
+    }
+
     /// The age of the oldest event that the backend has not accepted.
     pub fn lag(&self) -> Duration {
         let workers = self.workers.lock();

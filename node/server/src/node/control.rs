@@ -8,9 +8,12 @@ use carillon_core::ids::{NodeId, ReplicaId, ShardId};
 use carillon_log::GroupId;
 use carillon_peer::NodeControl;
 use carillon_proto::admin::{
-    GetDrainRequest, GetDrainResponse, PlanPlacementRequest, PlanPlacementResponse,
+    GetDrainRequest, GetDrainResponse, GetLoadRequest, GetLoadResponse, PlanPlacementRequest,
+    PlanPlacementResponse,
 };
-use carillon_proto::internal::{EraseFromDiskRequest, EraseFromDiskResponse, StatusResponse};
+use carillon_proto::internal::{
+    BackupLocation, EraseFromDiskRequest, EraseFromDiskResponse, MetricSample, StatusResponse,
+};
 use carillon_proto::v1::User;
 use carillon_raft::{LogEnd, Retention};
 use carillon_shard::Replica;
@@ -23,6 +26,18 @@ use crate::node::local::LocalReplicaState;
 impl NodeControl for Node {
     fn status(&self) -> StatusResponse {
         Node::status(self)
+    }
+
+    fn metric_samples(&self, since_ms: i64) -> Vec<MetricSample> {
+        self.history.metrics.lock().since(since_ms)
+    }
+
+    fn load(&self, request: GetLoadRequest) -> GetLoadResponse {
+        Node::load(self, request)
+    }
+
+    fn record_backup(&self, location: BackupLocation) -> BoxFuture<'_, anyhow::Result<()>> {
+        Box::pin(Node::record_backup(self, location))
     }
 
     fn drain(&self, request: GetDrainRequest) -> BoxFuture<'_, Option<GetDrainResponse>> {

@@ -5,7 +5,8 @@
 //! nodes control it through `control`. While it leads the meta group it runs the controller
 //! (`controller`). It checks data in the background (`scrub`, `findings`), reports what is wrong
 //! (`problems`), records unsafe recoveries (`rewind`), and fetches the keys of identity providers
-//! (`token_keys`). It ends with a graceful stop (`shutdown`).
+//! (`token_keys`). It remembers its last hour (`history`) and its `last_backup`.
+//! It ends with a graceful stop (`shutdown`).
 //!
 //! Owner of the state: [`Node`] has the components; each component owns its state.
 
@@ -18,8 +19,10 @@ mod disk_pressure;
 mod drain_clients;
 mod erasure;
 mod findings;
+mod history;
 mod http;
 mod joint_config;
+mod last_backup;
 mod leader_transfers;
 mod local;
 mod media;
@@ -65,6 +68,7 @@ use carillon_jobs::notifications::{NotificationContext, NotificationMetrics, Not
 use carillon_jobs::webhooks::{WebhookMetrics, Webhooks};
 use carillon_peer::Peers;
 use carillon_proto::admin::PlacementSummary;
+use carillon_proto::internal::BackupLocation;
 use carillon_push::Providers;
 use carillon_raft::{Group, GroupRegistry, LINK_BUFFER_BYTES_DEFAULT, Links};
 use carillon_routing::calls::PeerCalls;
@@ -97,6 +101,7 @@ use tokio::sync::{Notify, watch};
 use crate::node::controller::NodeLiveness;
 use crate::node::data::NodeData;
 pub use crate::node::data::{DamagePolicy, is_new_data_dir};
+use crate::node::history::History;
 use crate::node::local::LocalReplicas;
 use crate::node::problems::ProblemState;
 use crate::node::serve::{serve_clients, serve_local, serve_operators, serve_peers};
@@ -140,6 +145,8 @@ pub struct Node {
     /// The rewind that this node has caused, until the meta group has recorded it.
     rewind: watch::Sender<Option<RecordRewind>>,
     page: MetricsPage,
+    history: History,
+    last_backup: Mutex<Option<BackupLocation>>,
     started: Instant,
     stopping: AtomicBool,
     /// The last contact with each node, while this node leads the meta group.
@@ -190,6 +197,8 @@ carillon_base::shareable! {
         problems,
         rewind,
         page,
+        history,
+        last_backup,
         started,
         stopping,
         liveness,
@@ -320,6 +329,8 @@ async fn run_until(
     tokio::spawn(peers.clone().watch_nodes());
     tokio::spawn(peers.clone().find_moved_nodes());
     tokio::spawn(peers.clone().compare_clocks());
+    tokio::spawn(peers.clone().measure_round_trips());
+    tokio::spawn(node.clone().record_history());
     tokio::spawn(node.clone().run_meta_group());
     tokio::spawn(node.clone().watch_shard_map());
     tokio::spawn(node.clone().run_rerouting());
@@ -394,6 +405,7 @@ impl Node {
             local,
         } = data;
         let rewind = watch::Sender::new(rewind::read(&store)?);
+        let last_backup = Mutex::new(last_backup::read(&store)?);
         let data = &config.data_dir;
         let snapshots = prepare_directory(data).context("snapshots directory")?;
         let reserve = Reserve::new(&config.disk, &config.log, &config.store);
@@ -559,6 +571,8 @@ impl Node {
             problems: ProblemState::register(&mut metrics),
             rewind,
             page: MetricsPage::new(metrics),
+            history: History::default(),
+            last_backup,
             started: Instant::now(),
             stopping: AtomicBool::new(false),
             liveness: tokio::sync::Mutex::default(),

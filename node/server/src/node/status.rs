@@ -14,7 +14,7 @@ use carillon_core::ids::{LogPosition, ShardId};
 use carillon_proto::admin::replica_status::Role as RoleStatus;
 use carillon_proto::admin::{NodeStatus, ReplicaStatus};
 use carillon_proto::internal::{
-    FollowerStatus, GroupStatus, ShardReplica, StatusResponse, UnreachableNode,
+    FollowerStatus, GroupStatus, RoundTrip, ShardReplica, StatusResponse, UnreachableNode,
 };
 use carillon_raft::{LinkStats, RaftReplica, Role};
 use carillon_routing::convert::{log_position_to_proto, replica_to_proto};
@@ -171,6 +171,11 @@ impl Node {
 
     /// The text of `/metrics`.
     pub fn metrics_text(&self) -> Result<String, std::fmt::Error> {
+        self.page.render(&self.metric_values())
+    }
+
+    /// The metrics that the components of the node do not register themselves.
+    pub(super) fn metric_values(&self) -> MetricValues {
         let (log, store) = (self.log.stats(), self.store.stats());
         let replicas = self.replicas().all();
         let lag = |replica: &Arc<Replica>| {
@@ -189,7 +194,7 @@ impl Node {
         );
         let raft_links = self.links.all().into_iter().map(|link| link.stats());
         let links: LinkStats = raft_links.chain([self.cluster().relay_stats()]).sum();
-        let values = MetricValues {
+        MetricValues {
             replicas: replicas.len() as u64,
             leaders: replicas
                 .iter()
@@ -224,8 +229,7 @@ impl Node {
             warm_disk_bytes: warm.bytes,
             warm_disk_free_bytes: warm.free_bytes,
             disk_pressure: u64::from(!self.disk_monitor.accepts_commands()),
-        };
-        self.page.render(&values)
+        }
     }
 
     /// The status of this node and its replicas, for the admin service of any node.
@@ -255,7 +259,7 @@ impl Node {
             state_bytes: store.table_bytes + store.memtable_bytes,
             log_bytes: log.segments * self.config.log.segment_bytes,
             stopping: self.stopping.load(Ordering::Acquire),
-            // The answering node fills these three from the registry, and two more below.
+            // The answering node fills these three from the registry, and three more below.
             state: 0,
             replicas_placed: 0,
             zone: String::new(),
@@ -269,6 +273,7 @@ impl Node {
             warm_disk_free_bytes: warm.free_bytes,
             unreachable_ms: 0,
             capacity_bytes: 0,
+            round_trips_us: Vec::new(),
             cluster_version_min: self.config.supported().min.0,
             cluster_version_max: self.config.supported().max.0,
             disk_reserve_bytes: self.disk_monitor.reserve_bytes(),
@@ -288,6 +293,8 @@ impl Node {
             node: Some(node),
             replicas,
             problems: self.own_problems(),
+            round_trips: self.round_trips(),
+            last_backup: self.last_backup.lock().clone(),
             meta_voter_node_ids: {
                 let meta = self.replicas().get(META_SHARD);
                 let voters = meta
@@ -314,6 +321,18 @@ impl Node {
                 reachable.into_iter().map(|node| node.0).collect()
             },
         }
+    }
+
+    fn round_trips(&self) -> Vec<RoundTrip> {
+        let cluster = self.cluster();
+        let measured = cluster.linked_peers().into_iter().filter_map(|node| {
+            let duration_us = cluster.relay(node)?.round_trip_us()?;
+            Some(RoundTrip {
+                node_id: node.0,
+                duration_us: u32::try_from(duration_us).unwrap_or(u32::MAX),
+            })
+        });
+        measured.collect()
     }
 
     fn replica_status(&self, replica: &Replica) -> ShardReplica {

@@ -6,6 +6,7 @@ mod backup;
 mod canary;
 mod check;
 mod erase;
+mod history;
 pub mod membership;
 mod merge;
 mod observation;
@@ -152,6 +153,10 @@ pub enum AdminCommand {
     Check,
     /// Show live node statistics
     Top(top::TopArguments),
+    /// Show the main metrics of the last hour
+    Metrics(history::MetricsArguments),
+    /// Show the busiest shards, conversations and senders
+    Load(history::LoadArguments),
     /// Recover a shard that lost quorum
     ///
     /// Without --unsafe it only shows the remaining replicas and what could be lost.
@@ -284,6 +289,8 @@ pub async fn run(
         AdminCommand::FinalizeUpgrade => finalize_upgrade(&admin, output).await?,
         AdminCommand::Check => return check::run(&admin, output).await,
         AdminCommand::Top(arguments) => top::run(&admin, &arguments, output).await?,
+        AdminCommand::Metrics(arguments) => history::metrics(&admin, &arguments, output).await?,
+        AdminCommand::Load(arguments) => history::load(&admin, &arguments, output).await?,
         AdminCommand::RecoverShard(arguments) => recover::run(&admin, &arguments, output).await?,
         AdminCommand::RecoverCluster(arguments) => {
             recover::cluster(&admin, &arguments, output).await?
@@ -332,6 +339,7 @@ fn show_nodes(nodes: Vec<proto::NodeStatus>, output: Output) -> anyhow::Result<(
         "sessions",
         "state size",
         "log size",
+        "round trip",
         "version",
     ]);
     for node in &nodes {
@@ -355,6 +363,10 @@ fn show_nodes(nodes: Vec<proto::NodeStatus>, output: Output) -> anyhow::Result<(
             node.sessions.to_string(),
             format::bytes(node.state_bytes),
             format::bytes(node.log_bytes),
+            match node.round_trips_us.iter().max() {
+                None | Some(0) => String::new(),
+                Some(us) => format!("{:.1} ms", f64::from(*us) / 1_000.0),
+            },
             format::printable(&node.version),
         ]);
     }

@@ -46,6 +46,10 @@ pub struct BackupArguments {
 enum BackupCommand {
     /// Back up the cluster
     Create(CreateArguments),
+    /// Show to which times the cluster can be restored
+    ///
+    /// It needs no --store: it reads the stores of the log archive and of the last backup.
+    Status,
     /// List backups
     List,
     /// Verify that a backup can be restored
@@ -112,7 +116,7 @@ pub async fn run(
     output: Output,
 ) -> anyhow::Result<ExitCode> {
     let BackupArguments { store, command } = arguments;
-    if store.is_empty() {
+    if store.is_empty() && !matches!(command, BackupCommand::Status) {
         return Err(crate::failure::advised(
             "no object store is set",
             "use --store s3://BUCKET/PREFIX, or set CARILLON_BACKUPS",
@@ -120,6 +124,7 @@ pub async fn run(
     }
     match command {
         BackupCommand::Create(arguments) => create(admin, store, arguments, output).await?,
+        BackupCommand::Status => return status(admin, output).await,
         BackupCommand::List => {
             let all = admin.list_backups(&store).await;
             list(&all.context("cannot list the backups")?, output)?;
@@ -134,6 +139,39 @@ pub async fn run(
         BackupCommand::Prune(arguments) => prune(admin, store, &arguments, output).await?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Shows the last backup and the range of the log archive. Fails if a store cannot be read.
+async fn status(admin: &AdminClient, output: Output) -> anyhow::Result<ExitCode> {
+    let status = admin.get_backup_status().await;
+    let status = status.context("cannot get the status of the backups")?;
+    let backup = match &status.last_backup {
+        Some(backup) => format!(
+            "{}, as of {}, {}",
+            format::printable(&backup.name),
+            format::format_time(backup.taken_at_ms),
+            match backup.verified_at_ms {
+                0 => "not verified",
+                _ => "verified",
+            }
+        ),
+        None => "none found".to_owned(),
+    };
+    let archive = match &status.log_archive {
+        Some(archive) => format!(
+            "any time from {} through {}",
+            format::format_time(archive.from_ms),
+            format::format_time(archive.through_ms)
+        ),
+        None if status.log_archive_configured => "no base backup found".to_owned(),
+        None => "not configured".to_owned(),
+    };
+    let text = format!("last backup  {backup}\nlog archive  {archive}");
+    output::result(output, &text, &to_value(&status))?;
+    for error in &status.errors {
+        output::note(&format::printable(error))?;
+    }
+    Ok(ExitCode::from(u8::from(!status.errors.is_empty())))
 }
 
 async fn create(

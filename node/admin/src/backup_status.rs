@@ -1,0 +1,104 @@
+//! `GetBackupStatus`: reads the object stores that the cluster knows.
+//!
+//! Owner of the state: the last result, which keeps viewers from loading the stores.
+
+use std::time::Duration;
+
+use anyhow::Context as _;
+use carillon_base::clock::now;
+use carillon_jobs::backup::{BackupInfo, BackupStore, RecoveryWindow};
+use carillon_proto::admin::{GetBackupStatusResponse, LogArchive};
+use carillon_proto::internal::BackupLocation;
+use tokio::time::{Instant, timeout};
+
+use crate::AdminService;
+use crate::backups::backup_to_proto;
+
+/// How long a result is reused, unless there is a newer backup.
+const REUSED_FOR: Duration = Duration::from_secs(30);
+/// Timeout for reading one store.
+const STORE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The last result.
+pub(super) struct CheckedBackups {
+    at: Instant,
+    last_created: Option<BackupLocation>,
+    status: GetBackupStatusResponse,
+}
+
+impl AdminService {
+    pub(super) async fn backup_status(&self) -> GetBackupStatusResponse {
+        let (meta, statuses) = self.observed().await;
+        let last_created = statuses
+            .into_values()
+            .filter_map(|status| status?.last_backup)
+            .max_by_key(|location| location.taken_at_ms);
+        let mut checked = self.checked_backups.lock().await;
+        if let Some(checked) = &*checked
+            && checked.at.elapsed() < REUSED_FOR
+            && checked.last_created == last_created
+        {
+            return checked.status.clone();
+        }
+        let archive = self.jobs.archive.store();
+        let mut status = GetBackupStatusResponse {
+            log_archive_configured: archive.is_some(),
+            checked_at_ms: now().0,
+            ..GetBackupStatusResponse::default()
+        };
+        let created = last_created.as_ref().map(|last| last.store.as_str());
+        let other = created.filter(|store| Some(*store) != archive);
+        for (what, store) in [("log archive", archive), ("last backup", other)] {
+            let Some(store) = store else {
+                continue;
+            };
+            match read(store, &meta.cluster_id).await {
+                Ok((backup, window)) => add(&mut status, &meta.cluster_id, backup, window),
+                Err(error) => {
+                    // The error may have the URL, which viewers must not get.
+                    let error = format!("{error:#}");
+                    tracing::warn!(error, "cannot read the store of backups");
+                    status.errors.push(format!(
+                        "cannot read the store of the {what}; the log of node {} has the cause",
+                        self.jobs.cluster.me().0
+                    ));
+                }
+            }
+        }
+        *checked = Some(CheckedBackups {
+            at: Instant::now(),
+            last_created,
+            status: status.clone(),
+        });
+        status
+    }
+}
+
+async fn read(
+    store: &str,
+    cluster: &str,
+) -> anyhow::Result<(Option<BackupInfo>, Option<RecoveryWindow>)> {
+    let store = BackupStore::open(store)?;
+    let both = async { tokio::try_join!(store.newest(cluster), store.window(cluster)) };
+    let both = timeout(STORE_TIMEOUT, both).await;
+    both.context("the store does not answer")?
+}
+
+/// Adds what one store has. The newest backup and the first log archive count.
+fn add(
+    status: &mut GetBackupStatusResponse,
+    cluster: &str,
+    backup: Option<BackupInfo>,
+    window: Option<RecoveryWindow>,
+) {
+    let backups = [status.last_backup.take(), backup.map(backup_to_proto)];
+    let backups = backups.into_iter().flatten();
+    status.last_backup = backups.max_by_key(|backup| backup.taken_at_ms);
+    if status.log_archive.is_none() {
+        status.log_archive = window.map(|window| LogArchive {
+            cluster_id: cluster.to_owned(),
+            from_ms: window.from_ms,
+            through_ms: window.through_ms,
+        });
+    }
+}
