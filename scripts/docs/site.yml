@@ -69,6 +69,7 @@ nav:
           - backend/api-keys.md
       - Tasks:
           - backend/webhooks.md
+          - backend/debugging.md
           - backend/moderation.md
           - backend/filters.md
           - backend/broadcasts.md

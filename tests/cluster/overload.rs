@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use carillon_client::{Client, Range};
+use carillon_client::{BackendClient, Client, Credentials, Range};
 use carillon_core::{ConversationId, Slot, UserId};
 use carillon_proto::admin::{Problem, ProblemKind};
 use carillon_proto::v1::{self, server_frame};
@@ -192,6 +192,14 @@ async fn unavailable_shard_does_not_block_other_shards() -> Result<()> {
     let (mut stream, _) = Session::open(&address, &user, "phone", None).await?;
     stream.say(&silent, "first", "first").await?;
     stream.say(&healthy, "first", "first").await?;
+    let bob = (0..10_000).map(|number| format!("bob{number}")).find(|id| {
+        let direct = ConversationId::copied(&rpc::direct_id(&user, id));
+        UserId::copied(id).is_ok_and(|id| shards.has_lost(id.slot()))
+            && direct.is_ok_and(|id| !shards.has_lost(id.slot()))
+    });
+    let bob = bob.context("no user is in a lost shard")?;
+    let with_bob = rpc::direct_id(&user, &bob);
+    stream.say(&with_bob, "first", "first").await?;
 
     cluster.kill9(LOST).await?;
     for number in 0..WAITING {
@@ -222,6 +230,23 @@ async fn unavailable_shard_does_not_block_other_shards() -> Result<()> {
     assert!(rejected.retry_delay_ms.is_some(), "{rejected:?}");
     let took = began.elapsed();
     ensure!(took < PROMPT, "the rejection took {took:?}");
+
+    // The silence of the conversation's or the recipient's shard is an explanation, and no error.
+    let backend = BackendClient::new(std::slice::from_ref(&address), Credentials::default())?;
+    for (conversation_id, steps) in [(silent.clone(), 1), (with_bob, 3)] {
+        let request = v1::ExplainDeliveryRequest {
+            conversation_id,
+            user_id: bob.clone(),
+            seq: 1,
+            ..Default::default()
+        };
+        let explained = backend.call(request).await?;
+        assert_eq!(
+            (explained.cause(), explained.steps.len()),
+            (v1::DeliveryCause::ShardUnavailable, steps),
+            "{explained:?}"
+        );
+    }
 
     // Once the node is back, every message is accepted exactly once, whatever its earlier answer
     // was.

@@ -18,6 +18,7 @@ mod group_rules;
 mod groups;
 mod ids;
 mod inbox;
+mod inspection;
 mod joining;
 mod large_groups;
 mod live_messages;

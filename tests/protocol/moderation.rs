@@ -27,16 +27,13 @@ async fn queue(moderation: &BackendClient, about: &str, resolved: bool) -> Resul
     let mut request = v1::ListReportsRequest {
         resolved,
         page_size: 1,
+        user_id: about.to_owned(),
         ..Default::default()
     };
     let mut all = Vec::new();
     loop {
         let page = moderation.call(request.clone()).await?;
-        all.extend(
-            page.reports
-                .into_iter()
-                .filter(|report| report.user_id == about),
-        );
+        all.extend(page.reports);
         request.page_token = page.next_page_token;
         if request.page_token.is_empty() {
             return Ok(all);
@@ -72,6 +69,17 @@ async fn report_has_both_contents_after_edit_block_and_deletion() -> Result<()> 
 
     let open = queue(&moderation, &eve, false).await?;
     assert_eq!(open.len(), 2, "{open:?}");
+    for (wanted, count) in [
+        (v1::ReportReason::Harassment, 1),
+        (v1::ReportReason::Spam, 0),
+    ] {
+        let filtered = v1::ListReportsRequest {
+            conversation_id: direct.clone(),
+            reason: wanted.into(),
+            ..Default::default()
+        };
+        assert_eq!(moderation.call(filtered).await?.reports.len(), count);
+    }
     let report = open.iter().find(|report| report.conversation_id == direct);
     let report = report.context("no report of the message")?;
     let copy = &report.messages[0];

@@ -133,15 +133,19 @@ pub fn hidden_message(conversation: &ConversationId, seq: Seq) -> v1::Message {
     removed_message(conversation.as_str(), seq, deletion::Reason::Hidden)
 }
 
-/// Converts a choice of notifications.
-fn notification_setting(setting: NotificationSetting) -> v1::NotificationSetting {
-    let level = match setting.level {
+/// Converts a level of notifications.
+pub fn notification_level(level: NotificationLevel) -> v1::NotificationLevel {
+    match level {
         NotificationLevel::All => v1::NotificationLevel::All,
         NotificationLevel::Mentions => v1::NotificationLevel::Mentions,
         NotificationLevel::None => v1::NotificationLevel::None,
-    };
+    }
+}
+
+/// Converts a choice of notifications.
+fn notification_setting(setting: NotificationSetting) -> v1::NotificationSetting {
     v1::NotificationSetting {
-        level: level.into(),
+        level: notification_level(setting.level).into(),
         until_ms: setting.until.unwrap_or_default().0,
     }
 }

@@ -21,6 +21,8 @@ const TOKEN_CHARACTERS_MAX: usize = 12_288;
 
 /// The tokens of `ListReceipts`, which the gateway checks and the shard creates.
 pub const RECEIPTS: PageToken<UserId> = PageToken::new(5);
+/// The same for `InspectConversation`.
+pub const INSPECTED_MEMBERS: PageToken<UserId> = PageToken::new(119);
 
 /// The maximum number of entries on a page: `default` for 0, and never more than
 /// [`PAGE_ENTRIES_MAX`].

@@ -8,7 +8,8 @@ use prost::Message as _;
 
 use crate::convert;
 
-fn reason(reason: ReportReason) -> v1::ReportReason {
+/// Converts the reason of a report.
+pub fn reason(reason: ReportReason) -> v1::ReportReason {
     match reason {
         ReportReason::Spam => v1::ReportReason::Spam,
         ReportReason::Harassment => v1::ReportReason::Harassment,

@@ -83,7 +83,9 @@ use crate::view::View;
 use crate::webhooks::EventId;
 
 pub use self::inbox::EXPIRED_TOGETHER;
+pub(crate) use self::sending::check_sender;
 pub use self::unread::received;
+pub(crate) use self::unread::{InboxPlace, inbox_place};
 
 /// The maximum number of members of a group.
 pub const MEMBERS_MAX: u32 = 100_000;

@@ -15,6 +15,7 @@ mod conversation_rows;
 mod dead_letters;
 mod devices;
 mod erasure;
+mod explanation;
 mod feed;
 mod files;
 mod filters;
@@ -49,13 +50,14 @@ pub use self::audit::{AUDIT_SCANNED_MAX, AuditPage, AuditQuery, audit_records};
 pub use self::consent::{admission, blockers, needs_consent};
 pub use self::contacts::{ContactFilter, contact, contacts_page, relation};
 pub use self::conversation_rows::{
-    RowCursor, RowFilter, RowsPage, RowsQuery, delivered_through, next_mention, page_of, row_ids,
-    row_state, rows_page,
+    BadgeRow, RowCursor, RowFilter, RowsPage, RowsQuery, badge_rows, delivered_through,
+    next_mention, page_of, row_ids, row_state, rows_page,
 };
 pub use self::dead_letters::dead_letters;
 pub use self::devices::devices;
 pub use self::erasure::record_owners;
 pub(crate) use self::erasure::{author, commented_support, removal_of_texts};
+pub use self::explanation::{explain_for_user, explain_in_conversation};
 pub use self::feed::{FeedPage, FeedQuery, FeedSources, channels, feed, feed_sources};
 pub use self::files::{
     FileHolders, file, referenced_files, upload_count, uploads, used_files, uses_file,
@@ -85,7 +87,8 @@ pub use self::notification_sources::{NotificationSource, notification_source};
 pub use self::notifications::{badge, pending_notification, push_targets, summary_queries};
 pub use self::offloading::{
     OffloadCriteria, RehydratedRanges, TieredView, conversations, each_offloaded, next_offloadable,
-    next_offloaded_range, offloaded_range_at, offloaded_to, tombstones, trimmed_through,
+    next_offloaded_range, offloaded_range_at, offloaded_through, offloaded_to, tombstones,
+    trimmed_through,
 };
 pub use self::pages::{
     Changes, Page, PageLimit, PageQuery, PageStart, VisibleTimeline, changes, entries, revision,

@@ -125,6 +125,9 @@
 - AddMembers: {conversation_id: team, member_ids: [dave, erin]}
 - UpdateMember: {conversation_id: team, member_id: bob, role: MEMBER_ROLE_ADMIN}
 - ListMembers: {conversation_id: team}
+- InspectUser: {user_id: bob}
+- InspectConversation: {conversation_id: team}
+- ExplainDelivery: {conversation_id: team, user_id: bob, seq: 2}
 - ListInvitations: {conversation_id: team}
 - RemoveMembers: {conversation_id: team, member_ids: [dave]}
 - JoinConversation: {conversation_id: team, message: I am new in sales.}

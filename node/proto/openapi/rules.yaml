@@ -302,6 +302,17 @@ messages:
   UserTags: {tags: id items=USER_TAGS_MAX}
   LockedFields: {fields: profile_field items=LOCKED_FIELDS_MAX}
   GetUsersRequest: {user_ids: required user_id items=USERS_MAX}
+  InspectUserRequest: {user_id: required user_id}
+  InspectConversationRequest: {conversation_id: required full_conversation_id}
+  ExplainDeliveryRequest:
+    conversation_id: required full_conversation_id
+    user_id: required user_id
+    seq: any
+    sender_id: user_id
+    client_message_id: id
+    forms:
+      - seq -sender_id -client_message_id
+      - -seq sender_id client_message_id
   BanUserRequest: {user_id: required user_id, seconds: max=BAN_SECONDS_MAX, reason: max=BAN_REASON_BYTES_MAX}
   ReactivateUserRequest: {user_id: required user_id}
   DeleteUserRequest: {user_id: required user_id}
@@ -354,7 +365,7 @@ messages:
       - conversation_id -seqs -unverified_texts
       - conversation_id user_id seqs
   UnverifiedText: {seq: required, text: max=UNVERIFIED_BYTES_MAX}
-  ListReportsRequest: {report_id: report_id}
+  ListReportsRequest: {report_id: report_id, reason: any, conversation_id: full_conversation_id, user_id: user_id}
   ResolveReportRequest:
     report_id: required report_id
     decision: required

@@ -109,7 +109,9 @@ mod tests {
     fn methods_that_only_read_are_marked() {
         for method in METHODS.values() {
             let name = method.name();
-            let verbs = ["Get", "List", "Plan", "Search", "Sync"];
+            let verbs = [
+                "Explain", "Get", "Inspect", "List", "Plan", "Search", "Sync",
+            ];
             let sounds_like_read = verbs.iter().any(|verb| name.starts_with(verb));
             let expected = sounds_like_read && !FOR_ADMINS.contains(&name);
             assert_eq!(method.is_read(), expected, "{name}");

@@ -73,6 +73,12 @@ queries! {
         12 LargeGroups: LargeGroupsQuery(user_id) -> internal::LargeGroupsAnswer;
         86 FeedSources: FeedSourcesQuery(user_id) -> internal::FeedSourcesAnswer;
         87 Author: AuthorQuery(user_id) -> internal::AuthorAnswer;
+        118 InspectUser: InspectUserQuery(user_id) -> Box<v1::InspectUserResponse>;
+        119 InspectConversation: InspectConversationQuery(conversation_id)
+            -> Box<v1::InspectConversationResponse>;
+        120 ExplainInConversation: ExplainInConversationQuery(conversation_id)
+            -> internal::ExplanationAnswer;
+        121 ExplainForUser: ExplainForUserQuery(user_id) -> internal::ExplanationAnswer;
         13 Settings: SettingsQuery(user_id) -> v1::UserSettings;
         73 Filters: FiltersQuery(slot) -> internal::FiltersAnswer;
         14 Delivered: DeliveredQuery(user_id) -> internal::DeliveredAnswer;

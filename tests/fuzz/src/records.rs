@@ -8,6 +8,7 @@ use carillon_control::map::{MetaCommand, MetaReply, MetaState, ShardMap};
 use carillon_control::streams::NodeReport;
 use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{self, BatchReader};
+use carillon_core::explanation::{Explanation, Question};
 use carillon_core::keys::{self, ConversationKeys, SlotKeys, UserKeys};
 use carillon_core::notifications::{Priority, SourceQuery, SummaryQuery};
 use carillon_core::read::LargeGroupSummary;
@@ -43,7 +44,7 @@ const VALUES: &[(&str, Parser)] = round_trips! {
     ReportRecord ReportedMessageRecord ReporterRecord StatementRecord ReportBudgetRecord
     FileRecord ReferenceRecord
     RoleRecord SourceShard PushDevices PushTargetRecord TokenOwners NotificationRecord
-    MembersMarker SourceQuery SummaryQuery LargeGroupSummary
+    MembersMarker SourceQuery SummaryQuery LargeGroupSummary Question Explanation
 };
 
 fn parser_of(name: &str) -> Option<Parser> {

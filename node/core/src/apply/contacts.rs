@@ -25,7 +25,7 @@ use crate::keys::{ConversationKeys, UserKeys};
 use crate::records::{ContactRecord, ConversationHead, InboxEntry, Relation, Side};
 use crate::reply::RelationChanged;
 use crate::system_message;
-use crate::view::View;
+use crate::view::{ReadView, View};
 
 /// How a message to the other user of a direct conversation is handled.
 #[derive(Debug, Default)]
@@ -38,7 +38,7 @@ pub(super) struct RecipientPolicy {
 
 /// Decides how a message in a new or guarded direct conversation is handled.
 pub(super) fn recipient_policy(
-    view: &impl View,
+    view: &impl ReadView,
     keys: &ConversationKeys<'_>,
     side: Side,
     can_message: Option<Who>,

@@ -298,11 +298,7 @@ fn notify_member(
             let span = MessageSpan {
                 first: new.first,
                 last: new.last,
-                default_level: if row.is_large() && !new.is_channel {
-                    NotificationLevel::Mentions
-                } else {
-                    NotificationLevel::All
-                },
+                default_level: row.default_level(new.is_channel),
             };
             let is_wanted = recipient.wants(view, span.default_level, new.has_mention, cx.at);
             (News::Messages(span), new.at, is_wanted)

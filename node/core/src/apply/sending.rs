@@ -18,7 +18,7 @@ use crate::keys::ConversationKeys;
 use crate::records::{ConversationHead, ConversationInfo, ConversationKind, DedupRecord, Side};
 use crate::reply::MessageSent;
 use crate::timers::{AWAITING_READERS_MAX, Expiry};
-use crate::view::View;
+use crate::view::{ReadView, View};
 
 impl Apply for SendMessage {
     fn apply(
@@ -115,10 +115,22 @@ impl Apply for SendMessage {
     }
 }
 
+/// Checks whether a send would pass the rules about its sender, and changes nothing.
+pub(crate) fn check_sender(
+    view: &impl ReadView,
+    now: TimestampMs,
+    conversation: &ConversationId,
+    sender: &UserId,
+    can_message: Option<Who>,
+) -> Result<(), CommandError> {
+    let keys = ConversationKeys::new(conversation);
+    writable(view, now, &keys, conversation, sender, can_message).map(|_| ())
+}
+
 /// Returns the head if `sender` may write to the conversation (before the first entry, a new head),
 /// and how a message to the other user of a direct conversation is handled.
 fn writable(
-    view: &impl View,
+    view: &impl ReadView,
     now: TimestampMs,
     keys: &ConversationKeys<'_>,
     conversation: &ConversationId,

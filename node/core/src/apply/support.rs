@@ -21,10 +21,10 @@ use crate::records::{
 use crate::settings::{GroupRules, HistoryVisibility, Role};
 use crate::support::{SupportChange, SupportState};
 use crate::system_message;
-use crate::view::View;
+use crate::view::{ReadView, View};
 
 /// A user's role in the team; none: not a member.
-fn role(view: &impl View, team: &ConversationId, user: &UserId) -> Option<Role> {
+fn role(view: &impl ReadView, team: &ConversationId, user: &UserId) -> Option<Role> {
     let keys = ConversationKeys::new(team);
     let head = keys.head().get(view)?;
     let member = head.find_member(keys.members().get(view, user))?;
@@ -34,7 +34,7 @@ fn role(view: &impl View, team: &ConversationId, user: &UserId) -> Option<Role> 
 /// Whether a member of the conversation may still act in it: the customer, or an agent who is still
 /// in the team. Always true for other conversations.
 pub(super) fn may_act(
-    view: &impl View,
+    view: &impl ReadView,
     conversation: &ConversationId,
     user: &UserId,
 ) -> Result<(), CommandError> {
@@ -48,7 +48,7 @@ pub(super) fn may_act(
 
 /// Whether a user may write: the support team must also exist.
 pub(super) fn may_write(
-    view: &impl View,
+    view: &impl ReadView,
     conversation: &ConversationId,
     sender: &UserId,
 ) -> Result<(), CommandError> {
@@ -57,7 +57,7 @@ pub(super) fn may_write(
 }
 
 /// The customer of the conversation. An error when its support team does not exist.
-fn customer(view: &impl View, conversation: &ConversationId) -> Result<UserId, CommandError> {
+fn customer(view: &impl ReadView, conversation: &ConversationId) -> Result<UserId, CommandError> {
     let pair = conversation.support_pair();
     let (team, customer) = pair.ok_or(CommandError::ConversationNotFound)?;
     let keys = ConversationKeys::new(&team);
@@ -72,7 +72,7 @@ fn customer(view: &impl View, conversation: &ConversationId) -> Result<UserId, C
 
 /// The head of a new support conversation. Only its customer can begin it.
 pub(super) fn begin(
-    view: &impl View,
+    view: &impl ReadView,
     conversation: &ConversationId,
     sender: &UserId,
 ) -> Result<ConversationHead, CommandError> {

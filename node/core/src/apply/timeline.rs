@@ -17,7 +17,7 @@ use crate::records::{
 use crate::settings::{GroupRules, Retention, Role};
 use crate::system_message;
 use crate::timers::Expiry;
-use crate::view::View;
+use crate::view::{ReadView, View};
 
 /// A new timeline entry.
 pub(super) struct NewEntry {
@@ -195,7 +195,7 @@ fn withhold(
 /// The record of a user who is a member now.
 #[inline]
 pub(super) fn current_member(
-    view: &impl View,
+    view: &impl ReadView,
     keys: &ConversationKeys<'_>,
     head: &ConversationHead,
     user: &UserId,

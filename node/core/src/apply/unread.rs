@@ -71,7 +71,7 @@ pub(super) fn discount(
     }
     // Messages from before the user joined were never counted.
     let counted = match last_through(view, keys, row, seq) {
-        Position::At(entry) => entry.seq == seq && entry.counts(),
+        Position::At(_, entry) => entry.seq == seq && entry.counts(),
         Position::BeforeAll { .. } => {
             let block = keys
                 .expired_unread(conversation)
@@ -169,7 +169,7 @@ pub(super) fn read_through(
     // All counted messages, minus those counted at the last entry through `seq`, minus those that
     // were discounted since.
     let counted_before = match last_through(view, keys, row, seq) {
-        Position::At(entry) => entry.counted,
+        Position::At(_, entry) => entry.counted,
         Position::BeforeAll { counted } => {
             let expired = count_after(view, keys, BlockKind::ExpiredUnread, conversation, seq);
             counted - u64::from(expired)
@@ -209,15 +209,45 @@ pub fn received(
     let keys = UserKeys::new(user);
     let row = keys.rows().get(view, conversation)?;
     seqs.retain(|seq| {
-        matches!(last_through(view, &keys, &row, *seq), Position::At(entry) if entry.seq == *seq)
+        matches!(last_through(view, &keys, &row, *seq), Position::At(_, entry) if entry.seq == *seq)
     });
     Some(seqs)
+}
+
+/// Where an entry of a conversation is in an inbox.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum InboxPlace {
+    /// At this position.
+    At(InboxSeq),
+    /// It was not delivered.
+    Absent,
+    /// It may have been among the entries that have expired.
+    Expired,
+}
+
+/// Finds an entry of the row's conversation in a user's inbox.
+pub(crate) fn inbox_place(
+    view: &impl ReadView,
+    user: &UserId,
+    row: &ConversationRow,
+    seq: Seq,
+) -> InboxPlace {
+    let keys = UserKeys::new(user);
+    match last_through(view, &keys, row, seq) {
+        Position::At(at, entry) if entry.seq == seq => InboxPlace::At(at),
+        Position::BeforeAll { .. }
+            if seq <= row.last_delivered && keys.expired().get(view).is_some() =>
+        {
+            InboxPlace::Expired
+        }
+        _ => InboxPlace::Absent,
+    }
 }
 
 /// A position among the entries of one conversation in an inbox.
 enum Position {
     /// At this entry or after it, and before the next one.
-    At(InboxRecord),
+    At(InboxSeq, InboxRecord),
     /// Before all remaining entries. `counted` countable messages came before them.
     BeforeAll { counted: u64 },
 }
@@ -241,7 +271,7 @@ fn last_through(
         return Position::BeforeAll { counted };
     };
     if after.seq <= seq {
-        return Position::At(after);
+        return Position::At(row.last_inbox_seq, after);
     }
     let mut skips = row.skips;
     for level in (0..SKIP_STRIDES.len()).rev() {
@@ -252,7 +282,7 @@ fn last_through(
     }
     while let Some(earlier) = entry(after.previous) {
         if earlier.seq <= seq {
-            return Position::At(earlier);
+            return Position::At(after.previous, earlier);
         }
         after = earlier;
     }

@@ -85,17 +85,72 @@ pub struct RowsPage {
     pub version: InboxSeq,
 }
 
-impl RowsPage {
-    fn count(&mut self, row: &ConversationRow, level: NotificationLevel) {
-        self.unread_total += u64::from(row.unread);
-        self.badge += u64::from(match level {
-            NotificationLevel::None => 0,
-            NotificationLevel::All if !row.preferences.archived => {
-                row.unread.max(u32::from(row.preferences.marked_unread))
-            }
-            NotificationLevel::All | NotificationLevel::Mentions => row.mentions,
-        });
+/// What a listed row adds to the badge.
+fn badge_of(row: &ConversationRow, level: NotificationLevel) -> u32 {
+    match level {
+        NotificationLevel::None => 0,
+        NotificationLevel::All if !row.preferences.archived => {
+            row.unread.max(u32::from(row.preferences.marked_unread))
+        }
+        NotificationLevel::All | NotificationLevel::Mentions => row.mentions,
     }
+}
+
+/// A row with the summary of its large group, its default level, and whether the group has news.
+#[inline]
+fn completed<'a>(
+    conversation: &ConversationId,
+    row: &'a ConversationRow,
+    summaries: &LargeGroupSummaries,
+) -> (Cow<'a, ConversationRow>, NotificationLevel, bool) {
+    let mut row = Cow::Borrowed(row);
+    let (mut notifies_all, mut has_news) = (false, false);
+    if row.timeline_only_through != Seq(0)
+        && let Some(summary) = summaries.get(conversation)
+    {
+        summary.complete(row.to_mut());
+        (notifies_all, has_news) = (summary.notifies_all, summary.has_news);
+    }
+    let default_level = row.default_level(notifies_all);
+    (row, default_level, has_news)
+}
+
+/// What one conversation adds to [`RowsPage::badge`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BadgeRow {
+    /// The conversation.
+    pub conversation: ConversationId,
+    /// The user's row, with the counts of a large group.
+    pub row: ConversationRow,
+    /// The level that applies.
+    pub level: NotificationLevel,
+    /// The number that it adds.
+    pub badge: u32,
+}
+
+/// The listed rows that are unread or marked as unread. Those that add most to the badge come first.
+pub fn badge_rows(
+    view: &impl ReadView,
+    user: &UserId,
+    summaries: &LargeGroupSummaries,
+    now: TimestampMs,
+) -> Vec<BadgeRow> {
+    let (rows, settings) = (UserRows::read(view, user), user_settings(view, user));
+    let mut unread = Vec::new();
+    for (conversation, row) in rows.iter() {
+        let (row, default_level, _) = completed(conversation, row, summaries);
+        if row.is_listed() && (row.unread > 0 || row.preferences.marked_unread) {
+            let level = row.notification_level(&settings, default_level, now);
+            unread.push(BadgeRow {
+                conversation: conversation.clone(),
+                badge: badge_of(&row, level),
+                row: row.into_owned(),
+                level,
+            });
+        }
+    }
+    unread.sort_by_key(|one| Reverse((one.badge, one.row.unread)));
+    unread
 }
 
 /// The sort key of a row. The smallest comes first.
@@ -131,23 +186,12 @@ pub fn page_of(
     let mut first: BinaryHeap<SortKey<'_>> = BinaryHeap::new();
     let settings = user_settings(view, user);
     for (conversation, row) in rows.iter() {
-        let mut row = Cow::Borrowed(row);
-        let (mut default_level, mut has_news) = (NotificationLevel::All, false);
-        if row.timeline_only_through != Seq(0) {
-            let summary = query.large_group_summaries.get(conversation);
-            if let Some(summary) = summary {
-                summary.complete(row.to_mut());
-                has_news = summary.has_news;
-            }
-            if row.is_large() && !summary.is_some_and(|summary| summary.notifies_all) {
-                default_level = NotificationLevel::Mentions;
-            }
-        }
+        let (row, default_level, has_news) =
+            completed(conversation, row, query.large_group_summaries);
         if row.is_listed() {
-            page.count(
-                &row,
-                row.notification_level(&settings, default_level, query.now),
-            );
+            let level = row.notification_level(&settings, default_level, query.now);
+            page.unread_total += u64::from(row.unread);
+            page.badge += u64::from(badge_of(&row, level));
         }
         if !query.filter.includes(&row, has_news) {
             continue;

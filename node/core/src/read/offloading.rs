@@ -88,6 +88,13 @@ pub fn trimmed_through(view: &impl ReadView, conversation: &ConversationId) -> S
     head.map_or(Seq(0), |head| head.trimmed_through)
 }
 
+/// The last entry of a conversation that is in the cold tier; 0: none.
+pub fn offloaded_through(view: &impl ReadView, conversation: &ConversationId) -> Seq {
+    let ranges = ConversationKeys::new(conversation).offloaded().all();
+    let last = ranges.reversed(true).find(view, |entry| Some(entry.id()));
+    last.unwrap_or_default()
+}
+
 /// Combines a key and its record.
 fn offloaded(
     conversation: ConversationId,

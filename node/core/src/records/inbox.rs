@@ -204,6 +204,15 @@ impl ConversationRow {
         self.preferences.level(now).unwrap_or(inherited)
     }
 
+    /// The level of this kind of conversation. In a channel, all messages notify at any size.
+    pub(crate) fn default_level(&self, notifies_all: bool) -> NotificationLevel {
+        if self.is_large() && !notifies_all {
+            NotificationLevel::Mentions
+        } else {
+            NotificationLevel::All
+        }
+    }
+
     /// Whether the group is large.
     pub fn is_large(&self) -> bool {
         self.timeline_only_through == ALL_TIMELINE_ONLY

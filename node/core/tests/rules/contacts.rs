@@ -17,7 +17,7 @@ const BOTH: &str = "direct:al,bo";
 
 impl Chat {
     /// Changes the relation of both users, then the contact list of the actor, as a node does.
-    fn relate(&mut self, actor: &str, change: RelationChange) -> Reply {
+    pub fn relate(&mut self, actor: &str, change: RelationChange) -> Reply {
         let reply = self
             .apply(ChangeRelation {
                 conversation: conversation(BOTH),

@@ -11,6 +11,7 @@ mod dead_letters;
 mod devices;
 mod erasure;
 mod expiry;
+mod explanations;
 mod files;
 mod filters;
 mod groups;

@@ -73,7 +73,7 @@ impl Chat {
 }
 
 /// Creates a group in which `bo` has three unread messages. The last one mentions `bo`.
-fn team(kind: ConversationKind, large_group_threshold: u32) -> Chat {
+pub fn team(kind: ConversationKind, large_group_threshold: u32) -> Chat {
     let mut chat = chat_with_webhooks();
     chat.apply(CreateGroup {
         consent: None,

@@ -1,6 +1,7 @@
 //! The commands and records of push targets and notifications.
 
 use carillon_core::command::*;
+use carillon_core::explanation::{Cause, Explanation, MessageKey, Question, Stage, Step};
 use carillon_core::ids::{MessageId, Seq, Slot, TimestampMs};
 use carillon_core::notifications::*;
 use carillon_core::push::*;
@@ -153,6 +154,16 @@ pub fn add(forms: &mut Forms) {
         request: Some(REQUEST),
         blocked: vec![id("eve")],
     });
+    forms.add(&Question {
+        conversation: id("team"),
+        user: id("ann"),
+        message: MessageKey::Seq(Seq(300)),
+        now: TimestampMs(400),
+    });
+    let mut explanation = Explanation::default();
+    let step = Step::unknown(Stage::Inbox, Cause::NoRecord, "hi".to_owned());
+    explanation.steps.push(step);
+    forms.add(&explanation);
     forms.add(&SummaryQuery {
         user: id("ann"),
         conversation: id("team"),

@@ -88,6 +88,15 @@ fn names_subjects(key: &ApiKey, request: BackendRequest<'_>) -> Result<(), Autho
             => update.users.iter().try_for_each(|user| key.names_user(&user.user_id));
         within: SearchRequest | ImportMessagesRequest | ImportAnnotationsRequest
             => key.names_conversation(&within.conversation_id);
+        inspected: InspectUserRequest => key.names_user(&inspected.user_id);
+        inspected: InspectConversationRequest => key.names_conversation(&inspected.conversation_id);
+        // The answer has the recipient's devices, and the sender's restriction.
+        asked: ExplainDeliveryRequest => key.names_conversation(&asked.conversation_id)
+            .and_then(|()| key.names_user(&asked.user_id))
+            .and_then(|()| match asked.sender_id.as_str() {
+                "" => Ok(()),
+                sender => key.names_user(sender),
+            });
     }
     Err(key.bound("this call cannot be limited to its users and conversations"))
 }

@@ -23,12 +23,18 @@ const OTHERS: &[&str] = &[];
 
 /// The service, its methods and their class. `Admin` has no default, because the wrong class would
 /// either block a repair or skip a record.
-const TABLE: [(&str, &[&str], Class); 7] = [
+const TABLE: [(&str, &[&str], Class); 8] = [
     ("Chat", OTHERS, Class::Frequent),
     (
         "Backend",
         &["GetUsers", "SendNotification", "UpdateUsers"],
         Class::Frequent,
+    ),
+    // They return no content, and must explain the very shard that would store their record.
+    (
+        "Backend",
+        &["ExplainDelivery", "InspectUser"],
+        Class::Repair,
     ),
     ("Backend", OTHERS, Class::Strict),
     ("Moderation", OTHERS, Class::Strict),

@@ -8,6 +8,7 @@ mod dead_letters;
 mod filters;
 mod groups;
 mod import;
+mod inspection;
 mod media;
 mod messages;
 mod moderation;
@@ -326,6 +327,30 @@ impl backend_server::Backend for Users {
         let (call, request) = self.begin(request)?;
         let users = call.update(request.users).await?;
         Ok(v1::UpdateUsersResponse { users }.into())
+    }
+
+    async fn inspect_user(
+        &self,
+        request: tonic::Request<v1::InspectUserRequest>,
+    ) -> Result<tonic::Response<v1::InspectUserResponse>, Status> {
+        let (call, request) = self.begin(request)?;
+        Ok(call.inspect_user(request.user_id).await?.into())
+    }
+
+    async fn inspect_conversation(
+        &self,
+        request: tonic::Request<v1::InspectConversationRequest>,
+    ) -> Result<tonic::Response<v1::InspectConversationResponse>, Status> {
+        let (call, request) = self.begin(request)?;
+        Ok(call.inspect_conversation(request).await?.into())
+    }
+
+    async fn explain_delivery(
+        &self,
+        request: tonic::Request<v1::ExplainDeliveryRequest>,
+    ) -> Result<tonic::Response<v1::ExplainDeliveryResponse>, Status> {
+        let (call, request) = self.begin(request)?;
+        Ok(call.explain_delivery(request).await?.into())
     }
 
     async fn get_users(

@@ -5,10 +5,10 @@
 
 use std::pin::pin;
 
-use carillon_core::SlotRange;
 use carillon_core::command::ResolveReport;
 use carillon_core::error::CommandError;
 use carillon_core::reports::{ModeratorName, ReportDecision, ReportId};
+use carillon_core::{ConversationId, SlotRange, UserId};
 use carillon_proto::{internal, v1};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
@@ -27,6 +27,7 @@ impl Call {
         &self,
         request: v1::ListReportsRequest,
     ) -> Result<v1::ListReportsResponse, Failure> {
+        check_filters(&request)?;
         let mut response = v1::ListReportsResponse::default();
         if !request.report_id.is_empty() {
             let (_, report) = self.read_report(report_id(&request.report_id)?).await?;
@@ -36,9 +37,8 @@ impl Call {
             return Ok(response);
         }
         let page = REPORTS.page(request.page_size, &request.page_token)?;
-        let mut ids = self
-            .oldest_reports(request.resolved, page.after, page.limit + 1)
-            .await?;
+        let oldest = self.oldest_reports(&request, page.after, page.limit + 1);
+        let (mut ids, checked_through) = oldest.await?;
         let mut more = ids.len() > page.limit;
         ids.truncate(page.limit);
         let reports = futures_util::stream::iter(ids.into_iter().map(|id| self.read_report(id)));
@@ -55,22 +55,27 @@ impl Call {
             response.reports.extend(report);
             last = Some(id.number.0);
         }
-        response.next_page_token = REPORTS.after(last.as_ref().filter(|_| more));
+        let end = if more { last } else { checked_through };
+        response.next_page_token = REPORTS.after(end.as_ref());
         Ok(response)
     }
 
     /// At least the oldest `limit` reports of the cluster whose numbers follow `after`, in order.
+    /// With filters there may be fewer. Then the second value is the number after which to continue.
     async fn oldest_reports(
         &self,
-        resolved: bool,
+        request: &v1::ListReportsRequest,
         after: Option<u64>,
         limit: usize,
-    ) -> Result<Vec<ReportId>, Failure> {
+    ) -> Result<(Vec<ReportId>, Option<u64>), Failure> {
         let ask = |slots: SlotRange| {
             let query = internal::ReportIdsQuery {
                 first_slot: slots.first.0.into(),
                 last_slot: slots.last.0.into(),
-                resolved,
+                resolved: request.resolved,
+                reason: request.reason,
+                conversation_id: request.conversation_id.clone(),
+                user_id: request.user_id.clone(),
                 after_number: after.unwrap_or(0),
                 limit: limit as u32,
             };
@@ -79,8 +84,10 @@ impl Call {
         let parts = self.gateway.router.ask_all(self.deadline, ask).await?;
         let ids = parts.iter().flat_map(|part| &part.report_ids);
         let mut ids: Vec<ReportId> = ids.filter_map(|id| ReportId::parse(id)).collect();
+        let checked_through = parts.iter().filter_map(|part| part.checked_through).min();
+        ids.retain(|id| checked_through.is_none_or(|through| id.number.0 <= through));
         ids.sort_unstable();
-        Ok(ids)
+        Ok((ids, checked_through))
     }
 
     async fn read_report(&self, id: ReportId) -> Result<(ReportId, Option<v1::Report>), Failure> {
@@ -118,6 +125,20 @@ impl Call {
             already_resolved: first.decision != *command.decision,
         })
     }
+}
+
+fn check_filters(request: &v1::ListReportsRequest) -> Result<(), Failure> {
+    if !request.conversation_id.is_empty() {
+        ConversationId::copied(&request.conversation_id)?;
+    }
+    if !request.user_id.is_empty() {
+        UserId::copied(&request.user_id)?;
+    }
+    if v1::ReportReason::try_from(request.reason).is_err() {
+        let message = "the reason is unknown; choose a value of ReportReason";
+        return Err(Failure::new(Reason::InvalidRequest, message));
+    }
+    Ok(())
 }
 
 fn report_id(id: &str) -> Result<ReportId, Failure> {

@@ -110,6 +110,7 @@ async fn begin(
 fn check_chat_scope(caller: &Caller, method: &Method, encoded: &[u8]) -> Result<(), Failure> {
     let allowed = match method.name() {
         "ListDeadLetters" | "SearchGroups" | "SearchMessages" => caller.may_read_messages(),
+        "ExplainDelivery" | "InspectConversation" => caller.may_read_messages(),
         // Such a key may write as all users, or as none.
         name if name.starts_with("Import") && caller.bound_key().is_none() => {
             caller.may_chat_as("", None, Access::Write)

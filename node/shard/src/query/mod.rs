@@ -20,6 +20,7 @@ mod feed;
 mod files;
 mod filters;
 mod followers;
+mod inspection;
 mod invitations;
 mod join_requests;
 mod large;

@@ -14,6 +14,9 @@ use carillon_routing::query::slot;
 
 use crate::query::{Answerable, QueryError};
 
+/// Maximum number of reports that a query with filters checks. It is more than a page.
+const REPORTS_CHECKED_MAX: usize = 2_000;
+
 impl Answerable for internal::ReceivedQuery {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let user = UserId::copied(&self.user_id)?;
@@ -36,11 +39,40 @@ impl Answerable for internal::ReportIdsQuery {
             ReportState::Open
         };
         let after = MessageId(self.after_number);
-        let ids = read::report_ids(reader, slots, state, after, self.limit as usize);
+        let limit = self.limit as usize;
+        let has_filter =
+            self.reason != 0 || !self.conversation_id.is_empty() || !self.user_id.is_empty();
+        let checked_max = if has_filter {
+            REPORTS_CHECKED_MAX
+        } else {
+            limit
+        };
+        let ids = read::report_ids(reader, slots, state, after, checked_max);
+        let last = ids
+            .last()
+            .filter(|_| has_filter && ids.len() == checked_max);
+        let found = ids
+            .iter()
+            .filter(|id| !has_filter || passes(reader, self, **id));
         Ok(internal::ReportIdsAnswer {
-            report_ids: ids.iter().map(ToString::to_string).collect(),
+            report_ids: found.take(limit).map(ToString::to_string).collect(),
+            checked_through: last.map(|id| id.number.0),
         })
     }
+}
+
+/// Whether a report passes the filters of a query.
+fn passes(reader: &impl ReadView, query: &internal::ReportIdsQuery, id: ReportId) -> bool {
+    let is = |wanted: &str, id: Option<&str>| wanted.is_empty() || id == Some(wanted);
+    read::report(reader, id).is_some_and(|report| {
+        let (conversation, user) = (report.subject.conversation(), report.subject.user());
+        (query.reason == 0 || query.reason() == reports::reason(report.reason))
+            && is(
+                &query.conversation_id,
+                conversation.map(ConversationId::as_str),
+            )
+            && is(&query.user_id, user.map(UserId::as_str))
+    })
 }
 
 impl Answerable for internal::ReportQuery {

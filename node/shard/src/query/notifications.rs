@@ -24,7 +24,7 @@ const TEXT_BYTES_MAX: usize = 1_000;
 /// The results of [`preview`]. All recipients of a message in one query share it.
 type Previews = BTreeMap<(ConversationId, Seq), (String, &'static str)>;
 
-fn decoded<R: Record>(query: &Bytes) -> Result<R, QueryError> {
+pub(super) fn decoded<R: Record>(query: &Bytes) -> Result<R, QueryError> {
     R::decode(query).map_err(|_| QueryError::Malformed)
 }
 

@@ -9,7 +9,7 @@ use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use clap::{Args, Subcommand};
 
 use crate::arguments::{Actor, Cluster, Output, Target};
-use crate::commands::api;
+use crate::commands::{api, inspect};
 use crate::format;
 use crate::output;
 
@@ -24,6 +24,11 @@ pub enum ConversationCommand {
     List(ListArguments),
     /// Mark a conversation as read
     Read(ReadArguments),
+    /// Show the settings, shard and members of any conversation
+    ///
+    /// Outside of development mode this needs an API key with the scopes `users` and `chat.read`
+    /// (--token-file).
+    Inspect(inspect::ConversationArguments),
 }
 
 #[derive(Debug, Args)]
@@ -47,6 +52,9 @@ pub async fn run(
     match command {
         ConversationCommand::List(arguments) => list(arguments, cluster, output).await,
         ConversationCommand::Read(arguments) => read(arguments, cluster, output).await,
+        ConversationCommand::Inspect(arguments) => {
+            inspect::show_conversation(arguments, cluster, output).await
+        }
     }
 }
 

@@ -8,6 +8,7 @@ pub mod chat;
 pub mod conversation;
 pub mod dev;
 pub mod group;
+pub mod inspect;
 pub mod live_bench;
 pub mod media;
 pub mod messages;
@@ -47,7 +48,7 @@ pub enum Command {
     React(changes::ReactArguments),
     /// Report messages, a user or a group to the moderators
     Report(report::ReportArguments),
-    /// List your conversations and mark them as read
+    /// List, inspect and mark conversations as read
     #[command(subcommand)]
     Conversation(conversation::ConversationCommand),
     /// Show a conversation's messages
@@ -68,6 +69,13 @@ pub enum Command {
     /// Outside of development mode this needs an API key with the scope `users` (--token-file).
     #[command(subcommand)]
     User(user::UserCommand),
+    /// Explain why a user did not get a message
+    ///
+    /// Outside of development mode this needs an API key with the scopes `users` and `chat.read`
+    /// (--token-file).
+    ///
+    /// Example: carillon explain team 42 --for bob
+    Explain(inspect::ExplainArguments),
     /// Handle reports, delete abuse and manage filters
     ///
     /// Outside of development mode this needs an API key with the scope `moderation`
@@ -131,6 +139,7 @@ pub async fn run(arguments: Arguments<Command>) -> anyhow::Result<ExitCode> {
         }
         Command::Media(command) => media::run(command, &cluster, output).await?,
         Command::User(command) => user::run(command, &cluster, output).await?,
+        Command::Explain(arguments) => inspect::explain(arguments, &cluster, output).await?,
         Command::Moderation(command) => moderation::run(command, &cluster, output).await?,
         Command::Webhooks(command) => webhooks::run(command, &cluster, output).await?,
         Command::Push(command) => push::run(command, &cluster, output).await?,

@@ -254,7 +254,7 @@ fn table(devices: &[v1::Device]) -> String {
     output::table_text(&table)
 }
 
-fn describe(result: &v1::PushResult) -> String {
+pub(super) fn describe(result: &v1::PushResult) -> String {
     let outcome = result.outcome().as_str_name().to_lowercase();
     match result.message.as_str() {
         "" => format!("{outcome} ({})", result.status),

@@ -70,7 +70,7 @@ pub async fn run(
     output::result(output, "reported to the moderators", &value)
 }
 
-fn reason(typed: &str) -> Option<v1::ReportReason> {
+pub(super) fn reason(typed: &str) -> Option<v1::ReportReason> {
     let name = typed.to_uppercase().replace('-', "_");
     v1::ReportReason::from_str_name(&format!("REPORT_REASON_{name}"))
 }

@@ -10,6 +10,7 @@ use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use clap::{Args, Subcommand};
 
 use crate::arguments::{Cluster, Output, attribute, length};
+use crate::commands::inspect;
 use crate::format::{format_time, now_ms, printable};
 use crate::output;
 
@@ -18,6 +19,8 @@ use crate::output;
 pub enum UserCommand {
     /// Show users and their account state
     Show(ShowArguments),
+    /// Show a user's devices, cursors and the badge's rows
+    Inspect(UserArguments),
     /// Search users
     Search(SearchArguments),
     /// Set a user's profile and tags
@@ -131,6 +134,9 @@ pub async fn run(command: UserCommand, cluster: &Cluster, output: Output) -> any
             let found = server.call(v1::GetUsersRequest { user_ids: users }).await;
             show(output, found.context("cannot read the users")?.users)
         }
+        UserCommand::Inspect(UserArguments { user }) => {
+            inspect::show_user(&server, user, output).await
+        }
         UserCommand::Search(SearchArguments { words, limit }) => {
             let (words, limit) = (words.join(" "), limit as usize);
             let (mut found, mut page_token) = (Vec::new(), String::new());
@@ -213,7 +219,7 @@ fn changed(
 }
 
 /// Describes the state of a user's account.
-fn account_state(user: &v1::User) -> String {
+pub(super) fn account_state(user: &v1::User) -> String {
     let mut parts = vec![restriction(user)];
     if user.tokens_revoked_before_ms != 0 {
         let time = format_time(user.tokens_revoked_before_ms);

@@ -9,7 +9,7 @@ use clap::{Subcommand, ValueEnum};
 
 use super::{counted, label, messages};
 use crate::arguments::Output;
-use crate::commands::user;
+use crate::commands::{report, user};
 use crate::format::{self, format_time, printable};
 use crate::output;
 
@@ -20,6 +20,15 @@ pub enum ReportsCommand {
         /// List the resolved reports instead
         #[arg(long)]
         resolved: bool,
+        /// List only reports with this reason, such as spam
+        #[arg(long, value_name = "REASON")]
+        reported_for: Option<String>,
+        /// List only reports of this conversation
+        #[arg(short, long, value_name = "ID")]
+        conversation: Option<String>,
+        /// List only reports of this user
+        #[arg(long, value_name = "USER")]
+        about: Option<String>,
         /// Maximum number of results
         #[arg(short = 'n', long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
         limit: u32,
@@ -59,7 +68,26 @@ pub async fn run(
     output: Output,
 ) -> anyhow::Result<()> {
     match command {
-        ReportsCommand::List { resolved, limit } => list(server, resolved, limit, output).await,
+        ReportsCommand::List {
+            resolved,
+            reported_for,
+            conversation,
+            about,
+            limit,
+        } => {
+            let wanted = reported_for.map(|typed| {
+                let advice = "see carillon report --help, or use filter";
+                report::reason(&typed).with_context(|| format!("{typed:?} is no reason; {advice}"))
+            });
+            let filters = v1::ListReportsRequest {
+                resolved,
+                reason: wanted.transpose()?.unwrap_or_default().into(),
+                conversation_id: conversation.unwrap_or_default(),
+                user_id: about.unwrap_or_default(),
+                ..Default::default()
+            };
+            list(server, filters, limit, output).await
+        }
         ReportsCommand::Show { report } => {
             let request = v1::ListReportsRequest {
                 report_id: report.clone(),
@@ -99,7 +127,7 @@ pub async fn run(
 
 async fn list(
     server: &BackendClient,
-    resolved: bool,
+    filters: v1::ListReportsRequest,
     limit: u32,
     output: Output,
 ) -> anyhow::Result<()> {
@@ -107,10 +135,9 @@ async fn list(
     let mut left = limit;
     loop {
         let request = v1::ListReportsRequest {
-            resolved,
-            report_id: String::new(),
             page_size: left.min(PAGE_ENTRIES_MAX),
             page_token: all.next_page_token.clone(),
+            ..filters.clone()
         };
         let page = server.call(request).await;
         let page = page.context("cannot list the reports")?;

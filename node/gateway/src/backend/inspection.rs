@@ -1,0 +1,327 @@
+//! `InspectUser`, `InspectConversation` and `ExplainDelivery`. They only run queries, and act as no
+//! user, so they move no read position and no presence.
+
+use std::time::Duration;
+
+use carillon_base::clock::now;
+use carillon_base::convert::chosen_who;
+use carillon_base::error::{Failure, Reason};
+use carillon_base::pages::INSPECTED_MEMBERS;
+use carillon_core::consent::Who;
+use carillon_core::explanation::{
+    Cause, Explanation, MessageKey, Question, SendAttempt, Stage, Step,
+};
+use carillon_core::records::Record as _;
+use carillon_core::{ClientMessageId, ConversationId, Seq, Slot, UserId};
+use carillon_proto::internal::{self, MessageRef, UserDevices};
+use carillon_proto::v1::{self, user::Restriction};
+use tokio::time::Instant;
+
+use crate::backend::Call;
+use crate::live::presence::presence;
+
+/// Maximum time that a shard has for an answer. After it, its silence is the explanation.
+const SHARD_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// Whether a query has failed because its shard did not answer.
+fn is_silence(failure: &Failure) -> bool {
+    matches!(failure.reason, Reason::Timeout | Reason::NoLeader)
+}
+
+impl Call {
+    /// The deadline of the next query. It leaves time for further ones, and for the response.
+    fn soon(&self) -> Instant {
+        let now = Instant::now();
+        now + SHARD_WAIT_MAX.min(self.deadline.saturating_duration_since(now) / 2)
+    }
+
+    fn location(&self, slot: Slot) -> v1::ShardLocation {
+        let cluster = &self.gateway.cluster;
+        let shard = cluster.shard_of(slot);
+        let leader = cluster.leader(shard).map(|route| route.node);
+        let leader = leader.filter(|node| *node == cluster.me() || cluster.is_up(*node));
+        v1::ShardLocation {
+            slot: slot.0.into(),
+            shard_id: shard.0,
+            leader_node_id: leader.map_or(0, |node| node.0),
+        }
+    }
+
+    /// The sentence about the silent shard of a user or a conversation.
+    fn silence(&self, slot: Slot, id: &str) -> String {
+        let location = self.location(slot);
+        let state = match location.leader_node_id {
+            0 => "has no leader".to_owned(),
+            node => format!("does not answer on node {node}"),
+        };
+        let shard = location.shard_id;
+        format!("Shard {shard}, which has the data of {id}, {state}; run `carillon admin status`.")
+    }
+
+    /// The devices of a user, as the user sees them.
+    async fn own_devices(&self, user: &UserId) -> Result<UserDevices, Failure> {
+        let users = std::slice::from_ref(user);
+        let mut known = self.gateway.live.devices(user, users, self.soon()).await?;
+        Ok(known.pop().unwrap_or_default())
+    }
+
+    pub(super) async fn inspect_user(
+        &self,
+        user_id: String,
+    ) -> Result<v1::InspectUserResponse, Failure> {
+        let user = UserId::parse(user_id)?;
+        let mut response = match self.read_user(&user).await {
+            Err(failure) if is_silence(&failure) => v1::InspectUserResponse {
+                summary: self.silence(user.slot(), user.as_str()),
+                ..Default::default()
+            },
+            read => read?,
+        };
+        response.location = Some(self.location(user.slot()));
+        Ok(response)
+    }
+
+    async fn read_user(&self, user: &UserId) -> Result<v1::InspectUserResponse, Failure> {
+        let (gateway, user_id) = (&self.gateway, user.as_str().to_owned());
+        let known = self.own_devices(user).await?;
+        let query = internal::LargeGroupsQuery {
+            user_id: user_id.clone(),
+        };
+        let large = gateway.query(user.slot(), query, self.soon()).await?;
+        let reference = |state: v1::ConversationState| MessageRef {
+            conversation_id: state.conversation_id,
+            seq: state.read_seq,
+        };
+        let refs: Vec<MessageRef> = large.groups.into_iter().map(reference).collect();
+        let shards = &gateway.shards;
+        let summaries = shards.large_group_summaries(user, &refs, self.soon()).await;
+        let (large_group_summaries, gap) = match summaries {
+            Err(failure) if is_silence(&failure) => (
+                Vec::new(),
+                "; the badge lacks large groups, because a shard does not answer",
+            ),
+            summaries => (summaries?, ""),
+        };
+        let query = internal::InspectUserQuery {
+            user_id,
+            now_ms: now().0,
+            large_group_summaries,
+        };
+        let mut response = *gateway.query(user.slot(), query, self.soon()).await?;
+        for inspected in &mut response.devices {
+            let id = inspected.device.as_ref().map(|device| &device.device_id);
+            let mut all = known.devices.iter();
+            let found = all.find(|one| one.device.as_ref().map(|device| &device.device_id) == id);
+            if let Some(found) = found {
+                let is_online = found.device.as_ref().is_some_and(|device| device.online);
+                inspected.node_id = if is_online { found.node_id } else { 0 };
+                inspected.device.clone_from(&found.device);
+            }
+        }
+        response.presence = Some(presence(known));
+        let account = response.user.clone().unwrap_or_default();
+        let access = match account.restriction {
+            Some(Restriction::Ban(_)) => "is banned, and cannot connect",
+            Some(Restriction::DeletedAtMs(_)) => "is deleted, and cannot connect",
+            None if account.tokens_revoked_before_ms != 0 => {
+                "can connect, but only with a token from after the revocation"
+            }
+            None => "can connect with a valid token",
+        };
+        response.summary = format!("The user {user} {access}{gap}.");
+        Ok(response)
+    }
+
+    pub(super) async fn inspect_conversation(
+        &self,
+        request: v1::InspectConversationRequest,
+    ) -> Result<v1::InspectConversationResponse, Failure> {
+        let slot = ConversationId::copied(&request.conversation_id)?.slot();
+        let page = INSPECTED_MEMBERS.page(request.page_size, &request.page_token)?;
+        let query = internal::InspectConversationQuery {
+            conversation_id: request.conversation_id,
+            after_user_id: page.after.map(|user| user.as_str().to_owned()),
+            limit: page.limit as u32,
+        };
+        let mut response = *self.gateway.query(slot, query, self.deadline).await?;
+        response.location = Some(self.location(slot));
+        Ok(response)
+    }
+
+    pub(super) async fn explain_delivery(
+        &self,
+        request: v1::ExplainDeliveryRequest,
+    ) -> Result<v1::ExplainDeliveryResponse, Failure> {
+        let question = self.question(request).await?;
+        let (conversation, user) = (&question.conversation, &question.user);
+        let query = internal::ExplainInConversationQuery {
+            conversation_id: conversation.as_str().to_owned(),
+            question: question.encoded(),
+        };
+        let mut explanation = Explanation::default();
+        let answer = self.gateway.query(conversation.slot(), query, self.soon());
+        let asked = (Stage::Stored, conversation.slot(), conversation.as_str());
+        self.take_answer(&mut explanation, answer.await, asked)?;
+        if explanation.continues() {
+            let answer = self.ask_user_shard(&question, &explanation).await;
+            let asked = (Stage::Inbox, user.slot(), user.as_str());
+            self.take_answer(&mut explanation, answer, asked)?;
+        }
+        let summary = explanation.summary().map(step).unwrap_or_default();
+        Ok(v1::ExplainDeliveryResponse {
+            summary: summary.text,
+            cause: summary.cause,
+            steps: explanation.steps.iter().map(step).collect(),
+            seq: explanation.seq.0,
+            conversation_location: Some(self.location(conversation.slot())),
+            user_location: Some(self.location(user.slot())),
+        })
+    }
+
+    async fn question(&self, request: v1::ExplainDeliveryRequest) -> Result<Question, Failure> {
+        let conversation = ConversationId::parse(request.conversation_id)?;
+        let user = UserId::parse(request.user_id)?;
+        let (sender, id) = (request.sender_id, request.client_message_id);
+        let message = match (request.seq, sender.is_empty(), id.is_empty()) {
+            (1.., true, true) => MessageKey::Seq(Seq(request.seq)),
+            (0, false, false) => {
+                let (sender, id) = (UserId::parse(sender)?, ClientMessageId::parse(id)?);
+                let (is_restricted, can_message) = tokio::join!(
+                    self.is_restricted(&sender),
+                    self.can_message(&conversation, &sender)
+                );
+                MessageKey::Send(SendAttempt {
+                    sender,
+                    id,
+                    is_restricted,
+                    can_message,
+                })
+            }
+            _ => {
+                let message = "the request does not name one message; give either seq, or \
+                               sender_id and client_message_id";
+                return Err(Failure::new(Reason::InvalidRequest, message));
+            }
+        };
+        Ok(Question {
+            conversation,
+            user,
+            message,
+            now: now(),
+        })
+    }
+
+    /// Whether a user is known to be banned or deleted.
+    async fn is_restricted(&self, user: &UserId) -> bool {
+        let users = std::slice::from_ref(user);
+        let found = self.gateway.accounts.users(users, self.soon()).await;
+        found.is_ok_and(|users| users.iter().any(|user| user.restriction.is_some()))
+    }
+
+    /// The setting of the sender's partner in a direct conversation, if that user's shard answers.
+    async fn can_message(&self, conversation: &ConversationId, sender: &UserId) -> Option<Who> {
+        let (first, second) = conversation.direct_pair()?;
+        let other = if first == *sender { second } else { first };
+        let query = internal::SettingsQuery {
+            user_id: other.as_str().to_owned(),
+        };
+        let settings = self.gateway.query(other.slot(), query, self.soon()).await;
+        let default = self.gateway.limits.consent.can_message;
+        Some(chosen_who(settings.ok()?.can_message()).unwrap_or(default))
+    }
+
+    async fn ask_user_shard(
+        &self,
+        question: &Question,
+        begun: &Explanation,
+    ) -> Result<internal::ExplanationAnswer, Failure> {
+        let user = &question.user;
+        let known = self.own_devices(user).await?.devices.into_iter();
+        let online = known.filter_map(|known| known.device.filter(|device| device.online));
+        let query = internal::ExplainForUserQuery {
+            user_id: user.as_str().to_owned(),
+            question: question.encoded(),
+            explanation: begun.encoded(),
+            online_device_ids: online.map(|device| device.device_id).collect(),
+        };
+        self.gateway.query(user.slot(), query, self.soon()).await
+    }
+
+    /// Continues an explanation with a shard's answer, or with the reason why there is none.
+    fn take_answer(
+        &self,
+        explanation: &mut Explanation,
+        answer: Result<internal::ExplanationAnswer, Failure>,
+        (stage, slot, id): (Stage, Slot, &str),
+    ) -> Result<(), Failure> {
+        let (cause, text) = match answer {
+            Ok(answer) => {
+                *explanation = Explanation::decode(&answer.explanation).map_err(|error| {
+                    Failure::internal(format!("cannot decode the explanation: {error}"))
+                })?;
+                return Ok(());
+            }
+            Err(failure) if is_silence(&failure) => {
+                (Cause::ShardUnavailable, self.silence(slot, id))
+            }
+            Err(Failure {
+                reason: Reason::ColdTierUnavailable | Reason::SegmentLost,
+                ..
+            }) => {
+                let text = "The message is in the cold tier, which cannot be read.";
+                (Cause::NoRecord, text.to_owned())
+            }
+            Err(failure) => return Err(failure),
+        };
+        explanation.steps.push(Step::unknown(stage, cause, text));
+        Ok(())
+    }
+}
+
+/// Converts a step. The enums of the core have the numbers of the protocol.
+fn step(step: &Step) -> v1::DeliveryStep {
+    let device = step.device.as_ref();
+    v1::DeliveryStep {
+        stage: step.stage as i32,
+        outcome: step.outcome as i32,
+        cause: step.cause.map_or(0, |cause| cause as i32),
+        text: step.text.clone(),
+        from_current_settings: step.from_current_settings,
+        device_id: device.map_or_else(String::new, ToString::to_string),
+        at_ms: step.at.0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn causes_have_the_numbers_of_the_protocol() {
+        use Cause::*;
+        for cause in [
+            ShardUnavailable,
+            NotStored,
+            Rejected,
+            NoRecord,
+            Deleted,
+            Hidden,
+            Blocked,
+            NotAMember,
+            JoinedLater,
+            TimelineOnly,
+            InOutbox,
+            Restricted,
+            Offline,
+            NotAcknowledged,
+            Muted,
+            NoPushTarget,
+            PushFailed,
+        ] {
+            let wire = step(&Step::unknown(Stage::Read, cause, String::new()));
+            assert_eq!(format!("{:?}", wire.cause()), format!("{cause:?}"));
+            assert_eq!(wire.stage(), v1::delivery_step::Stage::Read);
+            assert_eq!(wire.outcome(), v1::delivery_step::Outcome::Unknown);
+        }
+    }
+}
