@@ -70,6 +70,7 @@ nav:
       - Tasks:
           - backend/webhooks.md
           - backend/debugging.md
+          - backend/recent-errors.md
           - backend/moderation.md
           - backend/filters.md
           - backend/broadcasts.md

@@ -84,6 +84,7 @@ impl Device {
             user_ids: Vec::new(),
             live_messages: true,
             feed: false,
+            support_team_ids: Vec::new(),
         };
         session.request(client_frame::Frame::Watch(watch)).await?;
         let is_ack = |frame: &server_frame::Frame| {

@@ -187,6 +187,44 @@ async fn check_revocation(setup: &Setup, backend: &BackendClient) -> Result<()> 
     for client in &stolen {
         assert_eq!(final_reason(client, NOTICED_WITHIN).await?, "TOKEN_EXPIRED");
     }
+    let forged = format!(
+        "{}.{}",
+        new.rsplit_once('.').context("a token")?.0,
+        old.rsplit_once('.').context("a token")?.1
+    );
+    assert_eq!(
+        reason(setup.connect(1, "ann", &forged).await),
+        "CREDENTIAL_INVALID"
+    );
+    for (token, last, accepted) in [
+        (&new, "ban", true),
+        (&old, "revocation", false),
+        (&forged, "signature", false),
+    ] {
+        let token = token.clone();
+        let checked = backend.call(v1::CheckTokenRequest { token }).await?;
+        let name = checked.checks.last().map(|check| check.name.as_str());
+        assert_eq!(
+            (name, checked.accepted),
+            (Some(last), accepted),
+            "{checked:?}"
+        );
+    }
+    let request = v1::ListRecentErrorsRequest {
+        kind: v1::recent_error::Kind::Credential.into(),
+        ..Default::default()
+    };
+    let errors = backend.call(request).await?.errors;
+    assert!(
+        errors
+            .iter()
+            .any(|error| error.message.contains("signature")),
+        "{errors:?}"
+    );
+    assert!(
+        errors.iter().any(|error| error.user_id == "ann"),
+        "{errors:?}"
+    );
     own.send("@bob", text("still here")).await?;
     backend.revoke_tokens("ann").await?;
     assert_eq!(final_reason(&own, NOTICED_WITHIN).await?, "TOKEN_EXPIRED");

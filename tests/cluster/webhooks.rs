@@ -297,6 +297,47 @@ async fn webhooks_are_ordered_and_complete_across_crashes() -> Result<()> {
         server.call(delete(&both[0].0)).await?;
         assert_eq!(rejected(&server).await?, both[1..]);
     }
+
+    let ids = both.map(|(id, _)| id).to_vec();
+    let request = v1::RetryDeadLettersRequest { ids };
+    for (status, remaining) in [(422, 1), (204, 0)] {
+        let retried = server.call(request.clone()).await?.events;
+        let results = retried.iter().filter_map(|event| event.result.as_ref());
+        let statuses: Vec<u32> = results.map(|result| result.status).collect();
+        assert_eq!(statuses, [status]);
+        assert_eq!(rejected(&server).await?.len(), remaining);
+        ann.edit_message(GROUP, last_rejected, text("mended"))
+            .await?;
+    }
+    check_diagnosis(&mut told, &cluster, &server).await
+}
+
+/// A test event is signed, and all calls for diagnosis name a webhook that fails.
+async fn check_diagnosis(
+    told: &mut ReceivedEvents,
+    cluster: &Cluster,
+    server: &BackendClient,
+) -> Result<()> {
+    let address = format!("http://{}/events", told.address);
+    for (is_away, status) in [(false, 204), (true, 503)] {
+        told.be_away(is_away);
+        let tested = server.call(v1::TestWebhookRequest {}).await?;
+        let result = tested.result.context("no result")?;
+        assert_eq!((&result.address, result.status), (&address, status));
+    }
+    told.next_of("test").await?;
+    api(cluster, "ann")?.send(GROUP, text("waits")).await?;
+    cluster
+        .wait_problem(|problem| problem.message.contains(&address))
+        .await?;
+    let errors = server
+        .call(v1::ListRecentErrorsRequest::default())
+        .await?
+        .errors;
+    assert!(
+        errors.iter().any(|error| error.operation == address),
+        "{errors:?}"
+    );
     Ok(())
 }
 

@@ -88,6 +88,11 @@ upload_bytes_max = 5368709120
 [push.web]
 key_file = "{directory}/vapid.pem"
 subject = "mailto:admin@example.com"
+# Nothing listens there, and any file can be the secret.
+[webhooks]
+url = "http://127.0.0.1:1/events"
+secret_file = "{directory}/vapid.pem"
+events = ["presence_changed"]
 """
 
 

@@ -21,6 +21,7 @@ pub async fn try_watch(
         user_ids: owned(users),
         live_messages: false,
         feed: false,
+        support_team_ids: Vec::new(),
     };
     let request_id = session.request(FromClient::Watch(watch)).await?;
     let answer = session.expect("the answer to a Watch", |frame| match frame {

@@ -31,6 +31,7 @@ mod per_user_state;
 mod presence;
 mod push_requests;
 mod read_marks;
+mod recent_errors;
 mod restrictions;
 mod revisions;
 mod rooms;

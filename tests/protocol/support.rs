@@ -1,7 +1,7 @@
 //! Customer support conversations: the queue, assignment to agents, and ratings.
 
 use anyhow::{Context as _, Result};
-use carillon_proto::v1::{self, SupportState};
+use carillon_proto::v1::{self, SupportState, client_frame, server_frame::Frame};
 use carillon_tests::rpc;
 use tonic::Code;
 
@@ -186,4 +186,42 @@ fn seq_of(entry: &v1::InboxEntry, conversation: &str) -> u64 {
     let message = entry.message.as_ref();
     let message = message.filter(|message| message.conversation_id == conversation);
     message.map_or(0, |message| message.seq)
+}
+
+#[tokio::test]
+async fn agent_who_watches_a_team_learns_of_its_customers() -> Result<()> {
+    let cast = Cast::new().await?;
+    let [lead, agent, ann] = ["lead", "agent", "ann"].map(|name| cast.id(name));
+    let team = cast.team(&lead, &agent).await?;
+    let watch = client_frame::Frame::Watch(v1::Watch {
+        support_team_ids: vec![team.clone()],
+        ..Default::default()
+    });
+    let (mut outsider, _) = cast.open(3, &ann, "phone").await?;
+    outsider.request(watch.clone()).await?;
+    let (mut session, _) = cast.open(3, &agent, "desk").await?;
+    session.request(watch).await?;
+    let is_change = |frame: &Frame| {
+        matches!(frame, Frame::SupportQueueChanged(changed) if changed.team_id == team)
+            .then_some(())
+    };
+    session.expect("the first frame", is_change).await?;
+    let conversation = format!("support:{team},{ann}");
+    cast.say(&ann, &conversation, "m1", "help").await?;
+    session
+        .expect("a frame about the message", is_change)
+        .await?;
+    // The start of the watch explains two frames at most.
+    cast.assign(&agent, &conversation, &agent).await?;
+    session.expect("a frame about the agent", is_change).await?;
+
+    let heartbeat = client_frame::Frame::Heartbeat(v1::Heartbeat::default());
+    outsider.push(heartbeat).await?;
+    let is_told = outsider.expect("a HeartbeatAck", |frame| match frame {
+        Frame::SupportQueueChanged(_) => Some(true),
+        Frame::HeartbeatAck(_) => Some(false),
+        _ => None,
+    });
+    assert!(!is_told.await?, "a customer can watch the team");
+    Ok(())
 }

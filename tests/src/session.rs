@@ -220,6 +220,7 @@ impl Session {
             user_ids: owned(users),
             live_messages: false,
             feed: false,
+            support_team_ids: Vec::new(),
         };
         let request = self.request(client_frame::Frame::Watch(watch)).await?;
         let answer = self.expect("a WatchAck", |frame| match frame {

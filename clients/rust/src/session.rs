@@ -428,7 +428,8 @@ impl Session {
             ServerFrame::EphemeralEvent(event) if self.session_events.is_empty() => {
                 self.push_event(Event::Ephemeral(event));
             }
-            ServerFrame::EphemeralEvent(_) => {}
+            // This client watches no support teams.
+            ServerFrame::EphemeralEvent(_) | ServerFrame::SupportQueueChanged(_) => {}
             ServerFrame::FeedChanged(_) => self.watch.events.add_feed_change(),
             ServerFrame::WatchAck(ack) => self.watch.acknowledged(ack),
             ServerFrame::MessagesUpdated(update) => self.watch.events.update_messages(update),

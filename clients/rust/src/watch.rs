@@ -132,6 +132,7 @@ impl Watch {
             user_ids: lists.users,
             live_messages,
             feed: self.feed,
+            support_team_ids: Vec::new(),
         };
         Some((request_id, frame))
     }

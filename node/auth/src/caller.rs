@@ -11,7 +11,8 @@ use arc_swap::ArcSwap;
 use crate::identity::{Identity, Role};
 use crate::issuers::{Issuer, IssuerSettings, Issuers, KeyFileError};
 use crate::keys::{ApiKey, ApiKeys, ApiKeysError, SECRET_PREFIX, Scope};
-use crate::tokens::{Token, TokenError, TokenRules};
+use crate::token_checks::{Steps, TokenCheck};
+use crate::tokens::{TOKEN_BYTES_MAX, Token, TokenError, TokenRules};
 
 /// An authenticated caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -423,6 +424,27 @@ impl Credentials {
             return Err(AuthenticationError::NoTokens);
         }
         Ok(Caller::User(self.issuers.check(credential, now_s)?))
+    }
+
+    /// Verifies a user's token as [`Self::identify`] does. Returns its content if it is valid, and
+    /// the checks through the first one that fails.
+    #[must_use]
+    pub fn explain_token(&self, token: &str, now_s: u64) -> (Option<Token>, Vec<TokenCheck>) {
+        let mut steps = Steps::collecting();
+        steps.begin("format", || {
+            format!(
+                "a user's token has three parts in base64url, no crit, no \"Bearer\", and at most \
+                 {TOKEN_BYTES_MAX} bytes"
+            )
+        });
+        let checked = if self.issuers().is_empty() {
+            Err(AuthenticationError::NoTokens)
+        } else {
+            let checked = self.issuers.check_in_steps(token, now_s, &mut steps);
+            checked.map_err(AuthenticationError::from)
+        };
+        let checks = steps.end(checked.as_ref().err());
+        (checked.ok(), checks)
     }
 
     /// Checks whether the credential of an authenticated caller is still valid.

@@ -14,6 +14,7 @@ use jsonwebtoken::dangerous::insecure_decode_claims;
 use serde::Deserialize;
 use tokio::sync::Notify;
 
+use crate::token_checks::{Steps, shown};
 use crate::tokens::{
     KeyThumbprint, TOKEN_BYTES_MAX, Token, TokenError, TokenKeys, TokenKeysError, TokenRules,
     Visibility,
@@ -231,9 +232,15 @@ impl Issuer {
         is_changed.map_err(|error| failed(error.to_string()))
     }
 
-    fn check(&self, token: &str, claims: &Unverified, now_s: u64) -> Result<Token, TokenError> {
-        let current = self.current.load();
-        let checked = current.keys.check(token, &self.settings.rules, now_s);
+    fn check(
+        &self,
+        token: &str,
+        claims: &Unverified,
+        now_s: u64,
+        steps: &mut Steps,
+    ) -> Result<Token, TokenError> {
+        let (current, rules) = (self.current.load(), &self.settings.rules);
+        let checked = current.keys.check_in_steps(token, rules, now_s, steps);
         match checked {
             // A provider may also replace a key that has no id, or keep its id.
             Err(error @ (TokenError::UnknownKey | TokenError::BadSignature))
@@ -311,6 +318,16 @@ impl Issuers {
 
     /// Verifies a token at the given time, in seconds since 1970.
     pub(crate) fn check(&self, token: &str, now_s: u64) -> Result<Token, TokenError> {
+        self.check_in_steps(token, now_s, &mut Steps::default())
+    }
+
+    /// Does [`Self::check`], and announces each step after that of the format.
+    pub(crate) fn check_in_steps(
+        &self,
+        token: &str,
+        now_s: u64,
+        steps: &mut Steps,
+    ) -> Result<Token, TokenError> {
         if token.len() > TOKEN_BYTES_MAX {
             return Err(TokenError::Unreadable);
         }
@@ -322,8 +339,19 @@ impl Issuers {
         };
         let is_named = |issuer: &&Arc<Issuer>| claims.iss.as_deref() == Some(issuer.name());
         let issuer = named.iter().find(is_named).or(default.first());
-        let issuer = issuer.ok_or(TokenError::NotForUs)?;
-        let mut token = issuer.check(token, &claims, now_s)?;
+        let Some(issuer) = issuer else {
+            steps.begin("issuer", || {
+                let names = Vec::from_iter(named.iter().map(|issuer| issuer.name())).join(", ");
+                let found = shown(claims.iss.as_ref());
+                format!("iss is {found}; the cluster accepts {names}")
+            });
+            return Err(TokenError::NotForUs);
+        };
+        let mut token = issuer.check(token, &claims, now_s, steps)?;
+        steps.begin("prefix", || {
+            let (name, prefix) = (issuer.name(), &issuer.settings.user_prefix);
+            format!("{name} puts {prefix:?} before the id {:?}", token.user_id)
+        });
         if token.user_id.is_empty() {
             return Err(TokenError::Incomplete);
         }

@@ -2,7 +2,7 @@
 //!
 //! * [`identity`]: the owner of a certificate.
 //! * [`tls`]: connections from nodes, operators and clients, and the certificate files.
-//! * [`tokens`]: signed tokens that authenticate users.
+//! * [`tokens`]: signed tokens that authenticate users. [`token_checks`]: why one is rejected.
 //! * [`issuers`]: the signers of these tokens, and their current keys.
 //! * [`keys`]: API keys of application backends.
 //! * [`caller`]: authenticated callers and their permissions.
@@ -16,6 +16,7 @@ pub mod identity;
 pub mod issuers;
 pub mod keys;
 pub mod tls;
+pub mod token_checks;
 pub mod tokens;
 
 #[cfg(test)]

@@ -18,6 +18,8 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::token_checks::{Steps, shown};
+
 /// Maximum number of keys in one set. Further keys are skipped.
 pub const TOKEN_KEYS_MAX: usize = 64;
 /// Maximum size of a token, in bytes.
@@ -356,6 +358,17 @@ impl TokenKeys {
     /// # Errors
     /// [`TokenError`].
     pub fn check(&self, token: &str, rules: &TokenRules, now_s: u64) -> Result<Token, TokenError> {
+        self.check_in_steps(token, rules, now_s, &mut Steps::default())
+    }
+
+    /// Does [`Self::check`], and announces each step after that of the format.
+    pub(crate) fn check_in_steps(
+        &self,
+        token: &str,
+        rules: &TokenRules,
+        now_s: u64,
+        steps: &mut Steps,
+    ) -> Result<Token, TokenError> {
         if token.len() > TOKEN_BYTES_MAX {
             return Err(TokenError::Unreadable);
         }
@@ -367,10 +380,29 @@ impl TokenKeys {
         if header.crit.is_some() || !is_supported(&header.alg) {
             return Err(TokenError::Unreadable);
         }
+        steps.begin("key", || {
+            let keys = self.keys.iter();
+            let keys = keys.map(|key| format!("{} {:?}", shown(key.id.as_ref()), key.algorithms));
+            let (id, keys) = (shown(header.kid.as_ref()), Vec::from_iter(keys).join(", "));
+            let (algorithm, count) = (&header.alg, self.keys.len());
+            format!("kid is {id} and alg is {algorithm}; the issuer's {count} keys are: {keys}")
+        });
         let key = self.find(header.kid.as_deref(), &header.alg)?;
+        steps.begin("signature", || {
+            "the signer must use this key, and the token must be unchanged".to_owned()
+        });
         key.verifier
             .verify(&header.alg, message.as_bytes(), signature)?;
+        steps.begin("claims", || {
+            "they must be JSON, with numbers in exp, nbf and iat, and a text in device_id"
+                .to_owned()
+        });
         let claims: Claims = decode_part(claims)?;
+        let claim = |name: &str| format!("{name} is {}", shown(claims.others.get(name)));
+        steps.begin("issuer", || {
+            let expected = rules.issuer.as_deref().unwrap_or("any");
+            format!("{}; the cluster accepts {expected}", claim("iss"))
+        });
         if rules
             .issuer
             .as_ref()
@@ -378,17 +410,31 @@ impl TokenKeys {
         {
             return Err(TokenError::NotForUs);
         }
+        steps.begin("audience", || match rules.audiences.as_slice() {
+            [] => format!("{}; the cluster accepts any", claim("aud")),
+            all => format!("{}; the cluster accepts {}", claim("aud"), all.join(", ")),
+        });
         if !rules.audiences.is_empty() && !claims.is_for(&rules.audiences) {
             return Err(TokenError::NotForUs);
         }
-        let (Some(user_id), Some(exp)) = (claims.user_id(&rules.user_claim), claims.exp) else {
-            return Err(TokenError::Incomplete);
-        };
+        steps.begin("user", || claim(&rules.user_claim));
+        let user_id = claims.user_id(&rules.user_claim);
+        let user_id = user_id.ok_or(TokenError::Incomplete)?;
         let skew_s = rules.clock_skew.as_secs();
+        let time = |date: Option<NumericDate>| shown(date.map(|date| date.0));
+        let clock = || format!("the cluster's time is {now_s}, with a tolerance of {skew_s} s");
+        steps.begin("expiry", || {
+            format!("exp is {}; {}", time(claims.exp), clock())
+        });
+        let exp = claims.exp.ok_or(TokenError::Incomplete)?;
         let expires_at_s = exp.seconds()?.saturating_add(skew_s);
         if expires_at_s <= now_s {
             return Err(TokenError::Expired);
         }
+        steps.begin("start", || {
+            let (nbf, iat) = (time(claims.nbf), time(claims.iat));
+            format!("nbf is {nbf} and iat is {iat}; {}", clock())
+        });
         for begins in [claims.nbf, claims.iat].into_iter().flatten() {
             if begins.seconds()? > now_s.saturating_add(skew_s) {
                 return Err(TokenError::NotYet);

@@ -8,6 +8,7 @@
 //!   [`grid`]: timers for periodic work. [`background`]: threads with a low priority.
 //! - [`error`]: errors for clients. [`limits`]: the limits of the client contract.
 //!   [`pages`]: page sizes and page tokens. [`overload`]: load shedding.
+//!   [`recent_errors`]: the log behind `ListRecentErrors`.
 //! - [`convert`]: core records as messages of the API.
 //!   [`reports`]: reports as messages of the API.
 //!   [`concealment`]: system messages for readers who may not see the members.
@@ -43,6 +44,7 @@ pub mod metrics;
 pub mod objects;
 pub mod overload;
 pub mod pages;
+pub mod recent_errors;
 pub mod reports;
 pub mod security;
 mod shareable;

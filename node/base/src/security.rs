@@ -13,7 +13,8 @@ use anyhow::Context as _;
 use carillon_auth::caller::{Access, AuthenticationError, AuthorizationError, Caller, Credentials};
 use carillon_auth::issuers::Issuer;
 use carillon_auth::tls::Tls;
-use carillon_auth::tokens::TokenError;
+use carillon_auth::token_checks::TokenCheck;
+use carillon_auth::tokens::{Token, TokenError};
 use carillon_proto::methods::Method;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
@@ -151,6 +152,13 @@ impl Security {
         };
         let known = state.credentials.revalidate(caller, now_s());
         known.map_err(unknown)
+    }
+
+    /// Verifies a user's token as [`Self::caller`] does, and explains each check. `None` in
+    /// development mode.
+    pub fn explain_token(&self, token: &str) -> Option<(Option<Token>, Vec<TokenCheck>)> {
+        let state = self.state.as_ref()?;
+        Some(state.credentials.explain_token(token, now_s()))
     }
 
     /// The issuers whose tokens this node accepts.

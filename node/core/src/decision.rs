@@ -53,6 +53,21 @@ pub struct Decision {
     pub outgoing: Vec<Outgoing>,
 }
 
+/// Why a decision sends a target nothing about its news.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Skip {
+    /// The device no longer has a confirmed target.
+    NoTarget,
+    /// The messages are read or deleted, or the user's settings or blocks exclude them.
+    NotWanted,
+    /// The user is banned or deleted.
+    Restricted,
+    /// The notification is too old.
+    Expired,
+    /// The user was active on the device when the news came.
+    Active,
+}
+
 /// One send to one target.
 #[derive(Clone, Debug)]
 pub struct Outgoing {
@@ -121,6 +136,34 @@ impl Pending {
         });
         let outgoing = outgoing.collect();
         Decision { step, outgoing }
+    }
+
+    /// The targets whose news ends with a step of [`Pending::decide`] without a send, each with the
+    /// reason.
+    pub fn skipped<'a>(&self, step: &'a NotificationStep) -> Vec<(&'a DeviceId, Skip)> {
+        let skipped = step.targets.iter().filter_map(|(device, target_step)| {
+            let TargetStep::Settle(wanted) = *target_step else {
+                return None;
+            };
+            let mut all = self.record.targets.iter();
+            let progress = all.find(|progress| progress.device == *device)?;
+            if progress.waits_since.is_none() || (wanted.is_some() && progress.settled == wanted) {
+                return None;
+            }
+            let skip = if self.target(device).is_none() {
+                Skip::NoTarget
+            } else if self.is_paused {
+                Skip::Restricted
+            } else if self.record.is_older_than(EXPIRY_MS, self.at) {
+                Skip::Expired
+            } else if wanted.is_none() {
+                Skip::NotWanted
+            } else {
+                Skip::Active
+            };
+            Some((device, skip))
+        });
+        skipped.collect()
     }
 
     /// Decides nothing before `until`, because the conversation's shard has not answered.

@@ -28,6 +28,7 @@ static FEATURES: &[Feature] = &[
         let search = config.search.as_ref();
         search.is_some_and(|search| search.enabled)
     }),
+    ("support_queue", ClusterVersion::V1, |_| true),
     ("webhooks", ClusterVersion::V1, |config| {
         config.webhooks.is_some()
     }),

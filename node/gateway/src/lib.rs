@@ -17,7 +17,7 @@
 //! - [`session`]: the state and the wire format of a stream, and the table of all streams.
 //! - [`shards`]: sends commands and queries.
 //! - [`admission`]: the guard in front of all services, and the limits of each caller.
-//! - [`audit`]: the audit log.
+//! - [`audit`]: the audit log. [`rejections`]: the entries for `ListRecentErrors`.
 //! - [`features`]: what this cluster announces to clients. [`history`]: tells them that history was
 //!   rewound. [`metrics`].
 //!
@@ -42,6 +42,7 @@ mod metrics;
 mod name_index;
 mod read_marks;
 mod redirects;
+mod rejections;
 mod service;
 mod session;
 mod shards;
@@ -67,6 +68,7 @@ use carillon_routing::router::Router;
 use carillon_routing::sessions::Sessions;
 use carillon_services::media::{Files, Media};
 use carillon_services::search::Attributes;
+use carillon_webhooks::client::WebhookClient;
 use carillon_webhooks::review::Review;
 use carillon_webhooks::transient::TransientEvents;
 use tokio::sync::{Semaphore, watch};
@@ -94,6 +96,8 @@ use crate::shards::Shards;
 /// Maximum number of `TestPushTargets` calls that run on a node. No other limit covers their requests
 /// to the providers.
 const PUSH_TESTS_CONCURRENT_MAX: usize = 16;
+/// The same for the calls of `TestWebhook` and `RetryDeadLetters`.
+const WEBHOOK_CALLS_CONCURRENT_MAX: usize = 16;
 
 /// The parts of a [`Gateway`].
 pub struct GatewayOptions {
@@ -125,6 +129,8 @@ pub struct GatewayOptions {
     pub review: Option<Review>,
     /// Sends read and presence events to the application backend, if webhooks are configured.
     pub transient_events: Option<TransientEvents>,
+    /// The client that posts all events, if webhooks are configured.
+    pub webhook: Option<Arc<WebhookClient>>,
     /// The files that messages name, if `[media]` is configured.
     pub media: Option<Arc<Media>>,
     /// The records of these files.
@@ -156,6 +162,9 @@ pub struct Gateway {
     providers: Option<Arc<Providers>>,
     /// Each running `TestPushTargets` has a permit.
     push_tests: Semaphore,
+    webhook: Option<Arc<WebhookClient>>,
+    /// Each running `TestWebhook` and `RetryDeadLetters` has a permit.
+    webhook_calls: Semaphore,
 }
 
 carillon_base::shareable! {
@@ -178,6 +187,8 @@ carillon_base::shareable! {
         streams,
         providers,
         push_tests,
+        webhook,
+        webhook_calls,
     }
 }
 
@@ -199,6 +210,7 @@ impl Gateway {
             tracer,
             review,
             transient_events,
+            webhook,
             media,
             files,
             scheduler,
@@ -299,6 +311,8 @@ impl Gateway {
             streams,
             providers,
             push_tests: Semaphore::new(PUSH_TESTS_CONCURRENT_MAX),
+            webhook,
+            webhook_calls: Semaphore::new(WEBHOOK_CALLS_CONCURRENT_MAX),
         })
     }
 
@@ -376,6 +390,11 @@ impl Gateway {
     /// What happens to messages and why, while the review webhook does not work.
     pub fn review_outage(&self) -> Option<String> {
         self.intake.review_outage()
+    }
+
+    /// The address of the webhook and the cause, while it accepts no events from this node.
+    pub fn webhook_outage(&self) -> Option<String> {
+        self.webhook.as_ref()?.outage()
     }
 
     /// The records of uploaded files.

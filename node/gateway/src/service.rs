@@ -10,7 +10,9 @@ use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::Bytes;
 use carillon_auth::caller::Caller;
+use carillon_core::UserId;
 use carillon_proto::USER_METADATA_KEY;
 use carillon_proto::codec::{GRPC_PREFIX_BYTES, UNKNOWN_CONTENT_FIELD};
 use carillon_proto::methods::{Method, Quota};
@@ -29,6 +31,7 @@ use crate::admission::work::{self, FIELD_PRICE, Meter, REQUEST_KIB_PRICE, STREAM
 use crate::connect::connect;
 use crate::intake::request_size;
 use crate::metrics::GatewayMetrics;
+use crate::rejections::{self, FailedCall, RequestIds};
 use crate::unary::{UnaryService, parse_timeout};
 use crate::{Gateway, history};
 use carillon_base::error::{self, Failure, Reason};
@@ -237,7 +240,9 @@ impl Service<Request<Body>> for ChatService {
         let (caller, meter) = match admitted {
             Ok(admitted) => admitted,
             Err(failure) => {
-                if let Some(caller) = request.extensions().get::<Caller>() {
+                let caller = request.extensions().get::<Caller>();
+                rejections::record_unadmitted(caller, &request, &failure);
+                if let Some(caller) = caller {
                     let audit = self.gateway.audit();
                     audit.record_denial(caller, &request, &failure);
                 }
@@ -261,8 +266,20 @@ impl Service<Request<Body>> for ChatService {
         let server = self.unary.clone();
         let name = Some(method.name());
         let call = move |request: Request<Body>| async move {
-            let response = run_unary(server, method, meter, request).await;
-            Ok::<Response<Body>, Infallible>(response.unwrap_or_else(Status::into_http))
+            let (user, mut head) = (
+                request.headers().get(USER_METADATA_KEY).cloned(),
+                Vec::new(),
+            );
+            let response = run_unary(server, method, meter, request, &mut head).await;
+            let mut response = response.unwrap_or_else(Status::into_http);
+            if response.extensions().get::<Status>().is_some() {
+                let user = user.map(|user| Bytes::copy_from_slice(user.as_bytes()));
+                response.extensions_mut().insert(FailedCall {
+                    user: user.and_then(|user| UserId::parse(user).ok()),
+                    ids: RequestIds::of(method, &head),
+                });
+            }
+            Ok::<Response<Body>, Infallible>(response)
         };
         if matches!(caller, Caller::Backend(_)) {
             let call = self.gateway.audit().record(request, call);
@@ -272,15 +289,18 @@ impl Service<Request<Body>> for ChatService {
     }
 }
 
-/// Runs a unary call. Its request is measured and paid for before it is decoded.
+/// Runs a unary call. Its request is measured and paid for before it is decoded. `head` gets the
+/// start of the request.
 async fn run_unary(
     mut server: ChatServer<UnaryService>,
     method: &'static Method,
     meter: Option<Meter>,
     request: Request<Body>,
+    head: &mut Vec<u8>,
 ) -> Result<Response<Body>, Status> {
     let (parts, body) = request.into_parts();
     let body = request_size::read_body(body).await?;
+    *head = RequestIds::head(&body);
     pay_request(meter.as_ref(), method, &body)?;
     let call = server.call(Request::from_parts(parts, Body::new(Full::new(body))));
     let Ok(response) = match meter {
@@ -324,10 +344,16 @@ pub(super) async fn counted(
     call: impl Future<Output = Result<Response<Body>, Infallible>>,
 ) -> Result<Response<Body>, Infallible> {
     let began = Instant::now();
-    let response = with_reason(call.await?);
+    let mut response = call.await?;
+    let failed = response.extensions_mut().remove::<FailedCall>();
+    let response = with_reason(response);
     if let Some(method) = method {
         match response.extensions().get::<Status>() {
-            Some(status) => metrics.call_error(method, &error::stream_error(status), timeout),
+            Some(status) => {
+                let error = error::stream_error(status);
+                metrics.call_error(method, &error, timeout);
+                rejections::record_failed_call(method, &error, &failed.unwrap_or_default());
+            }
             None => metrics.call_succeeded(method, began.elapsed()),
         }
     }

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_base::clock;
+use carillon_base::{clock, recent_errors};
 use carillon_control::map::{
     JoinNode, JoinToken, Merge, MergeStep, MetaCommandError, NodeInfo, NodeJoined,
     SupportedVersions,
@@ -32,6 +32,7 @@ use carillon_proto::internal::{
     TransferLeaderRequest, TransferLeaderResponse, UpdateAccountRequest, UpdateAccountResponse,
 };
 use carillon_proto::internal::{GetMetricSamplesRequest, GetMetricSamplesResponse};
+use carillon_proto::v1::{ListRecentErrorsRequest, ListRecentErrorsResponse};
 use carillon_raft::{MembershipChange, TransferError};
 use carillon_routing::activity;
 use carillon_routing::convert::{
@@ -520,6 +521,14 @@ impl Peer for PeerService {
     ) -> Result<Response<GetLoadResponse>, Status> {
         let (_, request) = self.admitted(request)?;
         Ok(Response::new(self.node.load(request)))
+    }
+
+    async fn list_recent_errors(
+        &self,
+        request: Request<ListRecentErrorsRequest>,
+    ) -> Result<Response<ListRecentErrorsResponse>, Status> {
+        let (_, request) = self.admitted(request)?;
+        Ok(Response::new(recent_errors::list(&request)))
     }
 
     async fn get_activity(

@@ -173,6 +173,10 @@
     annotations: [{seq: 1, user_id: dave, reaction: 👍, added_at_ms: 1700000060000}]
 - ListDeadLetters: {page_size: 20}
 - DeleteDeadLetters: {ids: [message_created/team/1207]}
+- RetryDeadLetters: {ids: [message_created/team/1208]}
+- TestWebhook: {}
+- ListRecentErrors: {user_id: bob, kind: SEND}
+- CheckToken: {token: eyJhbGciOiJFZERTQSJ9.eyJzdWIiOiJib2IifQ.c2lnbmF0dXJl}
 
 # Moderation
 - CreateReport:

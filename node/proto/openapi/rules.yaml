@@ -343,6 +343,9 @@ messages:
     added_at_ms: any
     reaction: nonempty printable max=REACTION_BYTES_MAX
   DeleteDeadLettersRequest: {ids: required event_id items=DEAD_LETTERS_MAX}
+  RetryDeadLettersRequest: {ids: required event_id items=DEAD_LETTERS_MAX}
+  ListRecentErrorsRequest: {user_id: user_id, conversation_id: full_conversation_id, kind: any}
+  CheckTokenRequest: {token: required}
   SendNotificationRequest:
     user_ids: required user_id items=NOTIFIED_USERS_MAX
     notification_id: required id

@@ -200,6 +200,8 @@ reasons! {
         PushNotConfigured = "PUSH_NOT_CONFIGURED": FailedPrecondition, No,
             "the cluster sends no notifications, or has no [key](../operate/push.md) for this \
              transport and app";
+        WebhookNotConfigured = "WEBHOOK_NOT_CONFIGURED": FailedPrecondition, No,
+            "the cluster has no [webhook](../backend/webhooks.md)";
         SegmentLost = "SEGMENT_LOST": FailedPrecondition,
             Once("the operator has repaired or abandoned the segment"),
             "the [cold tier](../operate/cold-tier.md) has lost a file with these old messages. \

@@ -73,7 +73,7 @@ pub const FILTERS_BYTES_MAX: usize = 512 << 10;
 pub const FILTER_BYTES_MAX: usize = 256;
 /// Maximum number of matches in a response of `TestFilters`.
 pub const FILTER_MATCHES_MAX: usize = 1_000;
-/// Maximum number of events in one `DeleteDeadLetters` call.
+/// Maximum number of events in one call of `DeleteDeadLetters` or `RetryDeadLetters`.
 pub const DEAD_LETTERS_MAX: usize = 100;
 
 /// Maximum number of unanswered sends on a stream.
@@ -88,6 +88,8 @@ pub const HEARTBEATS_MISSED_MAX: u32 = 3;
 pub const WATCHED_USERS_MAX: usize = 200;
 /// Maximum number of conversations that a stream watches.
 pub const WATCHED_CONVERSATIONS_MAX: usize = 10;
+/// Maximum number of support teams that a stream watches.
+pub const WATCHED_TEAMS_MAX: usize = 10;
 /// A conversation that more users watch is crowded. It has no ephemeral events, because some user
 /// is always typing, and its changes are sent once a second.
 pub const UNCROWDED_WATCHERS_MAX: u32 = 100;

@@ -110,7 +110,7 @@ mod tests {
         for method in METHODS.values() {
             let name = method.name();
             let verbs = [
-                "Explain", "Get", "Inspect", "List", "Plan", "Search", "Sync",
+                "Check", "Explain", "Get", "Inspect", "List", "Plan", "Search", "Sync",
             ];
             let sounds_like_read = verbs.iter().any(|verb| name.starts_with(verb));
             let expected = sounds_like_read && !FOR_ADMINS.contains(&name);

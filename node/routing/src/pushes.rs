@@ -59,12 +59,12 @@ const FEED: u8 = 11;
 /// The first byte of a push about a source of feeds.
 const FEED_SOURCE: u8 = 12;
 
-/// Something whose changes a stream needs while it watches its feed.
+/// Something whose changes a stream needs while it watches its feed or a support team.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum FeedTopic {
     /// What is delivered to a user: posts of ordinary authors, follows, blocks and channels.
     User(UserId),
-    /// The messages of a channel, or posts that are not delivered.
+    /// The messages of a channel, posts that are not delivered, or a support team's conversations.
     Source(ConversationId),
 }
 

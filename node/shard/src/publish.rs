@@ -414,26 +414,29 @@ impl Replica {
     }
 
     /// Notifies the nodes whose watched feeds have these entries without a delivery, and authors of
-    /// changes of their followers.
+    /// changes of their followers. The entries of a support conversation count as its team's.
     fn notify_feed_sources(&self, entries: &[(ConversationId, Seq, MessageRecord)]) {
-        let mut pushes: BTreeSet<(NodeId, &ConversationId)> = BTreeSet::new();
+        let mut pushes: BTreeSet<(NodeId, ConversationId)> = BTreeSet::new();
         let mut authors: BTreeSet<UserId> = BTreeSet::new();
         {
             let sources = self.subscribers.feed_sources.lock();
             for (id, _, record) in entries {
-                if record.countable
+                if let Some((team, _)) = id.support_pair() {
+                    let nodes = sources.nodes(team.as_bytes());
+                    pushes.extend(nodes.map(|node| (node, team.clone())));
+                } else if record.countable
                     || record.changed.is_some()
                     || system_message::is_trimming(&record.content)
                     || (id.is_posts() && read::changes_posts(record))
                 {
-                    pushes.extend(sources.nodes(id.as_bytes()).map(|node| (node, id)));
+                    pushes.extend(sources.nodes(id.as_bytes()).map(|node| (node, id.clone())));
                 } else {
                     authors.extend(id.author());
                 }
             }
         }
         for (node, id) in pushes {
-            self.push(node, Push::Feed(&FeedTopic::Source(id.clone())));
+            self.push(node, Push::Feed(&FeedTopic::Source(id)));
         }
         if !authors.is_empty() {
             self.notify_feeds(&authors);

@@ -6,21 +6,25 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use aws_lc_rs::hmac;
 use axum::body::{Body, to_bytes};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use carillon_proto::v1;
+use carillon_base::recent_errors::{self, RecentError};
+use carillon_proto::v1::{self, recent_error::Kind, webhook_result::Outcome};
 use http::{Request, StatusCode, Uri, header};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
+use parking_lot::Mutex;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::{ClientConfig, RootCertStore};
+use tokio::time::Instant;
 
+use crate::diagnosis::{self, Failures, shown_address};
 use crate::events;
 use carillon_base::clock::now;
 
@@ -48,9 +52,15 @@ pub enum PostOutcome {
 pub struct WebhookClient {
     client: Client<HttpsConnector<HttpConnector>, Body>,
     url: Uri,
+    /// The URL without secrets.
+    address: String,
     secret_file: PathBuf,
     timeout: Duration,
+    failures: Mutex<Failures>,
 }
+
+/// The status of a response, and its body unless it is too long or incomplete.
+type Answer = anyhow::Result<(StatusCode, Option<Bytes>)>;
 
 impl WebhookClient {
     /// Creates a client and checks that the file contains a secret.
@@ -59,6 +69,7 @@ impl WebhookClient {
     /// If the secret is missing or invalid, or if the system has no CA certificates.
     pub fn new(url: &str, secret_file: &Path, timeout: Duration) -> anyhow::Result<Self> {
         read_secret(secret_file)?;
+        let address = shown_address(url);
         let url: Uri = url.parse().with_context(|| format!("the URL {url}"))?;
         let builder = HttpsConnectorBuilder::new();
         let builder = match url.scheme_str() {
@@ -77,8 +88,10 @@ impl WebhookClient {
         Ok(Self {
             client: Client::builder(TokioExecutor::new()).build(connector),
             url,
+            address,
             secret_file: secret_file.to_owned(),
             timeout,
+            failures: Mutex::default(),
         })
     }
 
@@ -111,11 +124,70 @@ impl WebhookClient {
     ///
     /// # Errors
     /// If there is no response in time.
-    pub async fn ask(&self, id: &str, body: &Bytes) -> anyhow::Result<(StatusCode, Option<Bytes>)> {
-        let answer = tokio::time::timeout(self.timeout, self.request(id, body)).await;
-        answer
-            .ok()
-            .with_context(|| format!("no answer within {:?}", self.timeout))?
+    pub async fn ask(&self, id: &str, body: &Bytes) -> Answer {
+        self.attempt(id, body, self.timeout).await.0
+    }
+
+    /// Posts one event once, waits at most until `deadline`, and describes the result.
+    pub async fn post_once(&self, event: v1::WebhookEvent, deadline: Instant) -> v1::WebhookResult {
+        let left = deadline.saturating_duration_since(Instant::now());
+        let limit = Duration::from_millis(millis(left).into()).min(self.timeout);
+        let id = format!("{:032x}", rand::random::<u128>());
+        match events::to_json(&[event]) {
+            Ok(body) => self.attempt(&id, &body, limit).await.1,
+            Err(_) => v1::WebhookResult {
+                outcome: Outcome::Failed.into(),
+                address: self.address.clone(),
+                message: "the event has no JSON form; delete it".to_owned(),
+                ..Default::default()
+            },
+        }
+    }
+
+    /// The address and the cause, while all requests of this client fail.
+    pub fn outage(&self) -> Option<String> {
+        let failures = self.failures.lock();
+        let (length, cause) = failures.outage(Instant::now())?;
+        let (address, seconds) = (&self.address, length.as_secs());
+        Some(format!(
+            "the webhook {address} has accepted no event for {seconds}s: {cause}"
+        ))
+    }
+
+    /// Sends a request with a time limit, and records how it has ended.
+    async fn attempt(
+        &self,
+        id: &str,
+        body: &Bytes,
+        limit: Duration,
+    ) -> (Answer, v1::WebhookResult) {
+        let began = Instant::now();
+        let answer = tokio::time::timeout(limit, self.request(id, body)).await;
+        let is_timeout = answer.is_err();
+        let answer = answer.unwrap_or_else(|_| Err(anyhow!("no answer within {limit:?}")));
+        let (status, (outcome, message)) = match &answer {
+            Ok((status, _)) => (status.as_u16(), diagnosis::of_status(*status)),
+            Err(error) => (0, diagnosis::of_error(error, is_timeout)),
+        };
+        let cause = (outcome != Outcome::Accepted).then(|| message.clone());
+        if let Some(cause) = &cause {
+            recent_errors::record(RecentError {
+                kind: Kind::Webhook.into(),
+                operation: self.address.clone(),
+                reason: outcome.as_str_name().to_owned(),
+                message: cause.clone(),
+                ..Default::default()
+            });
+        }
+        self.failures.lock().record(cause, Instant::now());
+        let result = v1::WebhookResult {
+            outcome: outcome.into(),
+            address: self.address.clone(),
+            status: status.into(),
+            duration_ms: millis(began.elapsed()),
+            message,
+        };
+        (answer, result)
     }
 
     /// Whether a request that took this time counts as slow. Events that wait for it are posted in
@@ -125,7 +197,7 @@ impl WebhookClient {
     }
 
     /// Sends a request. Returns the status, and the body if it could be read.
-    async fn request(&self, id: &str, body: &Bytes) -> anyhow::Result<(StatusCode, Option<Bytes>)> {
+    async fn request(&self, id: &str, body: &Bytes) -> Answer {
         // Read the secret for each request, since it may have been rotated.
         let secret = read_secret(&self.secret_file);
         let secret = secret.context("the node cannot use webhooks.secret_file")?;
@@ -172,6 +244,10 @@ pub fn outcome_of(status: StatusCode) -> PostOutcome {
             format!("the application backend returned {status}"),
         )
     }
+}
+
+fn millis(time: Duration) -> u32 {
+    u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
 }
 
 fn read_secret(file: &Path) -> anyhow::Result<hmac::Key> {
@@ -260,6 +336,16 @@ mod tests {
             matches!(outcome, PostOutcome::Rejected(None)),
             "{outcome:?}"
         );
+    }
+
+    #[tokio::test]
+    async fn result_names_the_address_and_the_cause() {
+        let (url, limit) = ("http://127.0.0.1:1/events?key=a", Duration::from_secs(60));
+        let client = WebhookClient::new(url, Path::new("Cargo.toml"), limit).expect("a client");
+        let result = client.post_once(events::test(), Instant::now() + limit);
+        let result = result.await;
+        assert_eq!(result.outcome(), Outcome::ConnectionRefused, "{result:?}");
+        assert_eq!(result.address, "http://127.0.0.1:1/events");
     }
 
     #[test]

@@ -78,6 +78,15 @@ pub fn notification_created(
     }
 }
 
+/// A new event of `TestWebhook`.
+pub fn test() -> v1::WebhookEvent {
+    v1::WebhookEvent {
+        id: format!("test/{:016x}", rand::random::<u64>()),
+        event: Some(v1::webhook_event::Event::Test(v1::WebhookTest {})),
+        ..Default::default()
+    }
+}
+
 /// Gives an event its history generation, also at the end of its id. After a rewind, new events
 /// have the positions of lost ones, and the backend would drop them as duplicates.
 pub fn set_generation(event: &mut v1::WebhookEvent, generation: &str) {

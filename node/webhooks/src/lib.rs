@@ -2,6 +2,7 @@
 //!
 //! Code map:
 //! - [`client`]: signed requests. [`events`]: the events and their JSON encoding.
+//!   [`diagnosis`]: why requests fail, in words for developers.
 //! - [`review`]: has the application backend review messages before they are accepted. [`probe`]:
 //!   finds out whether a failed review means an outage. [`breaker`]: pauses a sender whose reviews
 //!   fail. [`verdict`]: one request and its response.
@@ -13,6 +14,7 @@
 
 mod breaker;
 pub mod client;
+pub mod diagnosis;
 pub mod events;
 mod probe;
 pub mod review;

@@ -47,22 +47,17 @@ pub struct TransientEvents {
 impl TransientEvents {
     /// Starts the sender, if webhooks with such events are configured. Must be called within a
     /// Tokio runtime.
-    ///
-    /// # Errors
-    /// See [`WebhookClient::new`].
     pub fn start(
-        config: Option<&WebhooksConfig>,
+        webhook: Option<(&WebhooksConfig, Arc<WebhookClient>)>,
         registry: &mut Registry,
-    ) -> anyhow::Result<Option<Self>> {
+    ) -> Option<Self> {
         let dropped = Counter::default();
         registry.register(
             "webhook_transient_events_dropped",
             "Read, presence and annotation events that the application backend did not accept in time",
             dropped.clone(),
         );
-        let Some(config) = config else {
-            return Ok(None);
-        };
+        let (config, client) = webhook?;
         let is_wanted = |kind| config.events.contains(&kind);
         let (reads, presence) = (
             is_wanted(WebhookEventKind::MessageRead),
@@ -70,22 +65,21 @@ impl TransientEvents {
         );
         let annotations = is_wanted(WebhookEventKind::MessageAnnotated);
         if !reads && !presence && !annotations {
-            return Ok(None);
+            return None;
         }
-        let client = WebhookClient::new(&config.url, &config.secret_file, config.timeout)?;
         let (queue, waiting) = mpsc::channel(WAITING_MAX);
         let poster = Arc::new(Poster {
             client,
             dropped: dropped.clone(),
         });
         tokio::spawn(poster.send_shared(waiting));
-        Ok(Some(Self {
+        Some(Self {
             queue,
             reads,
             presence,
             annotations,
             dropped,
-        }))
+        })
     }
 
     /// Sends a user's new read position. `generation` is the cluster's history generation.
@@ -150,7 +144,7 @@ type OwnQueues = HashMap<String, mpsc::Sender<WebhookEvent>>;
 
 /// What the tasks that post events share.
 struct Poster {
-    client: WebhookClient,
+    client: Arc<WebhookClient>,
     dropped: Counter,
 }
 

@@ -316,6 +316,7 @@ fn commands_work(place: &Place) {
         &["history", "--as", "bob", "-c", "weekend-trip"],
         &["sync", "--as", "bob"],
         &["webhooks", "dead-letters", "list"],
+        &["errors", "--kind", "send"],
     ] {
         let output = place.carillon(table).output().expect("it runs");
         assert!(output.status.success() && !output.stdout.is_empty());

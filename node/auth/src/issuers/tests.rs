@@ -192,3 +192,31 @@ fn discovery_document_must_name_the_issuer() {
         Err(DiscoveryError::Unreadable)
     );
 }
+
+#[test]
+fn explanation_ends_with_the_check_that_fails() {
+    let (issuers, signer) = (only_staff(), Signer::new("one"));
+    let keys = issuers.all()[0].set_keys(&signer.key_set(), Some(NOW_S));
+    keys.expect("a key set");
+    let valid = || json!({"iss": STAFF, "sub": "ann"});
+    let late_s = NOW_S + 3_600;
+    let of_partner = json!({"iss": PARTNER, "sub": "ann"});
+    let early = json!({"iss": STAFF, "sub": "ann", "nbf": late_s});
+    for (token, now_s, failed) in [
+        (signer.token(valid()), NOW_S, None),
+        (signer.token(of_partner), NOW_S, Some("issuer")),
+        (Signer::new("two").token(valid()), NOW_S, Some("key")),
+        (Signer::new("one").token(valid()), NOW_S, Some("signature")),
+        (signer.token(json!({"iss": STAFF})), NOW_S, Some("user")),
+        (signer.token(valid()), late_s, Some("expiry")),
+        (signer.token(early), NOW_S, Some("start")),
+    ] {
+        let mut steps = Steps::collecting();
+        let checked = issuers.check_in_steps(&token, now_s, &mut steps);
+        let checks = steps.end(checked.as_ref().err());
+        let found = checks.iter().find(|check| !check.passed);
+        assert_eq!(found.map(|check| check.name), failed, "{checks:?}");
+        let (_, signature) = token.rsplit_once('.').expect("a signature");
+        assert!(!format!("{checks:?}").contains(signature));
+    }
+}

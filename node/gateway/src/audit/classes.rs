@@ -23,7 +23,7 @@ const OTHERS: &[&str] = &[];
 
 /// The service, its methods and their class. `Admin` has no default, because the wrong class would
 /// either block a repair or skip a record.
-const TABLE: [(&str, &[&str], Class); 8] = [
+const TABLE: [(&str, &[&str], Class); 9] = [
     ("Chat", OTHERS, Class::Frequent),
     (
         "Backend",
@@ -35,6 +35,11 @@ const TABLE: [(&str, &[&str], Class); 8] = [
         "Backend",
         &["ExplainDelivery", "InspectUser"],
         Class::Repair,
+    ),
+    (
+        "Backend",
+        &["CheckToken", "ListRecentErrors"],
+        Class::Status,
     ),
     ("Backend", OTHERS, Class::Strict),
     ("Moderation", OTHERS, Class::Strict),

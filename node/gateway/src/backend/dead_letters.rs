@@ -1,18 +1,21 @@
-//! `ListDeadLetters` and `DeleteDeadLetters`: webhook events that the application backend rejected.
+//! `ListDeadLetters`, `DeleteDeadLetters` and `RetryDeadLetters`: webhook events that the application
+//! backend rejected.
 //!
 //! Each shard returns a page of its oldest dead letters; the pages are merged.
 
 use std::pin::pin;
+use std::time::Duration;
 
 use carillon_core::command::ChangeDeadLetter;
 use carillon_core::webhooks::{DeadLetterChange, EventId};
 use carillon_core::{SlotRange, TimestampMs, UserId};
 use carillon_proto::internal::{self, MessageRef};
-use carillon_proto::v1::{self, webhook_event::Event};
+use carillon_proto::v1::{self, webhook_event::Event, webhook_result::Outcome};
 use carillon_routing::resolve::Reader;
 use carillon_webhooks::events::{parse_id, set_generation};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
+use tokio::time::Instant;
 
 use crate::admission::work;
 use crate::backend::Call;
@@ -24,6 +27,10 @@ use carillon_base::limits::{
 };
 use carillon_base::pages::page_entries;
 use carillon_base::security::denied;
+
+/// The time before the deadline of a retry that is reserved for the last deletion. It is at most a
+/// quarter of the call's time.
+const DELETE_TIME_MAX: Duration = Duration::from_secs(1);
 
 impl Call {
     pub(super) async fn list_dead_letters(
@@ -44,6 +51,7 @@ impl Call {
                 after_id: after_id.clone(),
                 after_rejected_at_ms,
                 limit,
+                only_id: String::new(),
             };
             self.gateway.query(slots.first, query, self.deadline)
         };
@@ -100,31 +108,95 @@ impl Call {
     }
 
     pub(super) async fn delete_dead_letters(&self, ids: Vec<String>) -> Result<(), Failure> {
-        Failure::check_list("ids", ids.len(), "dead_letters_max", DEAD_LETTERS_MAX)?;
-        let events = ids.iter().map(|id| {
-            parse_id(id).ok_or_else(|| {
-                let message = format!("{id:?} is not the id of a dead letter");
-                Failure::new(Reason::InvalidId, message).with("field", "event id")
-            })
-        });
-        let events: Vec<(EventId, &str)> = events.collect::<Result<_, _>>()?;
-        // The position in an id of another generation may belong to another event now.
-        let generation = self.gateway.history_generation();
-        let events: Vec<EventId> = events
+        let events = parse_ids(&ids, &self.gateway.history_generation())?;
+        let removed = events
             .into_iter()
-            .filter(|(_, of_id)| !history::is_other(of_id.as_bytes(), &generation))
-            .map(|(event, _)| event)
-            .collect();
-        let removed = events.into_iter().map(|event| async move {
-            let change = DeadLetterChange::Remove;
-            let command = ChangeDeadLetter { event, change };
-            self.gateway.execute(&command, self.deadline).await
-        });
+            .map(|event| self.delete_dead_letter(event));
         futures_util::stream::iter(removed)
             .buffer_unordered(QUERIES_CONCURRENT_MAX)
             .try_collect()
             .await
     }
+
+    async fn delete_dead_letter(&self, event: EventId) -> Result<(), Failure> {
+        let change = DeadLetterChange::Remove;
+        let command = ChangeDeadLetter { event, change };
+        self.gateway.execute(&command, self.deadline).await
+    }
+
+    /// Posts the events one after the other, so that they keep their order.
+    pub(super) async fn retry_dead_letters(
+        &self,
+        ids: Vec<String>,
+    ) -> Result<Vec<v1::RetriedDeadLetter>, Failure> {
+        let generation = self.gateway.history_generation();
+        let events = parse_ids(&ids, &generation)?;
+        let (client, _turn) = self.webhook()?;
+        let (began, mut retried) = (Instant::now(), Vec::new());
+        let left = self.deadline.saturating_duration_since(began);
+        let posts_end = self.deadline - DELETE_TIME_MAX.min(left / 4);
+        for id in events {
+            // A later request would get too little time, and fail for that reason alone.
+            if began.elapsed() > left / 2 {
+                let mut event = v1::WebhookEvent {
+                    id: id.to_string(),
+                    ..Default::default()
+                };
+                set_generation(&mut event, &generation);
+                let (id, result) = (event.id, None);
+                retried.push(v1::RetriedDeadLetter { id, result });
+                continue;
+            }
+            let Some(mut event) = self.dead_letter(&id).await? else {
+                continue;
+            };
+            set_generation(&mut event, &generation);
+            let shown_id = event.id.clone();
+            let result = client.post_once(event, posts_end).await;
+            if result.outcome() == Outcome::Accepted {
+                self.delete_dead_letter(id).await?;
+            }
+            retried.push(v1::RetriedDeadLetter {
+                id: shown_id,
+                result: Some(result),
+            });
+        }
+        Ok(retried)
+    }
+
+    /// Reads an event, if it is a dead letter.
+    async fn dead_letter(&self, id: &EventId) -> Result<Option<v1::WebhookEvent>, Failure> {
+        let slot = id.slot();
+        let query = internal::DeadLettersQuery {
+            first_slot: slot.0.into(),
+            last_slot: slot.0.into(),
+            limit: carillon_core::webhooks::DEAD_LETTERS_MAX as u32,
+            only_id: id.to_string(),
+            ..Default::default()
+        };
+        let mut answer = self.gateway.query(slot, query, self.deadline).await?;
+        match answer.dead_letters.pop() {
+            Some(letter) => Ok(self.with_message(letter).await?.event),
+            None => Ok(None),
+        }
+    }
+}
+
+/// Parses the ids of a request. Leaves out those of other history generations, whose positions may
+/// belong to other events now.
+fn parse_ids(ids: &[String], generation: &str) -> Result<Vec<EventId>, Failure> {
+    Failure::check_list("ids", ids.len(), "dead_letters_max", DEAD_LETTERS_MAX)?;
+    let mut events = Vec::new();
+    for id in ids {
+        let (event, of_id) = parse_id(id).ok_or_else(|| {
+            let message = format!("{id:?} is not the id of a dead letter");
+            Failure::new(Reason::InvalidId, message).with("field", "event id")
+        })?;
+        if !history::is_other(of_id.as_bytes(), generation) {
+            events.push(event);
+        }
+    }
+    Ok(events)
 }
 
 fn key_of(letter: &v1::DeadLetter) -> Option<(TimestampMs, EventId)> {

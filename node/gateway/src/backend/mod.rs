@@ -5,6 +5,7 @@
 //! generated server runs.
 
 mod dead_letters;
+mod diagnosis;
 mod filters;
 mod groups;
 mod import;
@@ -86,6 +87,7 @@ fn admit(
     if let Err(why) = may(&caller) {
         let failure = denied(&why);
         gateway.audit().record_denial(&caller, &*request, &failure);
+        crate::rejections::record_unadmitted(Some(&caller), &*request, &failure);
         return Err(failure);
     }
     request.extensions_mut().insert(caller);
@@ -300,6 +302,39 @@ impl backend_server::Backend for Users {
         let (call, request) = self.begin(request)?;
         call.delete_dead_letters(request.ids).await?;
         Ok(v1::DeleteDeadLettersResponse {}.into())
+    }
+
+    async fn retry_dead_letters(
+        &self,
+        request: tonic::Request<v1::RetryDeadLettersRequest>,
+    ) -> Result<tonic::Response<v1::RetryDeadLettersResponse>, Status> {
+        let (call, request) = self.begin(request)?;
+        let events = call.retry_dead_letters(request.ids).await?;
+        Ok(v1::RetryDeadLettersResponse { events }.into())
+    }
+
+    async fn test_webhook(
+        &self,
+        request: tonic::Request<v1::TestWebhookRequest>,
+    ) -> Result<tonic::Response<v1::TestWebhookResponse>, Status> {
+        let (call, _) = self.begin(request)?;
+        Ok(call.test_webhook().await?.into())
+    }
+
+    async fn list_recent_errors(
+        &self,
+        request: tonic::Request<v1::ListRecentErrorsRequest>,
+    ) -> Result<tonic::Response<v1::ListRecentErrorsResponse>, Status> {
+        let (call, request) = self.begin(request)?;
+        Ok(call.list_recent_errors(request).await?.into())
+    }
+
+    async fn check_token(
+        &self,
+        request: tonic::Request<v1::CheckTokenRequest>,
+    ) -> Result<tonic::Response<v1::CheckTokenResponse>, Status> {
+        let (call, request) = self.begin(request)?;
+        Ok(call.check_token(&request.token).await?.into())
     }
 
     async fn send_notification(

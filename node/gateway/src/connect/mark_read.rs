@@ -6,12 +6,14 @@ use carillon_base::error::Failure;
 use carillon_base::limits::{CALL_TIMEOUT_MAX, READ_MARKS_IN_FLIGHT_MAX};
 use carillon_core::UserId;
 use carillon_proto::v1;
+use carillon_proto::v1::recent_error::Kind;
 use carillon_proto::v1::server_frame::Frame;
 use tokio::time::Instant;
 
 use crate::accounts::active_users::Activity;
 use crate::connect::{Identity, Reader, Streams};
 use crate::read_marks::ReadMark;
+use crate::rejections::RequestIds;
 use crate::session::Session;
 
 /// The frame shares the rate limit and the metrics of this call.
@@ -55,7 +57,7 @@ impl Reader {
                 tokio::spawn(accepted.run(activity));
             }
             Err(failure) => {
-                let error = counted_error(&self.streams, failure, request_id);
+                let error = counted_error(&self.streams, &self.session, failure, request_id);
                 self.session.answer(Frame::Error(error));
             }
         }
@@ -98,7 +100,7 @@ impl AcceptedMark {
         let (response, receipt) = match activity.run(marking).await {
             Ok(marked) => marked,
             Err(failure) => {
-                let error = counted_error(&streams, failure, request_id);
+                let error = counted_error(&streams, &session, failure, request_id);
                 return session.finish_read_mark(Frame::Error(error));
             }
         };
@@ -120,14 +122,21 @@ impl AcceptedMark {
             Ok(()) => streams.metrics.call_succeeded(METHOD, took),
             Err(failure) => {
                 tracing::debug!(user = self.user.as_str(), error = %failure, "cannot store receipt");
-                counted_error(&streams, failure, request_id);
+                let error = failure.into_request_error(request_id);
+                streams.metrics.call_error(METHOD, &error, None);
             }
         }
     }
 }
 
 /// Counts a failure like that of the call, and returns it as the answer to a frame.
-fn counted_error(streams: &Streams, failure: Failure, request_id: u64) -> v1::RequestError {
+fn counted_error(
+    streams: &Streams,
+    session: &Session,
+    failure: Failure,
+    request_id: u64,
+) -> v1::RequestError {
+    session.record_error(Kind::Stream, METHOD, &failure, &RequestIds::default());
     let error = failure.into_request_error(request_id);
     streams.metrics.call_error(METHOD, &error, None);
     error

@@ -46,6 +46,7 @@ use crate::live::ephemeral::EPHEMERAL_EVENT_RATE;
 use crate::live::feeds::FeedWatch;
 use crate::live::presence::Watch;
 use crate::live::registry::Listener;
+use crate::live::support::TeamWatches;
 use crate::metrics::GatewayMetrics;
 use crate::read_marks::ReadMarks;
 use crate::redirects::Redirects;
@@ -130,6 +131,7 @@ pub(super) fn connect(
         reported_at: now,
         presence: None,
         feed: None,
+        teams: None,
         watched: Vec::new(),
         gets_live_messages: false,
         has_broadcasts: false,
@@ -172,6 +174,8 @@ struct Reader {
     presence: Option<Arc<Watch>>,
     /// Created when the stream first watches its feed.
     feed: Option<Arc<FeedWatch>>,
+    /// The support teams that the stream watches, if any.
+    teams: Option<Box<TeamWatches>>,
     /// The conversations that the stream watches.
     watched: Vec<ConversationId>,
     /// The stream has asked for the live messages of these conversations.
@@ -187,6 +191,7 @@ struct Reader {
 impl Reader {
     async fn run(mut self) {
         if let Some(identity) = self.hello().await {
+            self.session.identify(&identity.user, &identity.device);
             let active_users = &self.streams.accounts.cache.active_users;
             let activity = active_users.begin(self.session.caller(), &identity.user);
             let listener = Listener::Session {
@@ -249,6 +254,7 @@ impl Reader {
         if let Some(feed) = &self.feed {
             feed.end();
         }
+        self.teams = None;
         self.set_watched(&identity.user, Vec::new());
         let mut is_elsewhere = false;
         if was_live && self.session.is_sent_away() {

@@ -6,6 +6,7 @@ use carillon_base::error::Failure;
 use carillon_base::limits::SENDS_IN_FLIGHT_MAX;
 use carillon_core::command::TypedCommand as _;
 use carillon_core::{ConversationId, Reply};
+use carillon_proto::v1::recent_error::Kind;
 use carillon_proto::v1::server_frame::Frame;
 use carillon_routing::operation::{CommandSink, OperationError, RequestContext};
 use carillon_routing::router::SendPriority;
@@ -14,6 +15,7 @@ use crate::admission::rate_limiter::RateLimiter;
 use crate::connect::{Identity, Reader};
 use crate::intake::direct_sends::{DirectSends, PendingSend};
 use crate::intake::{Actor, Checked, Draft, NewMessage};
+use crate::rejections::RequestIds;
 use crate::session::{Session, frames};
 
 impl Reader {
@@ -24,6 +26,10 @@ impl Reader {
         let actor = Actor {
             caller,
             user: &identity.user,
+        };
+        let ids = RequestIds {
+            conversation: send.conversation_id.clone(),
+            client_message: send.client_message_id.clone(),
         };
         let checked = self.draft(actor, identity, send).and_then(|draft| {
             let (conversation, id) = draft.ids();
@@ -46,15 +52,15 @@ impl Reader {
         };
         let accepted = match accepted {
             Ok(accepted) => accepted,
-            Err(failure) => return self.reject_send(request_id, failure),
+            Err(failure) => return self.reject_send(request_id, failure, &ids),
         };
         if !self.session.begin_send() {
             let max = u64::from(SENDS_IN_FLIGHT_MAX);
             let failure = Failure::rate_limited("sends_in_flight_max", max, max + 1);
-            return self.reject_send(request_id, failure);
+            return self.reject_send(request_id, failure, &ids);
         }
         let message = accepted.command();
-        let mut sink = self.sink(message.conversation);
+        let mut sink = self.sink(message.conversation, ids);
         if let Some(flagged) = accepted.flagged() {
             sink = flagged.before(sink);
         }
@@ -91,7 +97,8 @@ impl Reader {
         Draft::from_frame(actor, send)
     }
 
-    fn reject_send(&self, request_id: u64, failure: Failure) {
+    fn reject_send(&self, request_id: u64, failure: Failure, ids: &RequestIds) {
+        self.session.record_error(Kind::Send, "Send", &failure, ids);
         let error = failure.into_request_error(request_id);
         self.streams.metrics.send_error(&error, None);
         self.session.answer(Frame::Error(error));
@@ -99,33 +106,33 @@ impl Reader {
 
     /// Returns the sink for the reply to a send. It also charges the conversation's limit, if there
     /// is one.
-    fn sink(&self, conversation: &ConversationId) -> Arc<dyn CommandSink> {
+    fn sink(&self, conversation: &ConversationId, ids: RequestIds) -> Arc<dyn CommandSink> {
         let rate_limiter = &self.streams.admission.rate_limiter;
-        if !rate_limiter.limits_conversation(self.session.caller(), conversation) {
-            return self.session.clone();
-        }
-        Arc::new(ChargingSink {
-            rate_limiter: rate_limiter.clone(),
+        let is_limited = rate_limiter.limits_conversation(self.session.caller(), conversation);
+        Arc::new(SendSink {
             session: self.session.clone(),
-            conversation: conversation.clone(),
+            ids,
+            limit: is_limited.then(|| (rate_limiter.clone(), conversation.clone())),
         })
     }
 }
 
-/// A sink that charges a send to its conversation's limit once it is stored.
-struct ChargingSink {
-    rate_limiter: Arc<RateLimiter>,
+/// Passes the reply to a send to its stream.
+struct SendSink {
     session: Arc<Session>,
-    conversation: ConversationId,
+    ids: RequestIds,
+    /// The conversation's limit, to which the send is charged once it is stored.
+    limit: Option<(Arc<RateLimiter>, ConversationId)>,
 }
 
-impl CommandSink for ChargingSink {
+impl CommandSink for SendSink {
     fn complete(&self, context: RequestContext, result: Result<Reply, OperationError>) {
         let is_new = |reply: &Reply| matches!(reply, Reply::Sent(sent) if !sent.duplicate);
-        if result.as_ref().is_ok_and(is_new) {
-            self.rate_limiter
-                .charge_conversation(self.session.caller(), &self.conversation);
+        if let Some((rate_limiter, conversation)) = &self.limit
+            && result.as_ref().is_ok_and(is_new)
+        {
+            rate_limiter.charge_conversation(self.session.caller(), conversation);
         }
-        self.session.complete(context, result);
+        self.session.complete(context, result, &self.ids);
     }
 }

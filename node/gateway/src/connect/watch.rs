@@ -3,21 +3,24 @@
 use std::collections::BTreeSet;
 
 use carillon_base::error::Failure;
-use carillon_base::limits::{WATCHED_CONVERSATIONS_MAX, WATCHED_USERS_MAX};
+use carillon_base::limits::{WATCHED_CONVERSATIONS_MAX, WATCHED_TEAMS_MAX, WATCHED_USERS_MAX};
 use carillon_core::records::Side;
 use carillon_core::{ConversationId, UserId};
 use carillon_proto::errors::Reason;
 use carillon_proto::v1;
+use carillon_proto::v1::recent_error::Kind;
 use carillon_proto::v1::server_frame::Frame;
 use futures_util::future::try_join_all;
 
 use super::{Identity, Reader};
+use crate::rejections::RequestIds;
 
 /// A valid `Watch`.
 struct CheckedWatch {
     conversations: Vec<(ConversationId, v1::Conversation)>,
     not_found_ids: Vec<String>,
     users: BTreeSet<UserId>,
+    teams: BTreeSet<ConversationId>,
 }
 
 impl Reader {
@@ -28,6 +31,8 @@ impl Reader {
         let checked = match self.check_watch(identity, watch).await {
             Ok(checked) => checked,
             Err(failure) => {
+                self.session
+                    .record_error(Kind::Stream, "Watch", &failure, &RequestIds::default());
                 return self
                     .session
                     .answer(Frame::Error(failure.into_request_error(request_id)));
@@ -65,10 +70,9 @@ impl Reader {
         self.streams
             .live
             .watch_presence(&self.session, &mut self.presence, user, checked.users);
-        let stream = (self.number, &self.session);
-        self.streams
-            .live
-            .watch_feed(stream, &mut self.feed, user, has_feed);
+        let live = &self.streams.live;
+        live.watch_feed(&self.session, &mut self.feed, user, has_feed);
+        live.watch_teams(&self.session, &mut self.teams, user, checked.teams);
     }
 
     /// Replaces the watched conversations, and leaves the rooms among the old ones.
@@ -114,6 +118,11 @@ impl Reader {
                 &watch.conversation_ids,
             ),
             ("watched_users_max", WATCHED_USERS_MAX, &watch.user_ids),
+            (
+                "watched_teams_max",
+                WATCHED_TEAMS_MAX,
+                &watch.support_team_ids,
+            ),
         ] {
             if ids.len() > max {
                 return Err(Failure::argument_limit(limit, max as u64, ids.len() as u64));
@@ -124,6 +133,8 @@ impl Reader {
             .into_iter()
             .map(UserId::parse)
             .collect::<Result<_, _>>()?;
+        let teams = watch.support_team_ids.into_iter();
+        let teams = teams.map(ConversationId::parse).collect::<Result<_, _>>()?;
         let mut ids = Vec::new();
         for id in watch.conversation_ids {
             let id = ConversationId::parse(id)?;
@@ -145,6 +156,7 @@ impl Reader {
             conversations: Vec::new(),
             not_found_ids: Vec::new(),
             users,
+            teams,
         };
         for (id, conversation) in ids.into_iter().zip(found) {
             match conversation {

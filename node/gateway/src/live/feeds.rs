@@ -11,7 +11,7 @@
 //! Owner of the state: the task of each stream has its topics; [`FeedWatches`] finds streams by topic.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -29,13 +29,16 @@ use crate::live::Live;
 use crate::session::Session;
 
 /// Minimum time between two frames to a stream.
-const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A stream that watches its feed, or has watched it.
+/// The number of the next watch.
+static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
+
+/// A stream that watches its feed or has watched it, or one that watches a support team.
 pub(crate) struct FeedWatch {
-    user: UserId,
-    /// The number of the stream on this node.
-    stream: u64,
+    pub(super) user: UserId,
+    /// Unique on this node.
+    number: u64,
     is_on: AtomicBool,
     has_ended: AtomicBool,
     /// The user's channels and popular authors may have changed.
@@ -44,7 +47,28 @@ pub(crate) struct FeedWatch {
 }
 
 impl FeedWatch {
-    fn mark(&self, has_stale_topics: bool) {
+    pub(super) fn new(user: &UserId) -> Arc<Self> {
+        Arc::new(Self {
+            user: user.clone(),
+            number: NEXT_NUMBER.fetch_add(1, Ordering::Relaxed),
+            is_on: AtomicBool::new(false),
+            has_ended: AtomicBool::new(false),
+            has_stale_topics: AtomicBool::new(false),
+            pending: Notify::new(),
+        })
+    }
+
+    /// Waits for a mark. Returns false if the watch has ended.
+    pub(super) async fn marked(&self) -> bool {
+        self.pending.notified().await;
+        !self.has_ended()
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.has_ended.load(Ordering::Acquire)
+    }
+
+    pub(super) fn mark(&self, has_stale_topics: bool) {
         self.has_stale_topics
             .fetch_or(has_stale_topics, Ordering::AcqRel);
         self.pending.notify_one();
@@ -57,7 +81,7 @@ impl FeedWatch {
     }
 }
 
-/// The watching streams of this node, by topic and stream.
+/// The watching streams of this node, by topic and number.
 #[derive(Default)]
 pub(crate) struct FeedWatches(Mutex<HashMap<FeedTopic, HashMap<u64, Arc<FeedWatch>>>>);
 
@@ -66,7 +90,7 @@ impl FeedWatches {
     fn add(&self, topic: &FeedTopic, watch: &Arc<FeedWatch>) -> bool {
         let mut all = self.0.lock();
         let watches = all.entry(topic.clone()).or_default();
-        watches.insert(watch.stream, watch.clone());
+        watches.insert(watch.number, watch.clone());
         watches.len() == 1
     }
 
@@ -74,7 +98,7 @@ impl FeedWatches {
     fn remove(&self, topic: &FeedTopic, watch: &FeedWatch) -> bool {
         let mut all = self.0.lock();
         let is_last = all.get_mut(topic).is_some_and(|watches| {
-            watches.remove(&watch.stream);
+            watches.remove(&watch.number);
             watches.is_empty()
         });
         if is_last {
@@ -114,7 +138,7 @@ impl Live {
     /// switching on and off causes no more work than [`REPORT_INTERVAL`] allows.
     pub(crate) fn watch_feed(
         self: &Arc<Self>,
-        (stream, session): (u64, &Arc<Session>),
+        session: &Arc<Session>,
         watch: &mut Option<Arc<FeedWatch>>,
         user: &UserId,
         is_on: bool,
@@ -123,14 +147,7 @@ impl Live {
             return;
         }
         let watch = watch.get_or_insert_with(|| {
-            let started = Arc::new(FeedWatch {
-                user: user.clone(),
-                stream,
-                is_on: AtomicBool::new(false),
-                has_ended: AtomicBool::new(false),
-                has_stale_topics: AtomicBool::new(false),
-                pending: Notify::new(),
-            });
+            let started = FeedWatch::new(user);
             let session = Arc::downgrade(session);
             tokio::spawn(self.clone().report_feed(session, started.clone()));
             started
@@ -143,11 +160,7 @@ impl Live {
     /// Tells a stream of the changes of its feed, until it ends.
     async fn report_feed(self: Arc<Self>, session: Weak<Session>, watch: Arc<FeedWatch>) {
         let mut topics = BTreeSet::new();
-        loop {
-            watch.pending.notified().await;
-            if watch.has_ended.load(Ordering::Acquire) {
-                break;
-            }
+        while watch.marked().await {
             if watch.is_on.load(Ordering::Acquire) {
                 if watch.has_stale_topics.swap(false, Ordering::AcqRel)
                     && let Err(failure) = self.renew_feed_topics(&watch, &mut topics).await
@@ -194,7 +207,7 @@ impl Live {
         Ok(())
     }
 
-    fn set_feed_topics(
+    pub(super) fn set_feed_topics(
         &self,
         watch: &Arc<FeedWatch>,
         topics: &mut BTreeSet<FeedTopic>,

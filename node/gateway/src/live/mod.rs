@@ -6,7 +6,7 @@
 //!   inbox.
 //! - [`watchers`]: the streams that watch conversations, and their changes and live messages.
 //! - [`presence`]: which users are online, and the streams that watch them.
-//! - [`feeds`]: the streams that watch their feed.
+//! - [`feeds`]: the streams that watch their feed. [`support`]: those that watch support teams.
 //! - [`own_rows`]: commands that wait for a delivery to their user's inbox.
 //! - [`ephemeral`]: ephemeral events, such as typing.
 //! - [`push_rounds`]: wakes the streams of a burst of pushes together.
@@ -20,6 +20,7 @@ pub(crate) mod presence;
 mod push_rounds;
 pub(crate) mod registry;
 mod subscriptions;
+pub(crate) mod support;
 mod timelines;
 mod watchers;
 

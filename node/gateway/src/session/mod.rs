@@ -18,15 +18,16 @@ mod rooms;
 mod table;
 
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 use carillon_auth::caller::Caller;
 use carillon_core::command::SendMessage;
 use carillon_core::reply::MessageSent;
-use carillon_core::{ConversationId, Reply, Seq};
+use carillon_core::{ConversationId, DeviceId, Reply, Seq, UserId};
+use carillon_proto::v1::recent_error::Kind;
 use carillon_proto::v1::server_frame::Frame;
 use carillon_proto::v1::{Disconnect, NodeAddress, SendAck, disconnect};
 use futures_util::task::AtomicWaker;
@@ -37,6 +38,7 @@ use tonic::{Code, Status};
 
 use crate::admission::budget::{Charge, Permit};
 use crate::metrics::{DisconnectReason, GatewayMetrics, ResyncReason};
+use crate::rejections::{self, RequestIds};
 use crate::session::activity::DeviceActivity;
 use crate::session::frames::Entry;
 use crate::session::permits::SessionPermit;
@@ -44,9 +46,7 @@ use crate::session::queue::{End, NextFrame, PushOutcome, ReadGate, SessionQueue}
 pub use crate::session::table::SessionTable;
 use carillon_base::error::Failure;
 use carillon_base::trace::Tracer;
-use carillon_routing::operation::{
-    CommandResult, CommandSink, OperationError, RequestContext, typed_reply,
-};
+use carillon_routing::operation::{CommandResult, OperationError, RequestContext, typed_reply};
 
 struct Inner {
     queue: SessionQueue,
@@ -67,6 +67,8 @@ pub(crate) struct Session {
     caller: Caller,
     /// The node has asked the client to connect to another node.
     is_sent_away: AtomicBool,
+    /// Set by the hello.
+    device: OnceLock<(UserId, DeviceId)>,
     _permit: SessionPermit,
 }
 
@@ -91,6 +93,7 @@ impl Session {
             tracer,
             caller,
             is_sent_away: AtomicBool::new(false),
+            device: OnceLock::new(),
             _permit: permit,
         })
     }
@@ -98,6 +101,34 @@ impl Session {
     /// The caller who opened the stream.
     pub fn caller(&self) -> &Caller {
         &self.caller
+    }
+
+    /// Names the user and the device of the stream's later errors.
+    pub fn identify(&self, user: &UserId, device: &DeviceId) {
+        self.device.get_or_init(|| (user.clone(), device.clone()));
+    }
+
+    /// Records an error of the stream or of one of its frames, for `ListRecentErrors`.
+    pub fn record_error(&self, kind: Kind, operation: &str, failure: &Failure, ids: &RequestIds) {
+        let mut entry = rejections::entry(kind, operation, failure);
+        let user = match (self.device.get(), &self.caller) {
+            (Some((user, device)), _) => {
+                device.as_str().clone_into(&mut entry.device_id);
+                Some(user.clone())
+            }
+            (None, Caller::User(token)) => UserId::copied(&token.user_id).ok(),
+            (None, _) => None,
+        };
+        rejections::record(entry, user.as_ref(), ids);
+    }
+
+    /// Records the error that ends the stream.
+    fn record_end(&self, failure: &Failure) {
+        let kind = match failure.code() {
+            Code::Unauthenticated => Kind::Credential,
+            _ => Kind::Stream,
+        };
+        self.record_error(kind, "Connect", failure, &RequestIds::default());
     }
 
     /// Counts the stream and its queue in its user's budget, for as long as the session exists.
@@ -385,6 +416,7 @@ impl Session {
 
     /// Ends the stream because the client's credentials have become invalid.
     pub fn disconnect_revoked(&self, failure: Failure) {
+        self.record_end(&failure);
         let disconnect = disconnect_frame(DisconnectReason::CredentialInvalid, &failure.message, 0);
         let end = End {
             disconnect: Some(disconnect),
@@ -395,6 +427,7 @@ impl Session {
 
     /// Ends the stream because the client violated the protocol.
     pub fn protocol_error(&self, failure: Failure) {
+        self.record_end(&failure);
         let disconnect = disconnect_frame(DisconnectReason::ProtocolError, &failure.message, 0);
         let end = End {
             disconnect: Some(disconnect),
@@ -405,6 +438,7 @@ impl Session {
 
     /// Ends a stream with only a status, for example one that could not start.
     pub fn reject(&self, failure: Failure) {
+        self.record_end(&failure);
         self.change(|queue| {
             queue.close(
                 End {
@@ -479,14 +513,21 @@ impl Drop for Session {
     }
 }
 
-impl CommandSink for Session {
-    fn complete(&self, context: RequestContext, result: Result<Reply, OperationError>) {
+impl Session {
+    /// Answers a send that was submitted to a shard.
+    pub fn complete(
+        &self,
+        context: RequestContext,
+        result: Result<Reply, OperationError>,
+        ids: &RequestIds,
+    ) {
         let result = sent(result.and_then(typed_reply::<SendMessage>));
         if let Some(tracer) = &self.tracer {
             trace_send(tracer, context.at, &result);
         }
-        if result.is_ok() {
-            self.metrics.send_duration.observe(context.at.elapsed(), 1);
+        match &result {
+            Ok(_) => self.metrics.send_duration.observe(context.at.elapsed(), 1),
+            Err(failure) => self.record_error(Kind::Send, "Send", failure, ids),
         }
         let ack = |sent: MessageSent| SendAck {
             request_id: context.request,

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_base::clock;
+use carillon_base::recent_errors::RecentError;
 use carillon_core::UserId;
 use carillon_core::command::BeginNotifications;
 use carillon_core::decision::{Decision, Outgoing, Pending};
@@ -20,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::due::Claim;
 use super::payload::Names;
 use super::{COMMAND_TIMEOUT, Notifications, RETRY_INTERVAL, ROUND_INTERVAL};
-use super::{pace, payload};
+use super::{decisions, pace, payload};
 
 /// Maximum time that a notification waits in memory for a busy provider.
 const PERMIT_WAIT_MAX: Duration = Duration::from_millis(500);
@@ -116,7 +117,8 @@ impl Notifications {
         }
         let mut results = results.into_iter();
         let (pending, permits) = (&item.pending, &mut item.permits);
-        item.decision.postpone(|_| {
+        let mut postponed = Vec::new();
+        item.decision.postpone(|send| {
             let (reason, wait) = match results.next()? {
                 Ok(permit) => {
                     permits.push(permit);
@@ -134,8 +136,13 @@ impl Notifications {
                 }
             };
             self.context.metrics.count_postponed(reason);
+            postponed.push((send.device.clone(), reason));
             Some(clock::after(wait))
         });
+        for (device, reason) in postponed {
+            let entry = decisions::entry(&item.decision.step, &device);
+            decisions::record(entry, reason, "the notification waits for its provider");
+        }
         true
     }
 
@@ -196,6 +203,7 @@ impl Notifications {
         badge: Option<u64>,
         names: &Names,
     ) -> Claim {
+        decisions::record_skipped(&item.pending, &item.decision.step);
         if item.permits.is_empty() {
             return item.claim;
         }
@@ -204,10 +212,16 @@ impl Notifications {
         let notification =
             payload::addressed(content, &step.user, &pending.settings, badge, step.at);
         for (outgoing, permit) in item.decision.outgoing.into_iter().zip(item.permits) {
+            let entry = decisions::entry(step, &outgoing.device);
             if answers.next() == Some(true) {
                 item.claim.sends += 1;
-                let send = self.clone().send(outgoing, permit, notification.clone());
+                let send = self
+                    .clone()
+                    .send(outgoing, permit, notification.clone(), entry);
                 self.background.spawn(send);
+            } else {
+                let message = "the user's state has changed since the decision";
+                decisions::record(entry, "outdated", message);
             }
         }
         item.claim
@@ -215,11 +229,20 @@ impl Notifications {
 
     /// Encrypts and sends. Each payload needs a new key pair, which takes too long for the threads
     /// that serve clients.
-    async fn send(self: Arc<Self>, outgoing: Outgoing, permit: Permit, content: v1::Notification) {
+    async fn send(
+        self: Arc<Self>,
+        outgoing: Outgoing,
+        permit: Permit,
+        content: v1::Notification,
+        entry: RecentError,
+    ) {
         let generation = self.context.cluster.meta().history_generation();
         let result = permit.send(&content, &generation).await;
         let address = &outgoing.target.destination.address;
         self.context.metrics.count_sent(address, result.outcome);
+        if !outgoing.is_clear() {
+            decisions::record_result(entry, address, &result);
+        }
         self.reports.add(outgoing.report(result));
     }
 }

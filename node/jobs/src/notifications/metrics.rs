@@ -43,18 +43,8 @@ impl NotificationMetrics {
 
     pub(super) fn count_sent(&self, address: &Address, outcome: Outcome) {
         let labels = SentLabels {
-            transport: match address {
-                Address::Apns { .. } => "apns",
-                Address::FcmFid(_) | Address::FcmToken(_) => "fcm",
-                Address::WebPush(_) => "web_push",
-                Address::Webhook(_) => "webhook",
-            },
-            outcome: match outcome {
-                Outcome::Accepted => "accepted",
-                Outcome::Unavailable { .. } => "unavailable",
-                Outcome::Rejected => "rejected",
-                Outcome::Unregistered { .. } => "unregistered",
-            },
+            transport: transport_name(address),
+            outcome: outcome_name(outcome),
         };
         self.sent.get_or_create(&labels).inc();
     }
@@ -63,5 +53,23 @@ impl NotificationMetrics {
         self.postponed
             .get_or_create(&PostponedLabels { reason })
             .inc();
+    }
+}
+
+pub(super) fn transport_name(address: &Address) -> &'static str {
+    match address {
+        Address::Apns { .. } => "apns",
+        Address::FcmFid(_) | Address::FcmToken(_) => "fcm",
+        Address::WebPush(_) => "web_push",
+        Address::Webhook(_) => "webhook",
+    }
+}
+
+pub(super) fn outcome_name(outcome: Outcome) -> &'static str {
+    match outcome {
+        Outcome::Accepted => "accepted",
+        Outcome::Unavailable { .. } => "unavailable",
+        Outcome::Rejected => "rejected",
+        Outcome::Unregistered { .. } => "unregistered",
     }
 }

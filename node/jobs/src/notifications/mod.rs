@@ -16,6 +16,7 @@
 //! a provider waits in the shard's state, and not in memory.
 
 mod batch;
+mod decisions;
 mod due;
 mod lookups;
 mod metrics;

@@ -74,7 +74,7 @@ struct Metrics {
 /// Sends the events of this node's shards to the application backend.
 pub struct Webhooks {
     policy: WebhookPolicy,
-    client: WebhookClient,
+    client: Arc<WebhookClient>,
     replicas: Arc<Replicas>,
     router: Arc<Router>,
     cluster: Arc<Cluster>,
@@ -135,17 +135,14 @@ impl WebhookMetrics {
 
 impl Webhooks {
     /// Creates the sender for the configured application backend.
-    ///
-    /// # Errors
-    /// See [`WebhookClient::new`].
     pub fn new(
         config: &WebhooksConfig,
+        client: Arc<WebhookClient>,
         (replicas, router, cluster): (Arc<Replicas>, Arc<Router>, Arc<Cluster>),
         WebhookMetrics(metrics): WebhookMetrics,
-    ) -> anyhow::Result<Arc<Self>> {
-        let client = WebhookClient::new(&config.url, &config.secret_file, config.timeout)?;
+    ) -> Arc<Self> {
         let is_wanted = |kind| config.events.contains(&kind);
-        Ok(Arc::new_cyclic(|me| Self {
+        Arc::new_cyclic(|me| Self {
             policy: WebhookPolicy {
                 entries: is_wanted(WebhookEventKind::MessageCreated),
                 missed: is_wanted(WebhookEventKind::MessageMissed),
@@ -158,7 +155,7 @@ impl Webhooks {
             suspects: Mutex::default(),
             metrics,
             me: me.clone(),
-        }))
+        })
     }
 
     fn hint(&self, shard: ShardId, timelines: impl Iterator<Item = TimelineId>) {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use carillon_base::recent_errors;
 use carillon_control::map::META_SHARD;
 use carillon_core::ids::SLOTS;
 use carillon_proto::internal::{EraseFromDiskRequest, EraseFromDiskResponse};
@@ -44,6 +45,7 @@ impl Node {
         &self,
         request: EraseFromDiskRequest,
     ) -> anyhow::Result<EraseFromDiskResponse> {
+        recent_errors::erase_user(&request.user_id);
         let compacts = !request.skip_compaction;
         ensure!(!compacts || self.disk_monitor.accepts_commands(), DISK_FULL);
         let replicas = self.catch_up_with_erasure().await?;

@@ -91,6 +91,7 @@ use carillon_shard::snapshot::prepare_directory;
 use carillon_shard::snapshot_sends::SnapshotSends;
 use carillon_shard::timers::Timers;
 use carillon_store::Store;
+use carillon_webhooks::client::WebhookClient;
 use carillon_webhooks::review::Review;
 use carillon_webhooks::transient::TransientEvents;
 use futures_util::future::LocalBoxFuture;
@@ -430,8 +431,13 @@ impl Node {
         let router = Router::new(cluster.clone(), config.clients.load_shedding_delay);
         let review = Review::new(config.webhooks.as_ref(), &mut metrics)
             .context("configuration section [webhooks.review]")?;
-        let transient_events = TransientEvents::start(config.webhooks.as_ref(), &mut metrics)
-            .context("configuration section [webhooks]")?;
+        let hooks = config.webhooks.as_ref();
+        let webhook = hooks.map(|to| WebhookClient::new(&to.url, &to.secret_file, to.timeout));
+        let webhook = webhook.transpose();
+        let webhook = webhook
+            .context("configuration section [webhooks]")?
+            .map(Arc::new);
+        let transient_events = TransientEvents::start(hooks.zip(webhook.clone()), &mut metrics);
         let media = config.media.as_ref();
         let media = media.map(|media| Media::open(media, config.listen.http, &mut metrics));
         let media = media.transpose().context("configuration section [media]")?;
@@ -463,6 +469,7 @@ impl Node {
             tracer: tracer.clone(),
             review,
             transient_events,
+            webhook: webhook.clone(),
             media: media.clone(),
             files: files.clone(),
             scheduler: scheduler(&config),
@@ -489,13 +496,9 @@ impl Node {
         let archive = Archive::new(archive_store, cluster.clone(), &mut metrics);
         let webhook_metrics = WebhookMetrics::register(&mut metrics);
         let context = (replicas.clone(), router.clone(), cluster.clone());
-        let webhooks = match &config.webhooks {
-            Some(webhooks_config) => Some(
-                Webhooks::new(webhooks_config, context, webhook_metrics)
-                    .context("configuration section [webhooks]")?,
-            ),
-            None => None,
-        };
+        let webhooks = hooks
+            .zip(webhook)
+            .map(|(hooks, client)| Webhooks::new(hooks, client, context, webhook_metrics));
         let notifications = push.zip(providers.clone()).map(|(push, providers)| {
             let context = NotificationContext {
                 providers,

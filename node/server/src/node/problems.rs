@@ -14,6 +14,7 @@ use carillon_core::ids::ShardId;
 use carillon_proto::admin::ProblemKind as Kind;
 use carillon_proto::admin::Severity::{Critical, Info, Warning};
 use carillon_proto::admin::{Problem, ReplicaChecksum};
+use carillon_webhooks::diagnosis::shown_address;
 use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
@@ -321,6 +322,11 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
                 lag.as_secs()
             )
         });
+        let webhooks = self.gateway.webhook_outage().or(webhooks);
+        let hooks = self.config.webhooks.as_ref();
+        let review = hooks.and_then(|hooks| hooks.review.as_ref());
+        let review = self.gateway.review_outage().zip(review);
+        let review = review.map(|(outage, to)| format!("{outage} ({})", shown_address(&to.url)));
         vec![
             archive.map(warning(Kind::ArchiveLagging, check_store)),
             cold.map(|error| format!("the cold tier fails: {error}"))
@@ -332,9 +338,9 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
             )),
             webhooks.map(warning(
                 Kind::WebhookBacklog,
-                "check that the backend answers at webhooks.url",
+                "check that the backend answers at webhooks.url: carillon webhooks test",
             )),
-            self.gateway.review_outage().map(warning(
+            review.map(warning(
                 Kind::ReviewUnavailable,
                 "check that the backend answers at webhooks.review.url, also the node's probe",
             )),

@@ -37,7 +37,9 @@ impl Answerable for internal::DeadLettersQuery {
             more: letters.len() > limit,
         };
         let mut bytes = 0;
-        for letter in letters.into_iter().take(limit) {
+        let is_wanted =
+            |letter: &DeadLetter| self.only_id.is_empty() || letter.id.to_string() == self.only_id;
+        for letter in letters.into_iter().take(limit).filter(is_wanted) {
             let event = dead_letter(reader, &letter);
             bytes += event.encoded_len();
             if bytes > EVENTS_BYTES_MAX && !answer.dead_letters.is_empty() {

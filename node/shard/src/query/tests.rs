@@ -475,6 +475,7 @@ fn dead_letters_contain_current_messages() {
             after_id: after_id.into(),
             after_rejected_at_ms,
             limit,
+            only_id: String::new(),
         });
         match ask_in(&view, query) {
             Ok(AnswerKind::DeadLetters(page)) => page,

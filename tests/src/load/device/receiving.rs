@@ -55,6 +55,7 @@ impl Device {
                 | server_frame::Frame::MessagesUpdated(_)
                 | server_frame::Frame::LiveMessage(_)
                 | server_frame::Frame::FeedChanged(_)
+                | server_frame::Frame::SupportQueueChanged(_)
                 | server_frame::Frame::EphemeralEvent(_)
                 | server_frame::Frame::RoomMessagesSkipped(_)
                 | server_frame::Frame::Presence(_),

@@ -7,6 +7,7 @@ pub mod changes;
 pub mod chat;
 pub mod conversation;
 pub mod dev;
+pub mod errors;
 pub mod group;
 pub mod inspect;
 pub mod live_bench;
@@ -16,6 +17,7 @@ pub mod moderation;
 pub mod push;
 pub mod report;
 pub mod search;
+pub mod token;
 pub mod user;
 pub mod webhooks;
 
@@ -82,12 +84,21 @@ pub enum Command {
     /// (--token-file). The audit log records each call, with --reason.
     #[command(subcommand)]
     Moderation(moderation::ModerationCommand),
-    /// Manage webhook events
+    /// Test the webhook and manage its events
     ///
     /// Outside of development mode this needs an API key with the scope `users`, and to list
     /// events also `chat.read` (--token-file).
     #[command(subcommand)]
     Webhooks(webhooks::WebhooksCommand),
+    /// List recent rejections, webhook failures and pushes
+    ///
+    /// Outside of development mode this needs an API key with the scope `users` (--token-file).
+    Errors(errors::ErrorsArguments),
+    /// Check users' tokens
+    ///
+    /// Outside of development mode this needs an API key with the scope `users` (--token-file).
+    #[command(subcommand)]
+    Token(token::TokenCommand),
     /// Test and send push notifications
     ///
     /// Outside of development mode this needs an API key (--token-file): with the scope `users` to
@@ -142,6 +153,8 @@ pub async fn run(arguments: Arguments<Command>) -> anyhow::Result<ExitCode> {
         Command::Explain(arguments) => inspect::explain(arguments, &cluster, output).await?,
         Command::Moderation(command) => moderation::run(command, &cluster, output).await?,
         Command::Webhooks(command) => webhooks::run(command, &cluster, output).await?,
+        Command::Errors(arguments) => errors::run(arguments, &cluster, output).await?,
+        Command::Token(command) => token::run(command, &cluster, output).await?,
         Command::Push(command) => push::run(command, &cluster, output).await?,
         Command::Group(command) => group::run(command, &cluster, output).await?,
         Command::Call(arguments) => call::run(arguments, &cluster).await?,

@@ -1,20 +1,24 @@
-//! `carillon webhooks dead-letters`: webhook events that the application backend rejected.
+//! `carillon webhooks`: tests the webhook, and manages the events that the application backend
+//! rejected.
 
 use anyhow::Context as _;
 use carillon_client::BackendClient;
-use carillon_client::proto::{self as v1, webhook_event::Event};
+use carillon_client::proto::{self as v1, webhook_event::Event, webhook_result::Outcome};
 use carillon_proto::json::to_value;
 use carillon_proto::limits::{DEAD_LETTERS_MAX, PAGE_ENTRIES_MAX};
 use clap::{Args, Subcommand};
 
 use crate::arguments::{Cluster, Output};
+use crate::failure::advised;
 use crate::format::{self, format_time, printable};
 use crate::output;
 
 /// Subcommands of `carillon webhooks`.
 #[derive(Debug, Subcommand)]
 pub enum WebhooksCommand {
-    /// List or delete rejected webhook events
+    /// Post a signed test event to the webhook
+    Test,
+    /// List, retry or delete rejected webhook events
     #[command(subcommand)]
     DeadLetters(DeadLettersCommand),
 }
@@ -25,11 +29,13 @@ pub enum DeadLettersCommand {
     /// List rejected webhook events
     List,
     /// Delete rejected webhook events
-    Delete(DeleteArguments),
+    Delete(Selection),
+    /// Post rejected events again, and delete the accepted ones
+    Retry(Selection),
 }
 
 #[derive(Debug, Args)]
-pub struct DeleteArguments {
+pub struct Selection {
     /// Event IDs
     ///
     /// `carillon webhooks dead-letters list` shows them.
@@ -39,9 +45,19 @@ pub struct DeleteArguments {
         conflicts_with = "all"
     )]
     ids: Vec<String>,
-    /// Delete all rejected events
+    /// Select all rejected events
     #[arg(long)]
     all: bool,
+}
+
+impl Selection {
+    async fn ids(self, server: &BackendClient) -> anyhow::Result<Vec<String>> {
+        if !self.all {
+            return Ok(self.ids);
+        }
+        let events = dead_letters(server).await?.into_iter();
+        Ok(events.filter_map(|letter| Some(letter.event?.id)).collect())
+    }
 }
 
 pub async fn run(
@@ -50,16 +66,16 @@ pub async fn run(
     output: Output,
 ) -> anyhow::Result<()> {
     let server = BackendClient::new(&cluster.endpoints, cluster.credentials()?)?;
-    let WebhooksCommand::DeadLetters(command) = command;
+    let WebhooksCommand::DeadLetters(command) = command else {
+        return test(&server, output).await;
+    };
     match command {
         DeadLettersCommand::List => show(output, dead_letters(&server).await?),
-        DeadLettersCommand::Delete(DeleteArguments { ids, all }) => {
-            let ids = if all {
-                let events = dead_letters(&server).await?.into_iter();
-                events.filter_map(|letter| Some(letter.event?.id)).collect()
-            } else {
-                ids
-            };
+        DeadLettersCommand::Retry(selection) => {
+            retry(&server, selection.ids(&server).await?, output).await
+        }
+        DeadLettersCommand::Delete(selection) => {
+            let ids = selection.ids(&server).await?;
             for ids in ids.chunks(DEAD_LETTERS_MAX) {
                 let request = v1::DeleteDeadLettersRequest { ids: ids.to_vec() };
                 let deleted = server.call(request).await;
@@ -73,6 +89,83 @@ pub async fn run(
             Ok(shown?)
         }
     }
+}
+
+async fn test(server: &BackendClient, output: Output) -> anyhow::Result<()> {
+    let answer = server.call(v1::TestWebhookRequest {}).await;
+    let answer = answer.context("cannot test the webhook")?;
+    let result = answer.result.clone().unwrap_or_default();
+    let mut table = output::table(&["address", "node", "outcome", "time", "message"]);
+    table.add_row([
+        printable(&result.address),
+        answer.node_id.to_string(),
+        result.outcome().as_str_name().to_owned(),
+        format!("{} ms", result.duration_ms),
+        printable(&result.message),
+    ]);
+    output::result(output, &output::table_text(&table), &to_value(&answer))?;
+    if result.outcome() != Outcome::Accepted {
+        return Err(advised(
+            "the application backend has not accepted the test event",
+            "follow the message; the address is webhooks.url in the nodes' configuration",
+        ));
+    }
+    Ok(())
+}
+
+/// Retries the events in order. Stops early if the application backend gives no response.
+async fn retry(server: &BackendClient, mut ids: Vec<String>, output: Output) -> anyhow::Result<()> {
+    let mut events: Vec<v1::RetriedDeadLetter> = Vec::new();
+    while !ids.is_empty() {
+        let later = ids.split_off(ids.len().min(DEAD_LETTERS_MAX));
+        let count = ids.len();
+        let answer = server.call(v1::RetryDeadLettersRequest { ids }).await;
+        let answer = answer.context("cannot retry the events")?;
+        let all = answer.events.into_iter();
+        let (posted, waiting): (Vec<_>, Vec<_>) = all.partition(|event| event.result.is_some());
+        let last = posted.last().and_then(|event| event.result.as_ref());
+        let is_stuck = waiting.len() == count
+            || last.is_some_and(|result| result.outcome() == Outcome::TimedOut);
+        events.extend(posted);
+        ids = waiting
+            .into_iter()
+            .map(|event| event.id)
+            .chain(later)
+            .collect();
+        if is_stuck {
+            break;
+        }
+    }
+    events.extend(
+        ids.into_iter()
+            .map(|id| v1::RetriedDeadLetter { id, result: None }),
+    );
+    let (mut table, mut failed) = (output::table(&["event", "outcome", "message"]), 0_usize);
+    for event in &events {
+        let result = event.result.clone().unwrap_or_default();
+        failed += usize::from(result.outcome() != Outcome::Accepted);
+        let outcome = match result.outcome() {
+            Outcome::Unspecified => "not posted",
+            outcome => outcome.as_str_name(),
+        };
+        table.add_row([
+            printable(&event.id),
+            outcome.to_owned(),
+            printable(&result.message),
+        ]);
+    }
+    let answer = v1::RetryDeadLettersResponse { events };
+    output::result(output, &output::table_text(&table), &to_value(&answer))?;
+    if failed > 0 {
+        return Err(advised(
+            format!(
+                "{failed} of {} events stay dead letters",
+                answer.events.len()
+            ),
+            "correct the application backend, and retry them again",
+        ));
+    }
+    Ok(())
 }
 
 async fn dead_letters(server: &BackendClient) -> anyhow::Result<Vec<v1::DeadLetter>> {

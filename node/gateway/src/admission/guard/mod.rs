@@ -33,6 +33,7 @@ use crate::admission::guard::body::{BodyLimit, LimitedBody, PacedBody};
 pub use crate::admission::guard::http1::serve_http1;
 use crate::admission::guard::response::{ResponseBody, count_error};
 use crate::admission::pacer::Pacer;
+use crate::rejections;
 use carillon_base::connections::Client;
 use carillon_base::error::Failure;
 use carillon_base::limits::REQUEST_BYTES_MAX;
@@ -138,6 +139,11 @@ fn admit(
     let mut caller = needs_caller.then(|| admission.security.caller(request.headers(), info));
     if let Some(Err(failure)) = &caller {
         admission.audit.record_unauthenticated(&*request, failure);
+        // Browsers send preflight requests and open WebSockets without the metadata.
+        let is_call = port != PortKind::Web || request.method() == http::Method::POST;
+        if let Some(method) = method.filter(|_| is_call) {
+            rejections::record_credential(method, failure);
+        }
     }
     let budgets = &admission.budgets;
     let permit = match &caller {

@@ -1,0 +1,99 @@
+//! The streams that watch the queues of support teams.
+//!
+//! A team is a topic as in [`crate::live::feeds`]: its leader pushes only that one of its
+//! conversations has a new entry. Before each frame the task checks that the user is still a member.
+//!
+//! Owner of the state: a task for each stream and team.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+
+use carillon_base::error::Reason;
+use carillon_core::{ConversationId, UserId};
+use carillon_proto::v1::{self, server_frame::Frame};
+use carillon_routing::pushes::FeedTopic;
+use carillon_routing::query::ClientRead;
+use tokio::time::{Instant, sleep};
+
+use crate::live::Live;
+use crate::live::feeds::{FeedWatch, REPORT_INTERVAL};
+use crate::session::Session;
+
+/// The teams that one stream watches. Dropping it ends the watches.
+#[derive(Default)]
+pub(crate) struct TeamWatches(BTreeMap<ConversationId, Arc<FeedWatch>>);
+
+impl Drop for TeamWatches {
+    fn drop(&mut self) {
+        for watch in self.0.values() {
+            watch.end();
+        }
+    }
+}
+
+impl Live {
+    /// Replaces the teams that a stream watches. Those that remain keep their tasks.
+    pub(crate) fn watch_teams(
+        self: &Arc<Self>,
+        session: &Arc<Session>,
+        watches: &mut Option<Box<TeamWatches>>,
+        user: &UserId,
+        teams: BTreeSet<ConversationId>,
+    ) {
+        let mut before = watches.take();
+        for team in teams {
+            let kept = before.as_mut().and_then(|before| before.0.remove(&team));
+            let watch = kept.filter(|watch| !watch.has_ended()).unwrap_or_else(|| {
+                let (session, watch) = (Arc::downgrade(session), FeedWatch::new(user));
+                tokio::spawn(
+                    self.clone()
+                        .report_queue(session, watch.clone(), team.clone()),
+                );
+                watch
+            });
+            watches.get_or_insert_default().0.insert(team, watch);
+        }
+    }
+
+    /// Tells a stream of the changes of a team, until the watch or the user's membership ends.
+    async fn report_queue(
+        self: Arc<Self>,
+        session: Weak<Session>,
+        watch: Arc<FeedWatch>,
+        team: ConversationId,
+    ) {
+        let mut topics = BTreeSet::new();
+        let needed = BTreeSet::from([FeedTopic::Source(team.clone())]);
+        self.set_feed_topics(&watch, &mut topics, needed);
+        watch.mark(false);
+        while watch.marked().await {
+            let read = ClientRead {
+                user_id: watch.user.as_str().to_owned(),
+                request: v1::ListSupportConversationsRequest {
+                    team_id: team.as_str().to_owned(),
+                    page_size: 1,
+                    ..Default::default()
+                },
+            };
+            let deadline = Instant::now() + self.limits.op_timeout;
+            let is_member = match self.shards.query(team.slot(), read, deadline).await {
+                Ok(_) => true,
+                Err(failure) if failure.reason == Reason::ConversationNotFound => break,
+                Err(failure) => {
+                    tracing::debug!(error = %failure, "cannot query a support team; will retry");
+                    false
+                }
+            };
+            let frame = Frame::SupportQueueChanged(v1::SupportQueueChanged {
+                team_id: team.as_str().to_owned(),
+            });
+            let is_sent = is_member && session.upgrade().is_some_and(|open| open.try_push(frame));
+            if !is_sent {
+                watch.mark(false);
+            }
+            sleep(REPORT_INTERVAL).await;
+        }
+        watch.end();
+        self.set_feed_topics(&watch, &mut topics, BTreeSet::new());
+    }
+}

@@ -1,0 +1,145 @@
+//! Turns the errors that callers get into entries of [`recent_errors`].
+//!
+//! Invariant: an entry names only a user whom its caller may act as, so no caller can displace the
+//! entries of others. Of a request it takes only valid ids.
+
+use bytes::Bytes;
+use carillon_auth::caller::Caller;
+use carillon_base::error::{Failure, Reason};
+use carillon_base::recent_errors::{self, RecentError};
+use carillon_core::{ClientMessageId, ConversationId, UserId};
+use carillon_proto::codec::GRPC_PREFIX_BYTES;
+use carillon_proto::methods::{Method, Quota};
+use carillon_proto::v1::{RequestError, recent_error::Kind};
+use http::Request;
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use tonic::Code;
+
+use crate::audit::named_user;
+
+/// The size of the start of a request that is kept for its ids, in bytes. They are its first fields.
+const HEAD_BYTES_MAX: usize = 512;
+
+/// What a rejected request was about. Any part may be empty or invalid.
+#[derive(Clone, Default)]
+pub(crate) struct RequestIds {
+    pub conversation: Bytes,
+    pub client_message: Bytes,
+}
+
+impl RequestIds {
+    /// Copies the start of a gRPC request, so that a waiting call does not hold all of it.
+    pub fn head(body: &[u8]) -> Vec<u8> {
+        let message = body.get(GRPC_PREFIX_BYTES..).unwrap_or_default();
+        message[..message.len().min(HEAD_BYTES_MAX)].to_vec()
+    }
+
+    /// Finds the ids in the result of [`Self::head`].
+    pub fn of(method: &Method, head: &[u8]) -> Self {
+        let field = |name: &str| {
+            let tag = method
+                .descriptor()
+                .input()
+                .get_field_by_name(name)?
+                .number();
+            find_field(head, tag).map(Bytes::copy_from_slice)
+        };
+        Self {
+            conversation: field("conversation_id").unwrap_or_default(),
+            client_message: field("client_message_id").unwrap_or_default(),
+        }
+    }
+}
+
+fn find_field(mut encoded: &[u8], wanted: u32) -> Option<&[u8]> {
+    loop {
+        let (tag, wire_type) = decode_key(&mut encoded).ok()?;
+        if tag == wanted && wire_type == WireType::LengthDelimited {
+            let length = decode_varint(&mut encoded).ok()?;
+            return encoded.get(..usize::try_from(length).ok()?);
+        }
+        skip_field(wire_type, tag, &mut encoded, DecodeContext::default()).ok()?;
+    }
+}
+
+/// The user and the ids of a failed call. It is an extension of the response.
+#[derive(Clone, Default)]
+pub(crate) struct FailedCall {
+    pub user: Option<UserId>,
+    pub ids: RequestIds,
+}
+
+/// The entry for a failure, without ids.
+pub(crate) fn entry(kind: Kind, operation: &str, failure: &Failure) -> RecentError {
+    recent_errors::rejection(kind, operation, failure.reason, failure.value("limit"))
+}
+
+/// Records an entry with its user and the valid ones of its ids.
+pub(crate) fn record(mut entry: RecentError, user: Option<&UserId>, ids: &RequestIds) {
+    if let Some(user) = user {
+        user.as_str().clone_into(&mut entry.user_id);
+    }
+    let conversation = match ids.conversation.strip_prefix(b"@") {
+        Some(other) => {
+            let other = UserId::parse(Bytes::copy_from_slice(other)).ok();
+            let pair = user.zip(other.as_ref());
+            pair.map(|(user, other)| ConversationId::direct(user, other))
+        }
+        None => ConversationId::parse(ids.conversation.clone()).ok(),
+    };
+    if let Some(conversation) = conversation {
+        conversation.as_str().clone_into(&mut entry.conversation_id);
+    }
+    if let Ok(id) = ClientMessageId::parse(ids.client_message.clone()) {
+        id.as_str().clone_into(&mut entry.client_message_id);
+    }
+    recent_errors::record(entry);
+}
+
+/// Records a call that has run and failed.
+pub(crate) fn record_failed_call(method: &str, error: &RequestError, call: &FailedCall) {
+    let Some(reason) = Reason::parse(Code::from_i32(error.code), &error.reason) else {
+        return;
+    };
+    let kind = match method {
+        _ if reason.code() == Code::Unauthenticated => Kind::Credential,
+        "SendMessage" | "ScheduleMessage" => Kind::Send,
+        _ => Kind::Call,
+    };
+    let limit = error.metadata.get("limit").map(String::as_str);
+    let entry = recent_errors::rejection(kind, method, reason, limit);
+    record(entry, call.user.as_ref(), &call.ids);
+}
+
+/// Records a call or a stream that is rejected before its request is read. The guard has recorded
+/// invalid credentials.
+pub(crate) fn record_unadmitted<B>(
+    caller: Option<&Caller>,
+    request: &Request<B>,
+    failure: &Failure,
+) {
+    let Some(method) = Method::at(request.uri().path()) else {
+        return;
+    };
+    let user = match caller {
+        Some(Caller::User(token)) => UserId::copied(&token.user_id).ok(),
+        Some(_) if failure.reason != Reason::NotAllowed => named_user(request.headers()),
+        None if failure.reason != Reason::Overloaded => return,
+        _ => None,
+    };
+    let kind = match method.quota() {
+        Quota::None => Kind::Stream,
+        Quota::Sends => Kind::Send,
+        Quota::Calls => Kind::Call,
+    };
+    let entry = entry(kind, method.name(), failure);
+    record(entry, user.as_ref(), &RequestIds::default());
+}
+
+/// Records a credential that identifies no caller. The messages of such failures quote nothing.
+pub(crate) fn record_credential(method: &Method, failure: &Failure) {
+    recent_errors::record(RecentError {
+        message: failure.message.clone(),
+        ..entry(Kind::Credential, method.name(), failure)
+    });
+}

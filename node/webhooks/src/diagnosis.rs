@@ -1,0 +1,133 @@
+//! Says why requests to the application backend fail, for `TestWebhook`, `ListRecentErrors` and
+//! `ListProblems`.
+//!
+//! Invariant: no text has a response body, or a part of the URL that may be a secret.
+
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use carillon_proto::v1::webhook_result::Outcome;
+use http::{StatusCode, Uri};
+use tokio::time::Instant;
+
+/// Maximum length of a part of a path that is shown, in bytes.
+const WORD_BYTES_MAX: usize = 24;
+/// Maximum number of digits, capitals and other characters in it. Random texts have more.
+const ODD_CHARACTERS_MAX: usize = 2;
+/// Requests that have failed for this time, without a success, are an outage.
+const OUTAGE_MIN: Duration = Duration::from_secs(5);
+/// An outage ends if no request has failed for this time. It exceeds the pause between two retries.
+const QUIET_MAX: Duration = Duration::from_secs(60);
+
+/// A URL without its user, password and query, and with `***` for parts that look like secrets.
+pub fn shown_address(url: &str) -> String {
+    let Ok(url) = url.parse::<Uri>() else {
+        return "an invalid URL".to_owned();
+    };
+    let is_odd = |byte: &u8| !byte.is_ascii_lowercase() && !b"-_.".contains(byte);
+    let parts = url.path().split('/').map(|part| {
+        let is_word = part.len() <= WORD_BYTES_MAX
+            && part.bytes().filter(is_odd).count() <= ODD_CHARACTERS_MAX;
+        if is_word { part } else { "***" }
+    });
+    let port = url.port_u16().map(|port| format!(":{port}"));
+    format!(
+        "{}://{}{}{}",
+        url.scheme_str().unwrap_or_default(),
+        url.host().unwrap_or_default(),
+        port.unwrap_or_default(),
+        Vec::from_iter(parts).join("/")
+    )
+}
+
+/// What a response means, and what to do.
+pub(crate) fn of_status(status: StatusCode) -> (Outcome, String) {
+    let advice = match status.as_u16() {
+        200..300 => return (Outcome::Accepted, format!("the response is {status}")),
+        300..400 => "nodes follow no redirect, so configure the final URL",
+        401 | 403 => "give the nodes and the application backend the same secret",
+        404 | 405 => "check the path of the URL, and that it accepts POST",
+        _ => "read the log of the application backend",
+    };
+    let message = format!("the response is {status}; {advice}");
+    (Outcome::ErrorStatus, message)
+}
+
+/// Why a request has no response, and what to do.
+pub(crate) fn of_error(error: &anyhow::Error, is_timeout: bool) -> (Outcome, String) {
+    let text = format!("{error:#}");
+    let of_client = error.downcast_ref::<hyper_util::client::legacy::Error>();
+    let mut causes = error.chain();
+    let of_system = causes.find_map(|cause| cause.downcast_ref::<std::io::Error>());
+    // The connector's error type is private, so only its text names the step that has failed.
+    let (outcome, advice) = if is_timeout {
+        let advice = "check the firewalls, and the load of the application backend";
+        (Outcome::TimedOut, advice)
+    } else if text.contains("dns error") {
+        (Outcome::DnsFailed, "check the host name of the URL")
+    } else if of_system.is_some_and(|cause| cause.kind() == ErrorKind::ConnectionRefused) {
+        let advice = "check the port of the URL, and that the application backend runs";
+        (Outcome::ConnectionRefused, advice)
+    } else if of_client.is_some_and(|error| error.is_connect()) && !text.contains(": tcp ") {
+        let advice = "check that the port has TLS, with a certificate that the nodes trust";
+        (Outcome::TlsFailed, advice)
+    } else {
+        let advice = "check the URL, the network and the secret's file";
+        (Outcome::Failed, advice)
+    };
+    (outcome, format!("{text}; {advice}"))
+}
+
+/// The failed requests since the last success.
+#[derive(Default)]
+pub(crate) struct Failures(Option<(Instant, Instant, String)>);
+
+impl Failures {
+    /// Records the end of a request, with its cause if it has failed.
+    pub fn record(&mut self, cause: Option<String>, now: Instant) {
+        let recent = self.0.take().filter(|(_, last, _)| now - *last < QUIET_MAX);
+        let first = recent.map_or(now, |(first, ..)| first);
+        self.0 = cause.map(|cause| (first, now, cause));
+    }
+
+    /// The duration and the last cause of an outage, if there is one.
+    pub fn outage(&self, now: Instant) -> Option<(Duration, &str)> {
+        let (first, last, cause) = self.0.as_ref()?;
+        let is_outage = *last - *first >= OUTAGE_MIN && now - *last < QUIET_MAX;
+        is_outage.then(|| (now - *first, cause.as_str()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn address_has_no_secrets() {
+        for (url, shown) in [
+            (
+                "https://ann:secret@api.example:8443/v1/chatEvents?key=secret",
+                "https://api.example:8443/v1/chatEvents",
+            ),
+            (
+                "http://[::1]/hooks/T0a9/x7Kq2LmP",
+                "http://[::1]/hooks/***/***",
+            ),
+        ] {
+            assert_eq!(shown_address(url), shown);
+        }
+    }
+
+    #[test]
+    fn outage_needs_repeated_failures_and_ends_with_a_success_or_without_requests() {
+        let (mut failures, began) = (Failures::default(), Instant::now());
+        let later = began + OUTAGE_MIN;
+        failures.record(Some("first".to_owned()), began);
+        assert_eq!(failures.outage(later), None);
+        failures.record(Some("second".to_owned()), later);
+        assert_eq!(failures.outage(later), Some((OUTAGE_MIN, "second")));
+        assert_eq!(failures.outage(later + QUIET_MAX), None);
+        failures.record(None, later);
+        assert_eq!(failures.outage(later), None);
+    }
+}
