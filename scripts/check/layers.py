@@ -46,7 +46,7 @@ LAYERS = {
     ),
     "program": (
         ["chat"],
-        [["node/jobs"], ["node/peer"], ["node/admin"], ["node/server"]],
+        [["node/jobs"], ["node/peer"], ["node/admin"], ["node/console"], ["node/server"]],
     ),
     "clients and commands": (
         ["formats and contract"],

@@ -23,7 +23,7 @@ CODE += ["*.toml", "*.json", "*.txt", ":!scripts/check/words.py", ":!scripts/che
 # Generated from the contract, whose own names are checked.
 CODE += [":!*.pb.go"]
 # The built web chat has the code of other projects.
-BUNDLE = ":!node/gateway/src/web/generated"
+BUNDLES = [":!node/gateway/src/web/generated", ":!node/console/src/generated"]
 
 # Old names, and the terms that replaced them. A regular expression matches whole words of an identifier in
 # any style: `disk short` finds `DiskShort`, `DISK_SHORT` and `is-disk-short`. With ^ and $ it matches a
@@ -70,7 +70,7 @@ ANY_NAME = re.compile(rf"\b(?:{'|'.join(NAMES)})\b")
 def tracked(patterns):
     """The files of the repository that match a pattern."""
     listed = subprocess.run(
-        ["git", "ls-files", "-z", "--", *patterns, BUNDLE], check=True, capture_output=True, text=True
+        ["git", "ls-files", "-z", "--", *patterns, *BUNDLES], check=True, capture_output=True, text=True
     )
     return [Path(file) for file in listed.stdout.split("\0") if file and Path(file).exists()]
 

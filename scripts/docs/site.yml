@@ -104,6 +104,7 @@ nav:
           - operate/security/wrong-clock.md
           - examples/auth/README.md
       - Monitor:
+          - operate/console.md
           - operate/monitor.md
           - operate/metrics.md
           - operate/tracing.md

@@ -8,6 +8,7 @@ mod bans;
 mod clocks;
 mod combined_failures;
 mod consent;
+mod console;
 mod containers;
 mod counts;
 mod crash_points;

@@ -217,6 +217,14 @@ impl AdminClient {
         Ok(answer.await?.join_token)
     }
 
+    /// Creates a link that signs the caller in to the console of the answering node.
+    pub async fn create_console_link(
+        &self,
+    ) -> Result<admin::CreateConsoleLinkResponse, ClientError> {
+        let request = admin::CreateConsoleLinkRequest {};
+        stubs::admin::create_console_link(&self.caller, request).await
+    }
+
     /// Returns the cluster settings, with the placement rules and their manager.
     pub async fn get_cluster_settings(&self) -> Result<admin::ClusterSettings, ClientError> {
         let request = admin::GetClusterSettingsRequest {};

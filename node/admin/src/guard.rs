@@ -8,9 +8,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use carillon_auth::caller::Caller;
+use carillon_auth::caller::{Access, Caller};
 use carillon_base::error::Failure;
-use carillon_base::listen::ConnectionInfo;
 use carillon_base::security::{Security, access, denied};
 use carillon_gateway::{Audit, ErrorDetailsService};
 use carillon_proto::admin::admin_server::{AdminServer, SERVICE_NAME};
@@ -60,7 +59,12 @@ impl GuardedAdmin {
     /// credential.
     fn admit(&self, request: &Request<Body>) -> Result<Caller, Failure> {
         let caller = self.caller(request)?;
-        if let Err(why) = caller.may_administer(access(Method::at(request.uri().path()))) {
+        let access = match Method::at(request.uri().path()) {
+            // The link has only the rights of its caller.
+            Some(method) if method.name() == "CreateConsoleLink" => Access::Read,
+            method => access(method),
+        };
+        if let Err(why) = caller.may_administer(access) {
             let failure = denied(&why);
             self.audit.record_denial(&caller, request, &failure);
             return Err(failure);
@@ -71,10 +75,7 @@ impl GuardedAdmin {
     fn caller(&self, request: &Request<Body>) -> Result<Caller, Failure> {
         match self.transport {
             AdminTransport::Socket => Ok(Caller::Local),
-            AdminTransport::Connection => {
-                let connection = request.extensions().get::<ConnectionInfo>();
-                self.security.caller(request.headers(), connection)
-            }
+            AdminTransport::Connection => carillon_gateway::guard::caller(&self.security, request),
         }
     }
 }

@@ -29,7 +29,9 @@ mod tiers;
 use std::sync::Arc;
 use std::time::Duration;
 
+use carillon_auth::caller::Caller;
 use carillon_base::clock::now;
+use carillon_base::console_links::LINK_TTL;
 use carillon_base::error::{Failure, Reason};
 use carillon_config::{Mode, newest_version};
 use carillon_control::map::{CancelDemotion, Demote};
@@ -69,6 +71,7 @@ use carillon_proto::admin::{
     CancelDemotionRequest, CancelDemotionResponse, CancelPromotionRequest, CancelPromotionResponse,
     DemoteRequest, DemoteResponse, ListAuditRecordsRequest, ListAuditRecordsResponse,
 };
+use carillon_proto::admin::{CreateConsoleLinkRequest, CreateConsoleLinkResponse};
 use carillon_proto::admin::{
     GetBackupStatusRequest, GetBackupStatusResponse, GetLoadRequest, GetLoadResponse,
     GetMetricHistoryRequest, GetMetricHistoryResponse,
@@ -464,6 +467,21 @@ impl Admin for AdminService {
         let at = now();
         self.meta_by(actor, RotateJoinToken { token, at }).await?;
         Ok(Response::new(RotateJoinTokenResponse { join_token }))
+    }
+
+    async fn create_console_link(
+        &self,
+        request: Request<CreateConsoleLinkRequest>,
+    ) -> Result<Response<CreateConsoleLinkResponse>, Status> {
+        let caller = request.extensions().get::<Caller>();
+        let caller = caller.ok_or_else(|| Failure::internal("the call was not authenticated"))?;
+        let (url, token) = self.gateway.console_links().create(caller)?;
+        Ok(Response::new(CreateConsoleLinkResponse {
+            url,
+            token,
+            node_id: self.jobs.cluster.me().0,
+            expires_at_ms: carillon_base::clock::after(LINK_TTL).0,
+        }))
     }
 
     async fn get_cluster_settings(

@@ -8,11 +8,15 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 
+use crate::console::{
+    ConsoleRole, ConsoleSession, Login, SESSION_PURPOSE, SessionError, SessionKeys,
+    SessionKeysError,
+};
 use crate::identity::{Identity, Role};
 use crate::issuers::{Issuer, IssuerSettings, Issuers, KeyFileError};
 use crate::keys::{ApiKey, ApiKeys, ApiKeysError, SECRET_PREFIX, Scope};
 use crate::token_checks::{Steps, TokenCheck};
-use crate::tokens::{TOKEN_BYTES_MAX, Token, TokenError, TokenRules};
+use crate::tokens::{KeyThumbprint, TOKEN_BYTES_MAX, Token, TokenError, TokenRules};
 
 /// An authenticated caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,6 +31,9 @@ pub enum Caller {
     Operator(Identity),
     /// A process on the same machine that can access the node's own files.
     Local,
+    /// A person in the web console. Only its port creates this caller, and its table of roles
+    /// decides each method first.
+    Console(Arc<ConsoleSession>),
 }
 
 /// Why a caller cannot be authenticated.
@@ -50,6 +57,12 @@ pub enum AuthenticationError {
     /// This cluster has no keys to verify tokens.
     #[error("this cluster accepts no tokens: it has neither auth.jwks nor auth.issuers")]
     NoTokens,
+    /// The console's cookie is invalid.
+    #[error(transparent)]
+    Session(#[from] SessionError),
+    /// The API key is valid, but not for the console.
+    #[error("the API key {0} has no console_roles")]
+    NoConsoleRoles(String),
     /// The token is invalid.
     #[error(transparent)]
     Token(#[from] TokenError),
@@ -117,6 +130,10 @@ impl Caller {
                 Some(users) if !users.contains(user_id) => Err(key.bound(OTHER_USER)),
                 _ => key.may(access),
             },
+            Self::Console(session) if !user_id.is_empty() && session.user_id == user_id => Ok(()),
+            Self::Console(_) => Err(AuthorizationError::Kind(
+                "in the console only an agent chats, and only as their own user",
+            )),
             Self::Operator(_) | Self::Local => Err(AuthorizationError::Kind(
                 "an operator certificate gives no access to conversations; use a user's token or \
                  an API key",
@@ -125,7 +142,8 @@ impl Caller {
     }
 
     /// Checks whether the caller may use this conversation; `None` stands for a call that is not
-    /// limited to one. Only an API key that is bound to conversations may not.
+    /// limited to one. Only an agent in the console and an API key that is bound to conversations
+    /// may not.
     ///
     /// # Errors
     /// [`AuthorizationError`].
@@ -133,6 +151,11 @@ impl Caller {
         match self {
             Self::Backend(key) if key.restrictions.conversations.is_some() => {
                 key.names_conversation(id.unwrap_or_default())
+            }
+            Self::Console(session) if id.is_some_and(|id| !session.may_answer(id)) => {
+                Err(AuthorizationError::Kind(
+                    "in the console an agent can use only the support conversations of their teams",
+                ))
             }
             _ => Ok(()),
         }
@@ -164,6 +187,8 @@ impl Caller {
     pub fn may_administer(&self, access: Access) -> Result<(), AuthorizationError> {
         match self {
             Self::Anyone | Self::Local => Ok(()),
+            Self::Console(_) if access == Access::Read => Ok(()),
+            Self::Console(session) => needs(session, &[ConsoleRole::Admin, ConsoleRole::Auditor]),
             Self::Operator(identity) => match (identity.role, access) {
                 (Role::Admin, _) | (Role::Viewer, Access::Read) => Ok(()),
                 (Role::Viewer, Access::Write) => Err(AuthorizationError::Kind(
@@ -187,6 +212,7 @@ impl Caller {
     pub fn may_manage_users(&self) -> Result<(), AuthorizationError> {
         match self {
             Self::Anyone => Ok(()),
+            Self::Console(session) => needs(session, &INSPECTORS),
             Self::Backend(key) if key.scopes.contains(&Scope::Users) => Ok(()),
             Self::Backend(key) => Err(AuthorizationError::Scope {
                 name: key.name.clone(),
@@ -205,6 +231,7 @@ impl Caller {
     pub fn may_moderate(&self) -> Result<(), AuthorizationError> {
         match self {
             Self::Anyone => Ok(()),
+            Self::Console(session) => needs(session, &[ConsoleRole::Moderator]),
             Self::Backend(key) if key.scopes.contains(&Scope::Moderation) => Ok(()),
             Self::Backend(key) => Err(AuthorizationError::Scope {
                 name: key.name.clone(),
@@ -223,6 +250,8 @@ impl Caller {
     pub fn may_read_messages(&self) -> Result<(), AuthorizationError> {
         match self {
             Self::Anyone => Ok(()),
+            // The console removes the content from what a developer reads.
+            Self::Console(session) => needs(session, &INSPECTORS),
             Self::Backend(key) => key.may(Access::Read),
             Self::User(_) | Self::Operator(_) | Self::Local => Err(AuthorizationError::Kind(
                 "reading the messages of all users needs an API key with the scope chat.read",
@@ -239,8 +268,19 @@ impl Caller {
             Self::Backend(key) => Some(&key.name),
             Self::Operator(identity) => Some(&identity.name),
             Self::Local => Some("local"),
+            Self::Console(session) => Some(&session.name),
         }
     }
+}
+
+/// The roles of the console that inspect users and conversations.
+const INSPECTORS: [ConsoleRole; 2] = [ConsoleRole::Developer, ConsoleRole::Moderator];
+
+fn needs(session: &ConsoleSession, roles: &[ConsoleRole]) -> Result<(), AuthorizationError> {
+    if session.has_any(roles) {
+        return Ok(());
+    }
+    Err(AuthorizationError::Kind("the session lacks a role"))
 }
 
 /// Why a bound key may not act as a user, or manage them.
@@ -324,6 +364,14 @@ pub enum CredentialsError {
         /// The reason.
         source: ApiKeysError,
     },
+    /// The keys of the console's sessions cannot be used.
+    #[error("cannot use {path} (console.session_keys): {source}")]
+    SessionKeys {
+        /// The file.
+        path: PathBuf,
+        /// The reason.
+        source: SessionKeysError,
+    },
 }
 
 /// The parsed content of a file, and its bytes, with which a reload detects a change.
@@ -337,6 +385,8 @@ pub struct Credentials {
     files: CredentialFiles,
     issuers: Issuers,
     servers: ArcSwap<LoadedFile<ApiKeys>>,
+    session_keys_file: Option<PathBuf>,
+    session_keys: ArcSwap<LoadedFile<Arc<SessionKeys>>>,
 }
 
 impl Credentials {
@@ -348,8 +398,105 @@ impl Credentials {
         Ok(Self {
             issuers: Issuers::load(files.jwks.clone(), rules)?,
             servers: ArcSwap::from_pointee(servers(&files)?),
+            session_keys_file: None,
+            session_keys: ArcSwap::from_pointee(session_keys(None)?),
             files,
         })
+    }
+
+    /// Also accepts the console's sessions that a key in this file has signed.
+    ///
+    /// # Errors
+    /// [`CredentialsError`].
+    pub fn with_session_keys(mut self, file: Option<PathBuf>) -> Result<Self, CredentialsError> {
+        self.session_keys = ArcSwap::from_pointee(session_keys(file.as_deref())?);
+        self.session_keys_file = file;
+        Ok(self)
+    }
+
+    /// The keys of the console's sessions, if it has any.
+    #[must_use]
+    pub fn session_keys(&self) -> Option<Arc<SessionKeys>> {
+        self.session_keys.load().content.clone()
+    }
+
+    /// Whether an API key can sign in to the console.
+    #[must_use]
+    pub fn has_console_keys(&self) -> bool {
+        let servers = self.servers.load();
+        let keys = servers.content.as_ref();
+        keys.is_some_and(ApiKeys::has_console_roles)
+    }
+
+    /// Exchanges an API key for a session of the console. An agent's user id is the key's name.
+    ///
+    /// # Errors
+    /// [`AuthenticationError`], also for a user's token.
+    pub fn sign_in(&self, secret: &str, now_s: u64) -> Result<ConsoleSession, AuthenticationError> {
+        let key = self.api_key(secret, now_s)?;
+        if key.console_roles.is_empty() {
+            return Err(AuthenticationError::NoConsoleRoles(key.name));
+        }
+        let login = Login::ApiKey(*key.thumbprint.bytes());
+        let (name, roles) = (&key.name, &key.console_roles);
+        Ok(ConsoleSession::new(login, name, name, roles))
+    }
+
+    /// Authenticates a caller by the console's cookie.
+    ///
+    /// # Errors
+    /// [`AuthenticationError`].
+    pub fn identify_session(
+        &self,
+        cookie: &str,
+        now_s: u64,
+    ) -> Result<Caller, AuthenticationError> {
+        let keys = self.session_keys();
+        let keys = keys.ok_or(SessionError::Invalid)?;
+        let (mut session, signer) =
+            keys.verify::<ConsoleSession>(SESSION_PURPOSE, cookie, now_s)?;
+        session.signer = Some(signer);
+        self.check_session(&session, now_s)?;
+        Ok(Caller::Console(Arc::new(session)))
+    }
+
+    /// Checks that a session has not expired, and that its keys have not changed.
+    fn check_session(
+        &self,
+        session: &ConsoleSession,
+        now_s: u64,
+    ) -> Result<(), AuthenticationError> {
+        if session.expires_at_s <= now_s {
+            return Err(SessionError::Expired.into());
+        }
+        let signed = self.session_keys().zip(session.signer);
+        let mut is_valid = signed.is_some_and(|(keys, signer)| keys.has(&signer));
+        if let Login::ApiKey(digest) = &session.login {
+            let servers = self.servers.load();
+            let keys = servers.content.as_ref();
+            let key = keys.and_then(|keys| keys.get(&KeyThumbprint(*digest)));
+            is_valid &= key.is_some_and(|key| {
+                let mut roles = session.roles.iter();
+                key.name == session.name
+                    && !key.restrictions.has_expired(now_s)
+                    && roles.all(|role| key.console_roles.contains(role))
+            });
+        }
+        if is_valid {
+            Ok(())
+        } else {
+            Err(SessionError::Invalid.into())
+        }
+    }
+
+    fn api_key(&self, secret: &str, now_s: u64) -> Result<ApiKey, AuthenticationError> {
+        let servers = self.servers.load();
+        let found = servers.content.as_ref().and_then(|keys| keys.find(secret));
+        let key = found.ok_or(AuthenticationError::Secret)?;
+        if key.restrictions.has_expired(now_s) {
+            return Err(AuthenticationError::KeyExpired(key.name.clone()));
+        }
+        Ok(key.clone())
     }
 
     /// Also accepts the tokens of these issuers, and loads their files.
@@ -370,14 +517,16 @@ impl Credentials {
     }
 
     /// Reads the files again, and returns whether their content has changed. If one file is
-    /// invalid, changes in the other still take effect.
+    /// invalid, changes in the others still take effect.
     ///
     /// # Errors
     /// [`CredentialsError`]. The previous content of the invalid file stays valid.
     pub fn reload(&self) -> Result<bool, CredentialsError> {
         let tokens = self.issuers.reload();
         let servers = update(&self.servers, servers(&self.files));
-        Ok(tokens? | servers?)
+        let read = session_keys(self.session_keys_file.as_deref());
+        let sessions = update(&self.session_keys, read);
+        Ok(tokens? | servers? | sessions?)
     }
 
     /// See [`ApiKeys::expiries`].
@@ -409,16 +558,7 @@ impl Credentials {
             return Err(AuthenticationError::Malformed);
         }
         if credential.starts_with(SECRET_PREFIX) {
-            let servers = self.servers.load();
-            let found = servers
-                .content
-                .as_ref()
-                .and_then(|keys| keys.find(credential));
-            let key = found.ok_or(AuthenticationError::Secret)?;
-            if key.restrictions.has_expired(now_s) {
-                return Err(AuthenticationError::KeyExpired(key.name.clone()));
-            }
-            return Ok(Caller::Backend(key.clone()));
+            return self.api_key(credential, now_s).map(Caller::Backend);
         }
         if self.issuers().is_empty() {
             return Err(AuthenticationError::NoTokens);
@@ -468,6 +608,7 @@ impl Credentials {
                     Ok(())
                 }
             }
+            Caller::Console(session) => self.check_session(session, now_s),
             Caller::Anyone | Caller::Operator(_) | Caller::Local => Ok(()),
         }
     }
@@ -496,6 +637,22 @@ fn servers(files: &CredentialFiles) -> Result<LoadedFile<ApiKeys>, CredentialsEr
                 path: path.clone(),
                 source,
             })?)
+        }
+    };
+    Ok(LoadedFile { content, bytes })
+}
+
+fn session_keys(file: Option<&Path>) -> Result<LoadedFile<Arc<SessionKeys>>, CredentialsError> {
+    let bytes = read(file)?;
+    let content = match file {
+        None => None,
+        Some(path) => {
+            let keys = SessionKeys::parse(&String::from_utf8_lossy(&bytes));
+            let keys = keys.map_err(|source| CredentialsError::SessionKeys {
+                path: path.to_owned(),
+                source,
+            })?;
+            Some(Arc::new(keys))
         }
     };
     Ok(LoadedFile { content, bytes })

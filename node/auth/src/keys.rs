@@ -15,6 +15,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::Deserialize;
 
+use crate::console::ConsoleRole;
 pub use crate::keys::restrictions::{IdPatterns, Restrictions};
 use crate::tokens::KeyThumbprint;
 
@@ -78,6 +79,8 @@ pub struct ApiKey {
     pub name: String,
     /// The key's permissions.
     pub scopes: Vec<Scope>,
+    /// The roles with which the key signs in to the console.
+    pub console_roles: Vec<ConsoleRole>,
     /// The digest of the secret.
     pub thumbprint: KeyThumbprint,
     /// When the key expires, and what it is bound to.
@@ -128,7 +131,10 @@ struct File {
 struct Entry {
     name: String,
     sha256: String,
+    #[serde(default)]
     scopes: Vec<Scope>,
+    #[serde(default)]
+    console_roles: Vec<ConsoleRole>,
     expires_at: Option<toml::Value>,
     users: Option<Vec<String>>,
     conversations: Option<Vec<String>>,
@@ -136,7 +142,7 @@ struct Entry {
 
 impl ApiKeys {
     /// Parses a file: an array `keys` of tables with `name`, `sha256` and `scopes`, and optionally
-    /// `expires_at`, `users` and `conversations`.
+    /// `console_roles`, `expires_at`, `users` and `conversations`.
     ///
     /// # Errors
     /// [`ApiKeysError`].
@@ -156,6 +162,7 @@ impl ApiKeys {
                 name,
                 sha256,
                 scopes,
+                console_roles,
                 expires_at,
                 users,
                 conversations,
@@ -170,8 +177,13 @@ impl ApiKeys {
                     "the name must have 1 to 128 letters, digits, '.', '_' or '-'",
                 ));
             }
-            if scopes.is_empty() {
-                return Err(rejected("the key has no scopes"));
+            if scopes.is_empty() && console_roles.is_empty() {
+                return Err(rejected("the key has no scopes and no console_roles"));
+            }
+            if !console_roles.is_empty() && (users.is_some() || conversations.is_some()) {
+                return Err(rejected(
+                    "a key with console_roles cannot be bound to users or conversations",
+                ));
             }
             let thumbprint =
                 parse_hex(&sha256).ok_or_else(|| rejected("sha256 must have 64 hex digits"))?;
@@ -179,6 +191,7 @@ impl ApiKeys {
             let key = ApiKey {
                 name,
                 scopes,
+                console_roles,
                 thumbprint,
                 restrictions: Arc::new(restrictions.map_err(rejected)?),
             };
@@ -198,6 +211,15 @@ impl ApiKeys {
         }
         self.by_thumbprint
             .get(&KeyThumbprint::of(secret.as_bytes()))
+    }
+
+    pub(crate) fn get(&self, thumbprint: &KeyThumbprint) -> Option<&ApiKey> {
+        self.by_thumbprint.get(thumbprint)
+    }
+
+    pub(crate) fn has_console_roles(&self) -> bool {
+        let mut keys = self.by_thumbprint.values();
+        keys.any(|key| !key.console_roles.is_empty())
     }
 
     /// The name and the expiry time of each key that has one, the earliest first.
@@ -222,9 +244,7 @@ impl ApiKeys {
 /// # Errors
 /// [`RandomSourceError`].
 pub fn make(name: &str, scopes: &[Scope]) -> Result<(String, String), RandomSourceError> {
-    let mut bytes = [0; SECRET_BYTES];
-    rand::fill(&mut bytes).map_err(|_| RandomSourceError)?;
-    let secret = format!("{SECRET_PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes));
+    let secret = format!("{SECRET_PREFIX}{}", random_token()?);
     let thumbprint = KeyThumbprint::of(secret.as_bytes());
     let hex: String = thumbprint
         .bytes()
@@ -235,6 +255,16 @@ pub fn make(name: &str, scopes: &[Scope]) -> Result<(String, String), RandomSour
     let scopes = scopes.collect::<Vec<_>>().join(", ");
     let entry = format!("[[keys]]\nname = {name:?}\nsha256 = \"{hex}\"\nscopes = [{scopes}]\n");
     Ok((secret, entry))
+}
+
+/// Returns 32 random bytes in base64url.
+///
+/// # Errors
+/// [`RandomSourceError`].
+pub fn random_token() -> Result<String, RandomSourceError> {
+    let mut bytes = [0; SECRET_BYTES];
+    rand::fill(&mut bytes).map_err(|_| RandomSourceError)?;
+    Ok(URL_SAFE_NO_PAD.encode(bytes))
 }
 
 /// The operating system returned no random bytes.

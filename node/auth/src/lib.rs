@@ -5,6 +5,7 @@
 //! * [`tokens`]: signed tokens that authenticate users. [`token_checks`]: why one is rejected.
 //! * [`issuers`]: the signers of these tokens, and their current keys.
 //! * [`keys`]: API keys of application backends.
+//! * [`console`]: the roles and sessions of the web console.
 //! * [`caller`]: authenticated callers and their permissions.
 //!
 //! The only state is the content of the files, and the keys of identity providers. The owner of a
@@ -12,6 +13,7 @@
 //! logs a secret, and no error text contains one.
 
 pub mod caller;
+pub mod console;
 pub mod identity;
 pub mod issuers;
 pub mod keys;

@@ -24,6 +24,7 @@ pub mod cgroup;
 pub mod clock;
 pub mod concealment;
 pub mod connections;
+pub mod console_links;
 pub mod convert;
 pub mod cork;
 pub mod cpu;

@@ -11,16 +11,19 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use carillon_auth::caller::{Access, AuthenticationError, AuthorizationError, Caller, Credentials};
+use carillon_auth::console::{ConsoleSession, SessionError, SessionKeys};
 use carillon_auth::issuers::Issuer;
+use carillon_auth::keys::random_token;
 use carillon_auth::tls::Tls;
 use carillon_auth::token_checks::TokenCheck;
 use carillon_auth::tokens::{Token, TokenError};
 use carillon_proto::methods::Method;
 use http::HeaderMap;
-use http::header::AUTHORIZATION;
+use http::header::{AUTHORIZATION, COOKIE};
 use tokio::sync::watch;
 
 use crate::clock;
+use crate::console_links::ConsoleLinks;
 use crate::error::{Failure, Reason};
 use crate::failing::FailureStreak;
 use crate::grid;
@@ -29,6 +32,8 @@ use carillon_config::Config;
 
 /// Interval between checks of the files, which have a few kilobytes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
+/// The cookie with a session of the console. Its prefix keeps other hosts from setting it.
+pub const SESSION_COOKIE: &str = "__Host-carillon-session";
 
 /// The credentials that this node accepts and shows: certificates, token keys and API keys.
 pub struct Security {
@@ -38,6 +43,9 @@ pub struct Security {
     changes: watch::Sender<u64>,
     failures: AtomicU64,
     reloads: FailureStreak,
+    console_links: ConsoleLinks,
+    /// Replaces `console.session_keys` in development mode.
+    random_session_key: Arc<SessionKeys>,
 }
 
 struct SecurityState {
@@ -66,9 +74,12 @@ impl Security {
                 let tls = Tls::with_clock(&config.cluster_name, tls.files(), clock::system_time);
                 let credentials = Credentials::load(auth.files(), auth.rules())
                     .and_then(|credentials| credentials.with_issuers(auth.issuer_settings()));
+                let credentials = credentials.context("configuration section auth")?;
+                let credentials =
+                    credentials.with_session_keys(config.console.session_keys.clone());
                 Some(SecurityState {
                     tls: Arc::new(tls.context("configuration section tls")?),
-                    credentials: credentials.context("configuration section auth")?,
+                    credentials: credentials.context("configuration section console")?,
                 })
             }
             None => None,
@@ -78,6 +89,8 @@ impl Security {
             changes: watch::Sender::new(0),
             failures: AtomicU64::new(0),
             reloads: FailureStreak::default(),
+            console_links: ConsoleLinks::new(config),
+            random_session_key: Arc::new(SessionKeys::parse(&random_token()?)?),
         }))
     }
 
@@ -140,6 +153,50 @@ impl Security {
             Some(owner) => Ok(Caller::Operator(owner.clone())),
             None => Err(unknown(AuthenticationError::Missing)),
         }
+    }
+
+    /// Identifies a caller at the console's port, where only the cookie counts.
+    ///
+    /// # Errors
+    /// `UNAUTHENTICATED`.
+    pub fn console_caller(&self, headers: &HeaderMap) -> Result<Caller, Failure> {
+        let Some(state) = &self.state else {
+            return Ok(Caller::Anyone);
+        };
+        let Some(cookie) = cookie(headers, SESSION_COOKIE) else {
+            let message = "no session; sign in to the console";
+            return Err(Failure::new(Reason::CredentialMissing, message));
+        };
+        let caller = state.credentials.identify_session(cookie, now_s());
+        caller.map_err(unknown)
+    }
+
+    /// Exchanges an API key for a session of the console.
+    ///
+    /// # Errors
+    /// `UNAUTHENTICATED`.
+    pub fn sign_in(&self, api_key: &str) -> Result<ConsoleSession, Failure> {
+        let state = self.state.as_ref();
+        let state = state.ok_or_else(|| unknown(AuthenticationError::Secret))?;
+        state.credentials.sign_in(api_key, now_s()).map_err(unknown)
+    }
+
+    /// Whether an API key can sign in to the console.
+    pub fn has_console_keys(&self) -> bool {
+        let state = self.state.as_ref();
+        state.is_some_and(|state| state.credentials.has_console_keys())
+    }
+
+    /// The keys that sign what the console gives to browsers.
+    pub fn session_keys(&self) -> Arc<SessionKeys> {
+        let state = self.state.as_ref();
+        let keys = state.and_then(|state| state.credentials.session_keys());
+        keys.unwrap_or_else(|| self.random_session_key.clone())
+    }
+
+    /// The links to this node's console.
+    pub fn console_links(&self) -> &ConsoleLinks {
+        &self.console_links
     }
 
     /// Checks whether the credentials of an authenticated caller are still valid.
@@ -238,14 +295,26 @@ impl Security {
     }
 }
 
-fn now_s() -> u64 {
+/// The value of a request's cookie.
+pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    // Other programs on the same host may have set cookies that are not text.
+    let lines = headers.get_all(COOKIE).iter();
+    let pairs = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+    pairs
+        .filter_map(|pair| std::str::from_utf8(pair).ok()?.trim().split_once('='))
+        .find_map(|(key, value)| (key == name).then_some(value))
+}
+
+/// The cluster time, in seconds since 1970.
+pub fn now_s() -> u64 {
     u64::try_from(clock::now().0 / 1_000).unwrap_or(0)
 }
 
 fn unknown(unknown: AuthenticationError) -> Failure {
     let reason = match unknown {
         AuthenticationError::Missing => Reason::CredentialMissing,
-        AuthenticationError::Token(TokenError::Expired) => Reason::TokenExpired,
+        AuthenticationError::Token(TokenError::Expired)
+        | AuthenticationError::Session(SessionError::Expired) => Reason::TokenExpired,
         AuthenticationError::Token(TokenError::KeyPending) => Reason::TokenKeyPending,
         _ => Reason::CredentialInvalid,
     };

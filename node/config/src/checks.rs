@@ -103,6 +103,7 @@ impl Config {
             ("listen.peer", Some(self.listen.peer)),
             ("listen.admin", self.listen.admin),
             ("listen.web", self.listen.web),
+            ("listen.console", self.listen.console),
         ] {
             if let Some(address) = address.filter(|address| !address.ip().is_loopback()) {
                 let problem = format!(
@@ -374,6 +375,7 @@ impl Config {
         self.clients.consent_rules()?;
         self.clients.locked_fields()?;
         self.web.validate(self.listen.web.is_some())?;
+        self.console.validate(self.listen.console.is_some(), mode)?;
         if let Some(media) = &self.media {
             media.validate(mode)?;
         }

@@ -60,7 +60,7 @@ impl ConsentRules {
     /// Whether the rules apply to a caller: to all but application backends and operators.
     pub fn apply_to(caller: &Caller) -> bool {
         match caller {
-            Caller::User(_) | Caller::Anyone => true,
+            Caller::User(_) | Caller::Console(_) | Caller::Anyone => true,
             Caller::Backend(_) | Caller::Operator(_) | Caller::Local => false,
         }
     }

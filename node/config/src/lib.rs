@@ -23,6 +23,7 @@ mod checks;
 mod clock;
 mod cold;
 pub mod consent;
+mod console;
 mod encryption;
 mod fit;
 mod issuers;
@@ -57,6 +58,7 @@ use tracing_subscriber::filter::{Directive, EnvFilter, ParseError};
 pub use crate::audit::AuditConfig;
 pub use crate::clock::ClockConfig;
 pub use crate::cold::{ColdConfig, OffloadAfter};
+pub use crate::console::{ConsoleConfig, OidcConfig, RoleMapping};
 pub use crate::encryption::{BackupsConfig, EncryptionConfig, EncryptionMode};
 pub use crate::issuers::{IssuerConfig, key_url};
 pub use crate::limits::LimitConfig;
@@ -159,6 +161,9 @@ pub struct Config {
     /// Access for browsers at `listen.web`.
     #[serde(default)]
     pub web: WebConfig,
+    /// The login to the web console at `listen.console`.
+    #[serde(default)]
+    pub console: ConsoleConfig,
     /// The audit log.
     #[serde(default)]
     pub audit: AuditConfig,
@@ -197,6 +202,8 @@ pub struct Listen {
     pub admin: Option<SocketAddr>,
     /// For browsers: HTTP/1.1 with JSON, and WebSockets. Default: none.
     pub web: Option<SocketAddr>,
+    /// For the web console: HTTP/1.1. Default: none.
+    pub console: Option<SocketAddr>,
     /// HTTP/1.1 for `/metrics`, `/healthz` and `/readyz`.
     pub http: SocketAddr,
 }

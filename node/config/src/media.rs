@@ -90,7 +90,7 @@ impl MediaConfig {
     pub fn budget(&self, caller: &Caller) -> Option<UploadBudget> {
         let usual = LARGEST_FILES_PER_DAY * self.upload_bytes_max;
         let bytes_per_day = match caller {
-            Caller::User(_) => self.upload_bytes_per_day.unwrap_or(usual),
+            Caller::User(_) | Caller::Console(_) => self.upload_bytes_per_day.unwrap_or(usual),
             Caller::Anyone => self.upload_bytes_per_day?,
             Caller::Backend(_) | Caller::Operator(_) | Caller::Local => return None,
         };

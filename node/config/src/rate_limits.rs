@@ -136,7 +136,7 @@ impl RateLimits {
     /// authentication, only configured limits apply.
     pub fn rate(&self, what: RateLimitKey<'_>, caller: &Caller, id: &[u8]) -> Option<Rate> {
         let is_user = match caller {
-            Caller::User(_) => true,
+            Caller::User(_) | Caller::Console(_) => true,
             Caller::Anyone => false,
             Caller::Backend(_) | Caller::Operator(_) | Caller::Local => return None,
         };

@@ -36,7 +36,7 @@ impl WebConfig {
 }
 
 /// Whether the text has the form in which browsers send origins. Others would never match.
-fn is_origin(text: &str) -> bool {
+pub(crate) fn is_origin(text: &str) -> bool {
     let Ok(uri) = text.parse::<Uri>() else {
         return false;
     };

@@ -281,7 +281,7 @@ impl Service<Request<Body>> for ChatService {
             }
             Ok::<Response<Body>, Infallible>(response)
         };
-        if matches!(caller, Caller::Backend(_)) {
+        if matches!(caller, Caller::Backend(_) | Caller::Console(_)) {
             let call = self.gateway.audit().record(request, call);
             return Box::pin(counted(metrics, (name, timeout), call));
         }

@@ -85,6 +85,9 @@ reasons! {
             "the request, or a part of it, exceeds a [limit](limits.md) (`limit`, `max`, `actual`)";
         MediaTypeNotAllowed = "MEDIA_TYPE_NOT_ALLOWED": InvalidArgument, No,
             "an invalid MIME type, or one that the cluster does not allow for uploads";
+        ReasonRequired = "REASON_REQUIRED": InvalidArgument, No,
+            "a call in the [console](../operate/console.md) reads content, and has no \
+             `carillon-reason`";
         InvalidRequest = "INVALID_REQUEST": InvalidArgument, No,
             "a request, or a JSON frame of a WebSocket, is not a valid message, or a value is \
              missing or invalid; the text names it";

@@ -96,6 +96,7 @@ fn main() -> anyhow::Result<ExitCode> {
         carillon_base::objects::set_encryption(&config);
         let security = carillon_base::security::Security::load(&config)?;
         let key_problems = check_issuers(&security)?;
+        carillon_console::check_files(&config)?;
         // An unusable `ca_file` stops a node, so it must stop a rollout before that.
         let load = |push| carillon_push::Providers::load(push, None);
         let providers = config.push.as_ref().map(load).transpose();

@@ -29,6 +29,8 @@ pub struct Addresses {
     pub http: String,
     /// The port for browsers.
     pub web: String,
+    /// The port for the console, if a test turns it on.
+    pub console: String,
 }
 
 impl Addresses {
@@ -40,6 +42,7 @@ impl Addresses {
             peer: at(PORTS.start + 1),
             http: at(PORTS.start + 2),
             web: at(PORTS.start + 3),
+            console: at(PORTS.start + 4),
         }
     }
 }
@@ -71,6 +74,7 @@ fn free_addresses(nodes: usize) -> Result<Vec<Addresses>> {
                 peer: address()?,
                 http: address()?,
                 web: address()?,
+                console: address()?,
             })
         })
         .collect()

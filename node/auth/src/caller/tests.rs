@@ -17,6 +17,7 @@ fn server(scopes: &[Scope]) -> Caller {
     Caller::Backend(ApiKey {
         name: "billing".to_owned(),
         scopes: scopes.to_vec(),
+        console_roles: Vec::new(),
         thumbprint: crate::tokens::KeyThumbprint::of(b"secret"),
         restrictions: Arc::default(),
     })

@@ -1,4 +1,5 @@
-//! The calls that an API key may make if it is bound to users or conversations.
+//! The calls that an API key may make if it is bound to users or conversations, and the
+//! conversations of an agent in the console.
 //!
 //! Invariant: such a key is denied each call that this module does not know to stay within its
 //! lists. So a new call is denied until it is added here, or has a field `conversation_id` in `Chat`.
@@ -24,11 +25,32 @@ const WITHOUT_CONVERSATION: [&str; 3] = [
     v1::GetProfilesRequest::NAME,
 ];
 
+/// The requests with which an agent in the console looks at their team. They return no messages.
+const ABOUT_TEAMS: [&str; 2] = [
+    v1::GetConversationRequest::NAME,
+    v1::ListMembersRequest::NAME,
+];
+
+/// Checks the conversation of a call or a frame, if the caller is an agent in the console.
+pub(crate) fn check_agent(caller: &Caller, conversation_id: &[u8]) -> Result<(), Failure> {
+    if !matches!(caller, Caller::Console(_)) {
+        return Ok(());
+    }
+    let id = std::str::from_utf8(conversation_id).unwrap_or_default();
+    let allowed = caller.may_use_conversation(Some(id));
+    allowed.map_err(|why| denied(&why))
+}
+
 /// Checks the conversation of a call of `Chat`. Its user is checked before it is decoded.
 pub(crate) fn check_chat_call<R: ClientRequest + Name>(
     caller: &Caller,
     request: &mut R,
 ) -> Result<(), Failure> {
+    if let Some(id) = request.conversation_id_mut()
+        && !ABOUT_TEAMS.contains(&R::NAME)
+    {
+        check_agent(caller, id.as_bytes())?;
+    }
     if caller.bound_key().is_none() || WITHOUT_CONVERSATION.contains(&R::NAME) {
         return Ok(());
     }

@@ -32,10 +32,12 @@ pub(crate) struct Pacer {
 impl Admission {
     /// The pacer for a stream of this caller; `None` if the caller has no limit.
     pub(crate) fn pacer(&self, caller: &Caller) -> Option<Pacer> {
-        let Caller::User(token) = caller else {
-            return None;
+        let user = match caller {
+            Caller::User(token) => token.user_id.as_bytes(),
+            Caller::Console(session) => session.user_id.as_bytes(),
+            _ => return None,
         };
-        let (limits, user) = (&self.limits.rate_limits, token.user_id.as_bytes());
+        let limits = &self.limits.rate_limits;
         let rate = limits.rate(RateLimitKey::Frame, caller, user)?;
         Some(Pacer::new(self.rate_limiter.clone(), user, rate))
     }

@@ -80,6 +80,8 @@ const TABLE: [(&str, &[&str], Class); 9] = [
         &[
             "BenchmarkReplication",
             "ChecksumShard",
+            // It changes nothing. The login with the link has a record of its own.
+            "CreateConsoleLink",
             "FlushShard",
             "GetBackupStatus",
             "GetCluster",

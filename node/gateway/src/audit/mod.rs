@@ -1,14 +1,16 @@
 //! The audit log: records the calls of API keys and operators, and rejected credentials.
 //!
 //! - [`classes`]: how the calls of each method are recorded.
+//! - [`logins`]: the logins to the console.
 //! - [`subject`]: what a request is about.
 //! - [`window`]: counts equal calls in one record, and limits the number of records.
 //!
 //! Owner of the state: [`Audit`]. Invariant: a call whose class is strict or frequent runs only
 //! after its record is stored, unless the cluster is read-only, or the call is a read and the disk is
-//! full.
+//! full. For a person in the console, these exceptions apply only to the admin API.
 
 mod classes;
+mod logins;
 mod subject;
 mod window;
 
@@ -86,6 +88,7 @@ impl Origin {
             Some(Caller::Local) => "local".to_owned(),
             Some(Caller::User(token)) => format!("user/{}", token.user_id),
             Some(Caller::Backend(key)) => format!("api-key/{}", key.name),
+            Some(Caller::Console(session)) => logins::actor(session),
             Some(Caller::Operator(identity)) => format!("{}/{}", identity.role, identity.name),
         };
         let address = self.address.map(|address| address.to_string());
@@ -204,16 +207,20 @@ impl Audit {
         }
         let mut recorded = RecordedCall { entries };
         let written = join_all(writes).await;
+        // A person gets no content without a record.
+        let needs_record = matches!(caller, Caller::Console(_)) && service(method) != "Admin";
         // An operator must be able to see what fills the disks.
         let is_excused = |failure: &Failure| {
-            failure.value("limit") == Some(disk::RESERVE_LIMIT) && !is_change(method)
+            !needs_record
+                && failure.value("limit") == Some(disk::RESERVE_LIMIT)
+                && !is_change(method)
         };
         let mut failures = written.into_iter().filter_map(Result::err);
         let Some(mut failure) = failures.find(|failure| !is_excused(failure)) else {
             return Ok(recorded);
         };
         // A standby can store nothing of its own.
-        if class == Class::Repair || self.cluster.meta().is_read_only() {
+        if class == Class::Repair || (!needs_record && self.cluster.meta().is_read_only()) {
             if is_each_stored {
                 recorded.entries.iter().for_each(|entry| entry.log());
             }

@@ -12,7 +12,8 @@ fn method() -> &'static Method {
     Method::at("/carillon.v1.Chat/Connect").expect("a method of the contract")
 }
 
-/// Records a stream in which an API key acts as a user. `None` for other callers.
+/// Records a stream in which an API key or an agent in the console acts as a user.
+/// `None` for other callers.
 pub(super) async fn begin(
     audit: &Audit,
     caller: &Caller,
@@ -20,7 +21,7 @@ pub(super) async fn begin(
     user: &UserId,
     deadline: Instant,
 ) -> Result<Option<RecordedCall>, Failure> {
-    if !matches!(caller, Caller::Backend(_)) {
+    if !matches!(caller, Caller::Backend(_) | Caller::Console(_)) {
         return Ok(None);
     }
     // The id of the hello is a slice of the receive buffer, which a record must not hold.

@@ -71,7 +71,8 @@ impl Identity {
                 _ => Box::default(),
             },
             is_handover: hello.handover,
-            is_pinned: hello.pinned,
+            // The console cannot connect to another host.
+            is_pinned: hello.pinned || matches!(caller, Caller::Console(_)),
         })
     }
 

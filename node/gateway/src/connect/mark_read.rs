@@ -11,6 +11,7 @@ use carillon_proto::v1::server_frame::Frame;
 use tokio::time::Instant;
 
 use crate::accounts::active_users::Activity;
+use crate::admission::bound_keys::check_agent;
 use crate::connect::{Identity, Reader, Streams};
 use crate::read_marks::ReadMark;
 use crate::rejections::RequestIds;
@@ -74,6 +75,7 @@ impl Reader {
         let rate_limiter = &self.streams.admission.rate_limiter;
         rate_limiter.acquire_call(caller, user.as_bytes(), device, METHOD, self.heard_at)?;
         self.streams.accounts.check_known_account(caller, user)?;
+        check_agent(caller, request.conversation_id.as_bytes())?;
         let mark = ReadMark::parse(user, request)?;
         if !self.session.begin_read_mark() {
             let max = u64::from(READ_MARKS_IN_FLIGHT_MAX);

@@ -29,6 +29,7 @@ use tonic::{Code, Status};
 use crate::accounts::Accounts;
 use crate::accounts::active_users::Activity;
 use crate::admission::Admission;
+use crate::admission::bound_keys::check_agent;
 use crate::admission::budget::{Class, Holder};
 use crate::admission::guard::Admitted;
 use crate::admission::limits::Limits;
@@ -472,6 +473,7 @@ impl Reader {
                 if self
                     .ephemeral_events
                     .acquire(EPHEMERAL_EVENT_RATE, self.heard_at)
+                    && check_agent(self.session.caller(), event.conversation_id.as_bytes()).is_ok()
                     && self
                         .streams
                         .intake

@@ -11,6 +11,7 @@ use carillon_proto::v1::server_frame::Frame;
 use carillon_routing::operation::{CommandSink, OperationError, RequestContext};
 use carillon_routing::router::SendPriority;
 
+use crate::admission::bound_keys::check_agent;
 use crate::admission::rate_limiter::RateLimiter;
 use crate::connect::{Identity, Reader};
 use crate::intake::direct_sends::{DirectSends, PendingSend};
@@ -33,6 +34,7 @@ impl Reader {
         };
         let checked = self.draft(actor, identity, send).and_then(|draft| {
             let (conversation, id) = draft.ids();
+            check_agent(caller, conversation.as_bytes())?;
             let priority = if self.session.has_sends_in_flight() {
                 SendPriority::Low
             } else {

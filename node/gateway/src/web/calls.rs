@@ -40,7 +40,7 @@ const NOT_PASSED_ON: [header::HeaderName; 8] = [
 ];
 
 /// The encoding of a request's body.
-fn encoding_of(headers: &HeaderMap) -> Option<Encoding> {
+pub(super) fn encoding_of(headers: &HeaderMap) -> Option<Encoding> {
     let kind = headers.get(header::CONTENT_TYPE)?.to_str().ok()?;
     match kind.split(';').next()?.trim() {
         "application/json" => Some(Encoding::Json),
@@ -143,7 +143,7 @@ async fn answered(
 
 /// Reads a whole body. It copies each part at once: a part of one byte holds a whole read buffer of
 /// the connection, which the caller's budget does not count.
-async fn read_body(mut body: axum::body::Body) -> Result<Bytes, axum::Error> {
+pub(super) async fn read_body(mut body: axum::body::Body) -> Result<Bytes, axum::Error> {
     let mut all = BytesMut::new();
     while let Some(frame) = body.frame().await {
         if let Some(data) = frame?.data_ref() {
@@ -154,7 +154,7 @@ async fn read_body(mut body: axum::body::Body) -> Result<Bytes, axum::Error> {
 }
 
 /// The error for a body that did not arrive.
-fn unreadable(error: axum::Error) -> Status {
+pub(super) fn unreadable(error: axum::Error) -> Status {
     let status = Status::from_error(error.into_inner());
     match status.details() {
         [] => Failure::new(Reason::InvalidRequest, "the request is incomplete").into(),
@@ -193,7 +193,7 @@ pub(super) fn grpc(
 }
 
 /// Reads the single message of a unary response.
-async fn message_of(answer: http::Response<Body>) -> Result<Bytes, Status> {
+pub(super) async fn message_of(answer: http::Response<Body>) -> Result<Bytes, Status> {
     let failed = |headers: &HeaderMap| {
         let status = Status::from_header_map(headers);
         status.filter(|status| status.code() != Code::Ok)

@@ -34,7 +34,7 @@ fn of(code: Code) -> (&'static str, u16) {
 }
 
 /// The response to a failed call.
-pub(super) fn response(status: &Status) -> Response {
+pub fn response(status: &Status) -> Response {
     let (code, http) = of(status.code());
     let body = json!({
         "code": code,

@@ -7,6 +7,7 @@
 //! response that it can read.
 
 mod calls;
+pub mod console;
 pub(crate) mod contract;
 mod errors;
 mod fragments;

@@ -8,7 +8,10 @@
 use axum::Extension;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
+use bytes::{Bytes, BytesMut};
+use carillon_auth::caller::Caller;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
+use http_body_util::BodyExt as _;
 use hyper_util::rt::TokioIo;
 use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body;
 use tonic::Status;
@@ -19,7 +22,7 @@ use crate::admission::guard::{self, Guard, PortKind};
 use crate::web::contract::Encoding;
 use crate::web::relay::{self, FrameSocket, MESSAGE_BYTES_MAX, Relay};
 use crate::web::socket::Socket;
-use crate::web::{Web, calls, errors, incoming};
+use crate::web::{Web, calls, errors, frames, incoming};
 use carillon_base::listen::ConnectionInfo;
 
 /// The supported subprotocols.
@@ -31,16 +34,42 @@ const TOKEN: &str = "bearer.";
 /// frame.
 const REJECTED_MESSAGE_BYTES_MAX: usize = 1 << 10;
 
+/// Changes each encoded `ServerFrame` of a stream.
+pub type FrameFilter = Box<dyn Fn(&[u8]) -> Vec<u8> + Send + Sync>;
+
+/// Passes the frames of a response body through a filter. Its parts consist of complete frames.
+fn filtered(body: Body, filter: FrameFilter) -> Body {
+    Body::new(body.map_frame(move |part| {
+        part.map_data(|part: Bytes| {
+            let (mut rest, mut all) = (BytesMut::from(&part[..]), BytesMut::new());
+            while let Some(frame) = frames::next(&mut rest) {
+                all.extend_from_slice(&frames::frame(&filter(&frame)));
+            }
+            all.freeze()
+        })
+    }))
+}
+
 /// Opens a stream.
 pub(super) async fn connect(
     State(web): State<Web>,
     Extension(connection): Extension<ConnectionInfo>,
-    mut request: Request,
+    request: Request,
 ) -> Response {
     // Browsers send no preflight request before they open a WebSocket.
     if let Some(origin) = web.origins.disallowed_origin(request.headers()) {
         return errors::origin_error(origin);
     }
+    open(web, connection, request, None)
+}
+
+/// Opens the stream of an allowed origin. The console passes its caller, and a filter for the frames.
+pub(super) fn open(
+    web: Web,
+    connection: ConnectionInfo,
+    mut request: Request,
+    console: Option<(Caller, FrameFilter)>,
+) -> Response {
     let reject = |why: String| (StatusCode::BAD_REQUEST, format!("{why}\n")).into_response();
     let offered = offered(request.headers());
     let encoding = offered.iter().find_map(|protocol| match &**protocol {
@@ -77,7 +106,11 @@ pub(super) async fn connect(
     }
     let upgraded = hyper::upgrade::on(&mut request);
     let (incoming, body) = incoming::queue();
-    let call = calls::grpc(request.uri().clone(), &headers, connection, Body::new(body));
+    let mut call = calls::grpc(request.uri().clone(), &headers, connection, Body::new(body));
+    let filter = console.map(|(caller, filter)| {
+        call.extensions_mut().insert(caller);
+        filter
+    });
     // The request holds the read buffer of HTTP/1.1. Nothing of it outlives this step.
     let opening = Box::pin(async move {
         // This fails if the client has disconnected.
@@ -101,7 +134,11 @@ pub(super) async fn connect(
             client.close(status).await;
             return None;
         }
-        let relay = Relay::new(client, incoming, answer.into_body(), pacer());
+        let answer = match filter {
+            Some(filter) => filtered(answer.into_body(), filter),
+            None => answer.into_body(),
+        };
+        let relay = Relay::new(client, incoming, answer, pacer());
         Some(Box::new(relay))
     });
     tokio::spawn(relay::run(opening));

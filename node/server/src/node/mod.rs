@@ -105,7 +105,7 @@ pub use crate::node::data::{DamagePolicy, is_new_data_dir};
 use crate::node::history::History;
 use crate::node::local::LocalReplicas;
 use crate::node::problems::ProblemState;
-use crate::node::serve::{serve_clients, serve_local, serve_operators, serve_peers};
+use crate::node::serve::{serve_clients, serve_console, serve_local, serve_operators, serve_peers};
 use crate::node::token_keys::KeyFetchers;
 pub use crate::node::token_keys::check_issuers;
 use crate::permissions;
@@ -272,9 +272,14 @@ async fn run_until(
         Some(address) => Some(bind("browsers", address).await?),
         None => None,
     };
+    let console_listener = match config.listen.console {
+        Some(address) => Some(bind("the console", address).await?),
+        None => None,
+    };
     // Load the certificates before anything is opened, so that the operator sees such an error at
     // once.
     let security = Security::load(&config)?;
+    carillon_console::check_files(&config)?;
     prepare_resources(&mut config)?;
     let dialer = Dialer::new(security.tls().cloned());
     let data = tokio::select! {
@@ -359,6 +364,9 @@ async fn run_until(
     tokio::spawn(serve_local(node.clone(), local_listener));
     if let Some(listener) = admin_listener {
         tokio::spawn(serve_operators(node.clone(), listener));
+    }
+    if let Some(listener) = console_listener {
+        tokio::spawn(serve_console(node.clone(), listener));
     }
     // Without a majority the node serves nevertheless: operators may use the client port.
     let _ = tokio::time::timeout(FIRST_COMPARISON_WAIT_MAX, clock::until_trusted()).await;

@@ -11,6 +11,7 @@ use carillon_base::cork::CorkedStream;
 use carillon_base::exit::die;
 use carillon_base::limits::REQUEST_BYTES_MAX;
 use carillon_base::listen::{GuardedListener, Protocol};
+use carillon_console::Console;
 use carillon_gateway::guard::{Guard, PortKind, SMALL_REQUEST_BYTES_MAX};
 use carillon_gateway::web::{self, Origins};
 use carillon_gateway::{AuthenticatedService, ErrorDetailsService, unknown_call};
@@ -42,6 +43,12 @@ const ADMIN_CONNECTIONS: ConnectionLimits = ConnectionLimits {
     name: "admin_connections_max",
     connections_max: 1_024,
     anonymous_max: 128,
+};
+/// The connections at the console's port. A browser opens six.
+const CONSOLE_CONNECTIONS: ConnectionLimits = ConnectionLimits {
+    name: "console_connections_max",
+    connections_max: 2_048,
+    anonymous_max: 256,
 };
 /// Maximum number of client connections that have not had an authenticated call. It leaves each
 /// client seconds for its handshake when all clients of a node reconnect.
@@ -198,6 +205,25 @@ pub(super) async fn serve_operators(node: Arc<Node>, listener: TcpListener) {
     if let Err(error) = served {
         die(&format!("the server for operators stopped: {error}"));
     }
+}
+
+/// Serves the web console. It stays open under overload, when operators need it most.
+pub(super) async fn serve_console(node: Arc<Node>, listener: TcpListener) {
+    let (config, security) = (&node.config, node.security.clone());
+    let listener = GuardedListener::new(
+        listener,
+        Connections::new(CONSOLE_CONNECTIONS),
+        Protocol::Http1 {
+            headers_within: config.clients.request_timeout,
+            idle_max: config.clients.web_idle_timeout,
+        },
+        node.connection_metrics.of("console"),
+    )
+    .encrypted(security.tls(), ClientCertPolicy::Pages);
+    let admin = admin(&node, AdminTransport::Connection);
+    let node_id = node.cluster().me().0;
+    let console = Console::new(config, node_id, security, node.gateway.clone(), admin);
+    console.serve(listener).await;
 }
 
 /// Serves the socket in the data directory. A process that may open it can read the data as well,

@@ -246,6 +246,16 @@ impl Media {
         url.await.map_err(|error| self.failed(&error))
     }
 
+    /// The bytes of a sent file; `None` if it does not exist.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn read(&self, id: MediaId) -> Result<Option<axum::body::Body>, MediaError> {
+        let path = self.path(FileState::Referenced, id);
+        let file = self.found(self.files.get(&path).await)?;
+        Ok(file.map(|file| axum::body::Body::from_stream(file.into_stream())))
+    }
+
     /// Moves all files of a message out of `new/`.
     ///
     /// # Errors

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use carillon_auth::console::ConsoleRole;
 use carillon_auth::identity::{NAME_BYTES_MAX, is_name};
 use carillon_auth::keys::{IdPatterns, Restrictions, Scope, make};
 use clap::{Args, Subcommand};
@@ -27,8 +28,16 @@ pub struct CreateArguments {
     #[arg(value_parser = name)]
     name: String,
     /// Comma-separated: chat.read, chat.write, users, moderation
-    #[arg(long = "scope", required = true, value_delimiter = ',', value_parser = scope)]
+    #[arg(long = "scope", value_delimiter = ',', value_parser = scope)]
+    #[arg(required_unless_present = "console_roles")]
     scopes: Vec<Scope>,
+    /// Let the key sign in to the console with these roles
+    ///
+    /// Comma-separated: viewer, admin, developer, moderator, agent, auditor. An agent's user ID is
+    /// the name of the key.
+    #[arg(long = "console-role", value_name = "ROLE", value_delimiter = ',', value_parser = role)]
+    #[arg(conflicts_with_all = ["for_users", "for_conversations"])]
+    console_roles: Vec<ConsoleRole>,
     /// Lifetime, such as 90d (default: unlimited)
     #[arg(long, value_name = "TIME", value_parser = lifetime)]
     expires_in: Option<Duration>,
@@ -74,6 +83,13 @@ fn scope(text: &str) -> Result<Scope, String> {
     })
 }
 
+fn role(text: &str) -> Result<ConsoleRole, String> {
+    let found = ConsoleRole::ALL
+        .into_iter()
+        .find(|role| role.name() == text);
+    found.ok_or_else(|| format!("one of {}", ConsoleRole::list(&ConsoleRole::ALL)))
+}
+
 /// Creates an API key, and prints it once. Only the secret is on stdout, so that users can redirect
 /// it to a file.
 pub fn run(command: ApiKeyCommand, output: Output) -> anyhow::Result<()> {
@@ -87,7 +103,15 @@ pub fn run(command: ApiKeyCommand, output: Output) -> anyhow::Result<()> {
         conversations: patterns(arguments.for_conversations)?,
     };
     let (secret, entry) = make(&arguments.name, &arguments.scopes)?;
-    let entry = format!("{entry}{restrictions}");
+    let mut entry = format!("{entry}{restrictions}");
+    let roles: Vec<&str> = arguments
+        .console_roles
+        .iter()
+        .map(|role| role.name())
+        .collect();
+    if !roles.is_empty() {
+        entry += &format!("console_roles = {roles:?}\n");
+    }
     match output {
         Output::Json => output::json(&json!({ "secret": secret, "entry": entry }))?,
         Output::Table => {

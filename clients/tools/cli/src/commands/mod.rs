@@ -5,6 +5,7 @@ pub mod api_key;
 pub mod call;
 pub mod changes;
 pub mod chat;
+pub mod console;
 pub mod conversation;
 pub mod dev;
 pub mod errors;
@@ -117,6 +118,11 @@ pub enum Command {
     Call(call::CallArguments),
     /// Monitor and operate a cluster
     Admin(admin::AdminArguments),
+    /// Print a link that signs you in to the web console
+    ///
+    /// Outside of development mode this needs the certificate of an admin or a viewer. The link
+    /// works without a quorum and without the identity provider.
+    Console(console::ConsoleArguments),
     /// Manage a cluster on Kubernetes; also `kubectl carillon`
     #[command(visible_alias = "k8s")]
     Kubernetes(ForwardedArguments),
@@ -158,6 +164,7 @@ pub async fn run(arguments: Arguments<Command>) -> anyhow::Result<ExitCode> {
         Command::Push(command) => push::run(command, &cluster, output).await?,
         Command::Group(command) => group::run(command, &cluster, output).await?,
         Command::Call(arguments) => call::run(arguments, &cluster).await?,
+        Command::Console(arguments) => console::run(arguments, &cluster, output).await?,
         Command::ApiKey(command) => api_key::run(command, output)?,
         Command::Kubernetes(_) => return Err(become_program("kubectl-carillon")),
         Command::Admin(command) => return admin::run(command, &cluster, output).await,

@@ -63,6 +63,8 @@ pub enum PortKind {
     WebSocket,
     /// Calls over HTTP/1.1. Its handlers report rejections, so that pages can read them.
     Web,
+    /// The console: as [`PortKind::Web`], but a cookie identifies the caller.
+    Console,
     /// Probes and metrics. All callers are anonymous; only uploads in development mode have a body,
     /// and a size limit of their own.
     Probes,
@@ -79,10 +81,13 @@ pub(crate) struct Admitted {
 ///
 /// # Errors
 /// `UNAUTHENTICATED`; at the web port also `RESOURCE_EXHAUSTED` for a user with too many calls.
-pub(crate) fn caller<B>(security: &Security, request: &Request<B>) -> Result<Caller, Failure> {
-    match request.extensions().get::<Admitted>() {
-        Some(admitted) => admitted.caller.clone(),
-        None => security.caller(request.headers(), request.extensions().get()),
+pub fn caller<B>(security: &Security, request: &Request<B>) -> Result<Caller, Failure> {
+    let extensions = request.extensions();
+    match (extensions.get::<Admitted>(), extensions.get::<Caller>()) {
+        (Some(admitted), _) => admitted.caller.clone(),
+        // The console has identified the caller of its WebSocket.
+        (None, Some(caller)) => Ok(caller.clone()),
+        (None, None) => security.caller(request.headers(), extensions.get()),
     }
 }
 
@@ -136,7 +141,10 @@ fn admit(
     let info = request.extensions().get::<ConnectionInfo>();
     let begin = |client: Client<'_>| info.map(|info| info.connection().begin_call(client));
     let needs_caller = !is_health && port != PortKind::Probes;
-    let mut caller = needs_caller.then(|| admission.security.caller(request.headers(), info));
+    let mut caller = needs_caller.then(|| match port {
+        PortKind::Console => admission.security.console_caller(request.headers()),
+        _ => caller(&admission.security, &*request),
+    });
     if let Some(Err(failure)) = &caller {
         admission.audit.record_unauthenticated(&*request, failure);
         // Browsers send preflight requests and open WebSockets without the metadata.
@@ -190,7 +198,7 @@ fn admit(
                 (PortKind::Grpc | PortKind::WebSocket, Some(_)) => {
                     (REQUEST_BYTES_MAX, GRPC_PREFIX_BYTES)
                 }
-                (PortKind::Web, Some(_)) => (JSON_BYTES_MAX, 0),
+                (PortKind::Web | PortKind::Console, Some(_)) => (JSON_BYTES_MAX, 0),
             };
             let limit = BodyLimit {
                 bytes_max,

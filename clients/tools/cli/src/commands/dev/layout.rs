@@ -43,6 +43,7 @@ pub struct NodePlan {
     peer: SocketAddr,
     http: SocketAddr,
     web: SocketAddr,
+    console: SocketAddr,
 }
 
 impl NodePlan {
@@ -63,12 +64,17 @@ impl NodePlan {
         self.web.to_string()
     }
 
+    pub fn console_address(&self) -> String {
+        self.console.to_string()
+    }
+
     fn listen(&self) -> Listen {
         Listen {
             client: self.client,
             peer: self.peer,
             http: self.http,
             web: self.web,
+            console: self.console,
         }
     }
 
@@ -169,6 +175,7 @@ struct Listen {
     peer: SocketAddr,
     http: SocketAddr,
     web: SocketAddr,
+    console: SocketAddr,
 }
 
 #[derive(Debug, Serialize)]
@@ -365,6 +372,7 @@ pub fn node(layout: &Layout, dir: &Path, number: u64) -> NodePlan {
         peer: at(100),
         http: at(200),
         web: at(400),
+        console: at(300),
     }
 }
 
@@ -473,6 +481,7 @@ pub fn check_ports(plans: &[NodePlan]) -> anyhow::Result<()> {
             ("peers", plan.peer),
             ("HTTP", plan.http),
             ("browsers", plan.web),
+            ("the console", plan.console),
         ] {
             if let Err(error) = TcpListener::bind(address) {
                 return Err(advised(
@@ -529,6 +538,7 @@ mod tests {
         assert_eq!(value["listen"]["peer"].as_str(), Some("127.0.0.1:7502"));
         assert_eq!(value["listen"]["http"].as_str(), Some("127.0.0.1:7602"));
         assert_eq!(value["listen"]["web"].as_str(), Some("127.0.0.1:7802"));
+        assert_eq!(value["listen"]["console"].as_str(), Some("127.0.0.1:7702"));
         assert_eq!(value["cluster"]["shards"].as_integer(), Some(16));
         assert_eq!(value["cluster"]["replication_factor"].as_integer(), Some(3));
         let peers = value["initial_peers"].as_array().expect("a list");

@@ -82,7 +82,7 @@ pub struct DevArguments {
     /// Base of the port numbers
     ///
     /// Node N listens on this + N for gRPC, + 100 + N for other nodes, + 200 + N for metrics and
-    /// probes, and + 400 + N for browsers.
+    /// probes, + 300 + N for the console, and + 400 + N for browsers.
     #[arg(long, default_value_t = PORT_BASE, value_parser = clap::value_parser!(u16).range(1024..=65000))]
     port_base: u16,
 }
@@ -225,6 +225,7 @@ fn ready(nodes: &[StartedNode]) -> serde_json::Value {
             "peer_address": node.plan.peer_address(),
             "http_address": node.plan.http_address(),
             "web_address": node.plan.web_address(),
+            "console_address": node.plan.console_address(),
             "leaders": node.leaders,
             "log": node.plan.log_path(),
         })
@@ -247,10 +248,16 @@ fn as_table(nodes: &[StartedNode]) -> comfy_table::Table {
     table
 }
 
-/// Returns the addresses of the chat for browsers, for two users.
+/// Returns the addresses of the chat for two users, and that of the console.
 fn web_addresses(plans: &[NodePlan]) -> String {
     let address = plans.first().map(NodePlan::web_address).unwrap_or_default();
-    demo::addresses(&format!("http://{address}"))
+    let chat = demo::addresses(&format!("http://{address}"));
+    let console = plans.first().map(NodePlan::console_address);
+    let console = format!("http://{}/", console.unwrap_or_default());
+    format!(
+        "{chat}Web console:           {}\n",
+        Paint::for_stdout().bold(&console)
+    )
 }
 
 /// Returns hints for the next commands.

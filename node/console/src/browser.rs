@@ -1,0 +1,104 @@
+//! Keeps other sites away from a person's session, and what users wrote from running in the page.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::Response;
+use carillon_base::error::{Failure, Reason};
+use http::uri::Authority;
+use http::{HeaderMap, HeaderValue, header};
+
+use crate::{Console, failed};
+
+/// The hosts of this machine.
+const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "[::1]"];
+/// The headers of each response, unless it has its own. React Aria needs inline styles.
+const HEADERS: [(&str, &str); 5] = [
+    (
+        "content-security-policy",
+        "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; \
+         img-src 'self' blob: data:; media-src 'self' blob:; connect-src 'self'; \
+         base-uri 'none'; form-action 'self'; frame-ancestors 'none'",
+    ),
+    ("cache-control", "no-store"),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("referrer-policy", "same-origin"),
+    ("x-content-type-options", "nosniff"),
+];
+
+/// Refuses the requests of other sites, and adds [`HEADERS`].
+pub(crate) async fn protect(
+    State(console): State<Arc<Console>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let is_open = console.security.tls().is_none();
+    let problem = problem(request.headers(), is_open, console.config.url.as_deref());
+    let mut response = match problem {
+        None => next.run(request).await,
+        Some(problem) => failed(Failure::new(Reason::NotAllowed, problem)),
+    };
+    for (name, value) in HEADERS {
+        let entry = response.headers_mut().entry(name);
+        entry.or_insert(HeaderValue::from_static(value));
+    }
+    response
+}
+
+/// Why a request is refused. Browsers send `Origin` with each request that can change something.
+/// Other clients send none, and no site can use their cookies.
+fn problem(headers: &HeaderMap, is_open: bool, url: Option<&str>) -> Option<&'static str> {
+    let host = headers.get(header::HOST).map(HeaderValue::to_str);
+    let host = host.and_then(Result::ok).unwrap_or_default();
+    // Without TLS, any site can point its own name to this machine.
+    let authority = host.parse::<Authority>();
+    if is_open && !authority.is_ok_and(|authority| LOCAL.contains(&authority.host())) {
+        return Some("in development mode, open the console at localhost or 127.0.0.1");
+    }
+    let origin = headers.get(header::ORIGIN)?.to_str().unwrap_or_default();
+    let scheme = if is_open { "http://" } else { "https://" };
+    let is_own = origin.strip_prefix(scheme) == Some(host) || url == Some(origin);
+    let problem = "the request comes from another origin; behind a proxy, set console.url";
+    (!is_own).then_some(problem)
+}
+
+/// Sets a cookie that scripts cannot read. A lifetime of 0 deletes it.
+pub(crate) fn set_cookie(response: &mut Response, name: &str, value: &str, lifetime_s: u64) {
+    let cookie =
+        format!("{name}={value}; Max-Age={lifetime_s}; Path=/; HttpOnly; Secure; SameSite=Lax");
+    // The values are base64url.
+    if let Ok(cookie) = HeaderValue::from_str(&cookie) {
+        response.headers_mut().append(header::SET_COOKIE, cookie);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_own_origin_and_local_development_hosts_are_allowed() {
+        for (is_open, host, origin, is_allowed) in [
+            (false, "node:7", None, true),
+            (false, "node:7", Some("https://node:7"), true),
+            (false, "node:7", Some("https://console.example"), true),
+            (false, "node:7", Some("https://node:8"), false),
+            (false, "node:7", Some("http://node:7"), false),
+            (false, "node:7", Some("null"), false),
+            (true, "localhost:7", Some("http://localhost:7"), true),
+            (true, "[::1]:7", None, true),
+            (true, "localhost:7", Some("http://localhost:8"), false),
+            (true, "evil.example:7", Some("http://evil.example:7"), false),
+            (true, "localhost.evil.example", None, false),
+        ] {
+            let mut headers = HeaderMap::new();
+            headers.insert(header::HOST, HeaderValue::from_static(host));
+            if let Some(origin) = origin {
+                headers.insert(header::ORIGIN, HeaderValue::from_static(origin));
+            }
+            let problem = problem(&headers, is_open, Some("https://console.example"));
+            assert_eq!(problem.is_none(), is_allowed, "{host} {origin:?}");
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! The calls of the API, and the stream of an agent: authorized by the table, and redacted.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse as _, Response};
+use carillon_auth::console::{ConsoleRole, ConsoleSession};
+use carillon_base::error::{Failure, Reason};
+use carillon_base::listen::ConnectionInfo;
+use carillon_gateway::web::console::{FrameFilter, error_response, read_json};
+use carillon_proto::audit::{REASON_METADATA_KEY, decode_reason};
+use carillon_proto::methods::Method;
+use carillon_proto::{USER_METADATA_KEY, json};
+use http::{HeaderMap, HeaderValue};
+use prost::Message as _;
+use prost_reflect::{DynamicMessage, Value};
+use tonic::Status;
+
+use crate::redaction::{hide_chat_ids, hide_content, is_about};
+use crate::roles::{self, Content};
+use crate::{Console, JSON, failed};
+
+/// Maximum size of the field `reason`, in bytes. The audit log keeps more of the header.
+const REASON_FIELD_BYTES_MAX: usize = 256;
+
+fn method_at(path: &str) -> Result<&'static Method, Failure> {
+    Method::at(path).ok_or_else(|| {
+        let message = format!("{path} is not a call of the API");
+        Failure::new(Reason::NotSupported, message)
+    })
+}
+
+/// Answers a unary call.
+pub(crate) async fn answer(State(console): State<Arc<Console>>, request: Request) -> Response {
+    match answered(&console, request).await {
+        Ok(body) => ([JSON], body).into_response(),
+        Err(status) => error_response(&status),
+    }
+}
+
+async fn answered(console: &Console, request: Request) -> Result<Vec<u8>, Status> {
+    let (caller, session) = console.identify(&request)?;
+    let (mut parts, body) = request.into_parts();
+    let method = method_at(parts.uri.path())?;
+    let mut request = parse(method, read_json(&parts, body).await?)?;
+    let allowed = roles::authorize(&session, method).and_then(|content| {
+        if content == Content::WithReason {
+            require_reason(&parts.headers, &mut request)?;
+        }
+        Ok(content)
+    });
+    let services = &console.services;
+    let content = allowed.inspect_err(|failure| {
+        services.record_denial(&caller, (method, &parts), Some(&request), failure);
+    })?;
+    if content == Content::OfSupport
+        && !session.user_id.is_empty()
+        && let Ok(user) = HeaderValue::from_str(&session.user_id)
+    {
+        parts.headers.entry(USER_METADATA_KEY).or_insert(user);
+    }
+    let admin = console.admin.clone();
+    let mut response = services.call(admin, (method, &parts), &request).await?;
+    redact(&session, (method, content), &request, &mut response);
+    if matches!(method.name(), "GetMediaUrls" | "ReadMedia") {
+        console.replace_urls(&session, &parts.headers, &request, &mut response);
+    }
+    json::write(&response).map_err(|error| {
+        Failure::internal(format!("cannot encode the response as JSON: {error}")).into_status()
+    })
+}
+
+fn parse(method: &Method, body: serde_json::Value) -> Result<DynamicMessage, Failure> {
+    let kind = method.descriptor().input();
+    DynamicMessage::deserialize(kind.clone(), body).map_err(|error| {
+        let message = format!("the JSON is not a valid {}: {error}", kind.name());
+        Failure::new(Reason::InvalidRequest, message)
+    })
+}
+
+/// Checks that a call has a reason: in its header, or else in its field `reason`. The header also
+/// fills that field.
+fn require_reason(headers: &HeaderMap, request: &mut DynamicMessage) -> Result<(), Failure> {
+    let header = headers.get(REASON_METADATA_KEY).map(HeaderValue::as_bytes);
+    let header = decode_reason(header.unwrap_or_default());
+    let reason = header.trim();
+    if !reason.is_empty() {
+        let short = &reason[..reason.floor_char_boundary(REASON_FIELD_BYTES_MAX)];
+        // Only some requests have this field.
+        let _ = request.try_set_field_by_name("reason", Value::String(short.to_owned()));
+        return Ok(());
+    }
+    let field = request.get_field_by_name("reason");
+    let field = field.as_deref().and_then(Value::as_str);
+    if header.is_empty() && field.is_some_and(|reason| !reason.trim().is_empty()) {
+        return Ok(());
+    }
+    let message = "reading content needs a reason; put it into the header carillon-reason";
+    Err(Failure::new(Reason::ReasonRequired, message))
+}
+
+fn redact(
+    session: &ConsoleSession,
+    (method, content): (&Method, Content),
+    request: &DynamicMessage,
+    response: &mut DynamicMessage,
+) {
+    let is_open = |id: &str| session.may_answer(id);
+    match content {
+        Content::Shown | Content::WithReason => {}
+        Content::OfSupport if is_about(request, &is_open) => {}
+        Content::OfSupport => hide_content(response, &is_open),
+        // The admin API has no content.
+        Content::Hidden if roles::service(method) == "Admin" => {
+            if !session.has_any(&[ConsoleRole::Admin]) {
+                hide_chat_ids(response);
+            }
+        }
+        Content::Hidden => hide_content(response, &|_| false),
+    }
+}
+
+/// Opens the stream of an agent.
+pub(crate) async fn connect(
+    State(console): State<Arc<Console>>,
+    Extension(connection): Extension<ConnectionInfo>,
+    request: Request,
+) -> Response {
+    open(&console, connection, request).unwrap_or_else(failed)
+}
+
+fn open(
+    console: &Console,
+    connection: ConnectionInfo,
+    request: Request,
+) -> Result<Response, Failure> {
+    let (caller, session) = console.identify(&request)?;
+    let (method, services) = (method_at(request.uri().path())?, &console.services);
+    if let Err(failure) = roles::authorize(&session, method) {
+        let (parts, _) = request.into_parts();
+        services.record_denial(&caller, (method, &parts), None, &failure);
+        return Err(failure);
+    }
+    // The inbox also has the agent's other conversations. Their entries stay, or it would have gaps.
+    let filter: FrameFilter = Box::new(move |frame: &[u8]| {
+        let Ok(mut frame) = DynamicMessage::decode(method.descriptor().output(), frame) else {
+            return Vec::new();
+        };
+        hide_content(&mut frame, &|id| session.may_answer(id));
+        frame.encode_to_vec()
+    });
+    Ok(services.connect(connection, request, caller, filter))
+}

@@ -1,0 +1,94 @@
+//! Serves uploaded files from the console's own origin, so that the page loads nothing from others.
+//!
+//! Invariant: a person gets a file only through a URL from their own, recorded call.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse as _, Response};
+use carillon_auth::console::ConsoleSession;
+use carillon_base::error::{Failure, Reason};
+use carillon_base::security::now_s;
+use http::{HeaderMap, HeaderValue, header};
+use prost_reflect::{DynamicMessage, Value};
+
+use crate::{Console, failed};
+
+const PURPOSE: &str = "file";
+const PATH: &str = "/media/";
+/// The types that a browser may show. None of them can contain a script.
+const SHOWN_TYPES: &str = "image/avif image/gif image/jpeg image/png image/webp audio/aac audio/mp4 \
+                           audio/mpeg audio/ogg audio/wav audio/webm video/mp4 video/webm";
+
+fn owner(session: &ConsoleSession) -> String {
+    format!("{}/{}", session.login, session.name)
+}
+
+impl Console {
+    /// Replaces the store's URLs in a response of `ReadMedia` or `GetMediaUrls` with the console's.
+    pub(crate) fn replace_urls(
+        &self,
+        session: &ConsoleSession,
+        headers: &HeaderMap,
+        request: &DynamicMessage,
+        response: &mut DynamicMessage,
+    ) {
+        // The port has checked it. Without it the URLs are relative.
+        let origin = headers.get(header::ORIGIN).map(HeaderValue::to_str);
+        let origin = origin.and_then(Result::ok).unwrap_or_default();
+        let expires_at_ms = response.get_field_by_name("expires_at_ms");
+        let expires_at_ms = expires_at_ms.and_then(|at| at.as_i64()).unwrap_or(0);
+        let expires_at_s = expires_at_ms.unsigned_abs().div_ceil(1_000);
+        let (keys, files) = (
+            self.security.session_keys(),
+            request.get_field_by_name("urls"),
+        );
+        let files = files.as_deref().and_then(Value::as_list);
+        let mut urls = Vec::new();
+        for file in files.unwrap_or_default().iter().filter_map(Value::as_str) {
+            let token = keys.sign(PURPOSE, expires_at_s, &(owner(session), file));
+            urls.push(Value::String(format!("{origin}{PATH}{token}")));
+        }
+        response.set_field_by_name("urls", Value::List(urls));
+    }
+
+    /// The address of the file that a request may read.
+    fn requested_file(&self, request: &Request) -> Result<String, Failure> {
+        let (_, session) = self.identify(request)?;
+        let token = request.uri().path().strip_prefix(PATH).unwrap_or_default();
+        let keys = self.security.session_keys();
+        match keys.verify::<(String, String)>(PURPOSE, token, now_s()) {
+            Ok(((person, file), _)) if person == owner(&session) => Ok(file),
+            _ => {
+                let message = "the URL has expired, or is another person's; ask for the file again";
+                Err(Failure::new(Reason::NotAllowed, message))
+            }
+        }
+    }
+}
+
+/// Sends a file.
+pub(crate) async fn download(State(console): State<Arc<Console>>, request: Request) -> Response {
+    let file = match console.requested_file(&request) {
+        Ok(file) => file,
+        Err(failure) => return failed(failure),
+    };
+    let (mime_type, body) = match console.services.read_file(&file).await {
+        Ok(found) => found,
+        Err(failure) => return failed(failure),
+    };
+    let essence = mime_type.split(';').next().unwrap_or_default().trim();
+    let (kind, disposition) = match SHOWN_TYPES.split(' ').find(|shown| *shown == essence) {
+        Some(shown) => (shown, "inline"),
+        None => ("application/octet-stream", "attachment"),
+    };
+    let headers = [
+        (header::CONTENT_TYPE, kind),
+        (header::CONTENT_DISPOSITION, disposition),
+        (
+            header::CONTENT_SECURITY_POLICY,
+            "default-src 'none'; sandbox",
+        ),
+    ];
+    (headers, body).into_response()
+}

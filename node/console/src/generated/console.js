@@ -1,0 +1,1 @@
+// Built from clients/console.

@@ -1,0 +1,101 @@
+//! Decides from a provider's claims who a person is, and which roles they have.
+
+use carillon_auth::console::{ConsoleRole, ConsoleSession, Login};
+use carillon_auth::identity::NAME_BYTES_MAX;
+use carillon_config::{OidcConfig, RoleMapping};
+use serde_json::{Map, Value};
+
+use crate::oidc::Refusal;
+
+pub(super) type Claims = Map<String, Value>;
+
+/// The claim with this name, or else at this path, such as Keycloak's `realm_access.roles`.
+pub(super) fn claim<'a>(claims: &'a Claims, name: &str) -> Option<&'a Value> {
+    claims.get(name).or_else(|| {
+        let (first, rest) = name.split_once('.')?;
+        let mut keys = rest.split('.');
+        keys.try_fold(claims.get(first)?, |value, key| value.get(key))
+    })
+}
+
+/// The text of a claim that identifies a person.
+fn identifier(claims: &Claims, name: &str, prefix: &str) -> Result<String, Refusal> {
+    let invalid = |problem: &str| Err(Refusal::Claim(format!("the claim {name} {problem}")));
+    let text = match claim(claims, name) {
+        Some(Value::String(text)) if !text.is_empty() => format!("{prefix}{text}"),
+        Some(Value::Number(number)) => format!("{prefix}{number}"),
+        _ => return invalid("is missing"),
+    };
+    if text.len() > NAME_BYTES_MAX || text.contains(char::is_control) {
+        return invalid("is too long or has control characters");
+    }
+    // A person could enter the address of another one.
+    let is_unverified = |value: &Value| *value == false || *value == "false";
+    if name == "email" && claims.get("email_verified").is_some_and(is_unverified) {
+        return invalid("is not verified");
+    }
+    Ok(text)
+}
+
+/// The session of the person with these verified claims.
+pub(super) fn session(
+    config: &OidcConfig,
+    mappings: &[RoleMapping],
+    claims: &Claims,
+) -> Result<ConsoleSession, Refusal> {
+    let name = identifier(claims, &config.name_claim, "")?;
+    let values: Vec<&str> = match claim(claims, &config.roles_claim) {
+        Some(Value::Array(all)) => all.iter().filter_map(Value::as_str).collect(),
+        one => one.and_then(Value::as_str).into_iter().collect(),
+    };
+    let is_held = |value: &String| values.contains(&value.as_str());
+    let held = mappings.iter().filter(|one| one.values.iter().any(is_held));
+    let roles: Vec<ConsoleRole> = held.map(|one| one.role).collect();
+    if roles.is_empty() {
+        return Err(Refusal::NoRole(name));
+    }
+    let user_id = if roles.contains(&ConsoleRole::Agent) {
+        identifier(claims, &config.user_claim, &config.user_prefix)?
+    } else {
+        String::new()
+    };
+    Ok(ConsoleSession::new(Login::Oidc, &name, &user_id, &roles))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn session_of(claims: &Value) -> Result<ConsoleSession, Refusal> {
+        let config = json!({
+            "issuer": "https://id.example", "client_id": "console",
+            "roles_claim": "realm.roles", "user_prefix": "staff:",
+        });
+        let config: OidcConfig = serde_json::from_value(config).expect("a configuration");
+        let mappings = json!([
+            {"role": "admin", "values": ["sre"]},
+            {"role": "agent", "values": ["support"]},
+        ]);
+        let mappings: Vec<RoleMapping> = serde_json::from_value(mappings).expect("mappings");
+        session(&config, &mappings, claims.as_object().expect("claims"))
+    }
+
+    #[test]
+    fn roles_add_up_and_no_match_means_no_access() {
+        let mut claims = json!({"sub": "7", "email": "ann@example.com"});
+        let no_role = Err(Refusal::NoRole("ann@example.com".to_owned()));
+        assert_eq!(session_of(&claims), no_role);
+        claims["realm"] = json!({"roles": ["admin", "sre2"]});
+        assert_eq!(session_of(&claims), no_role);
+        claims["realm"] = json!({"roles": ["support", "sre"]});
+        let session = session_of(&claims).expect("a session");
+        assert_eq!(session.roles, [ConsoleRole::Admin, ConsoleRole::Agent]);
+        assert_eq!(session.user_id, "staff:7");
+        claims["realm.roles"] = json!("sre");
+        assert_eq!(session_of(&claims).expect("a session").user_id, "");
+        claims["email_verified"] = json!(false);
+        assert!(matches!(session_of(&claims), Err(Refusal::Claim(_))));
+    }
+}

@@ -1,0 +1,191 @@
+//! The login at an identity provider: OpenID Connect's authorization code flow with PKCE.
+//!
+//! A begun login is only in a signed cookie, so any node can finish it. [`provider`] talks to the
+//! provider, and [`claims`] decides who a person is.
+
+mod claims;
+mod provider;
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::{IntoResponse as _, Redirect, Response};
+use carillon_auth::console::ConsoleSession;
+use carillon_auth::keys::random_token;
+use carillon_base::error::{Failure, Reason};
+use carillon_base::listen::ConnectionInfo;
+use carillon_base::security::{cookie, now_s};
+use http::{HeaderMap, Uri};
+use serde::{Deserialize, Serialize};
+
+use crate::Console;
+use crate::browser::set_cookie;
+pub(crate) use crate::oidc::provider::Provider;
+pub use crate::oidc::provider::check_files;
+
+/// The path to which the provider sends a person back.
+pub(crate) const CALLBACK_PATH: &str = "/login/callback";
+const LOGIN_COOKIE: &str = "__Host-carillon-login";
+const PURPOSE: &str = "login";
+/// How long a person may take at the provider, in seconds.
+const LOGIN_TTL_S: u64 = 10 * 60;
+/// Maximum length of the page to return to, in bytes. It must fit into the cookie.
+const NEXT_BYTES_MAX: usize = 1_024;
+
+/// A login that a browser has begun.
+#[derive(Serialize, Deserialize)]
+struct Begun {
+    state: String,
+    nonce: String,
+    /// The secret of PKCE.
+    verifier: String,
+    /// The location of the page to return to.
+    location: String,
+}
+
+/// Why a login has failed.
+#[derive(Debug, PartialEq, Eq)]
+enum Refusal {
+    NotConfigured,
+    /// The browser has not begun this login, or too long ago.
+    Expired,
+    /// The provider has not signed the person in.
+    Denied,
+    /// The provider is unreachable, or its answer is invalid.
+    Provider(String),
+    /// A claim is missing or invalid.
+    Claim(String),
+    /// The person with this name has no role.
+    NoRole(String),
+}
+
+impl Refusal {
+    /// The reason that the page gets. It gets no details: the log has them.
+    fn reason(&self) -> &'static str {
+        match self {
+            Self::NotConfigured => "OIDC_NOT_CONFIGURED",
+            Self::Expired => "LOGIN_EXPIRED",
+            Self::Denied => "LOGIN_DENIED",
+            Self::Provider(_) => "PROVIDER_FAILED",
+            Self::Claim(_) => "CLAIM_INVALID",
+            Self::NoRole(_) => "NO_ROLE",
+        }
+    }
+
+    fn page(&self) -> Response {
+        Redirect::to(&format!("/#/login?error={}", self.reason())).into_response()
+    }
+}
+
+impl From<anyhow::Error> for Refusal {
+    fn from(error: anyhow::Error) -> Self {
+        Self::Provider(format!("{error:#}"))
+    }
+}
+
+fn parameter(uri: &Uri, name: &str) -> Option<String> {
+    let mut pairs = form_urlencoded::parse(uri.query()?.as_bytes());
+    let (_, value) = pairs.find(|(key, _)| key == name)?;
+    Some(value.into_owned())
+}
+
+/// The location of a page of the console. `next` is only its fragment, so it cannot name a site.
+fn location(next: &str) -> String {
+    let next = next.strip_prefix('#').unwrap_or(next);
+    let is_plain = next.bytes().all(|byte| byte.is_ascii_graphic());
+    if is_plain && next.starts_with('/') && next.len() <= NEXT_BYTES_MAX {
+        format!("/#{next}")
+    } else {
+        "/".to_owned()
+    }
+}
+
+/// Sends the browser to the provider.
+pub(crate) async fn begin(State(console): State<Arc<Console>>, uri: Uri) -> Response {
+    let begun = redirect(&console, &uri).await;
+    begun.unwrap_or_else(|refusal| refusal.page())
+}
+
+async fn redirect(console: &Console, uri: &Uri) -> Result<Response, Refusal> {
+    let provider = console.provider.as_ref().ok_or(Refusal::NotConfigured)?;
+    let random = || random_token().map_err(anyhow::Error::from);
+    let begun = Begun {
+        state: random()?,
+        nonce: random()?,
+        verifier: random()?,
+        location: location(&parameter(uri, "next").unwrap_or_default()),
+    };
+    let url = provider.authorization_url(&begun).await?;
+    let keys = console.security.session_keys();
+    let cookie = keys.sign(PURPOSE, now_s() + LOGIN_TTL_S, &begun);
+    let mut response = Redirect::to(&url).into_response();
+    set_cookie(&mut response, LOGIN_COOKIE, &cookie, LOGIN_TTL_S);
+    Ok(response)
+}
+
+/// Signs in the person whom the provider has sent back.
+pub(crate) async fn finish(
+    State(console): State<Arc<Console>>,
+    Extension(connection): Extension<ConnectionInfo>,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Response {
+    match authenticate(&console, &uri, &headers).await {
+        Ok((session, location)) => {
+            let respond = |_: &ConsoleSession| Redirect::to(&location).into_response();
+            let mut response = console.sign_in(session, &connection, respond).await;
+            set_cookie(&mut response, LOGIN_COOKIE, "", 0);
+            response
+        }
+        Err(refusal) => {
+            // The audit log limits how many of these lines a stranger can cause.
+            let details = match &refusal {
+                Refusal::Provider(cause) | Refusal::Claim(cause) => format!(" cause={cause}"),
+                Refusal::NoRole(name) => format!(" name={name}"),
+                Refusal::NotConfigured | Refusal::Expired | Refusal::Denied => String::new(),
+            };
+            let arguments = format!("login=oidc error={}{details}", refusal.reason());
+            let failure = Failure::new(Reason::CredentialInvalid, refusal.reason());
+            let audit = console.gateway.audit();
+            audit.record_failed_login(&arguments, &connection, &failure);
+            refusal.page()
+        }
+    }
+}
+
+async fn authenticate(
+    console: &Console,
+    uri: &Uri,
+    headers: &HeaderMap,
+) -> Result<(ConsoleSession, String), Refusal> {
+    let provider = console.provider.as_ref().ok_or(Refusal::NotConfigured)?;
+    let signed = cookie(headers, LOGIN_COOKIE).unwrap_or_default();
+    let keys = console.security.session_keys();
+    let verified = keys.verify::<Begun>(PURPOSE, signed, now_s());
+    let (begun, _) = verified.map_err(|_| Refusal::Expired)?;
+    // Otherwise another site could sign this browser in as somebody else.
+    if parameter(uri, "state").as_ref() != Some(&begun.state) {
+        return Err(Refusal::Expired);
+    }
+    let code = parameter(uri, "code").ok_or(Refusal::Denied)?;
+    let claims = provider.exchange(&code, &begun).await?;
+    let session = claims::session(provider.config(), &console.config.roles, &claims)?;
+    Ok((session, begun.location))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn login_returns_only_to_pages_of_the_console() {
+        assert_eq!(location("/users/ann?tab=1"), "/#/users/ann?tab=1");
+        assert_eq!(location("#/nodes"), "/#/nodes");
+        assert_eq!(location("//evil.example"), "/#//evil.example");
+        let long = "/".repeat(NEXT_BYTES_MAX + 1);
+        for other in ["https://evil.example", "/\r\nx: y", "", long.as_str()] {
+            assert_eq!(location(other), "/", "{other}");
+        }
+    }
+}

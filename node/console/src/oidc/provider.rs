@@ -1,0 +1,319 @@
+//! The requests to the identity provider.
+//!
+//! Owner of the state: [`Provider`], which keeps the last discovery. Invariants: no URL comes from a
+//! browser or a token, and strangers cause only a limited number of requests.
+
+use std::fs;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail, ensure};
+use carillon_auth::console::token_digest;
+use carillon_auth::issuers::FETCH_INTERVAL_MIN;
+use carillon_auth::tokens::{TokenKeys, TokenRules, Visibility};
+use carillon_base::security::now_s;
+use carillon_config::{Config, OidcConfig, key_url};
+use http::header::{ACCEPT, CONTENT_TYPE};
+use jsonwebtoken::dangerous::insecure_decode_claims;
+use reqwest::redirect::Policy;
+use reqwest::{Certificate, Client, RequestBuilder, Url};
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::sync::{Mutex, Semaphore};
+use tokio::task::spawn_blocking;
+use tokio::time::Instant;
+
+use crate::oidc::claims::{Claims, claim};
+use crate::oidc::{Begun, CALLBACK_PATH};
+
+/// Maximum duration of a request, with its connection and its body.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum size of an answer, in bytes.
+const ANSWER_BYTES_MAX: usize = 256 << 10;
+/// Maximum number of logins that exchange their codes at the same time.
+const EXCHANGES_CONCURRENT_MAX: usize = 32;
+
+/// The fields of an OpenID configuration: OpenID Connect Discovery 1.0, section 3.
+#[derive(Deserialize)]
+struct Endpoints {
+    issuer: String,
+    authorization_endpoint: String,
+    token_endpoint: String,
+    jwks_uri: String,
+    userinfo_endpoint: Option<String>,
+    #[serde(default)]
+    token_endpoint_auth_methods_supported: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct Tokens {
+    id_token: String,
+    access_token: Option<String>,
+}
+
+/// What a login needs. Each discovery reads the files again.
+struct Discovered {
+    client: Client,
+    secret: Option<String>,
+    endpoints: Endpoints,
+}
+
+type Discovery = Result<Arc<Discovered>, String>;
+
+/// The identity provider of the console.
+pub(crate) struct Provider {
+    config: OidcConfig,
+    redirect_uri: String,
+    clock_skew: Duration,
+    last: Arc<Mutex<Option<(Instant, Discovery)>>>,
+    exchanges: Semaphore,
+}
+
+/// Checks the files that `console.oidc` names. It does not ask the provider.
+///
+/// # Errors
+/// If a file cannot be used.
+pub fn check_files(config: &Config) -> anyhow::Result<()> {
+    if let Some(oidc) = &config.console.oidc {
+        read_files(oidc)?;
+    }
+    Ok(())
+}
+
+/// Reads the private CAs and the client's secret.
+fn read_files(config: &OidcConfig) -> anyhow::Result<(Vec<Certificate>, Option<String>)> {
+    let (mut cas, mut secret) = (Vec::new(), None);
+    if let Some(file) = &config.ca_file {
+        let failed = || format!("cannot read console.oidc.ca_file {}", file.display());
+        let pem = fs::read(file).with_context(failed)?;
+        cas = Certificate::from_pem_bundle(&pem).with_context(failed)?;
+        ensure!(
+            !cas.is_empty(),
+            "{}: it has no certificate in PEM",
+            failed()
+        );
+    }
+    if let Some(file) = &config.client_secret_file {
+        let failed = || {
+            format!(
+                "cannot read console.oidc.client_secret_file {}",
+                file.display()
+            )
+        };
+        let text = fs::read_to_string(file).with_context(failed)?;
+        secret = Some(text.trim().to_owned());
+    }
+    Ok((cas, secret))
+}
+
+fn client_and_secret(config: &OidcConfig) -> anyhow::Result<(Client, Option<String>)> {
+    let (cas, secret) = read_files(config)?;
+    let client = Client::builder().tls_certs_merge(cas).no_proxy();
+    let client = client.redirect(Policy::none()).timeout(REQUEST_TIMEOUT);
+    Ok((client.build()?, secret))
+}
+
+/// Sends a request, and returns the body of a successful answer.
+async fn fetch(request: RequestBuilder) -> anyhow::Result<Vec<u8>> {
+    let mut answer = request.header(ACCEPT, "application/json").send().await?;
+    let (url, status) = (answer.url().clone(), answer.status());
+    let mut body = Vec::new();
+    while let Some(part) = answer.chunk().await? {
+        body.extend_from_slice(&part);
+        ensure!(
+            body.len() <= ANSWER_BYTES_MAX,
+            "the answer of {url} is too long"
+        );
+    }
+    if !status.is_success() {
+        // Only the code of the error: its description may repeat a credential.
+        let body: Value = serde_json::from_slice(&body).unwrap_or_default();
+        let code = body["error"].as_str().unwrap_or_default();
+        bail!("{url} answers {status} {code:?}");
+    }
+    Ok(body)
+}
+
+async fn discover(config: &OidcConfig) -> anyhow::Result<Arc<Discovered>> {
+    let files = config.clone();
+    let (client, secret) = spawn_blocking(move || client_and_secret(&files)).await??;
+    let issuer = &config.issuer;
+    let base = issuer.trim_end_matches('/');
+    let source = format!("{base}/.well-known/openid-configuration");
+    let document = fetch(client.get(source.as_str())).await?;
+    let endpoints = serde_json::from_slice::<Endpoints>(&document);
+    let endpoints = endpoints.with_context(|| format!("cannot use {source}"))?;
+    let named = &endpoints.issuer;
+    ensure!(
+        named == issuer,
+        "{source} names the issuer {named:?}; configure exactly that"
+    );
+    let urls = [
+        &endpoints.authorization_endpoint,
+        &endpoints.token_endpoint,
+        &endpoints.jwks_uri,
+    ];
+    for url in urls.into_iter().chain(&endpoints.userinfo_endpoint) {
+        // A provider on another machine must not send the node to its own ports.
+        let is_safe = url.starts_with("https://") || !source.starts_with("https://");
+        ensure!(
+            is_safe && key_url(url).is_some(),
+            "{source} names {url}, without HTTPS"
+        );
+    }
+    Ok(Arc::new(Discovered {
+        client,
+        secret,
+        endpoints,
+    }))
+}
+
+fn encoded(text: &str) -> String {
+    form_urlencoded::byte_serialize(text.as_bytes()).collect()
+}
+
+impl Provider {
+    /// The provider of a configuration, if it has one.
+    pub fn new(config: &Config) -> Option<Self> {
+        Some(Self {
+            config: config.console.oidc.clone()?,
+            redirect_uri: format!("{}{CALLBACK_PATH}", config.console.url.as_ref()?),
+            clock_skew: config.auth.clone().unwrap_or_default().clock_skew,
+            last: Arc::new(Mutex::new(None)),
+            exchanges: Semaphore::new(EXCHANGES_CONCURRENT_MAX),
+        })
+    }
+
+    pub fn config(&self) -> &OidcConfig {
+        &self.config
+    }
+
+    /// The endpoints. They are at most seconds old, so that a provider that is down gives an error
+    /// in the console, where a person can sign in otherwise.
+    async fn discovered(&self) -> anyhow::Result<Arc<Discovered>> {
+        let mut last = self.last.clone().lock_owned().await;
+        if let Some((at, known)) = last.as_ref()
+            && at.elapsed() < FETCH_INTERVAL_MIN
+        {
+            return known.clone().map_err(anyhow::Error::msg);
+        }
+        // In a task, so that a browser that disconnects cannot cause another request.
+        let config = self.config.clone();
+        let discovery = tokio::spawn(async move {
+            let found: Discovery = discover(&config)
+                .await
+                .map_err(|error| format!("{error:#}"));
+            if let Err(error) = &found {
+                let (issuer, error) = (config.issuer.as_str(), error.as_str());
+                tracing::warn!(issuer, error, "cannot use the console's identity provider");
+            }
+            *last = Some((Instant::now(), found.clone()));
+            found
+        });
+        discovery.await?.map_err(anyhow::Error::msg)
+    }
+
+    /// The provider's page at which a person signs in.
+    pub(super) async fn authorization_url(&self, begun: &Begun) -> anyhow::Result<String> {
+        let found = self.discovered().await?;
+        let mut scope = "openid".to_owned();
+        for more in self.config.scopes.iter().filter(|more| *more != "openid") {
+            scope.extend([" ", more.as_str()]);
+        }
+        let challenge = token_digest(&begun.verifier);
+        let parameters = [
+            ("response_type", "code"),
+            ("client_id", self.config.client_id.as_str()),
+            ("redirect_uri", self.redirect_uri.as_str()),
+            ("scope", scope.as_str()),
+            ("state", begun.state.as_str()),
+            ("nonce", begun.nonce.as_str()),
+            ("code_challenge", challenge.as_str()),
+            ("code_challenge_method", "S256"),
+        ];
+        let url = Url::parse_with_params(&found.endpoints.authorization_endpoint, parameters)?;
+        Ok(String::from(url))
+    }
+
+    /// Exchanges a code, and returns the verified claims of its person.
+    pub(super) async fn exchange(&self, code: &str, begun: &Begun) -> anyhow::Result<Claims> {
+        let permit = self.exchanges.try_acquire();
+        let _permit = permit.context("too many logins are running")?;
+        let found = self.discovered().await?;
+        let tokens = fetch(self.token_request(&found, code, begun)).await?;
+        // The parser's message could repeat a token.
+        let tokens = serde_json::from_slice::<Tokens>(&tokens).ok();
+        let tokens = tokens.context("the token endpoint has returned no id_token")?;
+        // The keys are newer than the token, so they include its key.
+        let keys = fetch(found.client.get(found.endpoints.jwks_uri.as_str())).await?;
+        let mut claims = self.verify(&tokens.id_token, &keys, &begun.nonce)?;
+        let config = &self.config;
+        let needed = [&config.name_claim, &config.roles_claim, &config.user_claim];
+        let is_complete = needed.iter().all(|name| claim(&claims, name).is_some());
+        // Some providers put only `sub` into the ID token.
+        if !is_complete
+            && let Some(url) = &found.endpoints.userinfo_endpoint
+            && let Some(token) = &tokens.access_token
+        {
+            let more = fetch(found.client.get(url.as_str()).bearer_auth(token)).await?;
+            let more = serde_json::from_slice::<Claims>(&more);
+            let mut more = more.with_context(|| format!("{url} returns no JSON object"))?;
+            ensure!(
+                more.get("sub") == claims.get("sub"),
+                "{url} describes another person"
+            );
+            more.append(&mut claims);
+            claims = more;
+        }
+        Ok(claims)
+    }
+
+    fn token_request(&self, found: &Discovered, code: &str, begun: &Begun) -> RequestBuilder {
+        let (endpoints, client_id) = (&found.endpoints, &self.config.client_id);
+        let mut request = found.client.post(endpoints.token_endpoint.as_str());
+        let mut form = form_urlencoded::Serializer::new(String::new());
+        form.append_pair("grant_type", "authorization_code")
+            .append_pair("code", code)
+            .append_pair("redirect_uri", &self.redirect_uri)
+            .append_pair("code_verifier", &begun.verifier);
+        let methods = &endpoints.token_endpoint_auth_methods_supported;
+        let has_basic =
+            methods.is_empty() || methods.iter().any(|one| one == "client_secret_basic");
+        match &found.secret {
+            // RFC 6749, section 2.3.1.
+            Some(secret) if has_basic => {
+                request = request.basic_auth(encoded(client_id), Some(encoded(secret)));
+            }
+            Some(secret) => {
+                form.append_pair("client_id", client_id)
+                    .append_pair("client_secret", secret);
+            }
+            None => {
+                form.append_pair("client_id", client_id);
+            }
+        }
+        let request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+        request.body(form.finish())
+    }
+
+    /// Checks an ID token: OpenID Connect Core 1.0, section 3.1.3.7.
+    fn verify(&self, token: &str, keys: &[u8], nonce: &str) -> anyhow::Result<Claims> {
+        let client_id = self.config.client_id.as_str();
+        let rules = TokenRules {
+            issuer: Some(self.config.issuer.clone()),
+            audiences: vec![client_id.to_owned()],
+            clock_skew: self.clock_skew,
+            ..TokenRules::default()
+        };
+        let keys = TokenKeys::parse(keys, Visibility::Public)?;
+        let checked = keys.check(token, &rules, now_s());
+        checked.context("the ID token is invalid")?;
+        // Its signature is verified.
+        let claims: Claims = insecure_decode_claims(token)?;
+        let text = |name: &str| claims.get(name).and_then(Value::as_str);
+        let is_ours =
+            text("nonce") == Some(nonce) && text("azp").is_none_or(|azp| azp == client_id);
+        ensure!(is_ours, "the ID token belongs to another login");
+        Ok(claims)
+    }
+}
