@@ -312,6 +312,7 @@ In a second window:    http://localhost:$PORT/?as=bob
 
 In another terminal, while you chat:
   . $state/env   # first: select this cluster, and add the plugin to PATH
+  kubectl carillon console chat          # open the web console, and sign in
   kubectl carillon scale chat 5 --wait   # add two nodes; they take their share of the data
   kubectl delete pod chat-0              # the chat continues, and the Pod returns
   kubectl carillon restart chat --wait   # restart the nodes one by one

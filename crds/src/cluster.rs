@@ -4,6 +4,7 @@
 pub mod backups;
 pub mod change;
 pub mod cold;
+pub mod console;
 pub mod encryption;
 pub mod media;
 pub mod placement;
@@ -22,6 +23,7 @@ pub use change::{
     UpdateStrategy,
 };
 pub use cold::ColdTier;
+pub use console::{Console, ConsoleOidc, ConsoleRole, ConsoleRoleMapping};
 pub use encryption::{Encryption, EncryptionMode};
 pub use media::Media;
 pub use placement::{Placement, PlacementRule, Rebalancing, RemainingWork, Splitting};

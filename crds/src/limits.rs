@@ -20,6 +20,9 @@ pub const REPLACEMENT_AFTER_MIN: Duration = Duration::from_secs(30);
 pub const REPLACEMENT_AFTER_MAX: Duration = Duration::from_secs(168 * 3600);
 /// Maximum of `tls.rotation.overlap`.
 pub const OVERLAP_MAX: Duration = Duration::from_secs(720 * 3600);
+/// Bounds of `console.sessionTtl`.
+pub const SESSION_TTL_MIN: Duration = Duration::from_secs(1);
+pub const SESSION_TTL_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Maximum of `media.maxUploadSize`: the S3 limit for one upload request and one copy request.
 pub const UPLOAD_BYTES_MAX: u64 = 5 << 30;
 /// Bounds of `media.urlTtl`. S3 rejects URLs that are signed for longer.

@@ -10,12 +10,12 @@ use std::time::Duration;
 use crate::ImCluster;
 use crate::cluster::change::RESERVED_CLAIM_PREFIXES;
 use crate::cluster::{
-    Auth, Media, Placement, Push, ServiceType, Storage, Tls, TlsMode, WebhookEvent,
+    Auth, Console, Media, Placement, Push, ServiceType, Storage, Tls, TlsMode, WebhookEvent,
 };
 use crate::limits::{
     ARCHIVE_INTERVAL_MIN, NAME_BYTES_MAX, NODES_MAX, OFFLOAD_AFTER_MIN, OVERLAP_MAX,
-    REPLACEMENT_AFTER_MAX, REPLACEMENT_AFTER_MIN, REPLICATION_FACTOR_MAX, SHARDS_MAX,
-    UPLOAD_BYTES_MAX, URL_TTL_MAX, URL_TTL_MIN,
+    REPLACEMENT_AFTER_MAX, REPLACEMENT_AFTER_MIN, REPLICATION_FACTOR_MAX, SESSION_TTL_MAX,
+    SESSION_TTL_MIN, SHARDS_MAX, UPLOAD_BYTES_MAX, URL_TTL_MAX, URL_TTL_MIN,
 };
 use crate::quantity;
 use crate::schedule::Schedule;
@@ -155,6 +155,9 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
             "spec.web.origins",
             "must have the scheme of the page, such as https",
         );
+    }
+    if let Some(console) = &spec.console {
+        check_console(console, &mut check);
     }
     let mut events = spec.webhooks.iter().flat_map(|webhooks| &webhooks.events);
     check(
@@ -394,6 +397,33 @@ fn check_issuers(auth: &Auth, check: &mut impl FnMut(bool, &'static str, &str)) 
             "jwks cannot be used with jwksUrl, ca or refreshInterval",
         );
     }
+}
+
+fn check_console(console: &Console, check: &mut impl FnMut(bool, &'static str, &str)) {
+    check(
+        console.oidc.is_none() || console.url.is_some(),
+        "spec.console.oidc",
+        "needs spec.console.url: the identity provider sends people back to this address",
+    );
+    check(
+        console.oidc.is_some() != console.roles.is_empty(),
+        "spec.console.roles",
+        "must be set together with spec.console.oidc: a person without a role has no access",
+    );
+    check(
+        console
+            .url
+            .as_ref()
+            .is_none_or(|url| !url.ends_with(":443")),
+        "spec.console.url",
+        "must omit the default port (443), as browsers do",
+    );
+    let ttl = console.session_ttl.map(Duration::from);
+    check(
+        ttl.is_none_or(|ttl| (SESSION_TTL_MIN..=SESSION_TTL_MAX).contains(&ttl)),
+        "spec.console.sessionTtl",
+        "must be from 1s to 24h",
+    );
 }
 
 fn check_push(push: &Push, check: &mut impl FnMut(bool, &'static str, &str)) {

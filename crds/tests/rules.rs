@@ -219,6 +219,32 @@ fn cel_and_rust_rules_reject_the_same_objects() {
             ],
             "NotificationCreated needs spec.push",
         ),
+        (
+            vec![
+                ("spec/console/oidc/issuer", json!("https://a.example")),
+                ("spec/console/oidc/clientId", json!("console")),
+                (
+                    "spec/console/roles",
+                    json!([{"role": "Admin", "values": ["sre"]}]),
+                ),
+            ],
+            "needs spec.console.url",
+        ),
+        (
+            vec![(
+                "spec/console/roles",
+                json!([{"role": "Admin", "values": ["sre"]}]),
+            )],
+            "must be set together with spec.console.oidc",
+        ),
+        (
+            vec![("spec/console/url", json!("https://a.example:443"))],
+            "must omit the default port",
+        ),
+        (
+            vec![("spec/console/sessionTtl", json!("2d"))],
+            "must be from 1s to 24h",
+        ),
         (vec![("spec/auth", json!({}))], "spec.auth needs jwks"),
         (
             vec![(

@@ -10,6 +10,7 @@
 mod auth;
 pub mod claim_metadata;
 pub mod config;
+pub mod console;
 pub mod kinds;
 pub mod names;
 pub mod objects;
@@ -38,6 +39,7 @@ pub const PEER_PORT: u16 = 7500;
 pub const HTTP_PORT: u16 = 7600;
 pub const ADMIN_PORT: u16 = 7700;
 pub const WEB_PORT: u16 = 7800;
+pub const CONSOLE_PORT: u16 = 7900;
 
 /// Label with the ImCluster that an object belongs to.
 pub const CLUSTER_LABEL: &str = "carillon.dev/cluster";
@@ -95,6 +97,15 @@ impl Context<'_> {
     pub fn public_host(&self, member: &MemberName) -> Option<String> {
         let per_member = self.cluster.spec.service.per_member.as_ref()?;
         Some(format!("{member}.{}", per_member.domain))
+    }
+
+    /// The Secrets with keys that the operator creates once, and that Pods mount.
+    pub fn generated_secrets(&self) -> Vec<String> {
+        let all = [
+            push::generated_secret(self),
+            console::generated_secret(self),
+        ];
+        all.into_iter().flatten().collect()
     }
 
     pub fn labels(&self) -> Value {

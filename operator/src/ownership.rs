@@ -88,13 +88,14 @@ pub enum OwnerChange {
     Release,
 }
 
-/// Returns the change that a Pod, a claim, the CA Secret or the Secret with the VAPID key needs. All
-/// other objects get their owner when they are applied.
+/// Returns the change that a Pod, a claim or a Secret with a generated key needs. All other
+/// objects get their owner when they are applied.
 pub fn change(cluster: &ImCluster, kind: Kind, object: &ObjectMeta) -> Option<OwnerChange> {
     let name = cluster.name_any();
     let must_own = match kind {
         SECRET if object.name == Some(names::ca(&name)) => owns_ca(cluster),
         SECRET if object.name == Some(names::vapid(&name)) => owns_volumes(cluster),
+        SECRET if object.name == Some(names::session_keys(&name)) => true,
         _ => member(&name, kind, object).map(|_| kind == POD || owns_volumes(cluster))?,
     };
     match (of(cluster, object), must_own) {
@@ -168,6 +169,7 @@ mod tests {
             (CLAIM, "data-chat-0", Some(("StatefulSet", "x")), None, None),
             (SECRET, "chat-ca", None, None, adopt),
             (SECRET, "chat-ca", OWNER, release, None),
+            (SECRET, "chat-session-keys", None, adopt, adopt),
             (SECRET, "chat-vapid", None, None, adopt),
             (SECRET, "chat-vapid", OWNER, release, None),
             (SECRET, "chat-0-tls", OWNER, None, None),

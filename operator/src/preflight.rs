@@ -10,7 +10,7 @@ use kube::{Api, Client};
 
 use crate::apply::told;
 use crate::build::config::NodeFiles;
-use crate::build::{Context, names, pod, push};
+use crate::build::{Context, names, pod};
 use crate::ca::{CERTIFICATE, KEY};
 use crate::observe;
 
@@ -92,7 +92,7 @@ fn required_secrets(pod: &PodSpec) -> SecretKeys {
 fn provided_secrets(context: &Context<'_>, member: &MemberName, pod: &Pod) -> SecretKeys {
     let mut all = pod.spec.as_ref().map(required_secrets).unwrap_or_default();
     all.remove(&names::member_tls(member));
-    if let Some(name) = push::generated_secret(context) {
+    for name in context.generated_secrets() {
         all.remove(&name);
     }
     if let Some(serving) = &context.cluster.spec.tls.serving_certificate {
@@ -339,6 +339,11 @@ mod tests {
                 "auth": {"jwks": {"name": "auth", "key": "a"}, "apiKeys": {"name": "auth", "key": "b"}},
                 "media": {"store": "s3://chat/media", "secret": {"name": "media"}},
                 "cold": {"store": "s3://chat/cold", "secret": {"name": "cold"}},
+                "console": {"oidc": {
+                    "issuer": "https://login.example.com",
+                    "clientId": "console",
+                    "clientSecret": {"name": "login", "key": "secret"},
+                }},
                 "push": {
                     "web": {"subject": "mailto:ops@example.com"},
                     "ca": {"name": "company", "key": "root"},
@@ -365,6 +370,7 @@ mod tests {
             "auth": ["a", "b"],
             "cold": [],
             "company": ["root"],
+            "login": ["secret"],
             "media": ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"],
             "push": ["apple", "google"],
             "serving": ["tls.crt", "tls.key"],

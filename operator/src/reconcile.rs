@@ -34,7 +34,7 @@ use crate::backups;
 use crate::build::config::{self, NodeFiles};
 use crate::build::kinds::DISRUPTION_BUDGET;
 use crate::build::objects::{self, ObjectInputs};
-use crate::build::{Context, FIELD_MANAGER};
+use crate::build::{Context, FIELD_MANAGER, console};
 use crate::cluster::{Admin, AdminError, ClusterReport, Connect, MemberAddresses};
 use crate::discovery::Discovery;
 use crate::events::Events;
@@ -410,6 +410,7 @@ impl<C: Connect> Reconciler<C> {
             deletion_policy,
             diagnosis,
             cold_store: specs::cold_store(cluster, kubernetes),
+            console_url: console::url(&context),
             valid_spec: json!(cluster.spec).to_string(),
             good_spec: specs::next_good(&context, &desired, observed, kubernetes),
             failure: invalid.or_else(|| result.as_ref().err().map(ReconcileError::failure)),

@@ -372,11 +372,14 @@ impl<'a> Secrets<'a> {
 /// Host names and addresses of a node: its own name, the names of its Services, those for
 /// port-forwards, and those of the spec.
 fn hosts(context: &Context<'_>, member: &MemberName, cluster_domain: &str) -> Vec<String> {
-    let services = [
+    let mut services = vec![
         member.to_string(),
         names::client_service(context.name),
         names::admin_service(context.name),
     ];
+    if context.cluster.spec.console.is_some() {
+        services.push(names::console_service(context.name));
+    }
     let mut all = Vec::new();
     for service in &services {
         all.extend([service.clone(), format!("{service}.{}", context.namespace)]);

@@ -69,6 +69,7 @@ pub struct Facts<'a> {
     pub deletion_policy: Option<DeletionPolicy>,
     pub diagnosis: Option<&'a Diagnosis>,
     pub cold_store: Option<String>,
+    pub console_url: Option<String>,
     /// The last valid and the last good spec, as JSON.
     pub valid_spec: String,
     pub good_spec: Option<String>,
@@ -121,6 +122,7 @@ pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
             "{}:{CLIENT_PORT}",
             names::host(&names::client_service(facts.name), facts.namespace)
         )),
+        console_url: facts.console_url.clone(),
         shards: facts.cluster.map(|report| report.shards.clone()),
         replication_factor: facts
             .cluster

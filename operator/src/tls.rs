@@ -9,6 +9,7 @@
 //! * A leaf certificate is replaced only in these cases: less than a third of its lifetime remains,
 //!   its CA has changed, or its names have changed.
 
+use rand::distr::{Alphanumeric, SampleString as _};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, SanType,
@@ -29,6 +30,8 @@ const LEAF_S: i64 = 90 * 86_400;
 const BACKDATED_S: i64 = 3_600;
 /// A leaf certificate is renewed when less than one part in this many of its lifetime remains.
 const RENEWAL_PARTS: i64 = 3;
+/// This many letters and digits have 256 random bits.
+const SESSION_KEY_CHARS: usize = 43;
 
 /// A certificate and its key in PEM.
 #[derive(Clone, PartialEq, Eq)]
@@ -88,6 +91,11 @@ pub fn create_ca(cluster: &str, now_s: i64) -> Result<IssuedCertificate, TlsErro
 /// Creates a key for Web Push: P-256, as PKCS#8 in PEM.
 pub fn create_vapid_key() -> Result<String, TlsError> {
     Ok(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?.serialize_pem())
+}
+
+/// Creates a key that signs the sessions of the console.
+pub fn create_session_key() -> String {
+    Alphanumeric.sample_string(&mut rand::rng(), SESSION_KEY_CHARS)
 }
 
 /// Issues a certificate for both sides of a connection.

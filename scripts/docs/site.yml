@@ -146,6 +146,7 @@ nav:
           - kubernetes/expose.md
           - kubernetes/uploads-and-search.md
           - kubernetes/push.md
+          - kubernetes/console.md
           - kubernetes/pods.md
       - Run a cluster:
           - kubernetes/commands.md

@@ -16,7 +16,7 @@ use serde_json::Value;
 /// Name of the node's container. Admission webhooks may add others, also before it.
 pub const NODE_CONTAINER: &str = "node";
 /// Names of the volumes that the operator may give to a Pod.
-pub const NODE_VOLUMES: [&str; 12] = [
+pub const NODE_VOLUMES: [&str; 13] = [
     "data",
     "warm",
     "config",
@@ -26,6 +26,7 @@ pub const NODE_VOLUMES: [&str; 12] = [
     "auth",
     "webhooks",
     "push",
+    "console",
     "media-store",
     "cold-store",
     "backup-store",
@@ -40,7 +41,7 @@ const NODE_VARIABLES: [&str; 2] = ["CARILLON_NODE__", "CARILLON_DEV"];
 #[x_kube(
     validation = Rule::new("!has(self.labels) || self.labels.all(key, !key.startsWith('carillon.dev/') && !key.startsWith('app.kubernetes.io/'))").message("spec.podTemplate.labels must not begin with carillon.dev/ or app.kubernetes.io/: the operator sets these"),
     validation = Rule::new(format!("(!has(self.sidecars) || self.sidecars.all(one, one.name != '{NODE_CONTAINER}')) && (!has(self.initContainers) || self.initContainers.all(one, one.name != '{NODE_CONTAINER}'))")).message("spec.podTemplate must not have a container named node: that is the node's"),
-    validation = Rule::new(format!("!has(self.volumes) || self.volumes.all(one, !(one.name in {NODE_VOLUMES:?}))")).message("spec.podTemplate.volumes must not use the names of the node's volumes: data, warm, config, zones, tls, client-tls, auth, webhooks, push, media-store, cold-store and backup-store"),
+    validation = Rule::new(format!("!has(self.volumes) || self.volumes.all(one, !(one.name in {NODE_VOLUMES:?}))")).message("spec.podTemplate.volumes must not use the names of the node's volumes: data, warm, config, zones, tls, client-tls, auth, webhooks, push, console, media-store, cold-store and backup-store"),
     validation = Rule::new(format!("!has(self.volumeMounts) || self.volumeMounts.all(one, !one.mountPath.startsWith('{}') && !one.mountPath.startsWith('{}'))", NODE_PATHS[0], NODE_PATHS[1])).message("spec.podTemplate.volumeMounts must not be in /etc/carillon or /var/lib/carillon: these have the node's files"),
     validation = Rule::new(format!("!has(self.env) || self.env.all(one, !one.name.startsWith('{}') && !one.name.startsWith('{}'))", NODE_VARIABLES[0], NODE_VARIABLES[1])).message("spec.podTemplate.env must not set CARILLON_NODE__ variables or CARILLON_DEV: use spec.config")
 )]

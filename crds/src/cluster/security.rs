@@ -145,7 +145,8 @@ pub struct Auth {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(regex(pattern = DURATION_PATTERN), length(max = 24))]
     pub clock_skew: Option<Duration>,
-    /// List of API keys for your backend (TOML: name, digest of the secret, scopes).
+    /// List of API keys for your backend (TOML: name, digest of the secret, scopes). A key with
+    /// console_roles signs in to the web console.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub api_keys: Option<SecretKey>,
 }
@@ -195,7 +196,7 @@ pub struct TokenIssuer {
 #[serde(rename_all = "camelCase")]
 pub struct NetworkPolicySettings {
     /// Creates a NetworkPolicy. Nodes can reach each other, and only the operator reaches the admin
-    /// port. The client port and the metrics are open to all.
+    /// port. The client port, the metrics, and the ports of spec.web and spec.console are open to all.
     #[serde(default = "yes")]
     pub enabled: bool,
 }

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::backups::{Backups, Promotion, RESTORE_CHANGE_RULE, Restore};
 use super::change::{DeletionPolicy, FailureReplacement, ScaleIn, Storage, UpdateStrategy};
 use super::cold::{COLD_CHANGE_RULE, ColdTier};
+use super::console::Console;
 use super::media::Media;
 use super::placement::{Placement, REPLICATION_FACTOR_CHANGE_RULE};
 use super::pod_template::PodTemplate;
@@ -133,6 +134,9 @@ pub struct ImClusterSpec {
     /// Browser access. If unset, browsers cannot connect, and applications need gRPC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub web: Option<Web>,
+    /// The web console; {} turns it on. If unset, the nodes serve none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub console: Option<Console>,
     /// Full-text search in messages.
     #[serde(default)]
     pub search: Search,

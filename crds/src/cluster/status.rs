@@ -57,6 +57,10 @@ pub struct ImClusterStatus {
     /// Address for clients inside the Kubernetes cluster, host:port.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_address: Option<String>,
+    /// Address of the web console: spec.console.url, or else that of its Service. Unset without
+    /// spec.console.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub console_url: Option<String>,
     /// Shards. Unset while the cluster does not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shards: Option<ShardsStatus>,

@@ -8,5 +8,6 @@ spec:
   storage: {size: 5Gi}
   search: {enabled: true}
   web: {origins: ["http://localhost:7800"]}
+  console: {}
   push: {web: {subject: "mailto:demo@example.com"}}
   auth: {jwks: {name: chat-jwks, key: jwks.json}}

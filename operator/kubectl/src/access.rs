@@ -35,6 +35,16 @@ impl AdminConnection {
         name: &str,
         given: &Cluster,
     ) -> anyhow::Result<Self> {
+        Self::open_at(connection, name, None, given).await
+    }
+
+    /// Like [`AdminConnection::open`], but with a `member` all calls go to that one.
+    pub(super) async fn open_at(
+        connection: &Connection,
+        name: &str,
+        member: Option<&str>,
+        given: &Cluster,
+    ) -> anyhow::Result<Self> {
         let seen = connection.cluster(name).await?;
         let credentials = match (&given.certificate, &given.ca) {
             (Some(_), Some(_)) => given.credentials()?,
@@ -52,7 +62,7 @@ impl AdminConnection {
                     .certificate(certificate, key)
             }
         };
-        let forward = Forward::open(connection, name, ADMIN_PORT, 0).await?;
+        let forward = Forward::open_at(connection, name, member, ADMIN_PORT, 0).await?;
         Ok(Self {
             seen,
             cluster: Cluster::found(forward.endpoint(), given.with_reason(credentials)),

@@ -1,5 +1,5 @@
-//! A local port that forwards to a port of any ready member, through the API server. The
-//! admin port also leads to members that are not ready, if there is no other.
+//! A local port that forwards to a port of any ready member, through the API server. The admin
+//! port and the console's port also lead to members that are not ready, if there is no other.
 //!
 //! A task owns the listener and one task for each connection. All of them end when the [`Forward`]
 //! is dropped. Each connection goes to one Pod and closes with it; the next connection goes to
@@ -20,7 +20,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
 use super::connect::Connection;
-use super::pods::{Choice, no_ready_member, reachable, selector};
+use super::pods::{Choice, name, no_ready_member, reachable, selector};
 use carillon_cli::failure::{advised, because};
 
 /// Maximum number of concurrent connections.
@@ -43,6 +43,7 @@ pub(super) struct State {
 pub(super) struct Forward {
     address: SocketAddr,
     state: watch::Receiver<State>,
+    route: Arc<PodRoute>,
     task: JoinHandle<()>,
 }
 
@@ -54,16 +55,30 @@ impl Forward {
         port: u16,
         local_port: u16,
     ) -> anyhow::Result<Self> {
+        Self::open_at(connection, cluster, None, port, local_port).await
+    }
+
+    /// Like [`Forward::open`], but with a `member` all connections go to that one.
+    pub(super) async fn open_at(
+        connection: &Connection,
+        cluster: &str,
+        member: Option<&str>,
+        port: u16,
+        local_port: u16,
+    ) -> anyhow::Result<Self> {
         let (sender, state) = watch::channel(State::default());
-        let route = PodRoute {
+        let mut members = ListParams::default().labels(&selector(cluster));
+        members.field_selector = member.map(|member| format!("metadata.name={member}"));
+        let route = Arc::new(PodRoute {
             pods: connection.all(),
-            members: ListParams::default().labels(&selector(cluster)),
+            members,
             port,
             choice: Mutex::default(),
             state: sender,
-        };
+        });
         // Report an unusable cluster at once, with the cause.
-        let pods = connection.member_pods(cluster).await?;
+        let mut pods = connection.member_pods(cluster).await?;
+        pods.retain(|pod| member.is_none_or(|member| name(pod) == member));
         let serving = reachable(&pods, port);
         if serving.is_empty() {
             return Err(no_ready_member(cluster, &pods));
@@ -87,13 +102,27 @@ impl Forward {
         Ok(Self {
             address: listener.local_addr()?,
             state,
-            task: tokio::spawn(serve(listener, Arc::new(route))),
+            route: route.clone(),
+            task: tokio::spawn(serve(listener, route)),
         })
     }
 
     /// Returns the local address with a host name that is in the members' certificates.
     pub(super) fn endpoint(&self) -> String {
         format!("localhost:{}", self.address.port())
+    }
+
+    /// Returns the member to which a connection goes now. Later ones stay there while it works.
+    pub(super) async fn member(&self) -> anyhow::Result<String> {
+        let (member, forwarder) = self.route.connect().await.ok_or_else(|| {
+            let trouble = self.trouble().unwrap_or_default();
+            advised(
+                format!("cannot reach a member: {trouble}"),
+                "check the cluster with: kubectl carillon status NAME",
+            )
+        })?;
+        forwarder.abort();
+        Ok(member)
     }
 
     pub(super) fn state(&self) -> watch::Receiver<State> {
@@ -159,20 +188,28 @@ struct PodRoute {
 }
 
 impl PodRoute {
+    /// Connects to a member. After a failure, the state has the reason.
+    async fn connect(&self) -> Option<(String, Portforwarder)> {
+        let trouble = match timeout(REACH_LIMIT, self.pods.list(&self.members)).await {
+            Ok(Ok(pods)) => {
+                let serving = reachable(&pods.items, self.port);
+                if !serving.is_empty() {
+                    return self.reach(&serving).await.ok();
+                }
+                "no ready member".to_owned()
+            }
+            Ok(Err(error)) => format!("cannot list the Pods: {error}"),
+            Err(_) => "no answer from the API server".to_owned(),
+        };
+        self.troubled(trouble);
+        None
+    }
+
     /// Forwards one connection until one of its ends closes it.
     async fn lead(&self, mut local: TcpStream) {
         // Send small frames without delay, if the socket supports it.
         let _ = local.set_nodelay(true);
-        let pods = match timeout(REACH_LIMIT, self.pods.list(&self.members)).await {
-            Ok(Ok(pods)) => pods.items,
-            Ok(Err(error)) => return self.troubled(format!("cannot list the Pods: {error}")),
-            Err(_) => return self.troubled("no answer from the API server".to_owned()),
-        };
-        let serving = reachable(&pods, self.port);
-        if serving.is_empty() {
-            return self.troubled("no ready member".to_owned());
-        }
-        let Ok((pod, mut forwarder)) = self.reach(&serving).await else {
+        let Some((pod, mut forwarder)) = self.connect().await else {
             return;
         };
         let Some(mut remote) = forwarder.take_stream(self.port) else {

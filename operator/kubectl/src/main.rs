@@ -9,6 +9,7 @@ mod access;
 mod change;
 mod clients;
 mod connect;
+mod console;
 mod demo;
 mod forward;
 mod lines;
@@ -128,6 +129,11 @@ enum KubernetesCommand {
     Logs(logs::LogsArguments),
     /// Forward a local port to a ready member
     PortForward(clients::PortForwardArguments),
+    /// Open the web console of a named cluster
+    ///
+    /// The command forwards a local port until Ctrl-C, and prints a link that signs you in. It works
+    /// without a quorum. The cluster needs spec.console.
+    Console(console::ConsoleArguments),
     /// Chat on a named cluster
     Chat(clients::ClusterChatArguments),
     /// Serve a web chat with example users on this machine
@@ -220,6 +226,9 @@ async fn run(
         KubernetesCommand::Logs(arguments) => logs::run(&connection, &arguments, output).await?,
         KubernetesCommand::PortForward(arguments) => {
             clients::port_forward(&connection, &arguments, output).await?;
+        }
+        KubernetesCommand::Console(arguments) => {
+            console::run(&connection, &arguments, given, output).await?;
         }
         KubernetesCommand::Chat(arguments) => {
             clients::chat(&connection, arguments, given, output).await?;

@@ -14,10 +14,11 @@ pub(super) const CLUSTER_LABEL: &str = "carillon.dev/cluster";
 pub(super) const MEMBER_LABEL: &str = "carillon.dev/member";
 /// Name of the node's container.
 pub(super) const CONTAINER: &str = "node";
-/// Ports for clients, for the admin API and for browsers.
+/// Ports for clients, for the admin API, for browsers and for the console.
 pub(super) const CLIENT_PORT: u16 = 7400;
 pub(super) const ADMIN_PORT: u16 = 7700;
 pub(super) const WEB_PORT: u16 = 7800;
+pub(super) const CONSOLE_PORT: u16 = 7900;
 
 /// Selector for the Pods of all members of a cluster.
 pub(super) fn selector(cluster: &str) -> String {
@@ -29,24 +30,33 @@ pub(super) fn name(pod: &Pod) -> &str {
     pod.metadata.name.as_deref().unwrap_or_default()
 }
 
-/// Returns the Pods that are ready and not terminating.
-fn serving(pods: &[Pod]) -> Vec<String> {
-    let serve = pods.iter().filter(|pod| is_serving(pod));
-    serve.map(|pod| name(pod).to_owned()).collect()
+/// Whether a Pod serves the console. During a rollout only some do.
+pub(super) fn has_console(pod: &Pod) -> bool {
+    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    let nodes = containers.filter(|container| container.name == CONTAINER);
+    let mut ports = nodes.flat_map(|node| node.ports.iter().flatten());
+    ports.any(|port| port.container_port == i32::from(CONSOLE_PORT))
 }
 
 /// Returns the Pods that can answer at a port. Without a quorum no member is ready, and its recovery
-/// needs the admin API. A node that waits to join has not passed its startup probe, and has none.
+/// needs the admin API and the console. A node that waits to join has not passed its startup probe,
+/// and has neither.
 pub(super) fn reachable(pods: &[Pod], port: u16) -> Vec<String> {
-    let ready = serving(pods);
-    if !ready.is_empty() || port != ADMIN_PORT {
-        return ready;
+    let those = |is_fit: fn(&Pod) -> bool| -> Vec<String> {
+        let has_port = |pod: &Pod| port != CONSOLE_PORT || has_console(pod);
+        let fit = pods.iter().filter(|pod| has_port(pod) && is_fit(pod));
+        fit.map(|pod| name(pod).to_owned()).collect()
+    };
+    let ready = those(is_serving);
+    if ready.is_empty() && matches!(port, ADMIN_PORT | CONSOLE_PORT) {
+        return those(is_live);
     }
-    let live = pods.iter().filter(|pod| {
-        pod.metadata.deletion_timestamp.is_none()
-            && container(pod).is_some_and(|node| node.started == Some(true))
-    });
-    live.map(|pod| name(pod).to_owned()).collect()
+    ready
+}
+
+fn is_live(pod: &Pod) -> bool {
+    pod.metadata.deletion_timestamp.is_none()
+        && container(pod).is_some_and(|node| node.started == Some(true))
 }
 
 fn is_serving(pod: &Pod) -> bool {
@@ -201,11 +211,11 @@ mod tests {
             serde_json::from_value(json!("2026-11-01T00:00:00Z")).ok();
         let unready = json!({"conditions": [{"type": "Ready", "status": "False"}]});
         let pods = [ready("chat-0"), ending, pod("chat-2", unready)];
-        assert_eq!(serving(&pods), ["chat-0"]);
+        assert_eq!(reachable(&pods, CLIENT_PORT), ["chat-0"]);
     }
 
     #[test]
-    fn admin_port_of_a_live_member_is_used_when_none_is_ready() {
+    fn admin_port_and_console_of_a_live_member_are_used_when_none_is_ready() {
         let running = |name: &str, started: bool| {
             let node = json!({
                 "name": "node", "image": "", "imageID": "", "ready": false, "restartCount": 0,
@@ -213,7 +223,7 @@ mod tests {
             });
             pod(name, json!({"containerStatuses": [node]}))
         };
-        let pods = [
+        let mut pods = [
             running("chat-0", false),
             running("chat-1", true),
             ready("chat-2"),
@@ -221,6 +231,10 @@ mod tests {
         assert_eq!(reachable(&pods, ADMIN_PORT), ["chat-2"]);
         assert_eq!(reachable(&pods[..2], ADMIN_PORT), ["chat-1"]);
         assert!(reachable(&pods[..2], CLIENT_PORT).is_empty());
+        assert!(reachable(&pods, CONSOLE_PORT).is_empty());
+        let node = json!({"name": "node", "ports": [{"containerPort": CONSOLE_PORT}]});
+        pods[1].spec = serde_json::from_value(json!({"containers": [node]})).ok();
+        assert_eq!(reachable(&pods, CONSOLE_PORT), ["chat-1"]);
     }
 
     #[test]

@@ -139,6 +139,9 @@ fn head(cluster: &ImCluster, namespace: &str, now_s: i64, paint: Paint) -> Vec<S
     if let Some(address) = &status.client_address {
         facts.push(format!("clients {address}"));
     }
+    if let Some(url) = &status.console_url {
+        facts.push(format!("console {url}"));
+    }
     let backups = status.backups.as_ref();
     if let Some(last) = backups.and_then(|backups| backups.last_success_time.as_ref()) {
         let age_s = u64::try_from(now_s - last.0.as_second()).unwrap_or_default();

@@ -12,7 +12,10 @@ use carillon_operator_plan::MemberName;
 use serde_json::{Map, Value, json};
 
 use super::settings::{NEW_SETTINGS, remove_newer};
-use super::{ADMIN_PORT, CLIENT_PORT, Context, HTTP_PORT, PEER_PORT, WEB_PORT, auth, names, push};
+use super::{
+    ADMIN_PORT, CLIENT_PORT, CONSOLE_PORT, Context, HTTP_PORT, PEER_PORT, WEB_PORT, auth, console,
+    names, push,
+};
 
 pub const DATA_DIR: &str = "/var/lib/carillon";
 /// Mount path of the second volume.
@@ -126,6 +129,10 @@ fn common(context: &Context<'_>) -> Map<String, Value> {
     if let Some(web) = &spec.web {
         listen["web"] = json!(format!("[::]:{WEB_PORT}"));
         set("web", json!({"origins": web.origins}));
+    }
+    if let Some(section) = spec.console.as_ref().map(console::section) {
+        listen["console"] = json!(format!("[::]:{CONSOLE_PORT}"));
+        set("console", clean(&section));
     }
     set("listen", listen);
     set(

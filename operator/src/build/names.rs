@@ -56,6 +56,10 @@ pub fn admin_service(cluster: &str) -> String {
     format!("{cluster}-admin")
 }
 
+pub fn console_service(cluster: &str) -> String {
+    format!("{cluster}-console")
+}
+
 /// Name of the objects that lead browsers to the cluster.
 pub fn web(cluster: &str) -> String {
     format!("{cluster}-web")
@@ -67,6 +71,10 @@ pub fn ca(cluster: &str) -> String {
 
 pub fn vapid(cluster: &str) -> String {
     format!("{cluster}-vapid")
+}
+
+pub fn session_keys(cluster: &str) -> String {
+    format!("{cluster}-session-keys")
 }
 
 pub fn admin_tls(cluster: &str) -> String {

@@ -13,8 +13,8 @@ use super::kinds::{
     Object, POD_MONITOR, SERVICE, SERVICE_ACCOUNT,
 };
 use super::{
-    ADMIN_PORT, CLIENT_PORT, Context, HTTP_PORT, MEMBER_LABEL, PEER_PORT, WEB_PORT, names,
-    policies, routes,
+    ADMIN_PORT, CLIENT_PORT, CONSOLE_PORT, Context, HTTP_PORT, MEMBER_LABEL, PEER_PORT, WEB_PORT,
+    names, policies, routes,
 };
 
 /// The name that ExternalDNS gives to the address of a Service.
@@ -60,6 +60,7 @@ pub fn all(context: &Context<'_>, inputs: &ObjectInputs<'_>) -> Vec<Object> {
     );
     let members = inputs.members.iter();
     all.extend(members.filter_map(|member| public_service(context, member)));
+    all.extend(console_service(context));
     all.extend(policies::disruption_budget(context, inputs.members.len()));
     all.extend(policies::network_policy(context));
     all.extend(routes::all(context, inputs.ca));
@@ -161,6 +162,17 @@ fn admin_service(context: &Context<'_>) -> Object {
     });
     let metadata = context.metadata(&name);
     Object::new(SERVICE, name, metadata, json!({"spec": spec}))
+}
+
+/// The console has its own Service, so that the load balancer for clients does not publish it.
+fn console_service(context: &Context<'_>) -> Option<Object> {
+    context.cluster.spec.console.as_ref()?;
+    let name = names::console_service(context.name);
+    let mut port = port("console", CONSOLE_PORT);
+    port["appProtocol"] = json!("https");
+    let spec = json!({"type": "ClusterIP", "selector": context.selector(), "ports": [port]});
+    let metadata = context.metadata(&name);
+    Some(Object::new(SERVICE, name, metadata, json!({"spec": spec})))
 }
 
 /// The Service of one member. It also works before the member is ready, because the other members

@@ -12,11 +12,11 @@ use super::config::{
 };
 use super::kinds::{CLAIM, Object, POD};
 use super::{
-    ADMIN_PORT, CLIENT_PORT, CLUSTER_ID_ANNOTATION, CLUSTER_LABEL, Context, FIELD_MANAGER,
-    HTTP_PORT, LEAVING_LABEL, MANAGED_BY_LABEL, MEMBER_LABEL, NODE_CONTAINER, NODE_POOL_ANNOTATION,
-    PEER_PORT, PLACEMENT_ANNOTATION, PREFLIGHT_LABEL, RESTORE_ANNOTATION, REVISION_ANNOTATION,
-    SECRET_MODE, SPEC_ANNOTATION, START_ANNOTATION, VERSION_ANNOTATION, WEB_PORT,
-    ZONE_KEY_ANNOTATION, auth, claim_metadata, names, push, stores,
+    ADMIN_PORT, CLIENT_PORT, CLUSTER_ID_ANNOTATION, CLUSTER_LABEL, CONSOLE_PORT, Context,
+    FIELD_MANAGER, HTTP_PORT, LEAVING_LABEL, MANAGED_BY_LABEL, MEMBER_LABEL, NODE_CONTAINER,
+    NODE_POOL_ANNOTATION, PEER_PORT, PLACEMENT_ANNOTATION, PREFLIGHT_LABEL, RESTORE_ANNOTATION,
+    REVISION_ANNOTATION, SECRET_MODE, SPEC_ANNOTATION, START_ANNOTATION, VERSION_ANNOTATION,
+    WEB_PORT, ZONE_KEY_ANNOTATION, auth, claim_metadata, console, names, push, stores,
 };
 
 /// The container of `kubectl logs` and `kubectl exec`.
@@ -402,6 +402,7 @@ fn container(context: &Context<'_>, member: &MemberName, start: &Start) -> Value
         port("admin", ADMIN_PORT),
     ];
     ports.extend(spec.web.as_ref().map(|_| port("web", WEB_PORT)));
+    ports.extend(spec.console.as_ref().map(|_| port("console", CONSOLE_PORT)));
     json!({
         "name": NODE_CONTAINER,
         "image": context.image,
@@ -513,6 +514,7 @@ fn mounts(context: &Context<'_>) -> Value {
         all.push(read("webhooks", WEBHOOKS_DIR));
     }
     all.extend(push::volume(context).map(|_| read(push::VOLUME, push::PUSH_DIR)));
+    all.extend(console::volume(context).map(|_| read(console::VOLUME, console::CONSOLE_DIR)));
     all.extend(stores::mounts(spec));
     Value::Array(all)
 }
@@ -551,6 +553,7 @@ fn volumes(context: &Context<'_>, files: &NodeFiles, member: &MemberName) -> Val
         }));
     }
     all.extend(push::volume(context));
+    all.extend(console::volume(context));
     all.extend(stores::volumes(spec));
     Value::Array(all)
 }

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::kinds::{DISRUPTION_BUDGET, NETWORK_POLICY, Object, POD_MONITOR};
-use super::{ADMIN_PORT, CLIENT_PORT, Context, HTTP_PORT, PEER_PORT, WEB_PORT};
+use super::{ADMIN_PORT, CLIENT_PORT, CONSOLE_PORT, Context, HTTP_PORT, PEER_PORT, WEB_PORT};
 
 /// Interval in which Prometheus scrapes the metrics.
 const SCRAPE_INTERVAL: &str = "15s";
@@ -47,6 +47,8 @@ pub fn network_policy(context: &Context<'_>) -> Option<Object> {
     let port = |number: u16| json!({"protocol": "TCP", "port": number});
     let mut open = vec![port(CLIENT_PORT), port(HTTP_PORT)];
     open.extend(context.cluster.spec.web.is_some().then(|| port(WEB_PORT)));
+    let console = context.cluster.spec.console.as_ref();
+    open.extend(console.map(|_| port(CONSOLE_PORT)));
     let policy = json!({
         "podSelector": {"matchLabels": context.selector()},
         "policyTypes": ["Ingress"],

@@ -11,7 +11,7 @@ use crate::apply::{ApplyError, NameConflict};
 use crate::apply_cache::ApplyCache;
 use crate::build::config::NodeFiles;
 use crate::build::kinds::{CLAIM, CONFIG_MAP, Kind, Object, POD, SECRET, SERVICE, SERVICE_ACCOUNT};
-use crate::build::{Context, names, push};
+use crate::build::{Context, names};
 use crate::cluster::Connect;
 use crate::observe::Objects;
 use crate::ownership;
@@ -31,7 +31,8 @@ fn used_by(
         (SECRET, names::join_secret(context.name)),
         (CONFIG_MAP, names::config(context.name, &files.hash())),
     ];
-    all.extend(push::generated_secret(context).map(|name| (SECRET, name)));
+    let generated = context.generated_secrets();
+    all.extend(generated.into_iter().map(|name| (SECRET, name)));
     let template = &context.cluster.spec.pod_template;
     if template.service_account_name.is_none() {
         all.push((SERVICE_ACCOUNT, context.name.to_owned()));
@@ -85,7 +86,8 @@ impl<C: Connect> Reconciler<C> {
     ) -> Result<Option<NameConflict>, ApplyError> {
         let secrets = [names::ca(context.name), names::admin_tls(context.name)];
         let mut all: Vec<(Kind, String)> = secrets.map(|name| (SECRET, name)).into();
-        all.extend(push::generated_secret(context).map(|name| (SECRET, name)));
+        let generated = context.generated_secrets();
+        all.extend(generated.into_iter().map(|name| (SECRET, name)));
         all.extend(
             applied
                 .iter()

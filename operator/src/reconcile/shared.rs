@@ -9,7 +9,7 @@ use super::{Observation, ReconcileError, Reconciler};
 use crate::apply_cache::ApplyCache;
 use crate::build::kinds::{Object, POD_MONITOR, SECRET};
 use crate::build::objects::{self, ObjectInputs};
-use crate::build::{Context, push};
+use crate::build::{Context, console, push};
 use crate::cluster::{Admin as _, Connect};
 use crate::secrets::{self, SecretsError};
 
@@ -73,6 +73,9 @@ impl<C: Connect> Reconciler<C> {
         }
         self.must_lead()?;
         let mut first_error = self.create_vapid_key(context).await.err();
+        if let Err(error) = self.create_session_key(context).await {
+            first_error.get_or_insert(error);
+        }
         for object in all {
             match self.applier.apply(context.cluster, object).await {
                 Err(error) if object.kind == POD_MONITOR && error.is_overtaken() => {
@@ -130,6 +133,25 @@ impl<C: Connect> Reconciler<C> {
         self.applier.create(cluster, &secret).await?;
         let note = format!("created a key for Web Push in the Secret {name}");
         self.events.normal(cluster, "VapidKeyCreated", &note).await;
+        Ok(())
+    }
+
+    /// Creates the console's session key if the spec needs it and it does not exist. The Secret stays
+    /// when the console is turned off: Pods of older revisions mount it.
+    async fn create_session_key(&self, context: &Context<'_>) -> Result<(), ReconcileError> {
+        let Some(name) = console::generated_secret(context) else {
+            return Ok(());
+        };
+        let cluster = context.cluster;
+        if self.applier.check(cluster, SECRET, &name).await?.is_some() {
+            return Ok(());
+        }
+        let secret = console::session_keys_secret(context, &crate::tls::create_session_key());
+        self.applier.create(cluster, &secret).await?;
+        let note = format!("created a key for the console's sessions in the Secret {name}");
+        self.events
+            .normal(cluster, "SessionKeyCreated", &note)
+            .await;
         Ok(())
     }
 

@@ -312,6 +312,7 @@ fn write_credentials(etc: &Path) {
         "token_uri": "https://oauth2.googleapis.com/token",
     });
     let account = account.to_string();
+    let session_key = tls::create_session_key();
     for (path, text) in [
         ("tls/ca.crt", ca.certificate.as_str()),
         ("tls/tls.crt", &node.certificate),
@@ -322,6 +323,9 @@ fn write_credentials(etc: &Path) {
         ("auth/api-keys", ""),
         ("auth/issuers/0/ca.pem", &ca.certificate),
         ("auth/issuers/1/jwks", &jwks),
+        ("console/session-keys", &session_key),
+        ("console/client-secret", "secret"),
+        ("console/ca.pem", &ca.certificate),
         ("push/ca.pem", &ca.certificate),
         ("push/vapid.pem", &p256),
         ("push/apps/com.example.chat/apns.p8", &p256),

@@ -33,6 +33,25 @@ fn push() -> Value {
     })
 }
 
+fn console() -> Value {
+    json!({
+        "url": "https://console.example.com",
+        "sessionTtl": "30m",
+        "oidc": {
+            "issuer": "https://login.example.com/realms/staff",
+            "clientId": "console",
+            "clientSecret": {"name": "login", "key": "secret"},
+            "ca": {"name": "company", "key": "root.pem"},
+            "scopes": ["groups"],
+            "nameClaim": "name",
+            "rolesClaim": "teams",
+            "userClaim": "uid",
+            "userPrefix": "staff:"
+        },
+        "roles": [{"role": "Admin", "values": ["sre"]}, {"role": "Agent", "values": ["a", "b"]}]
+    })
+}
+
 fn issuers() -> Value {
     json!([
         {
@@ -142,6 +161,7 @@ pub(crate) fn cluster(change: impl Fn(&mut Value)) -> ImCluster {
         }
     });
     object["spec"]["push"] = push();
+    object["spec"]["console"] = console();
     object["spec"]["auth"]["issuers"] = issuers();
     change(&mut object);
     serde_json::from_value(object).expect("valid ImCluster")

@@ -1,6 +1,7 @@
 //! Tests of the objects that the operator generates and observes.
 
 mod configuration;
+mod console;
 mod example;
 mod objects;
 mod observation;

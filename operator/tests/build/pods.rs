@@ -66,11 +66,12 @@ fn revision_changes_only_with_settings_that_need_a_restart() {
     assert_eq!(before, labelled, "claims change without a restart");
     let in_hours = revision(|object| object["spec"]["media"]["retention"] = json!("8760h"));
     assert_eq!(before, in_hours, "that is the same duration");
-    let other: [(&str, Value); 11] = [
+    let other: [(&str, Value); 12] = [
         ("web", json!(null)),
         ("storage", json!({"size": "10Gi", "className": "fast"})),
         ("webhooks", json!(null)),
         ("push", json!(null)),
+        ("console", json!(null)),
         ("media", json!(null)),
         ("config", json!({"raft": {"heartbeat_interval": "120ms"}})),
         ("resources", json!({"requests": {"cpu": 2}})),

@@ -115,6 +115,7 @@ async fn cli_shows_and_changes_cluster() -> anyhow::Result<()> {
             for said in ["chat-0", "chat-1", "chat-2", "matches its spec"] {
                 ensure!(steps.contains(said), "the steps do not contain {said}");
             }
+            rejected(trial, &["console", NAME], "the console of chat is off").await?;
             rejected(trial, &["status", "other"], "imcluster other in namespace").await?;
             rejected(
                 trial,
@@ -164,6 +165,36 @@ impl RunningCommand {
     async fn end(mut self) -> anyhow::Result<()> {
         Ok(self.child.kill().await?)
     }
+}
+
+/// Signs in with the link of `console` as a browser that trusts `ca`, and lists the problems.
+pub async fn sign_in_to_console(trial: &Trial, ca: &str) -> anyhow::Result<()> {
+    let mut console = RunningCommand::start(trial, &["console", NAME, "--no-browser"])?;
+    let link = timeout(SAYS_LIMIT, console.lines.next_line()).await??;
+    let link = link.context("the command exited before it printed a link")?;
+    let (url, token) = link.split_once("/#/login/").context("not a link")?;
+    let client = reqwest::Client::builder()
+        .tls_certs_only([reqwest::Certificate::from_pem(ca.as_bytes())?])
+        .no_proxy()
+        .timeout(CHAT_LIMIT)
+        .build()?;
+    let post = |path: &str, body: Value| {
+        let request = client.post(format!("{url}/{path}")).header("origin", url);
+        let request = request.header("content-type", "application/json");
+        request.body(body.to_string())
+    };
+    let list_problems = || post("carillon.admin.v1.Admin/ListProblems", json!({}));
+    let anonymous = list_problems().send().await?.status();
+    ensure!(anonymous == 401, "without a session: {anonymous}");
+    let session = post("session", json!({"link": token})).send().await?;
+    let session = session.error_for_status()?;
+    let cookie = session.headers().get("set-cookie").context("no cookie")?;
+    let (cookie, _) = cookie.to_str()?.split_once(';').context("no attributes")?;
+    let answer = list_problems().header("cookie", cookie).send().await?;
+    let (status, text) = (answer.status(), answer.text().await?);
+    let is_object = serde_json::from_str::<Value>(&text).is_ok_and(|body| body.is_object());
+    ensure!(status == 200 && is_object, "ListProblems: {status} {text}");
+    console.end().await
 }
 
 /// A directory with files of a test. It is deleted with this value.

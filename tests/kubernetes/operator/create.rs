@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::api::DeleteParams;
 use serde_json::json;
 
+use crate::command::sign_in_to_console;
 use crate::rolling_update::restart_pod;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -27,6 +28,7 @@ async fn new_cluster_in_three_zones_serves_clients() -> anyhow::Result<()> {
     let spec = json!({
         "tls": {"mode": "Secret", "secret": {"name": OWN}},
         "web": {"origins": [PAGE]},
+        "console": {},
     });
     Test::new(test, spec, Kind::Planned)
         .with_secret(own.clone())
@@ -56,6 +58,8 @@ async fn new_cluster_in_three_zones_serves_clients() -> anyhow::Result<()> {
             let (page, strange) = (PAGE, "https://elsewhere.example.com");
             ensure!(trial.chat.answers_page(page).await? == 200);
             ensure!(trial.chat.answers_page(strange).await? == 403);
+            ensure!(status.console_url.is_some(), "{status:?}");
+            sign_in_to_console(trial, &trusted).await?;
             // No member may have restarted, because nothing has disturbed the cluster.
             for pod in trial.chat.pods().await? {
                 let restarts: i32 = pod
