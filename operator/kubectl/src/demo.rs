@@ -39,10 +39,8 @@ use super::forward::Forward;
 use super::pods::{CLIENT_PORT, WEB_PORT};
 
 const PAGE: &str = include_str!("../../../node/gateway/src/web/generated/index.html");
-const WORKER: &str = include_str!("../../../node/gateway/src/web/generated/service-worker.js");
-const MANIFEST: &[u8] =
-    include_bytes!("../../../node/gateway/src/web/generated/manifest.webmanifest");
-const ICON: &[u8] = include_bytes!("../../../node/gateway/src/web/generated/icon.png");
+/// The path, type and content of the page's other files.
+const FILES: &[(&str, &str, &[u8])] = include!("../../../node/gateway/src/web/generated/files.in");
 /// Tells the page where it gets tokens.
 const HEAD: &str = r#"<head><meta name="token-url" content="token/" />"#;
 /// The only key that this command signs with. So it cannot add users to a cluster in production.
@@ -119,17 +117,12 @@ fn routes(backend: Arc<Backend>) -> Router {
     let file =
         |kind: &'static str, bytes: &'static [u8]| get(([(header::CONTENT_TYPE, kind)], bytes));
     let picture_path = format!("/{}", demo::PICTURE_NAME);
-    Router::new()
+    let mut router = Router::new();
+    for &(path, kind, bytes) in FILES {
+        router = router.route(path, file(kind, bytes));
+    }
+    router
         .route("/", get(async || Html(PAGE.replacen("<head>", HEAD, 1))))
-        .route(
-            "/service-worker.js",
-            file("text/javascript", WORKER.as_bytes()),
-        )
-        .route(
-            "/manifest.webmanifest",
-            file("application/manifest+json", MANIFEST),
-        )
-        .route("/icon.png", file("image/png", ICON))
         .route(&picture_path, file(demo::PICTURE_TYPE, demo::PICTURE))
         .route("/token/{user}", get(token))
         .fallback(proxy)

@@ -45,16 +45,11 @@ use carillon_base::listen::GuardedListener;
 
 /// The demo chat page, built from `clients/web-chat`.
 const CHAT: &str = include_str!("generated/index.html");
-/// Shows the demo chat's notifications, and lets its page open without a network.
-const CHAT_WORKER: &str = include_str!("generated/service-worker.js");
-/// Makes the demo chat installable.
-const CHAT_MANIFEST: &str = include_str!("generated/manifest.webmanifest");
-const CHAT_ICON: &[u8] = include_bytes!("generated/icon.png");
+/// The path, type and content of the page's other files, such as the code that it loads when needed.
+const CHAT_FILES: &[(&str, &str, &[u8])] = include!("generated/files.in");
 /// The JavaScript client, built from `clients/typescript`. Pages load it from their cluster.
 const CLIENT: &str = include_str!("generated/carillon.js");
 const JAVASCRIPT: (HeaderName, &str) = (header::CONTENT_TYPE, "text/javascript; charset=utf-8");
-const MANIFEST: (HeaderName, &str) = (header::CONTENT_TYPE, "application/manifest+json");
-const PNG: (HeaderName, &str) = (header::CONTENT_TYPE, "image/png");
 /// How long browsers may cache the answer to a preflight request.
 const ALLOWED_FOR: Duration = Duration::from_secs(60 * 60);
 /// Headers that pages may send in addition to the CORS-safelisted ones.
@@ -135,21 +130,13 @@ pub async fn serve(
         .allow_headers(HEADERS)
         .max_age(ALLOWED_FOR);
     // The demo chat page is served only without authentication.
-    let page = if origins_are_local {
-        Router::new()
-            .route("/", get(async || Html(CHAT)))
-            .route(
-                "/service-worker.js",
-                get(async || ([JAVASCRIPT], CHAT_WORKER)),
-            )
-            .route(
-                "/manifest.webmanifest",
-                get(async || ([MANIFEST], CHAT_MANIFEST)),
-            )
-            .route("/icon.png", get(async || ([PNG], CHAT_ICON)))
-    } else {
-        Router::new()
-    };
+    let mut page = Router::new();
+    if origins_are_local {
+        page = page.route("/", get(async || Html(CHAT)));
+        for &(path, kind, bytes) in CHAT_FILES {
+            page = page.route(path, get(([(header::CONTENT_TYPE, kind)], bytes)));
+        }
+    }
     let connect = format!("/{}/Connect", chat_server::SERVICE_NAME);
     let app = Router::new()
         .route(&connect, get(stream::connect))
