@@ -29,7 +29,8 @@
 //! - [`push`]: push targets, and the claims of their tokens.
 //! - [`notifications`]: pending notifications, and the steps that send them.
 //! - [`decision`]: what each push target gets for a pending notification.
-//! - [`explanation`]: how far a message has come on its way to a user.
+//! - [`explanation`]: how far a message has come on its way to a user. [`explain`] finds out, with
+//!   the rules of [`apply()`].
 //! - [`annotations`]: reactions, pins and revisions.
 //! - [`delivery`]: mentions and other properties of entries that matter for their delivery.
 //! - [`system_message`]: the contents of system messages.
@@ -68,6 +69,7 @@ pub mod decision;
 pub mod delivery;
 pub mod devices;
 pub mod error;
+pub mod explain;
 pub mod explanation;
 pub mod feeds;
 pub mod files;

@@ -15,7 +15,6 @@ mod conversation_rows;
 mod dead_letters;
 mod devices;
 mod erasure;
-mod explanation;
 mod feed;
 mod files;
 mod filters;
@@ -57,7 +56,6 @@ pub use self::dead_letters::dead_letters;
 pub use self::devices::devices;
 pub use self::erasure::record_owners;
 pub(crate) use self::erasure::{author, commented_support, removal_of_texts};
-pub use self::explanation::{explain_for_user, explain_in_conversation};
 pub use self::feed::{FeedPage, FeedQuery, FeedSources, channels, feed, feed_sources};
 pub use self::files::{
     FileHolders, file, referenced_files, upload_count, uploads, used_files, uses_file,
@@ -83,7 +81,9 @@ pub use self::names::{
     NAME_ENTRIES_READ_MAX, NameMatches, NameSearch, Searcher, listed_member, search_public_groups,
     search_users,
 };
+pub(crate) use self::notification_sources::may_mention_all;
 pub use self::notification_sources::{NotificationSource, notification_source};
+pub(crate) use self::notifications::{Recipient, is_blocked};
 pub use self::notifications::{badge, pending_notification, push_targets, summary_queries};
 pub use self::offloading::{
     OffloadCriteria, RehydratedRanges, TieredView, conversations, each_offloaded, next_offloadable,
@@ -343,7 +343,7 @@ pub fn membership(
 }
 
 /// The head of a conversation, and the user's record if the user may read it.
-fn head_and_member(
+pub(crate) fn head_and_member(
     view: &impl ReadView,
     conversation: &ConversationId,
     user: &UserId,
@@ -379,7 +379,7 @@ pub fn visible_from(
     first_visible(&head.unwrap_or_default(), member)
 }
 
-fn first_visible(head: &ConversationHead, member: &MemberRecord) -> Seq {
+pub(crate) fn first_visible(head: &ConversationHead, member: &MemberRecord) -> Seq {
     let from = member.sees_from(head.rules);
     match head.rules.retention.entries {
         // Older entries still exist, but only until they cannot be sent again. New visitors do not

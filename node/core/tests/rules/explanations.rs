@@ -2,6 +2,7 @@
 
 use carillon_core::consent::Who;
 use carillon_core::contacts::{BlockMode, RelationChange};
+use carillon_core::explain;
 use carillon_core::explanation::{
     Cause, Explanation, MessageKey, Outcome, Question, SendAttempt, Stage,
 };
@@ -21,9 +22,9 @@ fn explain(chat: &Chat, of: &str, who: &str, message: MessageKey) -> Explanation
         message,
         now: chat.now,
     };
-    let begun = read::explain_in_conversation(&chat.view, &question).encoded();
+    let begun = explain::explain_in_conversation(&chat.view, &question).encoded();
     let begun = Explanation::decode(&begun).expect("it decodes");
-    read::explain_for_user(&chat.view, &question, &[], begun)
+    explain::explain_for_user(&chat.view, &question, &[], begun)
 }
 
 fn send(sender: &str, id: &str, can_message: Who) -> MessageKey {

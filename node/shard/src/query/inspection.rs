@@ -2,6 +2,7 @@
 
 use carillon_base::convert;
 use carillon_base::pages::INSPECTED_MEMBERS;
+use carillon_core::explain;
 use carillon_core::explanation::{Explanation, Question};
 use carillon_core::keys::ConversationKeys;
 use carillon_core::read::{self, BadgeRow};
@@ -94,7 +95,7 @@ impl Answerable for internal::InspectConversationQuery {
 impl Answerable for internal::ExplainInConversationQuery {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let question: Question = decoded(&self.question)?;
-        let explanation = read::explain_in_conversation(reader, &question).encoded();
+        let explanation = explain::explain_in_conversation(reader, &question).encoded();
         Ok(internal::ExplanationAnswer { explanation })
     }
 }
@@ -105,7 +106,7 @@ impl Answerable for internal::ExplainForUserQuery {
         let begun: Explanation = decoded(&self.explanation)?;
         let online = self.online_device_ids.iter().map(|id| DeviceId::copied(id));
         let online: Vec<DeviceId> = online.collect::<Result<_, _>>()?;
-        let explanation = read::explain_for_user(reader, &question, &online, begun).encoded();
+        let explanation = explain::explain_for_user(reader, &question, &online, begun).encoded();
         Ok(internal::ExplanationAnswer { explanation })
     }
 }

@@ -2,13 +2,15 @@
 
 use anyhow::Context as _;
 use carillon_client::BackendClient;
-use carillon_client::proto::{self as v1, delivery_step::Outcome, delivery_step::Stage};
+use carillon_client::proto::{
+    self as v1, delivery_step::Outcome, delivery_step::Stage, user::Restriction,
+};
 use carillon_proto::json::to_value;
 use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use clap::Args;
 
 use crate::arguments::{Cluster, Output};
-use crate::commands::{push, user};
+use crate::commands::push;
 use crate::format::{self, format_time, printable};
 use crate::output;
 
@@ -92,7 +94,7 @@ pub async fn show_user(
         let (head, expired) = (response.inbox_head, response.inbox_expired_through);
         let (badge, unread) = (response.badge, response.unread_total);
         parts.push(facts(&[
-            ("account", user::account_state(account)),
+            ("account", account_state(account)),
             ("shard", location(response.location.as_ref())),
             (
                 "inbox",
@@ -253,5 +255,38 @@ fn time(at_ms: i64) -> String {
     match at_ms {
         0 => String::new(),
         at_ms => format_time(at_ms),
+    }
+}
+
+/// Describes the state of a user's account.
+pub(super) fn account_state(user: &v1::User) -> String {
+    let mut parts = vec![restriction(user)];
+    if user.tokens_revoked_before_ms != 0 {
+        let time = format_time(user.tokens_revoked_before_ms);
+        parts.push(format!("tokens from before {time} revoked"));
+    }
+    if !user.locked_fields.is_empty() {
+        parts.push(format!(
+            "locked: {}",
+            printable(&user.locked_fields.join(" "))
+        ));
+    }
+    parts.join("; ")
+}
+
+fn restriction(user: &v1::User) -> String {
+    match &user.restriction {
+        None => "active".to_owned(),
+        Some(Restriction::DeletedAtMs(at_ms)) => format!("deleted {}", format_time(*at_ms)),
+        Some(Restriction::Ban(ban)) => {
+            let until = match ban.until_ms {
+                0 => "until reactivated".to_owned(),
+                until_ms => format!("until {}", format_time(until_ms)),
+            };
+            match ban.reason.as_str() {
+                "" => format!("banned {until}"),
+                reason => format!("banned {until}: {}", printable(reason)),
+            }
+        }
     }
 }

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use carillon_client::proto::{self as v1, user::Restriction};
+use carillon_client::proto as v1;
 use carillon_client::{BackendClient, ClientError};
 use carillon_proto::json::to_value;
 use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use clap::{Args, Subcommand};
 
 use crate::arguments::{Cluster, Output, attribute, length};
-use crate::commands::inspect;
+use crate::commands::inspect::{self, account_state};
 use crate::format::{format_time, now_ms, printable};
 use crate::output;
 
@@ -216,39 +216,6 @@ fn changed(
     let changed = changed.with_context(|| format!("cannot {what} {user}"))?;
     let text = format!("{}: {}", printable(user), account_state(&changed));
     output::result(output, &text, &to_value(&changed))
-}
-
-/// Describes the state of a user's account.
-pub(super) fn account_state(user: &v1::User) -> String {
-    let mut parts = vec![restriction(user)];
-    if user.tokens_revoked_before_ms != 0 {
-        let time = format_time(user.tokens_revoked_before_ms);
-        parts.push(format!("tokens from before {time} revoked"));
-    }
-    if !user.locked_fields.is_empty() {
-        parts.push(format!(
-            "locked: {}",
-            printable(&user.locked_fields.join(" "))
-        ));
-    }
-    parts.join("; ")
-}
-
-fn restriction(user: &v1::User) -> String {
-    match &user.restriction {
-        None => "active".to_owned(),
-        Some(Restriction::DeletedAtMs(at_ms)) => format!("deleted {}", format_time(*at_ms)),
-        Some(Restriction::Ban(ban)) => {
-            let until = match ban.until_ms {
-                0 => "until reactivated".to_owned(),
-                until_ms => format!("until {}", format_time(until_ms)),
-            };
-            match ban.reason.as_str() {
-                "" => format!("banned {until}"),
-                reason => format!("banned {until}: {}", printable(reason)),
-            }
-        }
-    }
 }
 
 fn show(output: Output, users: Vec<v1::User>) -> anyhow::Result<()> {

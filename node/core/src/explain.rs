@@ -3,11 +3,6 @@
 mod user;
 
 pub use self::user::explain_for_user;
-use super::notification_sources::may_mention_all;
-use super::{
-    HiddenMessages, first_visible, head_and_member, hides_posts, message, offer, outbox_marker,
-    recipients,
-};
 use crate::apply::check_sender;
 use crate::delivery::{DeliveryInfo, Mentions};
 use crate::error::CommandError;
@@ -16,6 +11,10 @@ use crate::explanation::{
 };
 use crate::ids::Seq;
 use crate::keys::ConversationKeys;
+use crate::read::{
+    HiddenMessages, first_visible, head_and_member, hides_posts, may_mention_all, message, offer,
+    outbox_marker, recipients,
+};
 use crate::records::{ConversationHead, MessageRecord};
 use crate::view::ReadView;
 
