@@ -52,6 +52,7 @@ nav:
       - sdks/swift.md
       - sdks/python.md
       - sdks/rust.md
+      - sdks/native-messenger.md
       - sdks/feeds.md
       - sdks/moderation.md
       - sdks/http.md

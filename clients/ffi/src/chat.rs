@@ -11,6 +11,7 @@ use crate::feed::FeedHandle;
 use crate::incoming::IncomingHandle;
 use crate::input::{ChatOptions, unsigned};
 use crate::list::ListHandle;
+use crate::messenger::Messenger;
 use crate::model::{SearchPage, Unsent};
 use crate::push::{PushStatus, PushTarget};
 use crate::report::NewReport;
@@ -110,6 +111,10 @@ impl ChatHandle {
 
     pub async fn call(&self, method: String, request_json: String) -> Result<String> {
         Ok(self.chat.call_json(&method, &request_json).await?)
+    }
+
+    pub fn messenger(&self) -> Messenger {
+        Messenger(self.chat.clone())
     }
 
     pub fn incoming(&self) -> IncomingHandle {

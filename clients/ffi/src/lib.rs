@@ -16,6 +16,7 @@ mod feed;
 mod incoming;
 mod input;
 mod list;
+mod messenger;
 mod model;
 mod push;
 mod report;

@@ -1,9 +1,11 @@
 //! The handle of a timeline. `carillon_sdk::Timeline` documents the calls.
 
 use carillon_sdk as sdk;
+use tokio::sync::Mutex;
 
-use crate::error::Result;
+use crate::error::{HandleError, Result};
 use crate::input::{self, NewFile, NewMessage, unsigned};
+use crate::model::TimelineItem;
 use crate::updates::TimelineUpdates;
 
 #[derive(uniffi::Object)]
@@ -49,6 +51,37 @@ impl TimelineHandle {
         Ok(self.0.send_file(file.into(), caption).await?)
     }
 
+    pub async fn send_files(
+        &self,
+        files: Vec<NewFile>,
+        caption: NewMessage,
+        as_files: bool,
+    ) -> Result<String> {
+        let files = files.into_iter().map(sdk::NewFile::from).collect();
+        let caption = sdk::NewMessage::try_from(caption)?;
+        Ok(self.0.send_files(files, caption, as_files).await?)
+    }
+
+    pub async fn forward_messages(
+        &self,
+        items: Vec<TimelineItem>,
+        comment: NewMessage,
+    ) -> Result<String> {
+        let messages = items.iter().map(TimelineItem::to_message).collect();
+        let comment = sdk::NewMessage::try_from(comment)?;
+        Ok(self.0.forward_messages(messages, comment).await?)
+    }
+
+    pub async fn send_event(&self, kind: String, data_json: String) -> Result<bool> {
+        let data: serde_json::Value = serde_json::from_str(&data_json)
+            .map_err(|error| HandleError::invalid(format!("the data is not JSON: {error}")))?;
+        Ok(self.0.send_event(&kind, &data).await?)
+    }
+
+    pub async fn events(&self) -> Result<EventsHandle> {
+        Ok(EventsHandle(Mutex::new(self.0.events().await?)))
+    }
+
     pub async fn edit(&self, seq: i64, text: String) -> Result<()> {
         Ok(self.0.edit(unsigned("seq", seq)?, &text).await?)
     }
@@ -92,5 +125,31 @@ impl TimelineHandle {
 
     pub fn close_view(&self) {
         self.0.close();
+    }
+}
+
+/// An ephemeral event that the application defines.
+#[derive(uniffi::Record)]
+pub struct ChatEvent {
+    /// The id of the user who has sent it.
+    pub sender: String,
+    pub kind: String,
+    /// Any JSON value. The sender chose it, so check it.
+    pub data_json: String,
+}
+
+#[derive(uniffi::Object)]
+pub struct EventsHandle(Mutex<sdk::Events>);
+
+#[uniffi::export]
+impl EventsHandle {
+    /// Returns nothing once the timeline is closed.
+    pub async fn next_event(&self) -> Option<ChatEvent> {
+        let event = self.0.lock().await.next().await?;
+        Some(ChatEvent {
+            sender: event.sender,
+            kind: event.kind,
+            data_json: event.data.to_string(),
+        })
     }
 }

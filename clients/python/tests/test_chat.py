@@ -84,6 +84,22 @@ class ChatTest(unittest.IsolatedAsyncioTestCase):
         await ben.report(report)
         await self.assert_fails("INVALID_REQUEST", ann.report(report))
 
+    async def test_messenger_accepts_an_invitation_pins_and_raises_chat_errors(self) -> None:
+        ann, ben = await self.open(self.ann), await self.open(self.ben)
+        group = await ann.messenger.create_conversation("Team", [self.ben])
+        await ben.messenger.leave_conversation(group)
+        self.assertEqual(await ann.messenger.add_members(group, [self.ben]), [self.ben])
+        await ben.messenger.accept_invitation(group)
+        timeline = await ben.timeline(group)
+        await timeline.send("hello")
+        item = (await until(timeline, lambda now: "hello" in sent(now))).items[-1]
+        assert item.seq is not None
+        self.assertFalse((await ben.messenger.permissions(group)).message(item).pin)
+        await self.assert_fails("INSUFFICIENT_ROLE", ben.messenger.pin_message(group, item.seq))
+        await ann.messenger.set_role(group, self.ben, carillon.MemberRole.ADMIN)
+        await ben.messenger.pin_message(group, item.seq)
+        self.assertEqual([pin.text for pin in (await ann.messenger.pins(group)).items], ["hello"])
+
     def test_package_comes_from_the_wheel(self) -> None:
         self.assertTrue(Path(carillon.__file__).is_relative_to(sys.prefix))
         self.assertTrue(Path(carillon.__file__).with_name("py.typed").exists())

@@ -311,7 +311,7 @@ impl Chat {
         self.worker.progress().borrow().unsent
     }
 
-    fn full_id(&self, conversation: &str) -> String {
+    pub(crate) fn full_id(&self, conversation: &str) -> String {
         ConversationId::named(self.user(), conversation).into()
     }
 }

@@ -42,6 +42,10 @@ impl Error {
     pub const STORE_FAILED: &str = "STORE_FAILED";
     /// A file cannot be read or written.
     pub const FILE_FAILED: &str = "FILE_FAILED";
+    /// The cluster responds, but the object store does not take a file.
+    pub const UPLOAD_FAILED: &str = "UPLOAD_FAILED";
+    /// The SDK cannot remove the metadata of a picture.
+    pub const UNSUPPORTED_PICTURE: &str = "UNSUPPORTED_PICTURE";
 
     pub(crate) fn new(reason: &str, message: impl Into<String>) -> Self {
         let transient = [

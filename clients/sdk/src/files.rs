@@ -12,6 +12,7 @@ use carillon_proto::v1::attachment::Kind;
 
 use crate::error::{Error, Result};
 use crate::model::NewFile;
+use crate::picture::Picture;
 
 /// The longest name of a saved file, without its number. File systems allow 255 bytes.
 const NAME_BYTES_MAX: usize = 240;
@@ -22,7 +23,21 @@ const SAME_NAMES_MAX: u32 = 1_000;
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum FileKind {
     Image,
+    Video,
+    Audio,
     File,
+}
+
+impl FileKind {
+    pub(crate) fn of(mime_type: &str) -> Self {
+        match mime_type.to_ascii_lowercase().split_once('/') {
+            // SVG is a document, which can have scripts.
+            Some(("image", format)) if !format.starts_with("svg") => Self::Image,
+            Some(("video", _)) => Self::Video,
+            Some(("audio", _)) => Self::Audio,
+            _ => Self::File,
+        }
+    }
 }
 
 /// A file in the outbox's directory. It is deleted unless it is kept.
@@ -110,9 +125,14 @@ impl Files {
         kind: FileKind,
     ) -> Result<(OutboxFile, v1::Attachment)> {
         let copy = self.reserve();
+        let picture = matches!(kind, FileKind::Image).then(|| Picture::read(&file.path));
+        let picture = picture.transpose()?;
         let write = || -> io::Result<u64> {
             let mut target = File::create(copy.path())?;
-            let size_bytes = io::copy(&mut File::open(&file.path)?, &mut target)?;
+            let size_bytes = match &picture {
+                Some(picture) => io::copy(&mut &picture.bytes[..], &mut target)?,
+                None => io::copy(&mut File::open(&file.path)?, &mut target)?,
+            };
             target.sync_all()?;
             Ok(size_bytes)
         };
@@ -130,11 +150,16 @@ impl Files {
         });
         let kind = match kind {
             FileKind::File => Kind::File(Box::new(v1::File { media })),
+            FileKind::Video => Kind::Video(Box::new(v1::Video {
+                media,
+                ..Default::default()
+            })),
+            FileKind::Audio => Kind::Audio(Box::new(v1::Audio {
+                media,
+                duration_ms: 0,
+            })),
             FileKind::Image => {
-                // 0 means unknown.
-                let size =
-                    imagesize::size(copy.path()).map_or([0; 2], |size| [size.width, size.height]);
-                let [width, height] = size.map(|pixels| u32::try_from(pixels).unwrap_or(0));
+                let [width, height] = picture.map_or([0; 2], |picture| picture.size());
                 Kind::Image(Box::new(v1::Image {
                     media,
                     width,

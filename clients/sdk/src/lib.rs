@@ -30,9 +30,11 @@ mod files;
 mod incoming;
 mod list;
 mod lock;
+mod messenger;
 mod model;
 mod network;
 mod options;
+mod picture;
 mod push;
 mod store;
 mod timeline;
@@ -50,14 +52,18 @@ pub use error::Error;
 pub use feed::Feed;
 pub use incoming::{Incoming, IncomingMessage};
 pub use list::{ConversationList, PresenceList};
+pub use messenger::{
+    MemberPermissions, MessagePermissions, Page, Permissions, SendDenied, invite_link,
+    parse_invite_link,
+};
 pub use model::{
-    ConversationRow, Delivery, FeedState, ItemKind, ListState, NewFile, NewMessage, NewReport,
-    PushStatus, PushTarget, PushTransport, Reaction, Status, TimelineItem, TimelineState, Unsent,
-    User,
+    ChatEvent, ConversationRow, Delivery, FeedState, ItemKind, ListState, NewFile, NewMessage,
+    NewReport, PushStatus, PushTarget, PushTransport, Reaction, Status, TimelineItem,
+    TimelineState, Unsent, User,
 };
 pub use options::{Limits, Options, TokenSource};
 pub use push::decrypt_notification;
-pub use timeline::Timeline;
+pub use timeline::{Events, Timeline};
 pub use updates::{StatusUpdates, Update, Updates};
 
 #[cfg(doctest)]

@@ -89,11 +89,11 @@ pub enum ItemKind {
 /// The delivery state of a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Delivery {
-    /// Its file is not uploaded yet.
+    /// Its files are not uploaded yet.
     Preparing {
         /// The bytes that are uploaded.
         uploaded_bytes: u64,
-        /// The size of the file.
+        /// The size of all files.
         total_bytes: u64,
     },
     /// It waits for a connection, for an earlier message, or for a cluster that has failed to store it.
@@ -144,8 +144,8 @@ pub struct TimelineItem {
     pub reactions: Vec<Reaction>,
     /// The delivery state.
     pub delivery: Delivery,
-    /// The SDK's copy of the file of an unsent item.
-    pub local_path: Option<PathBuf>,
+    /// The SDK's copies of the files of an unsent item, in the order of its attachments.
+    pub local_paths: Vec<PathBuf>,
     /// The message as the contract has it: content with attachments, system message or deletion.
     pub message: v1::Message,
 }
@@ -175,9 +175,20 @@ pub struct TimelineState {
     pub read_seq: u64,
     /// The read positions of up to 100 other members, sorted by id. They are not stored.
     pub receipts: Vec<v1::Receipt>,
-    /// The last rejection of a read, an edit, a deletion, a reaction or a draft. The rejected
+    /// The last rejection of a read, an edit, a deletion or a reaction. The rejected
     /// change is undone. The next change clears the error.
     pub error: Option<Error>,
+}
+
+/// An ephemeral event that another user has sent with `send_event`.
+#[derive(Debug, Clone, PartialEq)]
+pub struct ChatEvent {
+    /// The id of that user.
+    pub sender: String,
+    /// The name that the application has given to such events: `type` in the contract.
+    pub kind: String,
+    /// Any JSON value. The sender chose it, so check it.
+    pub data: serde_json::Value,
 }
 
 /// What a feed has besides its items.

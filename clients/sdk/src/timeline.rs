@@ -2,12 +2,15 @@
 
 use std::sync::Arc;
 
+use carillon_proto::limits::ATTACHMENTS_MAX;
 use carillon_proto::v1;
+use tokio::sync::broadcast;
+use tokio::sync::broadcast::error::RecvError;
 
 use crate::engine::Scroll;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::files::FileKind;
-use crate::model::{NewFile, NewMessage, TimelineItem, TimelineState};
+use crate::model::{ChatEvent, NewFile, NewMessage, TimelineItem, TimelineState};
 use crate::store::Action;
 use crate::updates::Updates;
 use crate::worker::{View, Worker};
@@ -81,26 +84,81 @@ impl Timeline {
     /// `INVALID_CONTENT` if the message is empty, `TOO_LARGE` above 65,536 bytes.
     pub async fn send(&self, message: impl Into<NewMessage>) -> Result<String> {
         let message = message.into();
-        let send = self.view.run(|engine, id| engine.send(id, message, None));
+        let send = self
+            .view
+            .run(|engine, id| engine.send(id, message, Vec::new()));
         send.await
     }
 
     /// Like [`Timeline::send`], with a picture as the first attachment. The SDK reads its width and
-    /// height, and uploads it. The caption may be empty.
+    /// height, removes its metadata except the orientation, and uploads it. The caption may be empty.
     ///
     /// # Errors
-    /// `FILE_FAILED` if the file cannot be copied.
+    /// `FILE_FAILED` if the file cannot be copied, `UNSUPPORTED_PICTURE` unless it is a JPEG, PNG,
+    /// WebP, GIF or BMP picture.
     pub async fn send_image(
         &self,
         file: NewFile,
         caption: impl Into<NewMessage>,
     ) -> Result<String> {
-        self.upload(file, FileKind::Image, caption.into()).await
+        self.upload(vec![file], Some(FileKind::Image), caption.into())
+            .await
     }
 
-    /// Like [`Timeline::send_image`], for any other file.
+    /// Like [`Timeline::send_image`], for any file, which stays unchanged.
     pub async fn send_file(&self, file: NewFile, caption: impl Into<NewMessage>) -> Result<String> {
-        self.upload(file, FileKind::File, caption.into()).await
+        self.send_files(vec![file], caption, true).await
+    }
+
+    /// Like [`Timeline::send_image`], with up to 30 files. Each becomes a picture, a video, a sound or
+    /// a plain file, by its type. With `as_files`, all are plain files, and stay unchanged.
+    pub async fn send_files(
+        &self,
+        files: Vec<NewFile>,
+        caption: impl Into<NewMessage>,
+        as_files: bool,
+    ) -> Result<String> {
+        let kind = as_files.then_some(FileKind::File);
+        self.upload(files, kind, caption.into()).await
+    }
+
+    /// Like [`Timeline::send`], with copies of up to 100 messages of any conversation as the first
+    /// attachment. The comment may be empty.
+    ///
+    /// # Errors
+    /// `INVALID_CONTENT` without messages, or if one is unsent or has no content.
+    pub async fn forward_messages(
+        &self,
+        messages: Vec<v1::Message>,
+        comment: impl Into<NewMessage>,
+    ) -> Result<String> {
+        let mut message: NewMessage = comment.into();
+        let attachment = crate::messenger::forwarded(&messages)?;
+        message.content.attachments.insert(0, attachment);
+        self.send(message).await
+    }
+
+    /// Sends an event to the other users who watch the conversation. The cluster does not store it,
+    /// and passes at most 5 a second. Returns false without a connection.
+    ///
+    /// # Errors
+    /// `TOO_LARGE` above 64 bytes of `kind`, or about 1,000 bytes with the data.
+    pub async fn send_event(&self, kind: &str, data: &serde_json::Value) -> Result<bool> {
+        let custom = v1::Custom {
+            r#type: kind.to_owned(),
+            data: data.to_string().into(),
+        };
+        self.view
+            .run(|engine, id| engine.send_event(id, custom))
+            .await
+    }
+
+    /// Returns the events that other users send from now on.
+    pub async fn events(&self) -> Result<Events> {
+        self.view
+            .run(|engine, id| engine.events(id))
+            .await
+            .map(Events)
     }
 
     /// Replaces the text of a message. Its attachments and mentions stay, its styles do not.
@@ -140,10 +198,8 @@ impl Timeline {
         self.view.run(|engine, id| engine.mark_read(id)).await
     }
 
-    /// Stores the draft for all devices. An empty text deletes it.
-    ///
-    /// # Errors
-    /// `TOO_LARGE` above 4,096 bytes.
+    /// Stores the draft for all devices. An empty text deletes it. A draft above 4,096 bytes, or one
+    /// that the cluster rejects, stays on this device.
     pub async fn set_draft(&self, text: &str) -> Result<()> {
         let text = text.to_owned();
         self.change(Action::Draft { text }).await
@@ -189,15 +245,43 @@ impl Timeline {
         moved.await?.await.unwrap_or(Ok(()))
     }
 
+    /// Without `kind`, the type of each file selects it.
     async fn upload(
         &self,
-        file: NewFile,
-        kind: FileKind,
+        files: Vec<NewFile>,
+        kind: Option<FileKind>,
         mut message: NewMessage,
     ) -> Result<String> {
-        let (copy, attachment) = self.view.worker().copy_file(file, kind).await?;
-        message.content.attachments.insert(0, attachment);
-        let send = (self.view).run(|engine, id| engine.send(id, message, Some(copy)));
+        let count = files.len() + message.content.attachments.len();
+        if count > ATTACHMENTS_MAX as usize {
+            let message =
+                format!("the message has {count} attachments; send at most {ATTACHMENTS_MAX}");
+            return Err(Error::new("TOO_LARGE", message));
+        }
+        let mut copies = Vec::new();
+        for file in files {
+            let kind = kind.unwrap_or_else(|| FileKind::of(&file.mime_type));
+            let (copy, attachment) = self.view.worker().copy_file(file, kind).await?;
+            message.content.attachments.insert(copies.len(), attachment);
+            copies.push(copy);
+        }
+        let send = (self.view).run(|engine, id| engine.send(id, message, copies));
         send.await
+    }
+}
+
+/// The events of a timeline. A reader that is 256 events behind loses the oldest.
+#[derive(Debug)]
+pub struct Events(broadcast::Receiver<ChatEvent>);
+
+impl Events {
+    /// Waits for the next event. Returns `None` once the timeline is closed.
+    pub async fn next(&mut self) -> Option<ChatEvent> {
+        loop {
+            match self.0.recv().await {
+                Err(RecvError::Lagged(_)) => {}
+                result => return result.ok(),
+            }
+        }
     }
 }

@@ -204,6 +204,14 @@ impl Worker {
     }
 
     pub(crate) async fn download(&self, url: &str) -> Result<PathBuf> {
+        if !self.0.files.cache_path(url)?.exists() {
+            // The user's own file is in the outbox, or has reached the cache when this turn ends.
+            let address = url.to_owned();
+            let copy = self.run(move |engine| Ok(engine.outbox_copy(&address)));
+            if let Ok(Some(path)) = copy.await {
+                return Ok(path);
+            }
+        }
         let (cluster, files, url) = (self.0.cluster.clone(), self.0.files.clone(), url.to_owned());
         self.spawn(async move { network::download(&cluster, files, url).await })
             .await

@@ -52,7 +52,7 @@ async fn outbox_draft_and_device_survive_reopening() {
         (&before[0].delivery, timeline.state().draft.as_str()),
         (&Delivery::Queued, "thr")
     );
-    let copy = before[1].local_path.as_ref().expect("a copy");
+    let copy = &before[1].local_paths[0];
     assert_eq!(std::fs::read_to_string(copy).expect("read"), "notes");
     timeline.discard(&before[1].id).await.expect("discarded");
     assert!(!copy.exists());

@@ -5,7 +5,7 @@ use std::time::Duration;
 use carillon_sdk::proto::attachment::Kind;
 use carillon_sdk::{
     Chat, Delivery, Keyed, NewFile, NewReport, Options, PushStatus, PushTarget, PushTransport,
-    Status, Timeline, Updates, proto,
+    SendDenied, Status, Timeline, Updates, proto,
 };
 use tempfile::TempDir;
 use tokio::time::timeout;
@@ -372,4 +372,84 @@ async fn slow_mode_rejects_with_its_end_and_message_can_be_reported() {
         ..NewReport::default()
     };
     owner.report(report).await.expect("reported");
+}
+
+#[tokio::test]
+#[ignore = "needs a node: clients/sdk/test.sh"]
+async fn user_who_left_accepts_an_invitation_and_permissions_follow()
+-> Result<(), carillon_sdk::Error> {
+    let ((uma, _first), (vic, _second)) = tokio::join!(online("uma"), online("vic"));
+    let only_vic = || vec!["vic".to_owned()];
+    let id = uma.create_conversation("Team", only_vic()).await?;
+    vic.leave_conversation(&id).await?;
+    let timeline = vic.timeline(&id).await?;
+    let denied = async || vic.permissions(&id).await.expect("read").send_denied;
+    assert_eq!(denied().await, Some(SendDenied::NotMember));
+    assert_eq!(uma.add_members(&id, only_vic()).await?, ["vic"]);
+    assert_eq!(uma.sent_invitations(&id, "").await?.items[0].0.id, "vic");
+    assert_eq!(denied().await, Some(SendDenied::Invited));
+    vic.accept_invitation(&id).await?;
+    assert_eq!(denied().await, None);
+    timeline.send("back").await?;
+    until(timeline.updates(), |items, _| {
+        items
+            .iter()
+            .any(|item| item.text == "back" && item.seq.is_some())
+    })
+    .await;
+    uma.mute_member(&id, "vic", 3_600).await?;
+    assert_eq!(denied().await, Some(SendDenied::Muted));
+    uma.block_user("vic", false).await?;
+    assert_eq!(
+        uma.permissions("@vic").await?.send_denied,
+        Some(SendDenied::Blocked)
+    );
+    let code = uma.create_invite_code(&id).await?;
+    let link = carillon_sdk::invite_link("https://example.com/#old", &id, &code);
+    assert_eq!(
+        carillon_sdk::parse_invite_link(&link),
+        Some((id.clone(), code))
+    );
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs a node: clients/sdk/test.sh"]
+async fn several_files_are_one_message_that_is_forwarded_and_events_arrive()
+-> Result<(), carillon_sdk::Error> {
+    let ((wes, directory), (xia, _second)) = tokio::join!(online("wes"), online("xia"));
+    let files = [("a.mp4", "video/mp4"), ("b.pdf", "application/pdf")].map(|(name, mime_type)| {
+        std::fs::write(directory.path().join(name), name).expect("written");
+        NewFile::new(directory.path().join(name), mime_type)
+    });
+    let (written, read) = tokio::try_join!(wes.timeline("@xia"), xia.timeline("@wes"))?;
+    written.send_files(files.to_vec(), "both", false).await?;
+    until_sent(&read, 1).await;
+    let message = read.items()[0].message.clone();
+    let attachments = &message.content().expect("a content").attachments;
+    let (Some(Kind::Video(_)), Some(Kind::File(file))) =
+        (&attachments[0].kind, &attachments[1].kind)
+    else {
+        panic!("other kinds: {attachments:?}");
+    };
+    let path = xia
+        .download(&file.media.as_ref().expect("a file").url)
+        .await?;
+    assert_eq!(std::fs::read(path).expect("read"), b"b.pdf");
+    read.forward_messages(vec![message], "").await?;
+    until_sent(&written, 2).await;
+
+    // An event is lost until both watches have reached the node.
+    let (mut events, data) = (read.events().await?, serde_json::json!({"x": 1}));
+    let received = async {
+        loop {
+            written.send_event("cursor", &data).await.expect("sent");
+            if let Ok(event) = timeout(Duration::from_millis(250), events.next()).await {
+                break event.expect("open");
+            }
+        }
+    };
+    let event = timeout(SOON, received).await.expect("in time");
+    assert_eq!((event.sender.as_str(), &event.data), ("wes", &data));
+    Ok(())
 }

@@ -5,7 +5,7 @@ mod timeline;
 use carillon_sdk::{self as sdk, json, proto};
 
 use crate::error::ErrorInfo;
-pub use timeline::{TimelineItem, TimelineState};
+pub use timeline::{TimelineItem, TimelineState, User};
 
 /// The state of a chat's connection.
 #[derive(uniffi::Enum)]

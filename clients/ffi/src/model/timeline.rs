@@ -46,9 +46,9 @@ pub enum DeliveryState {
 #[derive(uniffi::Record)]
 pub struct Delivery {
     pub state: DeliveryState,
-    /// The uploaded part of the file while the message is preparing, else 0.
+    /// The uploaded part of the files while the message is preparing, else 0.
     pub uploaded_bytes: i64,
-    /// The size of the file while the message is preparing, else 0.
+    /// The size of the files while the message is preparing, else 0.
     pub total_bytes: i64,
     /// Why the message is rejected.
     pub error: Option<ErrorInfo>,
@@ -140,8 +140,8 @@ pub struct TimelineItem {
     /// The reactions, in the order in which each was first used.
     pub reactions: Vec<Reaction>,
     pub delivery: Delivery,
-    /// The SDK's copy of the file of an unsent item.
-    pub local_path: Option<String>,
+    /// The SDK's copies of the files of an unsent item, in the order of its attachments.
+    pub local_paths: Vec<String>,
     /// The `Message` of the contract: content with styles, system message or deletion.
     pub message_json: String,
 }
@@ -173,9 +173,18 @@ pub struct TimelineState {
     pub read_seq: i64,
     /// The read positions of up to 100 other members, sorted by id. They are not stored.
     pub receipts: Vec<Receipt>,
-    /// The last rejection of a read, an edit, a deletion, a reaction or a draft. The rejected
+    /// The last rejection of a read, an edit, a deletion or a reaction. The rejected
     /// change is undone. The next change clears the error.
     pub error: Option<ErrorInfo>,
+}
+
+impl TimelineItem {
+    /// Returns the message. It has no content if the app has damaged the JSON.
+    pub(crate) fn to_message(&self) -> proto::Message {
+        let message =
+            serde_json::from_str(&self.message_json).and_then(json::from_value::<proto::Message>);
+        message.unwrap_or_default()
+    }
 }
 
 impl From<sdk::User> for User {
@@ -287,7 +296,9 @@ impl From<sdk::TimelineItem> for TimelineItem {
             attachments: content.attachments.into_iter().map(Into::into).collect(),
             reactions: reactions.collect(),
             delivery: item.delivery.into(),
-            local_path: item.local_path.map(|path| path.display().to_string()),
+            local_paths: (item.local_paths.iter())
+                .map(|path| path.display().to_string())
+                .collect(),
             message_json: json::to_value(&item.message).to_string(),
         }
     }

@@ -8,7 +8,7 @@ import os
 import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, Self, TypeVar, cast
 
 from . import carillon_ffi as ffi
 from ._errors import ChatError, checked
@@ -48,6 +48,17 @@ def _names(name: str, values: Sequence[str]) -> list[str]:
     if isinstance(values, str):
         raise TypeError(f"{name} is a string; pass a list of strings")
     return list(values)
+
+
+class _Checked:
+    """Has the asynchronous methods of a handle, and raises their errors as `ChatError`."""
+
+    def __init__(self, handle: object) -> None:
+        self._handle = handle
+
+    def __getattr__(self, name: str) -> Callable[..., Awaitable[Any]]:
+        method = getattr(self._handle, name)
+        return lambda *args, **kwargs: checked(method(*args, **kwargs))
 
 
 class IncomingMessage:
@@ -196,6 +207,14 @@ class Chat:
     async def report(self, report: ffi.NewReport) -> None:
         """Reports messages, a user or a conversation to the moderators. It needs a network."""
         await checked(self._handle.report(report))
+
+    @property
+    def messenger(self) -> ffi.Messenger:
+        """The calls about members, invitations, contacts, pins, schedules, devices and permissions.
+
+        They need a network.
+        """
+        return cast(ffi.Messenger, _Checked(self._handle.messenger()))
 
     async def call(self, method: str, /, **request: Any) -> Mapping[str, Any]:
         """Makes any unary call of the contract, such as `CreateConversation`, without the outbox.

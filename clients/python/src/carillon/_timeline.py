@@ -2,7 +2,7 @@
 
 import json
 import os
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from . import carillon_ffi as ffi
@@ -91,14 +91,14 @@ class Timeline(View[TimelineSnapshot]):
         name: str = "",
         thumbnail: bytes | None = None,
     ) -> str:
-        """Like `send`, with a picture. The SDK copies the file, reads its size, and uploads it.
+        """Like `send`, with a picture. The SDK copies the file without metadata, and uploads it.
 
         Args:
             name: The name that recipients see. Default: the last part of `path`.
             thumbnail: A small picture to show until the file is loaded; at most 16,384 bytes.
 
         Raises:
-            ChatError: `FILE_FAILED` if the file cannot be copied.
+            ChatError: `FILE_FAILED` if the file cannot be copied, `UNSUPPORTED_PICTURE`.
         """
         file = ffi.NewFile(
             path=os.fspath(path), mime_type=mime_type, name=name, thumbnail=thumbnail
@@ -119,6 +119,32 @@ class Timeline(View[TimelineSnapshot]):
             path=os.fspath(path), mime_type=mime_type, name=name, thumbnail=thumbnail
         )
         return await checked(self._handle.send_file(file, _message(caption)))
+
+    async def send_files(
+        self,
+        files: Sequence[ffi.NewFile],
+        caption: str | ffi.NewMessage = "",
+        *,
+        as_files: bool = False,
+    ) -> str:
+        """Like `send_image`, with up to 30 files of any type. `as_files` keeps all unchanged."""
+        return await checked(self._handle.send_files(list(files), _message(caption), as_files))
+
+    async def forward_messages(
+        self, items: Sequence[ffi.TimelineItem], comment: str | ffi.NewMessage = ""
+    ) -> str:
+        """Like `send`, with copies of up to 100 sent messages of any conversation."""
+        return await checked(self._handle.forward_messages(list(items), _message(comment)))
+
+    async def send_event(self, kind: str, data: object = None) -> bool:
+        """Sends an ephemeral event to the other watchers. Returns False without a connection."""
+        return await checked(self._handle.send_event(kind, json.dumps(data)))
+
+    async def events(self) -> AsyncIterator[ffi.ChatEvent]:
+        """Yields the ephemeral events of other users, until the timeline closes."""
+        events = await checked(self._handle.events())
+        while event := await events.next_event():
+            yield event
 
     async def edit(self, seq: int, text: str) -> None:
         """Replaces the text of a message. Its attachments and mentions stay, its styles do not."""
@@ -145,7 +171,7 @@ class Timeline(View[TimelineSnapshot]):
         await checked(self._handle.mark_read())
 
     async def set_draft(self, text: str) -> None:
-        """Stores a draft of at most 4,096 bytes for all devices. An empty text deletes it."""
+        """Stores the draft: up to 4,096 bytes for all devices, else here. No text deletes it."""
         await checked(self._handle.set_draft(text))
 
     async def set_typing(self, is_typing: bool = True) -> None:

@@ -24,9 +24,9 @@ pub(crate) enum Effect {
     Request(CallId, Request),
     /// Stops waiting for a response. The request may still take effect.
     Cancel(CallId),
-    Typing {
+    Ephemeral {
         conversation: String,
-        is_typing: bool,
+        kind: v1::ephemeral_event::Kind,
     },
     /// Moves the copy of a file into the file cache if it has an address, else deletes it.
     ReleaseFile {

@@ -211,6 +211,7 @@ impl Engine {
                 self.apply_entry_to_row(&entry)?;
                 self.account.inbox_cursor = self.account.inbox_cursor.max(Some(entry.inbox_seq));
                 if let Some(message) = entry.message {
+                    self.people.message_arrived(&message, false);
                     self.follow_entry(&message)?;
                     self.apply_entry(message, true)?;
                 }
@@ -228,7 +229,11 @@ impl Engine {
                 self.follow_entry(&message)?;
                 // A large group costs no space until the user opens it.
                 let id = &message.conversation_id;
-                let is_wanted = self.conversations.contains_key(id)
+                let is_open = self.conversations.contains_key(id);
+                if is_open {
+                    self.people.message_arrived(&message, true);
+                }
+                let is_wanted = is_open
                     || self
                         .store
                         .span_at(id, message.seq.saturating_sub(1))?

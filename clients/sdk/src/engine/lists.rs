@@ -123,6 +123,12 @@ impl Engine {
                         .last_message
                         .iter_mut()
                         .for_each(|last| expiry.apply(last));
+                    if let Some(sender) = &mut summary.last_sender
+                        && let Some((newer, _)) = self.store.profile(&sender.user_id)?
+                        && newer.changed_at_ms > sender.changed_at_ms
+                    {
+                        *sender = newer;
+                    }
                     Arc::new(render::row(summary))
                 }
             };

@@ -5,6 +5,7 @@
 //! run, only after the commit.
 
 mod change;
+mod events;
 mod feeds;
 mod fetch;
 mod ids;
@@ -15,7 +16,7 @@ mod lists;
 mod messages;
 mod outbox;
 mod people;
-mod render;
+pub(crate) mod render;
 mod reports;
 mod rows;
 mod sending;

@@ -1,5 +1,7 @@
 //! The outbox as the user sees it: the commands that write, and what views show of the entries.
 
+use std::path::PathBuf;
+
 use carillon_proto::limits::{CONTENT_BYTES_MAX, DRAFT_BYTES_MAX};
 use carillon_proto::v1;
 use carillon_proto::v1::attachment::Kind;
@@ -27,6 +29,10 @@ pub(super) struct Pending {
     pub(super) uploaded_bytes: u64,
     /// How often the cluster has lost the file.
     pub(super) lost_uploads: u32,
+    /// The attempts in a row that ended with `UPLOAD_FAILED`.
+    pub(super) failed_uploads: u32,
+    /// Whether this is a draft that the cluster does not take. It stays until the next one.
+    pub(super) is_local: bool,
     /// After `RETRY_TOO_OLD`: the position through which the conversation lacks the message.
     pub(super) searched_seq: Option<u64>,
     /// Whether the cluster has reported the user's state during the attempt.
@@ -35,8 +41,12 @@ pub(super) struct Pending {
 
 impl Pending {
     pub(super) fn new(entry: OutboxEntry) -> Self {
+        let is_local =
+            matches!(&entry.action, Action::Draft { text } if text.len() > DRAFT_BYTES_MAX);
         Self {
             entry,
+            is_local,
+            failed_uploads: 0,
             retry: Retry::default(),
             uploaded_bytes: 0,
             lost_uploads: 0,
@@ -60,30 +70,25 @@ impl Pending {
     }
 }
 
-/// Returns the description of the file that the SDK uploads for a message.
-pub(super) fn media_of(outgoing: &Outgoing) -> Option<&v1::Media> {
-    outgoing.file.as_ref()?;
-    match outgoing
-        .request
-        .content
-        .as_ref()?
-        .attachments
-        .first()?
-        .kind
-        .as_ref()?
-    {
+/// Returns the files that the SDK uploads for a message: the name of each copy, and its description.
+pub(super) fn files_of(outgoing: &Outgoing) -> impl Iterator<Item = (&String, &v1::Media)> {
+    let attachments = (outgoing.request.content.iter()).flat_map(|content| &content.attachments);
+    let media = attachments.filter_map(|attachment| match attachment.kind.as_ref()? {
         Kind::Image(image) => image.media.as_ref(),
+        Kind::Video(video) => video.media.as_ref(),
+        Kind::Audio(audio) => audio.media.as_ref(),
         Kind::File(file) => file.media.as_ref(),
         _ => None,
-    }
+    });
+    outgoing.files.iter().zip(media)
 }
 
-/// Returns the file of a message, if it is not uploaded.
-pub(super) fn upload_of(outgoing: &Outgoing) -> Option<&v1::Media> {
-    media_of(outgoing).filter(|media| media.url.is_empty())
+/// Returns the first file of a message that is not uploaded.
+pub(super) fn upload_of(outgoing: &Outgoing) -> Option<(&String, &v1::Media)> {
+    files_of(outgoing).find(|(_, media)| media.url.is_empty())
 }
 
-fn check_size(what: &str, bytes: usize, bytes_max: usize) -> Result<()> {
+pub(super) fn check_size(what: &str, bytes: usize, bytes_max: usize) -> Result<()> {
     if bytes <= bytes_max {
         return Ok(());
     }
@@ -106,7 +111,7 @@ impl Engine {
         &mut self,
         view: ViewId,
         message: NewMessage,
-        file: Option<OutboxFile>,
+        files: Vec<OutboxFile>,
     ) -> Result<String> {
         let (id, _) = self.timeline(view)?;
         check_content(&message.content)?;
@@ -123,11 +128,11 @@ impl Engine {
                 first_attempt_ms: 0,
             },
             after_seq: 0,
-            file: file.as_ref().map(|file| file.name().to_owned()),
+            files: files.iter().map(|file| file.name().to_owned()).collect(),
             rejection: None,
         };
         self.add_entry(&id, Action::Send(Box::new(outgoing)))?;
-        file.into_iter().for_each(OutboxFile::keep);
+        files.into_iter().for_each(OutboxFile::keep);
         let (_, timeline) = self.timeline(view)?;
         if !timeline.window.is_at_end() {
             timeline.window.scroll(Scroll::Newest);
@@ -182,28 +187,26 @@ impl Engine {
     pub(crate) fn change(&mut self, view: ViewId, action: Action) -> Result<()> {
         let (id, _) = self.timeline(view)?;
         change::target(&action).map_or(Ok(()), check_seq)?;
-        match &action {
-            Action::Edit { content, .. } => check_content(content)?,
-            Action::Draft { text } => check_size("draft", text.len(), DRAFT_BYTES_MAX)?,
-            _ => {}
+        if let Action::Edit { content, .. } = &action {
+            check_content(content)?;
         }
-        // A newer read position or draft replaces one that waits.
+        // A newer read position or draft replaces those that wait.
         let kind = std::mem::discriminant(&action);
-        let replaced = self.entries_of(&id).find(|(position, pending)| {
+        let replaced = self.entries_of(&id).filter(|(position, pending)| {
             let is_same_kind = std::mem::discriminant(&pending.entry.action) == kind;
             change::is_state(&action) && is_same_kind && !self.is_in_flight(*position)
         });
-        let replaced = replaced.map(|(position, _)| position);
+        let replaced: Vec<_> = replaced.map(|(position, _)| position).collect();
         self.add_entry(&id, action)?;
         self.report(&id, None);
-        replaced.map_or(Ok(()), |position| self.remove_entry(position))
+        (replaced.into_iter()).try_for_each(|position| self.remove_entry(position))
     }
 
     pub(crate) fn retry(&mut self, view: ViewId, item_id: &str) -> Result<()> {
         self.check_not_closed()?;
         let position = self.unsent_item(view, item_id)?;
         self.outbox.entry(position).and_modify(|pending| {
-            (pending.retry, pending.lost_uploads) = Default::default();
+            (pending.retry, pending.lost_uploads, pending.failed_uploads) = Default::default();
         });
         self.update_outgoing(position, |outgoing| {
             if outgoing
@@ -265,12 +268,9 @@ impl Engine {
         };
         self.store.delete_entry(position)?;
         self.cancel(|purpose| matches!(purpose, Purpose::Outbox(other) if *other == position));
-        if let Some(outgoing) = pending.outgoing()
-            && let Some(name) = outgoing.file.clone()
-        {
-            let url = media_of(outgoing)
-                .map(|media| media.url.clone())
-                .filter(|url| !url.is_empty());
+        for (name, media) in pending.outgoing().into_iter().flat_map(files_of) {
+            let name = name.clone();
+            let url = (!media.url.is_empty()).then(|| media.url.clone());
             self.effects.push(Effect::ReleaseFile { name, url });
         }
         self.entry_changed(&pending.entry)
@@ -332,8 +332,18 @@ impl Engine {
     pub(crate) fn outbox_files(&self) -> Vec<String> {
         self.outbox
             .values()
-            .filter_map(|pending| pending.outgoing()?.file.clone())
+            .filter_map(Pending::outgoing)
+            .flat_map(|outgoing| outgoing.files.clone())
             .collect()
+    }
+
+    /// Returns the copy of an uploaded file whose message is not sent yet.
+    pub(crate) fn outbox_copy(&self, url: &str) -> Option<PathBuf> {
+        let messages = self.outbox.values().filter_map(Pending::outgoing);
+        let (name, _) = messages
+            .flat_map(files_of)
+            .find(|(_, media)| media.url == url)?;
+        Some(self.outbox_directory.join(name))
     }
 
     pub(super) fn entries_of<'a>(
@@ -402,10 +412,19 @@ impl Engine {
             (Some(error), _) => Delivery::Rejected {
                 error: error.clone(),
             },
-            (None, Some(media)) => Delivery::Preparing {
-                uploaded_bytes: pending.uploaded_bytes,
-                total_bytes: media.size_bytes,
-            },
+            (None, Some(_)) => {
+                let (mut uploaded_bytes, mut total_bytes) = (pending.uploaded_bytes, 0);
+                for (_, media) in files_of(outgoing) {
+                    total_bytes += media.size_bytes;
+                    if !media.url.is_empty() {
+                        uploaded_bytes += media.size_bytes;
+                    }
+                }
+                Delivery::Preparing {
+                    uploaded_bytes,
+                    total_bytes,
+                }
+            }
             (None, None) if pending.retry.has_failed() => Delivery::Queued,
             (None, None) if self.is_connected() && self.is_in_flight(position) => Delivery::Sending,
             (None, None) => Delivery::Queued,

@@ -22,6 +22,10 @@ use crate::updates::{Publisher, Reader};
 const RECEIPTS_MAX: usize = 100;
 /// Age from which a shown profile is fetched again.
 const PROFILE_AGE_MAX_MS: u64 = 3_600_000;
+/// Minimum time between two reads of the profiles of senders. No event reports a changed profile.
+const SENDERS_INTERVAL_MS: u64 = 3_000;
+/// The same for the senders of large groups and rooms, where each message has many readers.
+const LARGE_SENDERS_INTERVAL_MS: u64 = 30_000;
 /// Time between two typing events of the user.
 const TYPING_INTERVAL_MS: u64 = 3_000;
 /// Time for which a typing event of another user shows.
@@ -43,6 +47,13 @@ pub(super) struct People {
     watch_retry: Retry,
     wanted_profiles: BTreeSet<String>,
     profile_retry: Retry,
+    /// The users who have written since the last read of senders; at most `USERS_MAX`.
+    senders: BTreeSet<String>,
+    /// The uptimes of that read, and of the next one.
+    senders_read_ms: Option<u64>,
+    senders_due_ms: Option<u64>,
+    /// Shown profiles that were fetched before this time of day are fetched again.
+    outdated_before_ms: i64,
 }
 
 impl People {
@@ -55,6 +66,28 @@ impl People {
         if self.not_found.iter().any(|other| other == id) {
             self.watch = None;
         }
+    }
+
+    pub(super) fn timeline_opened(&mut self, unix_ms: i64) {
+        self.outdated_before_ms = unix_ms - SENDERS_INTERVAL_MS.cast_signed();
+    }
+
+    /// Plans to read the profile of a message's sender again.
+    pub(super) fn message_arrived(&mut self, message: &v1::Message, is_large: bool) {
+        if message.content().is_none()
+            || message.sender_id.is_empty()
+            || self.senders.len() >= USERS_MAX
+        {
+            return;
+        }
+        self.senders.insert(message.sender_id.clone());
+        let wait_ms = if is_large {
+            LARGE_SENDERS_INTERVAL_MS
+        } else {
+            SENDERS_INTERVAL_MS
+        };
+        let due_ms = self.senders_read_ms.map_or(0, |at_ms| at_ms + wait_ms);
+        self.senders_due_ms = Some(due_ms.min(self.senders_due_ms.unwrap_or(u64::MAX)));
     }
 
     pub(super) fn want_profiles(&mut self, users: impl Iterator<Item = String>) {
@@ -136,10 +169,10 @@ impl Engine {
         };
         if is_news {
             open.typing_due_ms = is_typing.then(|| self.clock.after(TYPING_INTERVAL_MS));
-            self.effects.push(Effect::Typing {
-                conversation,
-                is_typing,
+            let kind = Kind::Typing(v1::Typing {
+                stopped: !is_typing,
             });
+            self.effects.push(Effect::Ephemeral { conversation, kind });
         }
         Ok(())
     }
@@ -163,7 +196,8 @@ impl Engine {
             }
             Some(Kind::ReadSeq(seq)) => (seq, 0),
             Some(Kind::DeliveredSeq(seq)) => (0, seq),
-            Some(Kind::Custom(_)) | None => return,
+            Some(Kind::Custom(custom)) => return open.deliver_event(user_id, custom),
+            None => return,
         };
         self.add_receipt(
             &event.conversation_id,
@@ -195,14 +229,21 @@ impl Engine {
     pub(super) fn stored_user(&self, id: &str) -> Result<(User, bool)> {
         Ok(match self.store.profile(id)? {
             Some((profile, fetched_at_ms)) => {
-                let age_ms = self.clock.now.unix_ms.abs_diff(fetched_at_ms);
-                (render::user(&profile), age_ms > PROFILE_AGE_MAX_MS)
+                let (now_ms, before_ms) = (self.clock.now.unix_ms, self.people.outdated_before_ms);
+                // After the clock was set back, no fetch would be late enough.
+                let is_outdated = (fetched_at_ms < before_ms && before_ms <= now_ms)
+                    || now_ms.abs_diff(fetched_at_ms) > PROFILE_AGE_MAX_MS;
+                (render::user(&profile), is_outdated)
             }
             None => (render::user(&empty_profile(id.to_owned())), !id.is_empty()),
         })
     }
 
     pub(super) fn save_profile(&mut self, profile: v1::Profile) -> Result<()> {
+        let known = self.store.profile(&profile.user_id)?;
+        if known.map_or(0, |(known, _)| known.changed_at_ms) != profile.changed_at_ms {
+            self.touch_all();
+        }
         self.store.save_profile(&profile, self.clock.now.unix_ms)?;
         self.people.wanted_profiles.remove(&profile.user_id);
         self.touch_timelines();
@@ -222,9 +263,16 @@ impl Engine {
             return;
         }
         self.advance_watch();
-        if !self.people.wanted_profiles.is_empty()
-            && !self.is_waiting_for(|purpose| matches!(purpose, Purpose::Profiles(_)))
-            && self.people.profile_retry.is_due(&self.clock)
+        if self.is_waiting_for(|purpose| matches!(purpose, Purpose::Profiles(_))) {
+            return;
+        }
+        let people = &mut self.people;
+        if (people.senders_due_ms).is_some_and(|at_ms| self.clock.has_reached(at_ms)) {
+            people.wanted_profiles.append(&mut people.senders);
+            people.senders_read_ms = Some(self.clock.now.uptime_ms);
+            people.senders_due_ms = None;
+        }
+        if !self.people.wanted_profiles.is_empty() && self.people.profile_retry.is_due(&self.clock)
         {
             let wanted = self.people.wanted_profiles.iter().take(USERS_MAX);
             let user_ids: Vec<_> = wanted.cloned().collect();

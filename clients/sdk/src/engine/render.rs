@@ -51,7 +51,7 @@ impl<'a> Expiry<'a> {
     }
 }
 
-pub(super) fn user(profile: &v1::Profile) -> User {
+pub(crate) fn user(profile: &v1::Profile) -> User {
     User {
         id: profile.user_id.clone(),
         name: first_of([&profile.name, &profile.user_id]),
@@ -59,7 +59,7 @@ pub(super) fn user(profile: &v1::Profile) -> User {
     }
 }
 
-pub(super) fn row(summary: v1::ConversationSummary) -> ConversationRow {
+pub(crate) fn row(summary: v1::ConversationSummary) -> ConversationRow {
     let other = summary.other_user.as_ref().map(user).unwrap_or_default();
     let state = summary.state.clone().unwrap_or_default();
     let content = summary.last_message.as_ref().and_then(v1::Message::content);
@@ -81,7 +81,7 @@ pub(super) fn row(summary: v1::ConversationSummary) -> ConversationRow {
     }
 }
 
-pub(super) fn item(
+pub(crate) fn item(
     id: String,
     message: v1::Message,
     sender: User,
@@ -111,7 +111,7 @@ pub(super) fn item(
         edited: content.is_some() && message.edited_at_ms != 0,
         reactions: reactions.collect(),
         delivery,
-        local_path: None,
+        local_paths: Vec::new(),
         message,
     }
 }

@@ -13,7 +13,7 @@ use carillon_proto::v1::list_messages_request::Start;
 
 use super::io::{Request, Response};
 use super::messages::Source;
-use super::outbox::upload_of;
+use super::outbox::{Pending, upload_of};
 use super::time::Retry;
 use super::{Engine, Purpose, change};
 use crate::error::{Error, Result};
@@ -26,6 +26,8 @@ const ATTEMPTS_MAX: usize = 16;
 const UPLOADS_MAX: usize = 3;
 /// How often a file is uploaded again after `MEDIA_NOT_FOUND`.
 const LOST_UPLOADS_MAX: u32 = 2;
+/// The failed uploads in a row that reject a message, so that later ones can go.
+const FAILED_UPLOADS_MAX: u32 = 4;
 /// The page size of the search for a message after `RETRY_TOO_OLD`.
 const SEARCH_PAGE_SIZE: u32 = 500;
 
@@ -66,7 +68,8 @@ impl Engine {
                 .outgoing()
                 .is_some_and(|outgoing| outgoing.rejection.is_some());
             let waits_for_row = self.waits_for_row(&pending.entry)?;
-            if is_rejected || waits_for_row || !busy.insert(queue_of(position)) {
+            if is_rejected || pending.is_local || waits_for_row || !busy.insert(queue_of(position))
+            {
                 continue;
             }
             if pending.retry.is_due(&self.clock) && (!is_upload(position) || uploads < UPLOADS_MAX)
@@ -92,7 +95,7 @@ impl Engine {
             match pending.outgoing() {
                 Some(outgoing) if outgoing.rejection.is_some() => unsent.rejected += 1,
                 Some(_) => unsent.messages += 1,
-                None if self.waits_for_row(&pending.entry)? => {}
+                None if pending.is_local || self.waits_for_row(&pending.entry)? => {}
                 None => unsent.changes += 1,
             }
         }
@@ -103,10 +106,11 @@ impl Engine {
         let pending = &self.outbox[&position];
         let conversation = pending.entry.conversation.clone();
         let outgoing = pending.outgoing();
-        let upload =
-            outgoing.and_then(|outgoing| outgoing.file.clone().zip(upload_of(outgoing).cloned()));
-        let request = if let Some((name, media)) = upload {
-            Request::Upload { name, media }
+        let request = if let Some((name, media)) = outgoing.and_then(upload_of) {
+            Request::Upload {
+                name: name.clone(),
+                media: media.clone(),
+            }
         } else if let Some(seq) = pending.searched_seq {
             Request::Messages(v1::ListMessagesRequest {
                 conversation_id: conversation.clone(),
@@ -178,11 +182,13 @@ impl Engine {
             Ok(response) => response,
             Err(error) => return self.attempt_failed(position, error),
         };
-        pending.retry = Retry::default();
+        (pending.retry, pending.failed_uploads) = Default::default();
         match (response, &entry.action) {
-            (Response::Uploaded { url }, _) => {
-                self.update_outgoing(position, |outgoing| set_url(outgoing, url))
-            }
+            (Response::Uploaded { url }, _) => self.update_outgoing(position, |outgoing| {
+                if let Some(next) = urls_of(outgoing).find(|known| known.is_empty()) {
+                    *next = url;
+                }
+            }),
             (Response::Messages(page), Action::Send(outgoing)) => {
                 self.searched(position, outgoing, page)
             }
@@ -257,11 +263,18 @@ impl Engine {
     }
 
     fn attempt_failed(&mut self, position: u64, error: Error) -> Result<()> {
-        let is_connected = self.is_connected();
+        let (is_connected, is_last_draft) = (self.is_connected(), self.is_last_draft(position));
         let Some(pending) = self.outbox.get_mut(&position) else {
             return Ok(());
         };
-        if error.is_transient || error.needs_token() {
+        pending.failed_uploads = if error.reason == Error::UPLOAD_FAILED {
+            pending.failed_uploads + 1
+        } else {
+            0
+        };
+        if (error.is_transient || error.needs_token())
+            && pending.failed_uploads < FAILED_UPLOADS_MAX
+        {
             tracing::debug!(%error, "outbox entry failed; will retry");
             let is_upload = pending.outgoing().and_then(upload_of).is_some();
             if is_upload && is_connected {
@@ -269,6 +282,10 @@ impl Engine {
             } else {
                 pending.retry.fail(&self.clock, &mut self.random)
             }
+            return Ok(());
+        }
+        if is_last_draft {
+            pending.is_local = true;
             return Ok(());
         }
         let Some(outgoing) = pending.outgoing() else {
@@ -279,7 +296,7 @@ impl Engine {
             }
             return self.remove_entry(position);
         };
-        let (after_seq, has_file) = (outgoing.after_seq, outgoing.file.is_some());
+        let (after_seq, has_file) = (outgoing.after_seq, !outgoing.files.is_empty());
         match error.reason.as_str() {
             "RETRY_TOO_OLD" => {
                 pending.searched_seq = Some(after_seq);
@@ -287,10 +304,24 @@ impl Engine {
             }
             "MEDIA_NOT_FOUND" if has_file && pending.lost_uploads < LOST_UPLOADS_MAX => {
                 pending.lost_uploads += 1;
-                self.update_outgoing(position, |outgoing| set_url(outgoing, String::new()))
+                self.update_outgoing(position, |outgoing| {
+                    urls_of(outgoing).for_each(String::clear)
+                })
             }
             _ => self.reject(position, error),
         }
+    }
+
+    /// Whether an entry is the newest draft of its conversation, and has a text.
+    fn is_last_draft(&self, position: u64) -> bool {
+        let Some(Pending { entry, .. }) = self.outbox.get(&position) else {
+            return false;
+        };
+        let is_newer = |(at, other): (u64, &Pending)| {
+            at > position && matches!(other.entry.action, Action::Draft { .. })
+        };
+        matches!(&entry.action, Action::Draft { text } if !text.is_empty())
+            && !self.entries_of(&entry.conversation).any(is_newer)
     }
 
     fn reject(&mut self, position: u64, mut error: Error) -> Result<()> {
@@ -333,18 +364,16 @@ impl Engine {
     }
 }
 
-fn set_url(outgoing: &mut Outgoing, url: String) {
-    let first = outgoing
-        .request
-        .content
-        .as_mut()
-        .and_then(|content| content.attachments.first_mut());
-    let media = match first.and_then(|attachment| attachment.kind.as_mut()) {
-        Some(Kind::Image(image)) => image.media.as_mut(),
-        Some(Kind::File(file)) => file.media.as_mut(),
+/// Returns the addresses of the files that the SDK uploads for a message.
+fn urls_of(outgoing: &mut Outgoing) -> impl Iterator<Item = &mut String> {
+    let count = outgoing.files.len();
+    let attachments = (outgoing.request.content.iter_mut()).flat_map(|all| &mut all.attachments);
+    let media = attachments.filter_map(|attachment| match attachment.kind.as_mut()? {
+        Kind::Image(image) => image.media.as_mut(),
+        Kind::Video(video) => video.media.as_mut(),
+        Kind::Audio(audio) => audio.media.as_mut(),
+        Kind::File(file) => file.media.as_mut(),
         _ => None,
-    };
-    if let Some(media) = media {
-        media.url = url;
-    }
+    });
+    media.take(count).map(|media| &mut media.url)
 }

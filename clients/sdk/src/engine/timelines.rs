@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use carillon_proto::v1;
-use tokio::sync::oneshot;
+use tokio::sync::{broadcast, oneshot};
 
 use super::render::{self, Expiry};
 use super::time::Retry;
 use super::window::{History, Page, Scroll, Window};
 use super::{Engine, PAGE_SIZE, Purpose, ViewId, change, ids};
 use crate::error::{Error, Result};
-use crate::model::{Delivery, Status, TimelineItem, TimelineState, User};
+use crate::model::{ChatEvent, Delivery, Status, TimelineItem, TimelineState, User};
 use crate::store::{Action, Span};
 use crate::updates::{Publisher, Reader};
 
@@ -22,6 +22,8 @@ pub(super) struct TimelineView {
     pub(super) needed: Option<Page>,
     /// The calls that wait until the window has moved.
     pub(super) waiting: Vec<oneshot::Sender<Result<()>>>,
+    /// Set once the app has asked for custom events.
+    pub(super) events: Option<broadcast::Sender<ChatEvent>>,
 }
 
 /// A conversation with at least one timeline.
@@ -106,6 +108,7 @@ impl Engine {
         around.map_or(Ok(()), check_seq)?;
         let row = self.store.row(&id)?.filter(|row| !row.state.hidden);
         let stored_seq = self.store.newest_span(&id)?.map_or(0, |span| span.to);
+        self.people.timeline_opened(self.clock.now.unix_ms);
         let open = self.conversations.entry(id).or_default();
         open.last_seq = open
             .last_seq
@@ -122,6 +125,7 @@ impl Engine {
                 window,
                 needed,
                 waiting,
+                events: None,
             },
         );
         Ok(reader)
@@ -335,10 +339,8 @@ impl Engine {
             );
             let delivery = self.delivery_of(position, pending, outgoing);
             let mut item = render::item(item_id, message, sender, &self.user, delivery);
-            item.local_path = outgoing
-                .file
-                .as_ref()
-                .map(|name| self.outbox_directory.join(name));
+            let paths = (outgoing.files.iter()).map(|name| self.outbox_directory.join(name));
+            item.local_paths = paths.collect();
             items.push(Arc::new(item));
         }
         let sent = items.partition_point(|item| item.seq.is_some());

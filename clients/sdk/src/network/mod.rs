@@ -112,13 +112,7 @@ impl Network {
                 self.requests.insert(call, Task(task.abort_handle()));
             }
             Effect::Cancel(call) => drop(self.requests.remove(&call)),
-            Effect::Typing {
-                conversation,
-                is_typing,
-            } => {
-                let kind = v1::ephemeral_event::Kind::Typing(v1::Typing {
-                    stopped: !is_typing,
-                });
+            Effect::Ephemeral { conversation, kind } => {
                 self.runtime.spawn(async move {
                     if let Ok(client) = context.client() {
                         client.send_ephemeral_event(conversation, kind).await;

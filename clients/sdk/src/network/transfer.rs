@@ -97,10 +97,15 @@ pub(super) async fn upload(
             read_bytes: read_bytes.clone(),
         };
         let target = uploads.target(cluster, path, media).await?;
-        let outcome = send_file(&target, media.size_bytes, file).await?;
-        uploads.forget(path);
-        outcome?;
-        Ok(target.url)
+        let sent = send_file(&target, media.size_bytes, file).await;
+        let outcome = sent.and_then(|outcome| {
+            uploads.forget(path);
+            outcome
+        });
+        match outcome {
+            Ok(()) => Ok(target.url),
+            Err(error) => Err(upload_error(cluster, error.into(), true).await),
+        }
     });
     let (mut reported_bytes, mut progressed_at) = (0, Instant::now());
     while progressed_at.elapsed() < STALL_TIMEOUT {
@@ -113,7 +118,20 @@ pub(super) async fn upload(
             report(bytes);
         }
     }
-    Err(stalled("upload"))
+    Err(upload_error(cluster, stalled("upload"), false).await)
+}
+
+/// Returns `UPLOAD_FAILED` if the cluster responds. Otherwise the device is offline, and the
+/// upload waits.
+async fn upload_error(cluster: &Cluster, cause: Error, is_transient: bool) -> Error {
+    if !cause.is_transient || cluster.call(v1::GetServerInfoRequest {}).await.is_err() {
+        return cause;
+    }
+    let message = format!("{cause}; check that this network reaches the object store, and retry");
+    Error {
+        is_transient,
+        ..Error::new(Error::UPLOAD_FAILED, message)
+    }
 }
 
 /// Returns the path of a file in the cache, after downloading it if necessary.

@@ -25,9 +25,9 @@ pub(crate) struct Outgoing {
     pub(crate) request: v1::SendMessageRequest,
     /// If an attempt has stored the message, it is after this position.
     pub(crate) after_seq: u64,
-    /// The name of the copy of the first attachment's file. The attachment has no address until the
-    /// file is uploaded.
-    pub(crate) file: Option<String>,
+    /// The names of the copies of the first attachments' files. An attachment has no address until
+    /// its file is uploaded.
+    pub(crate) files: Vec<String>,
     pub(crate) rejection: Option<Error>,
 }
 
@@ -54,14 +54,15 @@ impl Store {
     /// Replaces the entry at a position, or adds it at the end. Returns its position.
     pub(crate) fn save_entry(&self, position: Option<u64>, entry: &OutboxEntry) -> Result<u64> {
         let mut rejection = None;
+        let files;
         let (kind, seq, text, body) = match &entry.action {
             Action::Send(outgoing) => {
                 rejection = outgoing.rejection.as_ref();
-                let file = outgoing.file.as_deref().unwrap_or_default();
+                files = outgoing.files.join(" ");
                 (
                     "send",
                     outgoing.after_seq,
-                    file,
+                    files.as_str(),
                     outgoing.request.encode_to_vec(),
                 )
             }
@@ -112,7 +113,7 @@ fn action(row: &Row<'_>) -> rusqlite::Result<Action> {
             Action::Send(Box::new(Outgoing {
                 request: decode(row, 6)?,
                 after_seq: seq,
-                file: Some(text).filter(|name| !name.is_empty()),
+                files: text.split_whitespace().map(str::to_owned).collect(),
                 rejection: rejection.map(|(reason, message)| Error {
                     until_ms,
                     ..Error::new(&reason, message)

@@ -131,6 +131,17 @@ public final class Chat {
         try await checked { try await handle.report(report: report) }
     }
 
+    /// Runs calls about members, invitations, contacts, pins, scheduled messages, devices and
+    /// permissions. They need a network.
+    @discardableResult
+    public func messenger<T>(_ calls: @MainActor (Messenger) async throws -> T) async throws -> T {
+        do {
+            return try await calls(handle.messenger())
+        } catch {
+            throw converted(error)
+        }
+    }
+
     /// Makes any unary call of the contract, such as `CreateConversation`, without the outbox. The
     /// request and the response are in the JSON of the web port.
     public func call(_ method: String, requestJson: String = "{}") async throws -> String {

@@ -67,9 +67,9 @@ public final class Timeline {
         try await call { try await handle.send(message: message) }
     }
 
-    /// Like `send`, with a picture. The SDK copies the file, reads its size, and uploads it.
+    /// Like `send`, with a picture. The SDK copies the file without its metadata, and uploads it.
     ///
-    /// - Throws: `FILE_FAILED` if the file cannot be copied.
+    /// - Throws: `FILE_FAILED` if the file cannot be copied, `UNSUPPORTED_PICTURE`.
     @discardableResult
     public func sendImage(_ file: NewFile, caption: NewMessage = .init()) async throws -> String {
         try await call { try await handle.sendImage(file: file, caption: caption) }
@@ -79,6 +79,36 @@ public final class Timeline {
     @discardableResult
     public func sendFile(_ file: NewFile, caption: NewMessage = .init()) async throws -> String {
         try await call { try await handle.sendFile(file: file, caption: caption) }
+    }
+
+    /// Like `sendImage`, with up to 30 files of any type. With `asFiles`, all stay unchanged.
+    @discardableResult
+    public func sendFiles(
+        _ files: [NewFile], caption: NewMessage = .init(), asFiles: Bool = false
+    ) async throws -> String {
+        try await call {
+            try await handle.sendFiles(files: files, caption: caption, asFiles: asFiles)
+        }
+    }
+
+    /// Like `send`, with copies of up to 100 sent messages of any conversation.
+    @discardableResult
+    public func forwardMessages(
+        _ messages: [TimelineItem], comment: NewMessage = .init()
+    ) async throws -> String {
+        try await call { try await handle.forwardMessages(items: messages, comment: comment) }
+    }
+
+    /// Sends an ephemeral event to the other watchers. Returns false without a connection.
+    @discardableResult
+    public func sendEvent(_ kind: String, dataJson: String = "null") async throws -> Bool {
+        try await call { try await handle.sendEvent(kind: kind, dataJson: dataJson) }
+    }
+
+    /// Returns the ephemeral events of other users, until the timeline closes.
+    public func events() async throws -> AsyncStream<ChatEvent> {
+        let events = try await call { try await handle.events() }
+        return AsyncStream<ChatEvent>(unfolding: { await events.nextEvent() })
     }
 
     /// Replaces the text of a message. Its attachments and mentions stay, its styles do not.
@@ -111,7 +141,7 @@ public final class Timeline {
         try await call { try await handle.markRead() }
     }
 
-    /// Stores a draft of at most 4,096 bytes for all devices. An empty text deletes it.
+    /// Stores the draft: up to 4,096 bytes for all devices, else here. No text deletes it.
     public func setDraft(_ text: String) async throws {
         try await call { try await handle.setDraft(text: text) }
     }

@@ -38,6 +38,8 @@ pub(super) struct Cluster {
     pub(super) is_restored: bool,
     /// Changes are known only from this revision on.
     pub(super) oldest_revision: u64,
+    /// The name in all profiles.
+    pub(super) name: String,
 }
 
 impl Cluster {
@@ -143,6 +145,7 @@ impl Cluster {
             Request::Profiles(request) => {
                 let profile = |user_id| v1::Profile {
                     user_id,
+                    name: self.name.clone(),
                     ..Default::default()
                 };
                 Response::Profiles(request.user_ids.into_iter().map(profile).collect())
@@ -162,6 +165,22 @@ impl Cluster {
                 self.read_seq = self.read_seq.max(seq);
                 self.deliver(None);
                 Response::Stored
+            }
+            Request::Outbox {
+                action: Action::Draft { text },
+                ..
+            } if text == "forbidden" => {
+                return Err(Error::new("CONVERSATION_NOT_FOUND", "no member"));
+            }
+            Request::Outbox {
+                action: Action::Draft { text },
+                ..
+            } if text.is_empty() => Response::Stored,
+            Request::Upload { .. } => {
+                return Err(Error {
+                    is_transient: true,
+                    ..Error::new(Error::UPLOAD_FAILED, "blocked")
+                });
             }
             other => unreachable!("the model has no {other:?}"),
         })

@@ -97,7 +97,7 @@ impl Device {
                 Effect::Disconnect => self.session = None,
                 Effect::Request(call, request) => self.calls.push((call, Call::Request(request))),
                 Effect::Cancel(call) => self.calls.retain(|(other, _)| *other != call),
-                Effect::RenewToken | Effect::Typing { .. } | Effect::ReleaseFile { .. } => {}
+                Effect::RenewToken | Effect::Ephemeral { .. } | Effect::ReleaseFile { .. } => {}
             }
         }
         if let Some(Some(update)) = self.updates.next().now_or_never() {

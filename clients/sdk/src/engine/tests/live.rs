@@ -108,7 +108,7 @@ fn live_message_replaces_unsent_item() {
     let content = v1::Content::plain("mine");
     let sent = run
         .device()
-        .turn(|engine| engine.send(TIMELINE, content.into(), None));
+        .turn(|engine| engine.send(TIMELINE, content.into(), Vec::new()));
     let id = sent.expect("accepted");
     while run.cluster.last_seq() < 2 {
         run.advance_call();
@@ -147,7 +147,7 @@ fn send_does_not_wait_for_unanswered_read_mark() {
     let content = v1::Content::plain("mine");
     let sent = run
         .device()
-        .turn(|engine| engine.send(TIMELINE, content.into(), None));
+        .turn(|engine| engine.send(TIMELINE, content.into(), Vec::new()));
     sent.expect("accepted");
     run.device().wait(REFRESH_INTERVAL_MS);
     assert!(matches!(run.device().items[1].delivery, Delivery::Sending));

@@ -3,6 +3,7 @@
 
 mod cluster;
 mod device;
+mod everyday;
 mod feeds;
 mod incoming;
 mod live;
@@ -116,7 +117,7 @@ impl Run {
                 };
                 let sent = self
                     .device()
-                    .turn(|engine| engine.send(TIMELINE, message.into(), None));
+                    .turn(|engine| engine.send(TIMELINE, message.into(), Vec::new()));
                 self.written.push((sent.expect("accepted"), is_allowed));
             }
             // bob repeats his id, which the cluster allows after some days.
@@ -311,7 +312,7 @@ fn device_reads_again_and_keeps_unsent_messages_when_history_changes() {
         };
         let sent = run.device().turn(|engine| {
             engine.mark_read(TIMELINE).expect("accepted");
-            engine.send(TIMELINE, reply.into(), None)
+            engine.send(TIMELINE, reply.into(), Vec::new())
         });
         run.written.push((sent.expect("accepted"), true));
         run.cluster = Cluster {

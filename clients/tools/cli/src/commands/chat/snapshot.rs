@@ -127,7 +127,7 @@ pub mod tests {
             edited: false,
             reactions: Vec::new(),
             delivery: Delivery::Sent,
-            local_path: None,
+            local_paths: Vec::new(),
             message: v1::Message {
                 seq,
                 sender_id: sender.into(),

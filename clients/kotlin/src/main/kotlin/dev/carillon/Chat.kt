@@ -92,6 +92,14 @@ class Chat private constructor(private val handle: ChatHandle, token: (suspend (
     suspend fun report(report: NewReport): Unit = checked { handle.report(report) }
 
     /**
+     * Runs calls about members, invitations, contacts, pins, scheduled messages, devices and
+     * permissions. They need a network. The receiver is valid only within [calls].
+     */
+    suspend fun <T> messenger(calls: suspend Messenger.() -> T): T = checked {
+        handle.messenger().use { it.calls() }
+    }
+
+    /**
      * Makes any unary call of the contract, such as `CreateConversation`, without the outbox. The
      * request and the response are in the JSON of the web port.
      */

@@ -5,6 +5,7 @@ import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.flow.MutableStateFlow
 import kotlinx.coroutines.flow.StateFlow
 import kotlinx.coroutines.flow.asStateFlow
+import kotlinx.coroutines.flow.flow
 
 /** The content of a timeline at one time. */
 data class TimelineSnapshot(val items: List<TimelineItem>, val state: TimelineState)
@@ -89,9 +90,9 @@ class Timeline internal constructor(scope: CoroutineScope, open: suspend () -> T
     suspend fun send(message: NewMessage): String = view.call { send(message) }
 
     /**
-     * Like [send], with a picture. The SDK copies the file, reads its size, and uploads it.
+     * Like [send], with a picture. The SDK copies the file without its metadata, and uploads it.
      *
-     * @throws ChatException `FILE_FAILED` if the file cannot be copied.
+     * @throws ChatException `FILE_FAILED` if the file cannot be copied, `UNSUPPORTED_PICTURE`.
      */
     suspend fun sendImage(file: NewFile, caption: NewMessage = NewMessage()): String = view.call {
         sendImage(file, caption)
@@ -100,6 +101,35 @@ class Timeline internal constructor(scope: CoroutineScope, open: suspend () -> T
     /** Like [sendImage], for any other file. */
     suspend fun sendFile(file: NewFile, caption: NewMessage = NewMessage()): String = view.call {
         sendFile(file, caption)
+    }
+
+    /** Like [sendImage], with up to 30 files of any type. With [asFiles], all stay unchanged. */
+    suspend fun sendFiles(
+        files: List<NewFile>,
+        caption: NewMessage = NewMessage(),
+        asFiles: Boolean = false,
+    ): String = view.call { sendFiles(files, caption, asFiles) }
+
+    /** Like [send], with copies of up to 100 sent messages of any conversation. */
+    suspend fun forwardMessages(
+        messages: List<TimelineItem>,
+        comment: NewMessage = NewMessage(),
+    ): String = view.call { forwardMessages(messages, comment) }
+
+    /** Sends an ephemeral event to the other watchers. Returns false without a connection. */
+    suspend fun sendEvent(kind: String, dataJson: String = "null"): Boolean = view.call {
+        sendEvent(kind, dataJson)
+    }
+
+    /** Emits the ephemeral events of other users, until the timeline closes. */
+    fun events(): Flow<ChatEvent> = flow {
+        val opened: EventsHandle = view.call { this.events() }
+        opened.use {
+            while (true) {
+                val next = opened.nextEvent() ?: break
+                emit(next)
+            }
+        }
     }
 
     /** Replaces the text of a message. Its attachments and mentions stay, its styles do not. */
@@ -122,7 +152,7 @@ class Timeline internal constructor(scope: CoroutineScope, open: suspend () -> T
     /** Marks the conversation as read through the newest item of the window. */
     suspend fun markRead(): Unit = view.call { markRead() }
 
-    /** Stores a draft of at most 4,096 bytes for all devices. An empty text deletes it. */
+    /** Stores the draft: up to 4,096 bytes for all devices, else here. No text deletes it. */
     suspend fun setDraft(text: String): Unit = view.call { setDraft(text) }
 
     /** Tells the other members that the user types, or has stopped. Call it for each key. */

@@ -1,0 +1,156 @@
+//! What a messenger has besides its list and its timelines. These calls need a network, and fail
+//! like [`Chat::call`].
+
+mod changes;
+mod lists;
+mod permissions;
+
+use carillon_proto::limits::FORWARDS_MAX;
+use carillon_proto::v1;
+
+pub use self::lists::Page;
+pub use self::permissions::{MemberPermissions, MessagePermissions, Permissions, SendDenied};
+use crate::chat::Chat;
+use crate::error::{Error, Result};
+use crate::model::NewMessage;
+
+/// Lists show the fallback of forwarded messages as their preview.
+const FALLBACK_CHARACTERS_MAX: usize = 200;
+
+impl Chat {
+    /// Creates a group that this user owns, and returns its id. [`Chat::call`] creates other kinds.
+    pub async fn create_conversation(&self, name: &str, member_ids: Vec<String>) -> Result<String> {
+        let request = v1::CreateConversationRequest {
+            name: name.to_owned(),
+            member_ids,
+            request_id: random_id(),
+            ..Default::default()
+        };
+        let created = self.call(request).await?.conversation;
+        Ok(created.unwrap_or_default().conversation_id)
+    }
+
+    /// Adds up to 500 users to a group. Returns those who are invited instead, because they have not
+    /// consented or have left it.
+    pub async fn add_members(&self, id: &str, user_ids: Vec<String>) -> Result<Vec<String>> {
+        let request = v1::AddMembersRequest {
+            conversation_id: id.to_owned(),
+            member_ids: user_ids,
+        };
+        Ok(self.call(request).await?.invited_ids)
+    }
+
+    /// Joins a group. Returns false if a member must approve the request, which has `message`. The
+    /// code and the message may be empty.
+    pub async fn join_conversation(
+        &self,
+        id: &str,
+        invite_code: &str,
+        message: &str,
+    ) -> Result<bool> {
+        let request = v1::JoinConversationRequest {
+            conversation_id: id.to_owned(),
+            message: message.to_owned(),
+            invite_code: invite_code.to_owned(),
+        };
+        Ok(self.call(request).await?.conversation.is_some())
+    }
+
+    /// Leaves a group.
+    pub async fn leave_conversation(&self, id: &str) -> Result<()> {
+        let own = vec![self.user().to_owned()];
+        self.remove_members(id, own, 0).await
+    }
+
+    /// Ends this user's invitation to a group.
+    pub async fn decline_invitation(&self, id: &str) -> Result<()> {
+        self.leave_conversation(id).await
+    }
+
+    /// Gives a group a new invite code for [`invite_link`]. The former one stops working.
+    pub async fn create_invite_code(&self, id: &str) -> Result<String> {
+        let request = v1::CreateInviteCodeRequest {
+            conversation_id: id.to_owned(),
+        };
+        Ok(self.call(request).await?.invite_code)
+    }
+
+    /// Lets the cluster send a message at a time since the Unix epoch. Returns the message's id.
+    pub async fn schedule_message(
+        &self,
+        id: &str,
+        message: impl Into<NewMessage>,
+        send_at_ms: i64,
+    ) -> Result<String> {
+        let message: NewMessage = message.into();
+        let message_id = random_id();
+        let request = v1::ScheduleMessageRequest {
+            conversation_id: self.full_id(id),
+            client_message_id: message_id.clone(),
+            content: Some(message.content),
+            expiry: message.expiry,
+            send_at_ms,
+        };
+        self.call(request).await.map(|_| message_id)
+    }
+}
+
+/// Returns a link to a page that joins a group. The code is in the fragment, which no server sees.
+pub fn invite_link(page_url: &str, id: &str, code: &str) -> String {
+    let page = page_url.split_once('#').map_or(page_url, |(page, _)| page);
+    let mut fields = form_urlencoded::Serializer::new(String::new());
+    fields.append_pair("join", id).append_pair("code", code);
+    format!("{page}#{}", fields.finish())
+}
+
+/// Returns the group's id and the code of an [`invite_link`].
+pub fn parse_invite_link(url: &str) -> Option<(String, String)> {
+    let (_, fragment) = url.split_once('#')?;
+    let field = |name: &str| {
+        let mut fields = form_urlencoded::parse(fragment.as_bytes());
+        let (_, value) = fields.find(|(key, value)| *key == name && !value.is_empty())?;
+        Some(value.into_owned())
+    };
+    field("join").zip(field("code"))
+}
+
+fn random_id() -> String {
+    format!("{:032x}", rand::random::<u128>())
+}
+
+/// Returns the attachment with copies of messages.
+pub(crate) fn forwarded(messages: &[v1::Message]) -> Result<v1::Attachment> {
+    let copy = |message: &v1::Message| {
+        let content = message.content().filter(|_| message.seq > 0)?;
+        Some(v1::ForwardedMessage {
+            sender_id: message.sender_id.clone(),
+            sent_at_ms: message.sent_at_ms,
+            // These fields name a message and members of the other conversation.
+            content: Some(v1::Content {
+                reply_to_seq: 0,
+                mentioned_user_ids: Vec::new(),
+                mentions_all: false,
+                ..content.clone()
+            }),
+        })
+    };
+    let copies: Option<Vec<_>> = messages.iter().map(copy).collect();
+    let copies = copies.filter(|all| (1..=FORWARDS_MAX as usize).contains(&all.len()));
+    let (Some(copies), Some(first)) = (copies, messages.first().and_then(v1::Message::content))
+    else {
+        let message = format!(
+            "cannot forward the messages; give 1 to {FORWARDS_MAX} sent ones with a content"
+        );
+        return Err(Error::new("INVALID_CONTENT", message));
+    };
+    let fallbacks = first.attachments.iter().map(|one| one.fallback.as_str());
+    let mut texts = std::iter::once(first.text.as_str()).chain(fallbacks);
+    let text = texts.find(|text| !text.is_empty()).unwrap_or("↪");
+    Ok(v1::Attachment {
+        fallback: text.chars().take(FALLBACK_CHARACTERS_MAX).collect(),
+        kind: Some(v1::attachment::Kind::Forwarded(v1::Forwarded {
+            title: String::new(),
+            messages: copies,
+        })),
+    })
+}

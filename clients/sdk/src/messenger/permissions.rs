@@ -1,0 +1,305 @@
+//! What a user may do. It follows `node/core/src/permissions.rs`.
+
+use std::time::SystemTime;
+
+use carillon_proto::limits::PAGE_ENTRIES_MAX;
+use carillon_proto::v1::{self, ConversationKind as Kind, GroupPermission, MemberRole};
+
+use crate::chat::Chat;
+use crate::error::Result;
+
+/// The default of `clients.message_change_window`.
+const CHANGE_WINDOW_MS: i64 = 86_400_000;
+/// The pages of members, or of blocked users, that one call reads.
+const PAGES_MAX: usize = 4;
+
+/// Why a user may not send.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SendDenied {
+    /// The user is no member.
+    NotMember,
+    /// The user must first accept the invitation.
+    Invited,
+    /// Only admins, or only the author, may write.
+    ReadOnly,
+    /// An admin has muted the user.
+    Muted,
+    /// The user blocks the other user.
+    Blocked,
+}
+
+/// What a user may do in a conversation. The cluster still decides: a change may be on its way.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Permissions {
+    /// The role. `None` for a user who is no member.
+    pub role: Option<MemberRole>,
+    /// Send and schedule messages.
+    pub send: bool,
+    /// Why `send` is false.
+    pub send_denied: Option<SendDenied>,
+    /// When a mute ends, in milliseconds since the Unix epoch.
+    pub muted_until_ms: Option<i64>,
+    /// Mention all members.
+    pub mention_all: bool,
+    /// Send without the pauses of slow mode.
+    pub skip_slow_mode: bool,
+    /// List the members.
+    pub list_members: bool,
+    /// Add members, list invitations, and decide about join requests.
+    pub add_members: bool,
+    /// Change the group's profile, rules and invite code.
+    pub change_settings: bool,
+    /// Change the roles of others.
+    pub change_roles: bool,
+    /// Delete the group.
+    pub delete_conversation: bool,
+    /// Leave the group.
+    pub leave: bool,
+    facts: Facts,
+}
+
+/// What a user may do with a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MessagePermissions {
+    /// Reply to it.
+    pub reply: bool,
+    /// Add a reaction.
+    pub react: bool,
+    /// Edit it.
+    pub edit: bool,
+    /// Delete it for all members.
+    pub delete: bool,
+    /// Pin and unpin it.
+    pub pin: bool,
+    /// Forward it.
+    pub forward: bool,
+    /// Report it.
+    pub report: bool,
+    /// See who has reacted.
+    pub list_reactions: bool,
+    /// See who has read it.
+    pub list_readers: bool,
+}
+
+/// What a user may do with another member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MemberPermissions {
+    /// Remove the member.
+    pub remove: bool,
+    /// Mute and unmute the member.
+    pub mute: bool,
+    /// Change the member's role.
+    pub change_role: bool,
+}
+
+/// What the cluster has reported.
+#[derive(Debug, Clone, Default, PartialEq)]
+struct Facts {
+    user: String,
+    conversation: v1::Conversation,
+    /// The user's membership, and those of the owner and the admins that are known.
+    members: Vec<v1::Member>,
+    is_blocked: bool,
+}
+
+impl Facts {
+    fn member(&self, user: &str) -> Option<&v1::Member> {
+        self.members.iter().find(|member| member.user_id == user)
+    }
+
+    fn rank(&self, user: &str) -> u8 {
+        self.member(user).map_or(0, |member| rank(member.role()))
+    }
+
+    fn is(&self, kinds: &[Kind]) -> bool {
+        kinds.contains(&self.conversation.kind())
+    }
+}
+
+fn rank(role: MemberRole) -> u8 {
+    match role {
+        MemberRole::Owner => 2,
+        MemberRole::Admin => 1,
+        MemberRole::Member | MemberRole::Unspecified => 0,
+    }
+}
+
+fn now_ms() -> i64 {
+    let since_epoch = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    since_epoch.as_millis() as i64
+}
+
+impl Permissions {
+    fn of(facts: Facts) -> Self {
+        let (conversation, member) = (&facts.conversation, facts.member(&facts.user));
+        let rank = facts.rank(&facts.user);
+        let is_group = member.is_some()
+            && facts.is(&[Kind::Group, Kind::Channel, Kind::Room, Kind::SupportTeam]);
+        let (is_admin, is_owner) = (is_group && rank > 0, is_group && rank > 1);
+        let allows = |rule: GroupPermission| {
+            member.is_some() && (rank > 0 || rule != GroupPermission::Admins)
+        };
+        let muted_until_ms = member
+            .map(|member| member.muted_until_ms)
+            .filter(|until_ms| *until_ms > now_ms());
+        let is_reader = facts.is(&[Kind::Broadcast, Kind::Posts]) && rank == 0;
+        let send_denied = match member {
+            None if conversation.inviter_id.is_empty() => Some(SendDenied::NotMember),
+            None => Some(SendDenied::Invited),
+            Some(_) if facts.is_blocked => Some(SendDenied::Blocked),
+            Some(_) if muted_until_ms.is_some() => Some(SendDenied::Muted),
+            Some(_) => (is_reader || !allows(conversation.send_permission()))
+                .then_some(SendDenied::ReadOnly),
+        };
+        let send = send_denied.is_none();
+        let list_members =
+            !facts.is(&[Kind::Broadcast]) && allows(conversation.list_members_permission());
+        // The participants of a room have no membership to end.
+        let has_joined = !facts.is(&[Kind::Room]) || member.is_some_and(|one| one.joined_seq > 0);
+        let needs_successor = is_owner && conversation.large && conversation.member_count > 1;
+        Self {
+            role: member.map(v1::Member::role),
+            send,
+            send_denied,
+            muted_until_ms,
+            mention_all: send && is_group && allows(conversation.mention_all_permission()),
+            skip_slow_mode: is_admin,
+            list_members,
+            add_members: is_group && list_members && allows(conversation.add_members_permission()),
+            change_settings: is_admin,
+            change_roles: is_owner,
+            delete_conversation: is_owner,
+            leave: is_group && has_joined && !needs_successor,
+            facts,
+        }
+    }
+
+    /// Returns what the user may do with a message. It assumes that a sender has a day for changes.
+    pub fn message(&self, message: &v1::Message) -> MessagePermissions {
+        let facts = &self.facts;
+        let is_sent = message.seq > 0 && message.content().is_some();
+        let (is_member, is_own) = (self.role.is_some(), message.sender_id == facts.user);
+        let rank = facts.rank(&facts.user);
+        let is_recent = now_ms().saturating_sub(message.sent_at_ms) <= CHANGE_WINDOW_MS;
+        let may_change = is_sent && is_member && is_own && is_recent;
+        let is_silenced =
+            self.muted_until_ms.is_some() || facts.is_blocked || facts.is(&[Kind::Broadcast]);
+        let react = is_sent && is_member && !is_silenced;
+        let sender_rank = if is_own {
+            0
+        } else {
+            facts.rank(&message.sender_id)
+        };
+        MessagePermissions {
+            reply: is_sent && self.send,
+            react,
+            edit: may_change && self.send,
+            delete: may_change || (is_sent && rank > sender_rank),
+            pin: react && (rank > 0 || facts.is(&[Kind::Direct, Kind::Support])),
+            forward: is_sent,
+            report: is_sent && !is_own && !message.sender_id.is_empty(),
+            list_reactions: is_sent && self.list_members,
+            list_readers: is_sent && self.list_members && !facts.is(&[Kind::Room, Kind::Posts]),
+        }
+    }
+
+    /// Returns what the user may do with a member who has this role.
+    pub fn member(&self, user_id: &str, role: MemberRole) -> MemberPermissions {
+        let is_other = user_id != self.facts.user;
+        let outranks =
+            self.change_settings && is_other && self.facts.rank(&self.facts.user) > rank(role);
+        MemberPermissions {
+            remove: outranks,
+            mute: outranks,
+            change_role: self.change_roles && is_other,
+        }
+    }
+}
+
+impl Chat {
+    /// Reads what this user may do in a conversation. Read it again after a system message, and when
+    /// a mute ends.
+    pub async fn permissions(&self, id: &str) -> Result<Permissions> {
+        let (id, user) = (self.full_id(id), self.user());
+        let request = v1::GetConversationRequest {
+            conversation_id: id.clone(),
+        };
+        let found = match self.call(request).await {
+            Err(error) if error.reason == "CONVERSATION_NOT_FOUND" => None,
+            result => result?.conversation,
+        };
+        let mut is_member = found.as_ref().is_some_and(|one| one.inviter_id.is_empty());
+        let mut facts = Facts {
+            user: user.to_owned(),
+            conversation: found.unwrap_or_default(),
+            ..Facts::default()
+        };
+        let mut role = MemberRole::Member;
+        if let Some((prefix, names)) = id.split_once(':') {
+            // These conversations have no roles, and begin with their first message.
+            let kind = format!("CONVERSATION_KIND_{}", prefix.to_ascii_uppercase());
+            facts.conversation.kind = Kind::from_str_name(&kind).map_or(0, i32::from);
+            let names: Vec<&str> = names.split(',').collect();
+            is_member |= prefix == "broadcast" || names.contains(&user);
+            if prefix == "posts" && names.contains(&user) {
+                role = MemberRole::Owner;
+            }
+            facts.is_blocked = prefix == "direct" && self.blocks_any(&names).await?;
+        } else if is_member {
+            facts.members = match self.ranked_members(&id).await {
+                // Only admins may list the members of this group.
+                Err(error) if error.reason == "INSUFFICIENT_ROLE" => Vec::new(),
+                result => result?,
+            };
+        }
+        if is_member && facts.member(user).is_none() {
+            facts.members.push(v1::Member {
+                user_id: user.to_owned(),
+                role: role.into(),
+                ..Default::default()
+            });
+        }
+        Ok(Permissions::of(facts))
+    }
+
+    /// Returns this user's membership, and those with a role among the first members.
+    async fn ranked_members(&self, id: &str) -> Result<Vec<v1::Member>> {
+        let mut request = v1::ListMembersRequest {
+            conversation_id: id.to_owned(),
+            page_size: PAGE_ENTRIES_MAX,
+            ..Default::default()
+        };
+        let mut members = Vec::new();
+        for _ in 0..PAGES_MAX {
+            let mut page = self.call(request.clone()).await?;
+            (page.members).retain(|one| one.user_id == self.user() || rank(one.role()) > 0);
+            members.append(&mut page.members);
+            if page.next_page_token.is_empty() {
+                return Ok(members);
+            }
+            request.page_token = page.next_page_token;
+        }
+        // The member whose id is the query comes first.
+        (request.query, request.page_token) = (self.user().to_owned(), String::new());
+        request.page_size = 1;
+        members.extend(self.call(request).await?.members);
+        Ok(members)
+    }
+
+    async fn blocks_any(&self, users: &[&str]) -> Result<bool> {
+        let mut request = v1::ListContactsRequest {
+            filter: v1::ContactFilter::Blocked.into(),
+            page_size: PAGE_ENTRIES_MAX,
+            page_token: String::new(),
+        };
+        for _ in 0..PAGES_MAX {
+            let page = self.call(request.clone()).await?;
+            let is_found = (page.contacts.iter()).any(|one| users.contains(&one.user_id.as_str()));
+            if is_found || page.next_page_token.is_empty() {
+                return Ok(is_found);
+            }
+            request.page_token = page.next_page_token;
+        }
+        Ok(false)
+    }
+}
