@@ -46,7 +46,7 @@ impl Call {
     }
 
     /// How long after sending a message its sender may edit or delete it.
-    fn change_window_ms(&self) -> u64 {
+    pub(super) fn change_window_ms(&self) -> u64 {
         let window = self.gateway.limits.message_change_window;
         u64::try_from(window.as_millis()).unwrap_or(u64::MAX)
     }

@@ -111,9 +111,11 @@ impl Call {
             conversation_id: id.as_str().to_owned(),
             with_invitations: true,
         };
+        let message_change_window_ms = Some(self.change_window_ms());
         let conversation = self.query(id.slot(), query).await?;
         Ok(v1::GetConversationResponse {
             conversation: Some(conversation),
+            message_change_window_ms,
         })
     }
 }
