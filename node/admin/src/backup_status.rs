@@ -79,7 +79,7 @@ async fn read(
     cluster: &str,
 ) -> anyhow::Result<(Option<BackupInfo>, Option<RecoveryWindow>)> {
     let store = BackupStore::open(store)?;
-    let both = async { tokio::try_join!(store.newest(cluster), store.window(cluster)) };
+    let both = async { tokio::try_join!(store.newest_undamaged(cluster), store.window(cluster)) };
     let both = timeout(STORE_TIMEOUT, both).await;
     both.context("the store does not answer")?
 }

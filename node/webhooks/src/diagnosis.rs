@@ -43,8 +43,8 @@ pub fn shown_address(url: &str) -> String {
 /// What a response means, and what to do.
 pub(crate) fn of_status(status: StatusCode) -> (Outcome, String) {
     let advice = match status.as_u16() {
-        200..300 => return (Outcome::Accepted, format!("the response is {status}")),
-        300..400 => "nodes follow no redirect, so configure the final URL",
+        200..=299 => return (Outcome::Accepted, format!("the response is {status}")),
+        300..=399 => "nodes follow no redirect, so configure the final URL",
         401 | 403 => "give the nodes and the application backend the same secret",
         404 | 405 => "check the path of the URL, and that it accepts POST",
         _ => "read the log of the application backend",

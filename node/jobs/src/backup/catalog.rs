@@ -69,7 +69,7 @@ impl BackupStore {
     ///
     /// # Errors
     /// When the store does not answer, or a file in it is damaged.
-    pub async fn newest(&self, cluster: &str) -> anyhow::Result<Option<BackupInfo>> {
+    pub async fn newest_undamaged(&self, cluster: &str) -> anyhow::Result<Option<BackupInfo>> {
         let Some((name, manifest)) = self.undamaged(cluster).await?.pop() else {
             return Ok(None);
         };
