@@ -8,8 +8,6 @@ use carillon_proto::v1::{self, ConversationKind as Kind, GroupPermission, Member
 use crate::chat::Chat;
 use crate::error::Result;
 
-/// The default of `clients.message_change_window`.
-const CHANGE_WINDOW_MS: i64 = 86_400_000;
 /// The pages of members, or of blocked users, that one call reads.
 const PAGES_MAX: usize = 4;
 
@@ -100,6 +98,8 @@ struct Facts {
     /// The user's membership, and those of the owner and the admins that are known.
     members: Vec<v1::Member>,
     is_blocked: bool,
+    /// How long a sender may change a message. `None` if the cluster has not said so.
+    change_window_ms: Option<u64>,
 }
 
 impl Facts {
@@ -180,7 +180,8 @@ impl Permissions {
         let is_sent = message.seq > 0 && message.content().is_some();
         let (is_member, is_own) = (self.role.is_some(), message.sender_id == facts.user);
         let rank = facts.rank(&facts.user);
-        let is_recent = now_ms().saturating_sub(message.sent_at_ms) <= CHANGE_WINDOW_MS;
+        let age_ms = u64::try_from(now_ms().saturating_sub(message.sent_at_ms)).unwrap_or(0);
+        let is_recent = facts.change_window_ms.is_none_or(|window| age_ms <= window);
         let may_change = is_sent && is_member && is_own && is_recent;
         let is_silenced =
             self.muted_until_ms.is_some() || facts.is_blocked || facts.is(&[Kind::Broadcast]);
@@ -224,14 +225,16 @@ impl Chat {
         let request = v1::GetConversationRequest {
             conversation_id: id.clone(),
         };
-        let found = match self.call(request).await {
-            Err(error) if error.reason == "CONVERSATION_NOT_FOUND" => None,
-            result => result?.conversation,
+        let response = match self.call(request).await {
+            Err(error) if error.reason == "CONVERSATION_NOT_FOUND" => Default::default(),
+            result => result?,
         };
+        let found = response.conversation;
         let mut is_member = found.as_ref().is_some_and(|one| one.inviter_id.is_empty());
         let mut facts = Facts {
             user: user.to_owned(),
             conversation: found.unwrap_or_default(),
+            change_window_ms: response.message_change_window_ms,
             ..Facts::default()
         };
         let mut role = MemberRole::Member;
