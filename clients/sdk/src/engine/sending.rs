@@ -14,7 +14,6 @@ use carillon_proto::v1::list_messages_request::Start;
 use super::io::{Request, Response};
 use super::messages::Source;
 use super::outbox::{Pending, upload_of};
-use super::time::Retry;
 use super::{Engine, Purpose, change};
 use crate::error::{Error, Result};
 use crate::model::Unsent;
