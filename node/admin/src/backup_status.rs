@@ -29,10 +29,29 @@ pub(super) struct CheckedBackups {
 impl AdminService {
     pub(super) async fn backup_status(&self) -> GetBackupStatusResponse {
         let (meta, statuses) = self.observed().await;
+        let silent = statuses.iter().filter(|(_, status)| status.is_none());
+        let gaps: Vec<String> = silent
+            .map(|(node, _)| {
+                format!(
+                    "node {} does not answer, and may know a newer backup",
+                    node.0
+                )
+            })
+            .collect();
         let last_created = statuses
             .into_values()
             .filter_map(|status| status?.last_backup)
             .max_by_key(|location| location.taken_at_ms);
+        let mut status = self.read_stores(&meta.cluster_id, last_created).await;
+        status.errors.extend(gaps);
+        status
+    }
+
+    async fn read_stores(
+        &self,
+        cluster: &str,
+        last_created: Option<BackupLocation>,
+    ) -> GetBackupStatusResponse {
         let mut checked = self.checked_backups.lock().await;
         if let Some(checked) = &*checked
             && checked.at.elapsed() < REUSED_FOR
@@ -52,8 +71,8 @@ impl AdminService {
             let Some(store) = store else {
                 continue;
             };
-            match read(store, &meta.cluster_id).await {
-                Ok((backup, window)) => add(&mut status, &meta.cluster_id, backup, window),
+            match read(store, cluster).await {
+                Ok((backup, window)) => add(&mut status, cluster, backup, window),
                 Err(error) => {
                     // The error may have the URL, which viewers must not get.
                     let error = format!("{error:#}");

@@ -7,6 +7,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
+use std::hash::{DefaultHasher, Hash, Hasher as _};
 
 use carillon_proto::errors::Reason;
 pub use carillon_proto::v1::RecentError;
@@ -102,8 +103,9 @@ type Owner = (String, i32);
 struct Log {
     /// The entries by their numbers, which grow.
     entries: BTreeMap<u64, RecentError>,
-    /// The numbers of each owner's entries, oldest first. No list is empty.
-    owners: BTreeMap<Owner, VecDeque<u64>>,
+    /// The numbers of each owner's entries, oldest first, each with the hash of its [`subject`].
+    /// The hash keeps the lock short while a client causes many errors. No list is empty.
+    owners: BTreeMap<Owner, VecDeque<(u64, u64)>>,
     last_number: u64,
 }
 
@@ -121,14 +123,19 @@ impl Log {
         let owner = (entry.user_id.clone(), entry.kind);
         let numbers = self.owners.entry(owner).or_default();
         let entries = &mut self.entries;
-        let is_same = |number: &u64| entries.get(number).is_some_and(|old| repeats(&entry, old));
+        let mut hasher = DefaultHasher::new();
+        subject(&entry).hash(&mut hasher);
+        let hash = hasher.finish();
+        let is_same = |(number, of_old): &(u64, u64)| {
+            *of_old == hash && entries.get(number).map(subject) == Some(subject(&entry))
+        };
         let same = numbers.iter().rposition(is_same);
         let replaced = same.or((numbers.len() >= USER_ENTRIES_MAX).then_some(0));
-        let replaced = replaced.and_then(|index| entries.remove(&numbers.remove(index)?));
+        let replaced = replaced.and_then(|index| entries.remove(&numbers.remove(index)?.0));
         let before = replaced.filter(|_| same.is_some());
         entry.count = before.map_or(1, |old| old.count.saturating_add(1));
         self.last_number += 1;
-        numbers.push_back(self.last_number);
+        numbers.push_back((self.last_number, hash));
         entries.insert(self.last_number, entry);
         if self.entries.len() > ENTRIES_MAX
             && let Some((_, oldest)) = self.entries.pop_first()
@@ -159,21 +166,23 @@ impl Log {
             entry.user_id != user && named.split(',').all(|id| id != user)
         });
         self.owners.retain(|_, numbers| {
-            numbers.retain(|number| self.entries.contains_key(number));
+            numbers.retain(|(number, _)| self.entries.contains_key(number));
             !numbers.is_empty()
         });
     }
 }
 
-/// Whether two entries of one owner differ only in their times and counts.
-fn repeats(new: &RecentError, old: &RecentError) -> bool {
-    new.seq == old.seq
-        && new.client_message_id == old.client_message_id
-        && new.conversation_id == old.conversation_id
-        && new.device_id == old.device_id
-        && new.reason == old.reason
-        && new.operation == old.operation
-        && new.message == old.message
+/// What tells the entries of one owner apart, besides their times and counts.
+fn subject(entry: &RecentError) -> (u64, [&String; 6]) {
+    let texts = [
+        &entry.client_message_id,
+        &entry.conversation_id,
+        &entry.device_id,
+        &entry.reason,
+        &entry.operation,
+        &entry.message,
+    ];
+    (entry.seq, texts)
 }
 
 #[cfg(test)]

@@ -76,7 +76,9 @@ pub fn explain_in_conversation(view: &impl ReadView, question: &Question) -> Exp
         return explanation;
     }
     if conversation.is_posts() {
-        steps.push(post(view, question));
+        if record.countable && record.changes().deleted.is_none() {
+            steps.push(post(view, question));
+        }
         return explanation;
     }
     let (way, step) = way_to_user(view, question, &head, seq);
@@ -103,13 +105,13 @@ fn not_stored(head: &ConversationHead, question: &Question, send: &SendAttempt) 
     if head.dedup_pruned_seq.max(head.imported_through) == Seq(0) {
         let text = format!(
             "The message {id} of {sender} is not in {conversation}: it has not arrived, was \
-             rejected, or is scheduled."
+             rejected, or is scheduled. Run `carillon errors --user {sender}`."
         );
         return Step::no(Stage::Stored, Cause::NotStored, text);
     }
     let text = format!(
-        "No recent message of {sender} in {conversation} has the id {id}; ask for an old or \
-         imported one by its seq."
+        "No recent message of {sender} in {conversation} has the id {id}. Ask for an old or \
+         imported one by its seq, or run `carillon errors --user {sender}`."
     );
     Step::unknown(Stage::Stored, Cause::NoRecord, text).with_time(head.dedup_pruned_at)
 }
@@ -180,6 +182,7 @@ fn way_to_user(
     let Some(member) = head_and_member(view, conversation, user).and_then(|(_, member)| member)
     else {
         let why = match offer(view, conversation, user) {
+            _ if head.member_count == 0 => "cannot read the deleted or empty group",
             Some(_) => "has not accepted the invitation to",
             None if head.is_room => "is banned from",
             None => "is not a member of",

@@ -105,10 +105,15 @@ impl WebhookClient {
                 return PostOutcome::Rejected(None);
             }
         };
-        match self.post_body(id, &body).await {
-            Ok(status) => outcome_of(status),
+        let (answer, result) = self.attempt(id, &body, self.timeout).await;
+        let outcome = match answer {
+            Ok((status, _)) => outcome_of(status),
             Err(error) => PostOutcome::Retry(None, format!("{error:#}")),
-        }
+        };
+        // Only events that wait make an outage: a rejection is an answer, and tests do not count.
+        let cause = matches!(outcome, PostOutcome::Retry(..)).then_some(result.message);
+        self.failures.lock().record(cause, Instant::now());
+        outcome
     }
 
     /// Posts a body once, and returns the status.
@@ -144,7 +149,7 @@ impl WebhookClient {
         }
     }
 
-    /// The address and the cause, while all requests of this client fail.
+    /// The address and the cause, while all events of [`Self::post`] must be retried.
     pub fn outage(&self) -> Option<String> {
         let failures = self.failures.lock();
         let (length, cause) = failures.outage(Instant::now())?;
@@ -169,17 +174,15 @@ impl WebhookClient {
             Ok((status, _)) => (status.as_u16(), diagnosis::of_status(*status)),
             Err(error) => (0, diagnosis::of_error(error, is_timeout)),
         };
-        let cause = (outcome != Outcome::Accepted).then(|| message.clone());
-        if let Some(cause) = &cause {
+        if outcome != Outcome::Accepted {
             recent_errors::record(RecentError {
                 kind: Kind::Webhook.into(),
                 operation: self.address.clone(),
                 reason: outcome.as_str_name().to_owned(),
-                message: cause.clone(),
+                message: message.clone(),
                 ..Default::default()
             });
         }
-        self.failures.lock().record(cause, Instant::now());
         let result = v1::WebhookResult {
             outcome: outcome.into(),
             address: self.address.clone(),

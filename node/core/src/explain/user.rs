@@ -59,9 +59,14 @@ pub fn explain_for_user(
     let is_timeline_only = inbox.outcome == Outcome::Skipped;
     steps.push(inbox);
     if !has_stopped {
+        let mut causes = steps.iter().filter_map(|step| step.cause);
+        let is_gone = causes.any(|cause| matches!(cause, Cause::Deleted | Cause::Hidden));
         steps.extend(delivery.devices(view, online));
-        steps.extend(delivery.notifications(view, is_timeline_only));
-        steps.push(delivery.read_position());
+        // A deleted or hidden message no longer notifies, and is not unread.
+        if !is_gone {
+            steps.extend(delivery.notifications(view, is_timeline_only));
+            steps.push(delivery.read_position());
+        }
     }
     explanation
 }
@@ -284,6 +289,12 @@ impl Delivery<'_> {
         } else if read_seq >= self.seq {
             let text = format!("The message is read: the read position of {user} is {read_seq}.");
             Step::yes(stage, text)
+        } else if !self.message.countable {
+            let text = "A system message is never unread.".to_owned();
+            Step::new(stage, Outcome::Skipped, None, text)
+        } else if self.message.way == Way::Visit && !self.question.conversation.is_broadcast() {
+            let text = format!("No record says whether {user}, as a visitor, has seen it.");
+            Step::unknown(stage, Cause::NoRecord, text)
         } else {
             let text = format!("The message is unread: the read position of {user} is {read_seq}.");
             Step::new(stage, Outcome::Pending, None, text)

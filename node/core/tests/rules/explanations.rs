@@ -1,5 +1,6 @@
 //! Explanations of deliveries, and the rows behind a badge.
 
+use carillon_core::command::{ChangeGroup, HideMessages};
 use carillon_core::consent::Who;
 use carillon_core::contacts::{BlockMode, RelationChange};
 use carillon_core::explain;
@@ -7,6 +8,7 @@ use carillon_core::explanation::{
     Cause, Explanation, MessageKey, Outcome, Question, SendAttempt, Stage,
 };
 use carillon_core::records::{ConversationKind, Record as _};
+use carillon_core::settings::GroupChange;
 use carillon_core::user_settings::NotificationLevel;
 use carillon_core::*;
 
@@ -112,6 +114,86 @@ fn large_group_skips_the_inbox_and_notifies_of_mentions_only() {
     let of = |id: &str| cause(&chat, "team", "bo", send("al", id, Who::Everyone)).0;
     assert_eq!(of("m1"), Some(Cause::Muted));
     assert_eq!(of("m3"), Some(Cause::TimelineOnly));
+}
+
+#[test]
+fn deleted_and_hidden_messages_neither_notify_nor_are_unread() {
+    let mut chat = team(ConversationKind::Group, 100);
+    chat.delete("team", "al", 2);
+    chat.deliver_all("team");
+    chat.apply(HideMessages {
+        conversation: conversation("team"),
+        user: user("bo"),
+        seqs: vec![Seq(3)],
+        through: Seq(0),
+    });
+    for (seq, expected) in [(2, Cause::Deleted), (3, Cause::Hidden)] {
+        let key = || MessageKey::Seq(Seq(seq));
+        assert_eq!(cause(&chat, "team", "bo", key()), (Some(expected), false));
+        let gone = explain(&chat, "team", "bo", key());
+        assert_eq!(outcome(&gone, Stage::Inbox), Some(Outcome::Yes));
+        for stage in [Stage::Notified, Stage::Read] {
+            assert_eq!(outcome(&gone, stage), None, "{gone:?}");
+        }
+    }
+}
+
+#[test]
+fn own_and_system_messages_neither_notify_nor_are_unread() {
+    let chat = team(ConversationKind::Group, 100);
+    for (who, seq) in [("al", 2), ("bo", 1)] {
+        let found = explain(&chat, "team", who, MessageKey::Seq(Seq(seq)));
+        for stage in [Stage::Notified, Stage::Read] {
+            assert_eq!(outcome(&found, stage), Some(Outcome::Skipped), "{found:?}");
+        }
+    }
+}
+
+#[test]
+fn room_knows_no_readers_and_tells_a_ban_from_its_deletion() {
+    let mut chat = team(ConversationKind::Room, 100);
+    let key = || send("al", "m1", Who::Everyone);
+    let text = |chat: &Chat, who: &str| {
+        let explanation = explain(chat, "team", who, key());
+        explanation.summary().expect("a step").text.clone()
+    };
+    let visit = explain(&chat, "team", "cy", key());
+    assert_eq!(outcome(&visit, Stage::Inbox), Some(Outcome::Skipped));
+    assert_eq!(outcome(&visit, Stage::Read), Some(Outcome::Unknown));
+    chat.remove("team", "al", &["cy"]);
+    assert!(text(&chat, "cy").contains("banned"));
+    chat.apply(ChangeGroup {
+        conversation: conversation("team"),
+        actor: user("al"),
+        change: GroupChange::Delete,
+    });
+    assert!(text(&chat, "di").contains("deleted"));
+}
+
+#[test]
+fn broadcasts_and_posts_reach_only_their_audience() {
+    let mut chat = Chat::new();
+    for (of, who, expected) in [
+        ("broadcast:everyone", "bo", Cause::TimelineOnly),
+        ("broadcast:beta", "bo", Cause::NotAMember),
+        ("posts:al", "bo", Cause::NotAMember),
+    ] {
+        chat.sent(of, "al", "m1");
+        let found = cause(&chat, of, who, send("al", "m1", Who::Everyone));
+        assert_eq!(found.0, Some(expected), "{of}");
+    }
+}
+
+#[test]
+fn unknown_messages_are_not_stored_and_point_to_the_recent_errors() {
+    let chat = team(ConversationKind::Group, 100);
+    for (of, seq) in [("team", u64::MAX), ("other", 1)] {
+        let found = cause(&chat, of, "bo", MessageKey::Seq(Seq(seq)));
+        assert_eq!(found, (Some(Cause::NotStored), false));
+    }
+    let lost = explain(&chat, "team", "bo", send("al", "m9", Who::Everyone));
+    let text = &lost.summary().expect("a step").text;
+    assert!(text.contains("carillon errors --user al"), "{text}");
 }
 
 #[test]

@@ -34,11 +34,21 @@ impl Call {
             let message = format!("unknown kind {}", request.kind);
             return Err(Failure::new(Reason::InvalidRequest, message));
         }
+        let deadline = self.deadline.min(Instant::now() + NODE_TIMEOUT);
+        Ok(self.recent_errors(&request, deadline).await)
+    }
+
+    /// The entries of all nodes that answer before `deadline`.
+    pub(super) async fn recent_errors(
+        &self,
+        request: &v1::ListRecentErrorsRequest,
+        deadline: Instant,
+    ) -> v1::ListRecentErrorsResponse {
         let meta = self.gateway.cluster.meta();
         let nodes: Vec<NodeId> = meta.map.nodes.iter().map(|node| node.node_id).collect();
         let mut asked = Vec::new();
         for node in &nodes {
-            asked.push(self.recent_errors_of(*node, &request));
+            asked.push(self.recent_errors_of(*node, request, deadline));
         }
         let answers = join_all(asked).await;
         let mut page = v1::ListRecentErrorsResponse::default();
@@ -53,8 +63,8 @@ impl Call {
                 page.errors.push(entry);
             }
         }
-        recent_errors::keep_newest(&mut page, &request);
-        Ok(page)
+        recent_errors::keep_newest(&mut page, request);
+        page
     }
 
     /// The answer of one node; `None` if it gives none in time.
@@ -62,12 +72,12 @@ impl Call {
         &self,
         node: NodeId,
         request: &v1::ListRecentErrorsRequest,
+        deadline: Instant,
     ) -> Option<v1::ListRecentErrorsResponse> {
         if node == self.gateway.cluster.me() {
             return Some(recent_errors::list(request));
         }
         let mut client = self.gateway.accounts.calls.client(node).ok()?;
-        let deadline = self.deadline.min(Instant::now() + NODE_TIMEOUT);
         let answer = timeout_at(deadline, client.list_recent_errors(request.clone())).await;
         Some(answer.ok()?.ok()?.into_inner())
     }

@@ -9,12 +9,13 @@ use carillon_base::error::{Failure, Reason};
 use carillon_base::pages::INSPECTED_MEMBERS;
 use carillon_core::consent::Who;
 use carillon_core::explanation::{
-    Cause, Explanation, MessageKey, Question, SendAttempt, Stage, Step,
+    Cause, Explanation, MessageKey, Outcome, Question, SendAttempt, Stage, Step,
 };
 use carillon_core::records::Record as _;
-use carillon_core::{ClientMessageId, ConversationId, Seq, Slot, UserId};
+use carillon_core::{ClientMessageId, ConversationId, Seq, Slot, TimestampMs, UserId};
 use carillon_proto::internal::{self, MessageRef, UserDevices};
-use carillon_proto::v1::{self, user::Restriction};
+use carillon_proto::limits::PAGE_ENTRIES_MAX;
+use carillon_proto::v1::{self, recent_error::Kind, user::Restriction};
 use tokio::time::Instant;
 
 use crate::backend::Call;
@@ -126,6 +127,9 @@ impl Call {
             None if account.tokens_revoked_before_ms != 0 => {
                 "can connect, but only with a token from after the revocation"
             }
+            None if response.devices.is_empty() && response.inbox_head == 0 => {
+                "can connect with a valid token, but has no device and an empty inbox; check the id"
+            }
             None => "can connect with a valid token",
         };
         response.summary = format!("The user {user} {access}{gap}.");
@@ -167,6 +171,16 @@ impl Call {
             let asked = (Stage::Inbox, user.slot(), user.as_str());
             self.take_answer(&mut explanation, answer, asked)?;
         }
+        if let MessageKey::Send(send) = &question.message
+            && let Some(first) = explanation.steps.first_mut()
+            && explanation.seq == Seq(0)
+            && first.cause != Some(Cause::ShardUnavailable)
+            && let Some(failed) = self.failed_send(conversation, send).await
+            // After an older failure, a retry may have been stored without leaving its id.
+            && failed.at > first.at
+        {
+            *first = failed;
+        }
         let summary = explanation.summary().map(step).unwrap_or_default();
         Ok(v1::ExplainDeliveryResponse {
             summary: summary.text,
@@ -176,6 +190,27 @@ impl Call {
             conversation_location: Some(self.location(conversation.slot())),
             user_location: Some(self.location(user.slot())),
         })
+    }
+
+    /// The last failure of a send, if a node still has it among its recent errors.
+    async fn failed_send(&self, conversation: &ConversationId, send: &SendAttempt) -> Option<Step> {
+        let (sender, id) = (&send.sender, &send.id);
+        let request = v1::ListRecentErrorsRequest {
+            user_id: sender.as_str().to_owned(),
+            conversation_id: conversation.as_str().to_owned(),
+            kind: Kind::Send.into(),
+            page_size: PAGE_ENTRIES_MAX,
+        };
+        let errors = self.recent_errors(&request, self.soon()).await.errors;
+        let mut errors = errors.into_iter();
+        let error = errors.find(|error| error.client_message_id == id.as_str())?;
+        let text = format!(
+            "The message {id} of {sender} is not in {conversation}: its send has failed with {}.",
+            error.reason
+        );
+        let mut step = Step::new(Stage::Stored, Outcome::No, Some(Cause::Rejected), text);
+        step.at = TimestampMs(error.occurred_at_ms);
+        Some(step)
     }
 
     async fn question(&self, request: v1::ExplainDeliveryRequest) -> Result<Question, Failure> {

@@ -122,6 +122,8 @@ fn devices(devices: &[v1::InspectedDevice]) -> String {
         let device = inspected.device.clone().unwrap_or_default();
         let state = if device.online {
             format!("online on node {}", inspected.node_id)
+        } else if device.last_seen_ms == 0 {
+            "never connected".to_owned()
         } else {
             format!("offline since {}", time(device.last_seen_ms))
         };
