@@ -323,6 +323,7 @@ async fn moderator_changes_group_without_being_a_member() -> Result<()> {
     moderator
         .call(request(Action::NewOwnerId(bob.clone())))
         .await?;
+    moderator.call(request(Action::SlowModeS(30))).await?;
     let removal = v1::MemberRemoval {
         member_id: eve.clone(),
         ban_seconds: 0,
@@ -331,8 +332,8 @@ async fn moderator_changes_group_without_being_a_member() -> Result<()> {
     assert_not_found(cast.post(&eve, &group, "m", rpc::text("spam")).await);
     moderator.call(request(Action::DeleteGroup(true))).await?;
 
-    // The mute, two new roles, the removal and the deletion.
-    for seq in 2..=6 {
+    // The mute, two new roles, slow mode, the removal and the deletion.
+    for seq in 2..=7 {
         let entry = cast.delivered(&bob, &group, seq).await?;
         assert!(
             change(&entry).is_some() && entry.sender_id.is_empty(),

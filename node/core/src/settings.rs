@@ -372,4 +372,7 @@ pub enum GroupModeration {
     /// Removes all members and deletes the group permanently.
     #[codec(tag = 4)]
     Delete,
+    /// Sets [`SettingsChange::slow_mode_s`].
+    #[codec(tag = 5)]
+    SlowMode(u32),
 }

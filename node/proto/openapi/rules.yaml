@@ -386,6 +386,7 @@ messages:
     action: required
     new_owner_id: nonempty user_id
     delete_group: nonempty
+    slow_mode_s: max=SLOW_MODE_SECONDS_MAX
   MemberRemoval: {member_id: required user_id, ban_seconds: max=BAN_SECONDS_MAX}
   MemberMute: {member_id: required user_id, mute_seconds: max=MUTE_SECONDS_MAX}
   ReadMessagesRequest:

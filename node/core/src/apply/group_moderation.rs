@@ -1,7 +1,7 @@
 //! Changes of a group by the application's moderators. They take the same paths as those of members,
 //! without the checks of a role.
 
-use super::groups::{delete_group, mute};
+use super::groups::{delete_group, mute, settings};
 use super::members::remove_users;
 use super::open_group::{OpenGroup, changed, save_role};
 use super::timeline::append;
@@ -11,7 +11,7 @@ use crate::error::CommandError;
 use crate::ids::{ConversationId, UserId};
 use crate::keys::ConversationKeys;
 use crate::reply::GroupChanged;
-use crate::settings::{GroupModeration, Role};
+use crate::settings::{GroupModeration, Role, SettingsChange};
 use crate::system_message;
 use crate::view::View;
 
@@ -51,6 +51,13 @@ impl Apply for ModerateGroup {
                 replace_owner(view, cx, conversation, group, owner, user)
             }
             GroupModeration::Delete => delete_group(view, cx, conversation, group, owner),
+            GroupModeration::SlowMode(seconds) => {
+                let change = SettingsChange {
+                    slow_mode_s: Some(seconds),
+                    ..SettingsChange::default()
+                };
+                settings(view, cx, conversation, group, owner, change)
+            }
         }
     }
 }

@@ -177,7 +177,7 @@ impl Apply for ChangeGroup {
     }
 }
 
-fn settings(
+pub(super) fn settings(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
     conversation: ConversationId,
@@ -210,9 +210,9 @@ fn settings(
         invitations::end(view, cx, &keys, head, Author::User(&actor), &ended);
     }
     let size = group.resize();
-    let entry = NewEntry::system_message(actor, |actor| {
-        system_message::with_size(&system_message::updated(actor, &change), size)
-    });
+    let author = group.author(&actor);
+    let entry = author
+        .entry(|actor| system_message::with_size(&system_message::updated(actor, &change), size));
     let message = append(view, cx, &keys, &mut group.head, entry);
     Ok(changed(view, cx, conversation, group, Vec::new(), message))
 }

@@ -136,6 +136,7 @@ fn add_group_settings(forms: &mut Forms) {
         },
         GroupModeration::NewOwner(id("bob")),
         GroupModeration::Delete,
+        GroupModeration::SlowMode(60),
     ]);
 }
 

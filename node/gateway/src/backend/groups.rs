@@ -8,7 +8,7 @@ use carillon_core::{ConversationId, UserId};
 use carillon_proto::v1::{self, moderate_group_request::Action};
 
 use crate::backend::Call;
-use crate::unary::groups::{ban_end, mute_end};
+use crate::unary::groups::{ban_end, mute_end, slow_mode};
 
 impl Call {
     pub(super) async fn moderate_group(
@@ -37,10 +37,10 @@ fn parse_action(action: Option<Action>) -> Result<GroupModeration, Failure> {
             until: mute_end(mute.mute_seconds)?,
         },
         Some(Action::NewOwnerId(id)) => GroupModeration::NewOwner(UserId::parse(id)?),
+        Some(Action::SlowModeS(seconds)) => GroupModeration::SlowMode(slow_mode(seconds)?),
         Some(Action::DeleteGroup(true)) => GroupModeration::Delete,
         Some(Action::DeleteGroup(false)) | None => {
-            let message =
-                "the request has no action; set remove, mute, new_owner_id or delete_group";
+            let message = "the request has no action; set remove, mute, slow_mode_s, new_owner_id or delete_group";
             return Err(Failure::new(Reason::InvalidRequest, message));
         }
     })

@@ -151,16 +151,7 @@ pub(super) fn settings(update: v1::ConversationUpdate) -> Result<SettingsChange,
             actual,
         ));
     }
-    if let Some(seconds) = update.slow_mode_s
-        && seconds > SLOW_MODE_SECONDS_MAX
-    {
-        let (max, actual) = (u64::from(SLOW_MODE_SECONDS_MAX), u64::from(seconds));
-        return Err(Failure::argument_limit(
-            "slow_mode_seconds_max",
-            max,
-            actual,
-        ));
-    }
+    let slow_mode_s = update.slow_mode_s.map(slow_mode).transpose()?;
     Ok(SettingsChange {
         name: update.name.map(ConversationName::parse).transpose()?,
         avatar_url: update
@@ -179,10 +170,23 @@ pub(super) fn settings(update: v1::ConversationUpdate) -> Result<SettingsChange,
         join_rule,
         retention_days: update.retention_days,
         retention_entries: update.retention_entries,
-        slow_mode_s: update.slow_mode_s,
+        slow_mode_s,
         mention_all_permission: group_permission(update.mention_all_permission)?,
         list_members_permission: group_permission(update.list_members_permission)?,
     })
+}
+
+/// Checks the pause of slow mode.
+pub(crate) fn slow_mode(seconds: u32) -> Result<u32, Failure> {
+    if seconds > SLOW_MODE_SECONDS_MAX {
+        let (max, actual) = (u64::from(SLOW_MODE_SECONDS_MAX), u64::from(seconds));
+        return Err(Failure::argument_limit(
+            "slow_mode_seconds_max",
+            max,
+            actual,
+        ));
+    }
+    Ok(seconds)
 }
 
 fn group_permission(group_permission: i32) -> Result<Option<GroupPermission>, Failure> {

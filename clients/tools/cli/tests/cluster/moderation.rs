@@ -85,6 +85,8 @@ fn group_is_moderated(place: &Place) {
     assert_fails(place, send, "muted");
     ask(place, "moderation group unmute den troll");
     ask(place, send);
+    let slowed = ask(place, "moderation group slow-mode den 30");
+    assert_eq!(slowed["conversation"]["slow_mode_s"], 30);
     ask(place, "moderation group set-owner den vic");
     ask(place, "moderation group remove den troll --ban-for 7d");
     let members = ask(place, "group members --as vic -c den");

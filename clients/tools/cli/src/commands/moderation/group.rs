@@ -32,6 +32,13 @@ pub enum GroupCommand {
     },
     /// End the mute of a user
     Unmute(MemberArguments),
+    /// Set the pause between two messages of a member
+    SlowMode {
+        /// Group ID
+        group: String,
+        /// Pause in seconds; 0 ends slow mode
+        seconds: u32,
+    },
     /// Make a member the owner, and the owner an admin
     SetOwner(MemberArguments),
     /// Delete a group with its messages
@@ -78,6 +85,10 @@ pub async fn run(
         }
         GroupCommand::Unmute(MemberArguments { group, user }) => {
             (group, format!("unmuted {user}"), mute(user, 0))
+        }
+        GroupCommand::SlowMode { group, seconds } => {
+            let done = format!("the pause of slow mode is {seconds} s");
+            (group, done, Action::SlowModeS(seconds))
         }
         GroupCommand::SetOwner(MemberArguments { group, user }) => {
             let done = format!("{user} is the owner");
