@@ -107,8 +107,9 @@ impl AuditedCall {
     /// Whether `name` is the actor, its name without the kind, or the person whom it has named.
     pub fn is_by(&self, name: &str) -> bool {
         let actor = self.actor.as_str();
-        actor == name
-            || actor.split_once('/').is_some_and(|(_, own)| own == name)
-            || self.on_behalf_of.as_str() == name
+        // In the console, the kind of login follows.
+        let of_login = actor.strip_prefix("console/").unwrap_or(actor);
+        let has_name = |text: &str| text.split_once('/').is_some_and(|(_, own)| own == name);
+        actor == name || has_name(actor) || has_name(of_login) || self.on_behalf_of.as_str() == name
     }
 }
