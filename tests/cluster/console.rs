@@ -160,7 +160,8 @@ async fn console_gives_each_role_its_rights_and_works_without_a_quorum() -> Resu
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let issuer = format!("http://{}", listener.local_addr()?);
     let provider = tokio::spawn(axum::serve(listener, provider(&issuer)?).into_future());
-    let mut cluster = Cluster::unstarted(ClusterOptions {
+    let mut cluster = Cluster::start(ClusterOptions {
+        has_console: true,
         secured: Some(secured.clone()),
         extra_config: format!(
             "\n[console]\nsession_keys = {:?}\nurl = 'https://console.example'\n\
@@ -169,14 +170,8 @@ async fn console_gives_each_role_its_rights_and_works_without_a_quorum() -> Resu
             keys.path().display().to_string()
         ),
         ..ClusterOptions::default()
-    })?;
-    for id in cluster.node_ids() {
-        let address = cluster.node(id).addresses().console.clone();
-        let variable = "CARILLON_NODE__LISTEN__CONSOLE".to_owned();
-        cluster.options_of(id).env.insert(variable, address);
-    }
-    cluster.spawn_all()?;
-    cluster.wait_all_ready(LIMIT).await?;
+    })
+    .await?;
 
     let api = |user: &str| {
         let client = Client::builder(cluster.client_addresses()).user(user);
@@ -212,6 +207,7 @@ async fn console_gives_each_role_its_rights_and_works_without_a_quorum() -> Resu
     check_cookies_and_origins(&stranger, &people["admin"]).await?;
     check_provider(&stranger).await?;
     check_content(&people).await?;
+    check_decision(&people["moderator"], &alice).await?;
     check_stream(&people["agent"], secured.ca().pem(), &alice).await?;
     check_all_methods(&people).await?;
 
@@ -301,7 +297,11 @@ async fn check_provider(stranger: &Browser) -> Result<()> {
         asked.insert(wrong.to_owned(), "other".to_owned());
         let code = format!("{}.{}.{group}", asked["nonce"], asked["code_challenge"]);
         let callback = format!("/login/callback?code={code}&state={}", asked["state"]);
-        let ended = stranger.after(&begun)?.get(&callback).send().await?;
+        // Another tab begins a login meanwhile. A cookie with the same name would replace the first.
+        let first = stranger.after(&begun)?;
+        let second = first.after(&first.get("/login").send().await?)?;
+        let both = first.with(&format!("{}; {}", second.cookie, first.cookie));
+        let ended = both.get(&callback).send().await?;
         assert_eq!(location(&ended)?, expected);
         if expected.contains("error") {
             assert!(!ended.headers().contains_key(SET_COOKIE));
@@ -320,14 +320,30 @@ async fn check_content(people: &HashMap<&str, Browser>) -> Result<()> {
     let direct = json!({ "conversation_id": DIRECT });
     let (reason, _) = moderator.call(READ_MESSAGES, direct.clone()).await?;
     assert_eq!(reason, "REASON_REQUIRED");
-    let request = moderator.post(&format!("/carillon.{READ_MESSAGES}"), &direct);
-    let (_, body) = answer(request.header("carillon-reason", "ticket%2042")).await?;
+    let read = |reason: &str| {
+        let request = moderator.post(&format!("/carillon.{READ_MESSAGES}"), &direct);
+        let request = request.header("carillon-actor", "the-boss");
+        request.header("carillon-reason", reason)
+    };
+    let padded = format!("{}x", "%20".repeat(1_024));
+    for invisible in ["%00", "%E2%80%8B", padded.as_str()] {
+        assert_eq!(answer(read(invisible)).await?.0, "REASON_REQUIRED");
+    }
+    let (_, body) = answer(read("ticket%2042")).await?;
     assert!(body.contains(SECRET), "{body}");
     let filter = json!({"target": format!("conversation/{DIRECT}")});
     let list = people["auditor"].call("admin.v1.Admin/ListAuditRecords", filter);
     let (_, records) = list.await?;
     for part in ["console/api_key/moderator", "ticket 42"] {
         assert!(records.contains(part), "{records}");
+    }
+    assert!(!records.contains("the-boss"), "{records}");
+
+    let file = ("api_key/moderator", "media:none");
+    let token = SessionKeys::parse(SESSION_KEY)?.sign("file", u64::MAX, &file);
+    for (person, is_owner) in [(moderator, true), (agent, false)] {
+        let (reason, body) = answer(person.get(&format!("/media/{token}"))).await?;
+        assert_eq!(reason != "NOT_ALLOWED", is_owner, "{body}");
     }
 
     let (list, support) = (
@@ -340,6 +356,34 @@ async fn check_content(people: &HashMap<&str, Browser>) -> Result<()> {
     assert_eq!(answer(as_alice).await?.0, "NOT_ALLOWED");
     let (_, body) = agent.call(list, support).await?;
     assert!(body.contains("please help"), "{body}");
+    Ok(())
+}
+
+/// A decision has the name of its session, whichever name the request has.
+async fn check_decision(moderator: &Browser, alice: &Api) -> Result<()> {
+    let report = v1::CreateReportRequest {
+        request_id: "report".to_owned(),
+        user_id: "agent".to_owned(),
+        reason: v1::ReportReason::Spam.into(),
+        ..Default::default()
+    };
+    alice.call(report).await?;
+    let report_id = eventually(LIMIT, async || {
+        let (_, list) = moderator
+            .call("v1.Moderation/ListReports", json!({}))
+            .await?;
+        let list: Value = serde_json::from_str(&list)?;
+        let id = list["reports"][0]["report_id"].as_str();
+        Ok(id.context("no report")?.to_owned())
+    })
+    .await?;
+    let decision = json!({
+        "report_id": report_id, "decision": "REPORT_DECISION_DISMISSED", "moderator": "the-boss",
+    });
+    let (_, body) = moderator
+        .call("v1.Moderation/ResolveReport", decision)
+        .await?;
+    assert!(body.contains(r#""moderator":"moderator""#), "{body}");
     Ok(())
 }
 
@@ -395,6 +439,7 @@ async fn check_all_methods(people: &HashMap<&str, Browser>) -> Result<()> {
         ("moderator", "Moderation.ListReports"),
         ("agent", "Chat.SendMessage"),
         ("nobody", "Admin.GetJoinToken"),
+        ("nobody", "Admin.ListBackups"),
     ];
     let mut paths = Vec::new();
     for service in CONTRACT.services() {

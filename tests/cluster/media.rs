@@ -30,6 +30,7 @@ pub(super) fn config(directory: &Path) -> String {
 async fn cluster() -> Result<(Cluster, TempDir)> {
     let directory = tempfile::tempdir()?;
     let options = ClusterOptions {
+        has_console: true,
         shards: 4,
         extra_config: format!(
             "\n[media]\nstore = \"file://{}\"\nurl_ttl = \"{}s\"\nupload_bytes_max = {FILE_BYTES_MAX}\n\
@@ -140,6 +141,41 @@ async fn file_can_be_sent_downloaded_and_forwarded() -> Result<()> {
     let mut file = api.download(&media.url).await?;
     let piece = futures_util::StreamExt::next(&mut file).await;
     assert_eq!(piece.context("the file is empty")??, "abc");
+    check_console(&cluster, &bob).await
+}
+
+/// The console shows pictures, but no file that could run a script. Without a login it answers only
+/// at local names, because any site can point its own name to this machine.
+async fn check_console(cluster: &Cluster, bob: &Client) -> Result<()> {
+    let console = format!("http://{}", cluster.node(1).addresses().console);
+    let browser = reqwest::Client::builder().no_proxy().timeout(HTTP_LIMIT);
+    let browser = browser.build()?;
+    for (mime_type, served, disposition) in [
+        (PICTURE, PICTURE, "inline"),
+        ("image/svg+xml", "application/octet-stream", "attachment"),
+    ] {
+        let api = bob.api();
+        let media = api.upload("a", mime_type, 3, &b"abc"[..]).await?;
+        let request = serde_json::json!({"urls": [media.url]}).to_string();
+        let file = v1::File { media: Some(media) };
+        bob.send("team", attaching(text(""), Kind::File(Box::new(file)), ""))
+            .await?;
+        let read = browser.post(format!("{console}/carillon.v1.Moderation/ReadMedia"));
+        let read = read.header("host", "localhost");
+        let read = read.header("content-type", "application/json");
+        let read = read.header("carillon-reason", "a test").body(request);
+        let urls = read.send().await?.text().await?;
+        let urls: serde_json::Value = serde_json::from_str(&urls)?;
+        let url = format!("{console}{}", urls["urls"][0].as_str().context("no URL")?);
+        let rebound = browser.get(url.as_str()).header("host", "evil.example");
+        assert_eq!(rebound.send().await?.status().as_u16(), 403);
+        let file = browser.get(url).header("host", "localhost").send().await?;
+        assert_eq!(file.headers()["content-type"], served);
+        assert_eq!(file.headers()["content-disposition"], disposition);
+        let policy = &file.headers()["content-security-policy"];
+        assert_eq!(policy, "default-src 'none'; sandbox");
+        assert_eq!(file.text().await?, "abc");
+    }
     Ok(())
 }
 

@@ -6,6 +6,7 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 use carillon_base::error::{Failure, Reason};
+use carillon_proto::ACTOR_METADATA_KEY;
 use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, header};
 
@@ -30,9 +31,11 @@ const HEADERS: [(&str, &str); 5] = [
 /// Refuses the requests of other sites, and adds [`HEADERS`].
 pub(crate) async fn protect(
     State(console): State<Arc<Console>>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Response {
+    // A person acts for nobody else, so their records must not name another one.
+    request.headers_mut().remove(ACTOR_METADATA_KEY);
     let is_open = console.security.tls().is_none();
     let problem = problem(request.headers(), is_open, console.config.url.as_deref());
     let mut response = match problem {

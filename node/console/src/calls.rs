@@ -60,6 +60,8 @@ async fn answered(console: &Console, request: Request) -> Result<Vec<u8>, Status
     {
         parts.headers.entry(USER_METADATA_KEY).or_insert(user);
     }
+    // Nobody decides under another name. Only some requests have this field.
+    let _ = request.try_set_field_by_name("moderator", Value::String(session.name.clone()));
     let admin = console.admin.clone();
     let mut response = services.call(admin, (method, &parts), &request).await?;
     redact(&session, (method, content), &request, &mut response);
@@ -84,19 +86,23 @@ fn parse(method: &Method, body: serde_json::Value) -> Result<DynamicMessage, Fai
 fn require_reason(headers: &HeaderMap, request: &mut DynamicMessage) -> Result<(), Failure> {
     let header = headers.get(REASON_METADATA_KEY).map(HeaderValue::as_bytes);
     let header = decode_reason(header.unwrap_or_default());
-    let reason = header.trim();
-    if !reason.is_empty() {
-        let short = &reason[..reason.floor_char_boundary(REASON_FIELD_BYTES_MAX)];
-        // Only some requests have this field.
-        let _ = request.try_set_field_by_name("reason", Value::String(short.to_owned()));
-        return Ok(());
-    }
     let field = request.get_field_by_name("reason");
-    let field = field.as_deref().and_then(Value::as_str);
-    if header.is_empty() && field.is_some_and(|reason| !reason.trim().is_empty()) {
+    let field = field.as_deref().and_then(Value::as_str).unwrap_or_default();
+    let reason = if header.is_empty() {
+        field
+    } else {
+        header.as_str()
+    };
+    // The record must not look empty, also after it is cut.
+    let short = reason[..reason.floor_char_boundary(REASON_FIELD_BYTES_MAX)].to_owned();
+    if short.contains(char::is_alphanumeric) {
+        if !header.is_empty() {
+            // Only some requests have this field.
+            let _ = request.try_set_field_by_name("reason", Value::String(short));
+        }
         return Ok(());
     }
-    let message = "reading content needs a reason; put it into the header carillon-reason";
+    let message = "reading content needs a reason in words; put it into the header carillon-reason";
     Err(Failure::new(Reason::ReasonRequired, message))
 }
 

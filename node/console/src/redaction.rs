@@ -15,7 +15,11 @@ const CLOSED_TYPES: [&str; 6] = [
     "carillon.v1.WebhookEvent",
 ];
 /// In other types, these fields are content or give access to it.
-const CLOSED_FIELDS: [&str; 2] = ["announcement", "invite_code"];
+const CLOSED_FIELDS: [&str; 3] = [
+    "announcement",
+    "carillon.v1.Conversation.attributes",
+    "invite_code",
+];
 
 fn is_text(field: &FieldDescriptor) -> bool {
     field.is_map() || matches!(field.kind(), Kind::String | Kind::Bytes)
@@ -69,6 +73,7 @@ fn hide_within(message: &mut DynamicMessage, is_closed: bool, is_open: &dyn Fn(&
     let is_hidden = |field: &FieldDescriptor| {
         matches!(field.kind(), Kind::Message(kind) if kind.full_name() == CONTENT)
             || CLOSED_FIELDS.contains(&field.name())
+            || CLOSED_FIELDS.contains(&field.full_name())
             || (is_closed && is_text(field) && !is_id(field))
     };
     let visit = |inner: &mut DynamicMessage| hide_within(inner, is_closed, is_open);
@@ -136,6 +141,16 @@ mod tests {
             shown.contains("help") && !shown.contains("secret"),
             "{shown}"
         );
+    }
+
+    #[test]
+    fn groups_keep_their_names_but_not_what_only_members_read() {
+        let group = json!({
+            "name": "Team", "announcement": "a", "attributes": {"b": "c"}, "invite_code": "d",
+        });
+        let hide = |message: &mut DynamicMessage| hide_content(message, &|_| false);
+        let shown = redacted("carillon.v1.Conversation", group, hide);
+        assert_eq!(shown, r#"{"name":"Team"}"#);
     }
 
     #[test]

@@ -42,7 +42,7 @@ static TABLE: [Row; 14] = [
         roles: &[Admin],
         content: Content::Hidden,
         service: "Admin",
-        methods: "CancelMerge CancelMove ChecksumShard FinalizeUpgrade ListBackups MergeShards \
+        methods: "CancelMerge CancelMove ChecksumShard FinalizeUpgrade MergeShards \
                   MoveReplica OffloadConversation PlanPlacement RemoveNode RestartNode SetCanary \
                   SetNodeState SplitShard TransferLeader UpdateClusterSettings",
     },
@@ -52,15 +52,16 @@ static TABLE: [Row; 14] = [
         service: "Admin",
         methods: "ListAuditRecords",
     },
-    // Secrets, quorum recovery, promotion, erasure and backups need a certificate.
+    // Secrets, quorum recovery, promotion, erasure and backups need a certificate. A call about
+    // backups names any store, which the node opens with its own credentials.
     Row {
         roles: &[],
         content: Content::Hidden,
         service: "Admin",
         methods: "AbandonSegment BenchmarkReplication CancelDemotion CancelPromotion CreateBackup \
                   CreateConsoleLink DeleteBackups Demote EraseUser FlushShard GetJoinToken \
-                  PlanShardRecovery Promote RecoverShard RepairSegments RotateJoinToken \
-                  VerifyBackup",
+                  ListBackups PlanShardRecovery Promote RecoverShard RepairSegments \
+                  RotateJoinToken VerifyBackup",
     },
     Row {
         roles: &[Developer, Moderator],

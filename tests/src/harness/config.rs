@@ -56,6 +56,8 @@ pub struct ClusterOptions {
     pub is_second: bool,
     /// The test's clients repeat rejected requests, so the nodes shed load in real time, too.
     pub has_retrying_clients: bool,
+    /// The first nodes serve the console.
+    pub has_console: bool,
 }
 
 impl Default for ClusterOptions {
@@ -73,6 +75,7 @@ impl Default for ClusterOptions {
             secured: None,
             is_second: false,
             has_retrying_clients: false,
+            has_console: false,
         }
     }
 }
@@ -122,6 +125,9 @@ pub fn write_node_toml(
         .and_then(|index| all.get(index))
         .context("the node has no addresses")?;
     let mut text = format!("node_id = {node_id}\n{}", head(data_dir, own));
+    if options.has_console {
+        writeln!(text, "console = \"{}\"", own.console)?;
+    }
     for (index, addresses) in all.iter().enumerate() {
         write!(
             text,

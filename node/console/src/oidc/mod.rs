@@ -26,7 +26,9 @@ pub use crate::oidc::provider::check_files;
 
 /// The path to which the provider sends a person back.
 pub(crate) const CALLBACK_PATH: &str = "/login/callback";
-const LOGIN_COOKIE: &str = "__Host-carillon-login";
+/// Maximum number of begun logins of a browser. Each has a cookie, because the sessions of all tabs
+/// end at the same time.
+const LOGINS_MAX: usize = 8;
 const PURPOSE: &str = "login";
 /// How long a person may take at the provider, in seconds.
 const LOGIN_TTL_S: u64 = 10 * 60;
@@ -101,13 +103,30 @@ fn location(next: &str) -> String {
     }
 }
 
+fn login_cookie(number: usize) -> String {
+    format!("__Host-carillon-login-{}", number % LOGINS_MAX)
+}
+
+/// The cookie for a new login: an unused one, if possible. The search begins at a random one, because
+/// tabs that begin together do not see each other's cookies.
+fn free_cookie(headers: &HeaderMap, begun: &Begun) -> String {
+    let first: usize = begun.state.bytes().map(usize::from).sum();
+    let mut names = (first..first + LOGINS_MAX).map(login_cookie);
+    let free = names.find(|name| cookie(headers, name).is_none());
+    free.unwrap_or_else(|| login_cookie(first))
+}
+
 /// Sends the browser to the provider.
-pub(crate) async fn begin(State(console): State<Arc<Console>>, uri: Uri) -> Response {
-    let begun = redirect(&console, &uri).await;
+pub(crate) async fn begin(
+    State(console): State<Arc<Console>>,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Response {
+    let begun = redirect(&console, &uri, &headers).await;
     begun.unwrap_or_else(|refusal| refusal.page())
 }
 
-async fn redirect(console: &Console, uri: &Uri) -> Result<Response, Refusal> {
+async fn redirect(console: &Console, uri: &Uri, headers: &HeaderMap) -> Result<Response, Refusal> {
     let provider = console.provider.as_ref().ok_or(Refusal::NotConfigured)?;
     let random = || random_token().map_err(anyhow::Error::from);
     let begun = Begun {
@@ -118,9 +137,10 @@ async fn redirect(console: &Console, uri: &Uri) -> Result<Response, Refusal> {
     };
     let url = provider.authorization_url(&begun).await?;
     let keys = console.security.session_keys();
-    let cookie = keys.sign(PURPOSE, now_s() + LOGIN_TTL_S, &begun);
+    let signed = keys.sign(PURPOSE, now_s() + LOGIN_TTL_S, &begun);
     let mut response = Redirect::to(&url).into_response();
-    set_cookie(&mut response, LOGIN_COOKIE, &cookie, LOGIN_TTL_S);
+    let name = free_cookie(headers, &begun);
+    set_cookie(&mut response, &name, &signed, LOGIN_TTL_S);
     Ok(response)
 }
 
@@ -132,10 +152,10 @@ pub(crate) async fn finish(
     headers: HeaderMap,
 ) -> Response {
     match authenticate(&console, &uri, &headers).await {
-        Ok((session, location)) => {
+        Ok((session, location, cookie_name)) => {
             let respond = |_: &ConsoleSession| Redirect::to(&location).into_response();
             let mut response = console.sign_in(session, &connection, respond).await;
-            set_cookie(&mut response, LOGIN_COOKIE, "", 0);
+            set_cookie(&mut response, &cookie_name, "", 0);
             response
         }
         Err(refusal) => {
@@ -154,24 +174,26 @@ pub(crate) async fn finish(
     }
 }
 
+/// Returns the session, the page to return to, and the name of the login's cookie.
 async fn authenticate(
     console: &Console,
     uri: &Uri,
     headers: &HeaderMap,
-) -> Result<(ConsoleSession, String), Refusal> {
+) -> Result<(ConsoleSession, String, String), Refusal> {
     let provider = console.provider.as_ref().ok_or(Refusal::NotConfigured)?;
-    let signed = cookie(headers, LOGIN_COOKIE).unwrap_or_default();
     let keys = console.security.session_keys();
-    let verified = keys.verify::<Begun>(PURPOSE, signed, now_s());
-    let (begun, _) = verified.map_err(|_| Refusal::Expired)?;
-    // Otherwise another site could sign this browser in as somebody else.
-    if parameter(uri, "state").as_ref() != Some(&begun.state) {
-        return Err(Refusal::Expired);
-    }
+    let state = parameter(uri, "state").ok_or(Refusal::Expired)?;
+    let found = (0..LOGINS_MAX).map(login_cookie).find_map(|name| {
+        let signed = cookie(headers, &name)?;
+        let (begun, _) = keys.verify::<Begun>(PURPOSE, signed, now_s()).ok()?;
+        // Otherwise another site could sign this browser in as somebody else.
+        (begun.state == state).then_some((begun, name))
+    });
+    let (begun, cookie_name) = found.ok_or(Refusal::Expired)?;
     let code = parameter(uri, "code").ok_or(Refusal::Denied)?;
     let claims = provider.exchange(&code, &begun).await?;
     let session = claims::session(provider.config(), &console.config.roles, &claims)?;
-    Ok((session, begun.location))
+    Ok((session, begun.location, cookie_name))
 }
 
 #[cfg(test)]

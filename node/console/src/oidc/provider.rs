@@ -1,7 +1,7 @@
 //! The requests to the identity provider.
 //!
 //! Owner of the state: [`Provider`], which keeps the last discovery. Invariants: no URL comes from a
-//! browser or a token, and strangers cause only a limited number of requests.
+//! browser or a token, and strangers cause only a limited number of requests at a time.
 
 use std::fs;
 use std::sync::Arc;
