@@ -47,7 +47,10 @@ nav:
   - SDKs:
       - sdks/README.md
       - sdks/typescript.md
+      - sdks/messenger.md
       - sdks/react.md
+      - sdks/nextjs.md
+      - sdks/react-dialogs.md
       - sdks/kotlin.md
       - sdks/swift.md
       - sdks/python.md

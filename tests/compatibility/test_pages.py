@@ -14,10 +14,13 @@ GENERATED = pathlib.Path(__file__).parents[2] / "node/gateway/src/web/generated"
     ("path", "file", "content_type"),
     [
         ("", "index.html", "text/html; charset=utf-8"),
-        ("service-worker.js", "service-worker.js", "text/javascript; charset=utf-8"),
         ("manifest.webmanifest", "manifest.webmanifest", "application/manifest+json"),
         ("icon.png", "icon.png", "image/png"),
-        ("carillon.js", "carillon.js", "text/javascript; charset=utf-8"),
+        *((file.name, file.name, "text/css; charset=utf-8") for file in GENERATED.glob("*.css")),
+        *(
+            (file.name, file.name, "text/javascript; charset=utf-8")
+            for file in sorted(GENERATED.glob("*.js"))
+        ),
     ],
 )
 def test_node_serves_built_files(cluster, path, file, content_type):

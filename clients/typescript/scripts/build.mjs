@@ -1,6 +1,6 @@
 // Bundles each export of package.json into dist. The exports share their common code.
 import { build } from "esbuild";
-import { globSync, readFileSync } from "node:fs";
+import { globSync, readFileSync, writeFileSync } from "node:fs";
 import { shrink } from "./shrink.mjs";
 
 const { exports } = JSON.parse(readFileSync("package.json"));
@@ -20,3 +20,7 @@ await build({
   chunkNames: "chunks/[hash]",
   logLevel: "warning",
 });
+
+// Frameworks with server components, such as Next.js, run these modules in the browser. Bundling drops directives.
+for (const path of Object.values(exports).map(target => target.default))
+  if (path?.startsWith("./dist/react/")) writeFileSync(path, `"use client";\n${readFileSync(path)}`);

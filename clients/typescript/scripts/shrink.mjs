@@ -7,7 +7,7 @@ const NAMES = `
   hasUser histories inFlight inFlightMax isAtEnd isClosed isOpen isReading isStale lacksNext lead listen
   missing missingSeqs newer older onBreak onClosed onEnd onEphemeralEvent onEvent onFrame onOpen onProgress
   onRejected onSend onSignal onTokenRejected outbox outboxEntry prefer putFile putHistory putMessage
-  putOutboxEntry putProfiles putRow readReceipts refreshAt renewAtMs report retriesErrors retryAtMs running
+  putOutboxEntry putProfiles putRow readReceipts refreshAt renewAtMs retriesErrors retryAtMs running
   saveCursor sendFrame sendTimeoutMs sends through tried typingEndsMs unacknowledgedBytes untilMs untyped
   wanted`;
 

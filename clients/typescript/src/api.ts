@@ -68,13 +68,6 @@ export interface Chat {
   profile(userId: string): View<contract.Profile | undefined>;
   /** Whether a user is online. Unset while this device is not. The newest 200 open views are live. */
   presence(userId: string): View<contract.Presence | undefined>;
-  /**
-   * The URL from which to load a `Media.url` or an `avatar_url`. Uploads get a signed URL, which is renewed
-   * before it expires; it is unset until the cluster has answered. Files of unsent messages work, too.
-   */
-  mediaUrl(address: string): View<string | undefined>;
-  /** Uploads a file now, such as a picture for `avatar_url`. Needs a network. See `Timeline.sendFile`. */
-  upload(file: FileSource): Promise<contract.Media>;
   /** Searches messages in the cluster, with days in this device's time zone. See `Timeline.jumpTo`. */
   search(query: string, options?: Omit<contract.SearchRequest, "query">): Promise<contract.SearchResponse>;
   /** Pins, archives, mutes or marks a conversation as unread, through the outbox. */
@@ -156,7 +149,7 @@ export interface ConversationRow {
   readonly id: string;
   /** The name of the group or of the other user, else the id of that group or user. */
   readonly title: string;
-  /** The address of the picture, for `Chat.mediaUrl`; may be empty. */
+  /** The address of the picture, for `mediaUrl`; may be empty. */
   readonly picture: string;
   /** The text of the last message, else its first attachment's fallback. Empty if it is deleted. */
   readonly preview: string;
@@ -186,10 +179,6 @@ export interface Timeline extends View<TimelineSnapshot> {
   jumpTo(seq?: number): Promise<void>;
   /** Sends a text or any content, and moves the window to the end. Resolves with the item's id. */
   send(content: string | contract.Content, options?: SendOptions): Promise<string>;
-  /** Uploads and sends a picture. Browsers add its size and a thumbnail. */
-  sendImage(file: FileSource, options?: ImageOptions): Promise<string>;
-  /** Uploads and sends a file. The outbox keeps a copy until then. */
-  sendFile(file: FileSource, options?: FileOptions): Promise<string>;
   /** Replaces a message's content. A string replaces its text and styles, and keeps the rest. */
   edit(seq: number, content: string | contract.Content): Promise<void>;
   /** Deletes a message for all members. */
@@ -198,7 +187,7 @@ export interface Timeline extends View<TimelineSnapshot> {
   unreact(seq: number, reaction: string): Promise<void>;
   /** Moves the read position forward to `seq`. Default: through the newest item of the window. */
   markRead(seq?: number): Promise<void>;
-  /** Stores a draft for all devices; "" deletes it. Sending does not. At most 4,096 bytes (`TOO_LARGE`). */
+  /** Stores a draft for all devices; "" deletes it. Sending does not. Over 4,096 bytes it stays on this device. */
   setDraft(text: string, options?: { replyTo?: number }): Promise<void>;
   /** Tells the others that the user types, or has stopped. Call it for each key: it limits its rate. */
   setTyping(typing?: boolean): void;
@@ -212,21 +201,6 @@ export interface SendOptions {
   /** The `seq` of the message that this one replies to. */
   replyTo?: number;
   expiry?: contract.Expiry;
-}
-
-/** A `File` or `Blob`, or the bytes of a file with its MIME type. */
-export type FileSource = Blob | { bytes: Uint8Array; type: string; name?: string };
-
-export interface FileOptions extends SendOptions {
-  /** The caption. */
-  text?: string;
-}
-
-/** For platforms that cannot decode pictures: the size in pixels, and up to 16 KiB of picture in Base64. */
-export interface ImageOptions extends FileOptions {
-  width?: number;
-  height?: number;
-  thumbnail?: string;
 }
 
 export interface TimelineSnapshot {
@@ -259,7 +233,7 @@ export interface TimelineItem {
   readonly sender: string;
   /** The sender's name, else the id. */
   readonly senderName: string;
-  /** The address of the sender's picture, for `Chat.mediaUrl`; may be empty. */
+  /** The address of the sender's picture, for `mediaUrl`; may be empty. */
   readonly senderPicture: string;
   /** Whether this user is the sender. */
   readonly own: boolean;
@@ -286,7 +260,7 @@ export interface Reaction {
   readonly own: boolean;
 }
 
-/** A transient error never rejects an item. A rejected one stays until `retry` or `discard`. */
+/** Only a failed upload rejects an item after a transient error. A rejected one stays until `retry` or `discard`. */
 export type Delivery =
   | { readonly state: "preparing"; /** The uploaded part, from 0 to 1. */ readonly progress: number }
   | { readonly state: "queued" | "sending" | "sent" }

@@ -2,13 +2,12 @@ import type { Chat, ChatOptions, Limits } from "./api.ts";
 import { areEndpoints } from "./connection/wire.ts";
 import { Device } from "./device.ts";
 import { CarillonError } from "./errors.ts";
-import { readFile, upload } from "./files.ts";
 import { direct } from "./ids.ts";
 import { indexedDbStore } from "./store/indexeddb.ts";
 import { enqueue } from "./store/outbox.ts";
 import { ListView } from "./views/list.ts";
 import { TimelineView } from "./views/timeline.ts";
-import { KnownView, MediaUrlView, PresenceView, ProfileView, SignedUrls } from "./views/values.ts";
+import { KnownView, PresenceView, ProfileView } from "./views/values.ts";
 
 const DEFAULT_LIMITS: Limits = {
   syncEntriesMax: 2_000,
@@ -66,7 +65,6 @@ export async function openChat(options: ChatOptions): Promise<Chat> {
     throw error;
   });
   const { call, suspend, resume, setActive, close } = device;
-  const signedUrls = new SignedUrls(device);
   const fullId = (id: string) =>
     checked(id.startsWith("@") ? direct(user, id.slice(1)) : id, CONVERSATION_ID);
   return {
@@ -77,12 +75,6 @@ export async function openChat(options: ChatOptions): Promise<Chat> {
     timeline: (id, { around } = {}) => new TimelineView(device, fullId(id), around),
     profile: userId => new ProfileView(device, checked(userId, USER_ID)),
     presence: userId => new PresenceView(device, checked(userId, USER_ID)),
-    mediaUrl: address => new MediaUrlView(device, signedUrls, address),
-    async upload(file) {
-      const { bytes, media } = await readFile(file);
-      const created = await call("CreateUpload", { mime_type: media.mime_type, size_bytes: bytes.length });
-      return { ...media, url: await upload(created, bytes) };
-    },
     search: (query, more) =>
       call("Search", { time_zone: Intl.DateTimeFormat().resolvedOptions().timeZone, ...more, query }),
     updateConversationState: (id, update) =>
@@ -95,6 +87,7 @@ export async function openChat(options: ChatOptions): Promise<Chat> {
       const response = await call(method, request, generation);
       // The cluster announces no changes of profiles, so the views would keep the old one.
       if (method === "UpdateProfile") await device.fetchProfile(user);
+      if (!/^(Get|List|Search|Sync)/.test(method)) device.post({ type: "called", method });
       return response;
     },
     suspend,

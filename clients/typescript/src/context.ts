@@ -1,6 +1,6 @@
 // What the parts of a chat share.
 import type { Delivery, Limits, Status } from "./api.ts";
-import type { Call } from "./connection/api.ts";
+import type { Call, ConnectionEvent } from "./connection/api.ts";
 import type * as contract from "./contract.ts";
 import type { Changes, Records } from "./store/records.ts";
 
@@ -34,7 +34,12 @@ export type Signal =
   | { type: "status"; status: PlainStatus }
   | { type: "ephemeral"; event: contract.EphemeralEvent }
   | { type: "presence"; presence: contract.Presence }
-  | { type: "feed_changed" }
+  /** An event of the stream, after the store has it. */
+  | { type: "event"; event: ConnectionEvent }
+  /** The application has made a call that changes something. */
+  | { type: "called"; method: string }
+  /** To the leading tab, which answers with the status unless it is frozen. */
+  | { type: "ping" }
   /** What the store does not tell about a message in flight: its upload's progress, or that it waits. */
   | { type: "delivery"; conversation: string; id: string; delivery: Delivery }
   /** Only within a tab: `Context.status` has changed. */
@@ -48,6 +53,8 @@ export interface Context {
   read<Result>(work: (records: Records) => Promise<Result>): Promise<Result>;
   /** Runs a transaction, and then signals its changes. */
   write<Result>(work: (records: Records) => Promise<Result>, mode?: "durable"): Promise<Result>;
+  /** Runs the writes of a conversation in the order of the calls, although files take time to read. */
+  inOrder<Result>(conversation: string, write: () => Promise<Result>): Promise<Result>;
   /** Gives a signal to the listeners of all tabs. */
   post(signal: Signal): void;
   /** Returns the function that removes the listener. */

@@ -16,6 +16,9 @@ import { isEqual } from "./views/view.ts";
 
 const PROFILES_BATCH_MAX = 100;
 const TOKEN_TIMEOUT_MS = 10_000;
+/** A waiting tab pings the leading one this often. After some pings without an answer it takes the lead. */
+const PING_MS = 1_000;
+const UNANSWERED_PINGS_MAX = 3;
 
 /** The options that keep a token until a node rejects it. */
 function cachedToken(fetchToken: ChatOptions["token"]): Partial<ConnectionOptions> {
@@ -45,6 +48,9 @@ export class Device implements Context {
   readonly #listeners = new Set<(signal: Signal) => void>();
   /** What the open views watch, oldest first. */
   readonly #watched = new Set<{ kind: string; id: string }>();
+  /** The last write of each conversation that has unfinished ones. */
+  readonly #writes = new Map<string, Promise<unknown>>();
+  #unansweredPings = 0;
   #isWatchPending = false;
   /** Set while this tab leads, or waits for its turn. */
   #turn: AbortController | undefined;
@@ -87,7 +93,10 @@ export class Device implements Context {
     this.#onError = options.onError ?? console.error;
     this.#options = { ...options, device: record.device, ...cachedToken(options.token) };
     this.#calls = new Connection({ ...this.#options, stream: false });
-    this.#tabs = new Tabs(store.sharedName, signal => this.#receive(signal));
+    this.#tabs = new Tabs(store.sharedName, signal => {
+      this.#receive(signal);
+      if (this.status.error?.reason === "SIGNED_OUT") this.closeAfter(Promise.resolve([]));
+    });
   }
 
   get id() {
@@ -124,6 +133,14 @@ export class Device implements Context {
     );
     if (Object.values(changes).some(ids => ids === true || ids.size)) this.post({ type: "changed", changes });
     return result;
+  };
+
+  inOrder: Context["inOrder"] = (id, write) => {
+    const done = Promise.resolve(this.#writes.get(id)).then(write);
+    const forget = (): unknown => this.#writes.get(id) === last && this.#writes.delete(id);
+    const last = done.then(forget, forget);
+    this.#writes.set(id, last);
+    return done;
   };
 
   post = (signal: Signal) => {
@@ -188,6 +205,7 @@ export class Device implements Context {
     if (signal.type === "leading") this.#postWatch();
     // A suspended tab follows only a sign-out.
     if (signal.type === "status" && (this.#turn || signal.status.error?.[2] === "SIGNED_OUT")) {
+      this.#unansweredPings = 0;
       const { error } = signal.status;
       const status = { ...signal.status, error: error && new CarillonError(...error) };
       if (status.state === "closed") this.#stop("closed", status.error);
@@ -223,20 +241,43 @@ export class Device implements Context {
     });
   }
 
-  #start() {
-    const { signal } = (this.#turn = new AbortController());
+  /** Waits for this tab's turn, and leads. With `steal` it takes the turn of a frozen tab. */
+  #start(steal = false) {
+    const turn = (this.#turn = new AbortController());
+    const { signal } = turn;
+    const restart = (steals?: boolean) => signal.aborted || (turn.abort(), this.#start(steals));
     const onTabClosed = (tab: string, callback: () => void) => this.#tabs.onClosed(tab, signal, callback);
+    const ping = () =>
+      this.#unansweredPings++ < UNANSWERED_PINGS_MAX ? this.#tabs.post({ type: "ping" }) : restart(true);
+    let hasWritten = false;
+    // A tab that wakes gets the frames of its old stream, maybe before it learns that it no longer leads.
+    const write: Context["write"] = async (work, mode) => {
+      const result = await this.write(async records => {
+        if (hasWritten && records.device.leader !== this.#tabs.id) throw (restart(), closedError());
+        if (!signal.aborted) records.device.leader = this.#tabs.id;
+        return work(records);
+      }, mode);
+      hasWritten = true;
+      return result;
+    };
     this.#setStatus({ state: "connecting", features: this.status.features });
     this.#postWatch();
     this.#turnEnded = this.#turnEnded
-      .then(() =>
-        this.#tabs.lead(signal, async () => {
+      .then(async () => {
+        this.#unansweredPings = 0;
+        const timer = setInterval(ping, PING_MS);
+        const leading = this.#tabs.lead(signal, steal, async () => {
+          clearInterval(timer);
           if (signal.aborted) return;
           // The previous leader may have ended between a transaction and its signal.
           if (this.store.sharedName) this.post({ type: "changed", changes: { ...noChanges(), all: true } });
-          await new Leader(this, this.#options, signal, onTabClosed).run();
-        }),
-      )
+          const context = Object.assign(Object.create(this), { write });
+          await new Leader(context, this.#options, signal, onTabClosed).run();
+        });
+        await leading.finally(() => clearInterval(timer));
+        // Unless the turn has ended, another tab has stolen it.
+        restart();
+      })
       .catch(this.report);
   }
 

@@ -1,48 +1,12 @@
-// Reads, describes and uploads files.
-import type { FileSource, ImageOptions } from "./api.ts";
-import { mimeTypeOf } from "./connection/wire.ts";
+// Transfers a file to the media store.
 import type { CreateUploadResponse } from "./contract.ts";
 import { CarillonError } from "./errors.ts";
 
-/** The longer side of a thumbnail. Messages carry it, so it is small. */
-const THUMBNAIL_PIXELS = 96;
-const THUMBNAIL_QUALITY = 0.6;
-const THUMBNAIL_BYTES_MAX = 16_384;
 const CHUNK_BYTES = 65_536;
-/** An upload without progress for this long starts again. */
-const STALLED_MS = 60_000;
+/** An upload without progress for this long fails with the code `deadline_exceeded`. */
+const STALLED_MS = 30_000;
 
 type Bytes = Uint8Array<ArrayBuffer>;
-
-export async function readFile(file: FileSource) {
-  const bytes = "arrayBuffer" in file ? new Uint8Array(await file.arrayBuffer()) : new Uint8Array(file.bytes);
-  const name = (file as { name?: string }).name;
-  return {
-    bytes,
-    media: { name, mime_type: mimeTypeOf(file), size_bytes: bytes.length },
-  };
-}
-
-/** The size and a thumbnail of a picture. Empty if this platform cannot decode it. */
-export async function describeImage(bytes: Bytes, type: string): Promise<ImageOptions> {
-  try {
-    const bitmap = await createImageBitmap(new Blob([bytes], { type }));
-    const { width, height } = bitmap;
-    const scale = Math.min(1, THUMBNAIL_PIXELS / Math.max(width, height));
-    const canvas = new OffscreenCanvas(Math.ceil(width * scale), Math.ceil(height * scale));
-    canvas.getContext("2d")!.drawImage(bitmap, 0, 0, canvas.width, canvas.height);
-    bitmap.close();
-    const small = await canvas.convertToBlob({ type: "image/jpeg", quality: THUMBNAIL_QUALITY });
-    if (small.size > THUMBNAIL_BYTES_MAX) return { width, height };
-    return {
-      width,
-      height,
-      thumbnail: btoa(String.fromCharCode(...new Uint8Array(await small.arrayBuffer()))),
-    };
-  } catch {
-    return {};
-  }
-}
 
 interface Transfer {
   url: string;
@@ -86,16 +50,18 @@ async function transferWithFetch({ url, method, headers, bytes, onProgress, sign
 }
 
 /** Sends a file to the media store, and returns its address. `created` is the response of `CreateUpload`. */
-export async function upload(
+export async function transfer(
   created: CreateUploadResponse,
   bytes: Bytes,
   onProgress?: (progress: number) => void,
   signal?: AbortSignal,
 ) {
-  const failed = (why: string, retryDelayMs?: number) =>
-    new CarillonError("unavailable", `cannot upload the file: ${why}`, "UPLOAD_FAILED", {}, retryDelayMs);
-  if (signal?.aborted) throw failed("it was canceled", 0);
   const controller = new AbortController();
+  const failed = (why: string, retryDelayMs?: number) => {
+    const code = controller.signal.aborted ? "deadline_exceeded" : "unavailable";
+    return new CarillonError(code, `cannot upload the file: ${why}`, "UPLOAD_FAILED", {}, retryDelayMs);
+  };
+  if (signal?.aborted) throw failed("it was canceled", 0);
   const abort = () => controller.abort();
   signal?.addEventListener("abort", abort);
   let timer = setTimeout(abort, STALLED_MS);

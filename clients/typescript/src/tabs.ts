@@ -34,12 +34,15 @@ export class Tabs {
     if (!this.#isClosed) this.#channel?.postMessage(signal);
   }
 
-  /** Runs `work` once no other tab leads, unless `signal` aborts before. */
-  async lead(signal: AbortSignal, work: () => Promise<void>) {
+  /**
+   * Runs `work` once no other tab leads, unless `signal` aborts before. With `steal` it ends the lead of the
+   * other tab. Resolves also when another tab steals the lead.
+   */
+  async lead(signal: AbortSignal, steal: boolean, work: () => Promise<void>) {
     if (!this.#locks) return work();
     await this.#locks
-      .request(this.#name, { signal }, work)
-      .catch(error => signal.aborted || Promise.reject(error));
+      .request(this.#name, steal ? { steal } : { signal }, work)
+      .catch(error => signal.aborted || error.name === "AbortError" || Promise.reject(error));
   }
 
   /** Calls back when a tab has closed or crashed, unless `signal` aborts before. */

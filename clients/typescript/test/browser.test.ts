@@ -133,12 +133,54 @@ test("a device is active while any tab is in use, and an idle tab is not", async
   await context.close();
 });
 
-test("signing out closes all tabs and deletes the store", async () => {
+test("a tab takes over from a frozen one, which follows when it wakes", async () => {
+  const context = await browser.newContext();
+  const [first, second] = [await openTab(context, "heidi"), await openTab(context, "heidi")];
+  // A paused page gets no event about it, and keeps its lock.
+  const session = await context.newCDPSession(first);
+  await session.send("Debugger.enable");
+  const paused = new Promise(resolve => session.once("Debugger.paused", resolve));
+  const woken = first.evaluate(async () => {
+    // A page that is paused within a transaction holds the store, until the browser aborts it after a minute.
+    let open = 0;
+    const begin = IDBDatabase.prototype.transaction;
+    IDBDatabase.prototype.transaction = function (...options) {
+      const transaction = begin.apply(this, options);
+      open++;
+      for (const end of ["complete", "abort"]) transaction.addEventListener(end, () => open--);
+      return transaction;
+    };
+    await sdk.indexedDbStore("carillon/heidi").transaction("write", async () => {});
+    do await new Promise(resolve => setTimeout(resolve));
+    while (open);
+    debugger;
+  });
+  await paused;
+  await second.evaluate(() => timeline.send("one"));
+  await shows(second, "one");
+  await session.send("Debugger.resume");
+  await woken;
+  await first.evaluate(() => timeline.send("two"));
+  for (const tab of [first, second]) await shows(tab, "one,two");
+  await expect.poll(() => [first.streams, second.streams], POLL).toEqual([0, 1]);
+  for (const tab of [first, second])
+    await tab.evaluate(() => sdk.until(chat.status, ({ state }) => state === "online"));
+  await context.close();
+});
+
+test("signing out closes and empties all tabs, and deletes the store", async () => {
   const context = await browser.newContext();
   const [first, second] = [await openTab(context, "grace"), await openTab(context, "grace")];
+  await second.evaluate(() => timeline.send("secret"));
+  await shows(first, "secret");
   await first.evaluate(() => chat.suspend());
   expect(await second.evaluate(() => sdk.signOut(chat))).toBe(true);
   await first.evaluate(() => sdk.until(chat.status, ({ error }) => error?.reason === "SIGNED_OUT"));
+  for (const tab of [first, second]) await shows(tab, "");
+  const list = await first.evaluate(() => sdk.until(chat.conversations(), ({ loading }) => !loading));
+  expect(list.rows).toEqual([]);
+  const call = () => chat.call("ListMessages", { conversation_id: "@bob" }).catch(error => error.reason);
+  expect(await first.evaluate(call)).toBe("CLOSED");
   expect(await first.evaluate(() => indexedDB.databases())).toEqual([]);
   await context.close();
 });
@@ -182,9 +224,10 @@ test("a picture shows before its upload, and is sent with its size and a thumbna
       (await sdk.until(timeline, ({ items }) => items[0]?.delivery.state === state)).items[0]!.content!
         .attachments![0]!.image!;
     const widthAt = async (url?: string) => (await createImageBitmap(await (await fetch(url!)).blob())).width;
-    const widthOf = async (address?: string) => widthAt(await sdk.until(chat.mediaUrl(address!), Boolean));
+    const widthOf = async (address?: string) =>
+      widthAt(await sdk.until(sdk.mediaUrl(chat, address!), Boolean));
     await chat.suspend();
-    await timeline.sendImage(picture);
+    await sdk.sendFiles(chat, "@bob", [picture]);
     const unsent = await widthOf((await imageOf("preparing")).media!.url);
     chat.resume();
     const { media, width, height } = await imageOf("sent");
@@ -197,4 +240,50 @@ test("a picture shows before its upload, and is sent with its size and a thumbna
     };
   });
   expect(result).toEqual({ unsent: 800, sent: 800, width: 800, height: 600, thumbnail: 96 });
+});
+
+test("a photo loses its metadata but not its orientation, and gets a small version", async () => {
+  const tab = await openTab(await browser.newContext(), "ivan");
+  const results = await tab.evaluate(async () => {
+    const canvas = new OffscreenCanvas(2_000, 1_000);
+    canvas.getContext("2d")!.fillRect(0, 0, 400, 300);
+    const encode = async (type: string) =>
+      new Uint8Array(await (await canvas.convertToBlob({ type })).arrayBuffer());
+    const text = (characters: string) => Uint8Array.from(characters, character => character.charCodeAt(0));
+    const [jpeg, png, webp] = await Promise.all(["image/jpeg", "image/png", "image/webp"].map(encode));
+    // The picture is turned by 90 degrees. A comment and a trailer have the secret, too.
+    const exif =
+      "\xff\xe1\0\x28Exif\0\0II*\0\x08\0\0\0\x01\0\x12\x01\x03\0\x01\0\0\0\x06\0\0\0\0\0\0\0SECRET";
+    new DataView(webp!.buffer).setUint32(4, webp!.length + 6, true);
+    const gif = atob("R0lGODlhAQABAIAAAAAAAP///yH5BAEAAAAALAAAAAABAAEAAAIBRAA7");
+    const parts = {
+      jpeg: [jpeg!.slice(0, 2), text(`${exif}\xff\xfe\0\x08SECRET`), jpeg!.slice(2), text("SECRET")],
+      png: [png!.slice(0, 33), text("\0\0\0\x06tEXtSECRET\0\0\0\0"), png!.slice(33)],
+      webp: [webp!, text("XMP \x06\0\0\0SECRET")],
+      gif: [text(`${gif.slice(0, -1)}!\xfe\x06SECRET\0;`)],
+    };
+    const files = Object.entries(parts).map(([type, bytes]) => new Blob(bytes, { type: `image/${type}` }));
+    await sdk.sendFiles(chat, "@bob", files);
+    await sdk.sendFiles(chat, "@bob", [files[0]!], { asFiles: true });
+    const { items } = await sdk.until(timeline, ({ items }) => items[1]?.seq);
+    async function look(address?: string) {
+      const blob = await (await fetch((await sdk.until(sdk.mediaUrl(chat, address!), Boolean))!)).blob();
+      const { width, height } = await createImageBitmap(blob);
+      return `${width}x${height}${(await blob.text()).includes("SECRET") ? " with the secret" : ""}`;
+    }
+    const [pictures, unchanged] = items.map(item => item.content!);
+    const unknown = new Blob(["SECRET"], { type: "image/heic" });
+    return {
+      full: await Promise.all(pictures!.attachments!.map(({ image }) => look(image!.media!.url))),
+      small: await look(sdk.previewOf(pictures!, 0)),
+      file: await look(unchanged!.attachments![0]!.file!.media!.url),
+      unknown: await sdk.sendFiles(chat, "@bob", [unknown]).catch(error => error.reason),
+    };
+  });
+  expect(results).toEqual({
+    full: ["1000x2000", "2000x1000", "2000x1000", "1x1"],
+    small: "400x800",
+    file: "1000x2000 with the secret",
+    unknown: "UNSUPPORTED_PICTURE",
+  });
 });

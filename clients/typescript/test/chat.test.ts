@@ -10,6 +10,7 @@ import {
   type TimelineSnapshot,
 } from "../src/index.ts";
 import { memoryStore } from "../src/memory.ts";
+import { mediaUrl, sendFiles, upload } from "../src/messenger/index.ts";
 import { createReport } from "../src/moderation.ts";
 import { Records } from "../src/store/records.ts";
 import { startCluster, type Cluster } from "./support/cluster.ts";
@@ -238,7 +239,8 @@ describe("outbox", () => {
 
   test("an upload that breaks is repeated, and costs the user's budget once", async () => {
     const { alice, id } = users();
-    const timeline = (await open(alice)).timeline(id);
+    const chat = await open(alice);
+    const timeline = chat.timeline(id);
     const send = globalThis.fetch;
     let breaks = 1;
     const fetched = vi.spyOn(globalThis, "fetch").mockImplementation(async (url, request) => {
@@ -247,7 +249,7 @@ describe("outbox", () => {
         ? Promise.reject(new Error("the response is lost"))
         : response;
     });
-    await timeline.sendFile(new File([new Uint8Array(300_000)], "zeros"));
+    await sendFiles(chat, id, [new File([new Uint8Array(300_000)], "zeros")]);
     await until(timeline, isSent(1));
     const urls = fetched.mock.calls.flatMap(([url, request]) => (request?.method === "PUT" ? url : []));
     expect(urls).toEqual([urls[0], urls[0]]);
@@ -255,7 +257,8 @@ describe("outbox", () => {
 
   test("an item shows the progress of its upload", async () => {
     const { alice, id } = users();
-    const timeline = (await open(alice)).timeline(id);
+    const chat = await open(alice);
+    const timeline = chat.timeline(id);
     const send = globalThis.fetch;
     const isUnderWay = until(timeline, ({ items: [item] }) => {
       const delivery = item?.delivery;
@@ -269,21 +272,21 @@ describe("outbox", () => {
       });
       return send(url, { ...request, body: (request.body as ReadableStream).pipeThrough(slow) });
     });
-    await timeline.sendFile(new File([new Uint8Array(2_000_000)], "zeros"));
+    await sendFiles(chat, id, [new File([new Uint8Array(2_000_000)], "zeros")]);
     await isUnderWay;
     await until(timeline, isSent(1));
   });
 
   test("an upload loses the parameters of its type, except the charset", async () => {
     const chat = await open(users().alice);
-    const uploaded = async (type: string) => (await chat.upload(new Blob(["one"], { type }))).mime_type;
+    const uploaded = async (type: string) => (await upload(chat, new Blob(["one"], { type }))).mime_type;
     expect(await uploaded("video/webm;codecs=vp8,opus")).toBe("video/webm");
     expect(await uploaded("text/plain;charset=utf-8")).toBe("text/plain;charset=utf-8");
   });
 
   test("a signed URL is renewed before it expires", async () => {
     const chat = await open(users().alice);
-    const { url } = await chat.upload(new Blob(["one"]));
+    const { url } = await upload(chat, new Blob(["one"]));
     const send = globalThis.fetch;
     let signed = 0;
     vi.spyOn(globalThis, "fetch").mockImplementation(async (target, request) =>
@@ -291,21 +294,21 @@ describe("outbox", () => {
         ? Response.json({ urls: [`url-${++signed}`], expires_at_ms: Date.now() + 3_000 })
         : send(target, request),
     );
-    await until(chat.mediaUrl(url!), signedUrl => signedUrl && signedUrl !== "url-1");
+    await until(mediaUrl(chat, url!), signedUrl => signedUrl && signedUrl !== "url-1");
   });
 
   test("files are uploaded, and their URLs are signed in one call and cached", async () => {
     const { alice, id } = users();
     const chat = await open(alice);
     const timeline = chat.timeline(id);
-    await timeline.sendFile(new File(["one"], "one.txt", { type: "text/plain" }));
-    await timeline.sendFile({ bytes: new TextEncoder().encode("two"), type: "text/plain" });
+    await sendFiles(chat, id, [new File(["one"], "one.txt", { type: "text/plain" })]);
+    await sendFiles(chat, id, [{ bytes: new TextEncoder().encode("two"), type: "text/plain" }]);
     const addresses = (await until(timeline, isSent(2))).items.map(
       item => item.content!.attachments![0]!.file!.media!.url!,
     );
     const fetched = vi.spyOn(globalThis, "fetch");
-    const urls = await Promise.all(addresses.map(address => until(chat.mediaUrl(address), Boolean)));
-    expect(chat.mediaUrl(addresses[0]!).getSnapshot()).toBe(urls[0]);
+    const urls = await Promise.all(addresses.map(address => until(mediaUrl(chat, address), Boolean)));
+    expect(mediaUrl(chat, addresses[0]!).getSnapshot()).toBe(urls[0]);
     const signed = fetched.mock.calls.filter(([url]) => String(url).endsWith("GetMediaUrls"));
     expect(new Set(signed.map(([, request]) => request!.body)).size).toBe(1);
     expect(await Promise.all(urls.map(async url => (await fetch(url!)).text()))).toEqual(["one", "two"]);

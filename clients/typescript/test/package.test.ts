@@ -46,7 +46,7 @@ declare module "react-native" {
 
 const root = fileURLToPath(new URL("..", import.meta.url));
 const read = (path: string) => readFileSync(join(root, path), "utf8");
-const pages = read("../../docs/sdks/typescript.md") + read("../../docs/sdks/feeds.md");
+const pages = ["typescript", "feeds", "messenger"].map(name => read(`../../docs/sdks/${name}.md`)).join("");
 const examples = [...pages.matchAll(/^```ts\n(.*?)^```/gms)].map(match => match[1]!);
 let project: string;
 
@@ -78,6 +78,7 @@ test("the bundles are within their limits", async () => {
 
 test("the build shortens no name of the platform or of the public interfaces", () => {
   const own = ["api", "contract", "core/model", "feed", "store/store"].map(name => `src/${name}.ts`);
+  own.push(...["changes", "events", "files", "permissions"].map(name => `src/messenger/${name}.ts`));
   const libraries = globSync("node_modules/@typescript/*/lib/lib.{dom,es}*.d.ts", { cwd: root });
   expect(libraries.length).toBeGreaterThan(0);
   const members = [...own, ...libraries].flatMap(file =>

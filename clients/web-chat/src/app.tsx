@@ -1,35 +1,45 @@
-import { useConversations } from "@carillon/client/react";
-import { ConversationView, useChat } from "@carillon/client/react/components";
+import type { Chat } from "@carillon/client";
+import { useConversations, useStatus } from "@carillon/client/react";
+import { ChatProvider, deferred, JoinDialog, useChat } from "@carillon/client/react/components";
 import { useEffect, useRef } from "react";
-import { ErrorBoundary, ErrorToast } from "./errors.tsx";
-import { Header } from "./header.tsx";
-import { navigate, useRoute } from "./route.ts";
+import { ErrorBoundary } from "./errors.tsx";
+import { useTexts } from "./language.ts";
+import { navigate, open, useRoute } from "./route.ts";
 import { Sidebar } from "./sidebar.tsx";
+import { SignIn } from "./sign-in.tsx";
 
 /** From this width on, the list and the conversation are side by side, as in style.css. */
 const WIDE = "(width >= 44rem)";
 
-export function App() {
-  const { id, seq } = useRoute();
+const Conversation = deferred(async () => (await import("./conversation.tsx")).Conversation);
+
+export function App({ chat }: { chat: Chat }) {
+  const texts = useTexts();
+  const { id, seq, invitation } = useRoute();
+  const { state, error } = useStatus(chat);
+  // A sign-out in any tab closes the chat in all of them.
+  if (state === "closed") return <SignIn user={chat.user} error={error} />;
   return (
-    <main className="carillon app" data-open={id !== undefined}>
-      <Sidebar selectedId={id} />
-      <section aria-label="Conversation">
-        {id ? (
-          <ErrorBoundary key={id}>
-            <ConversationView
-              id={id}
-              around={seq}
-              renderHeader={timeline => <Header timeline={timeline} />}
-            />
+    <ChatProvider chat={chat} texts={texts}>
+      <main className="carillon app" data-open={id !== undefined}>
+        <Sidebar selectedId={id} />
+        <section aria-label={texts.conversation}>
+          {id ? (
+            <ErrorBoundary key={id}>
+              <Conversation id={id} seq={seq} />
+            </ErrorBoundary>
+          ) : (
+            <p className="carillon-empty">{texts.chooseConversation}</p>
+          )}
+        </section>
+        {invitation && (
+          <ErrorBoundary key={invitation.id + invitation.inviteCode}>
+            <JoinDialog {...invitation} onSelect={open} onClose={() => navigate({}, { replace: true })} />
           </ErrorBoundary>
-        ) : (
-          <p className="carillon-empty">Choose a conversation, or start a new one.</p>
         )}
-      </section>
-      <ListEffects />
-      <ErrorToast />
-    </main>
+        <ListEffects />
+      </main>
+    </ChatProvider>
   );
 }
 
@@ -40,6 +50,7 @@ function ListEffects() {
   const started = useRef(false);
   useEffect(() => {
     document.title = `${unreadTotal ? `(${unreadTotal}) ` : ""}${chat.user} · Carillon`;
+    return () => void (document.title = "Carillon");
   }, [chat, unreadTotal]);
   useEffect(() => {
     if (!rows[0] || started.current) return;

@@ -1,6 +1,7 @@
 import { IconButton } from "@carillon/client/react/components";
 import { Component, useEffect, useState, type ReactNode } from "react";
 import { ICONS } from "./icons.ts";
+import { useTexts } from "./language.ts";
 
 const listeners = new Set<(error: Error) => void>();
 
@@ -11,6 +12,7 @@ export function reportError(error: Error) {
 }
 
 export function ErrorToast() {
+  const texts = useTexts();
   const [error, setError] = useState<Error>();
   useEffect(() => {
     listeners.add(setError);
@@ -18,9 +20,9 @@ export function ErrorToast() {
   }, []);
   if (!error) return null;
   return (
-    <div className="toast" role="alert">
-      {error.message}
-      <IconButton path={ICONS.close} label="Dismiss" onClick={() => setError(undefined)} />
+    <div className="carillon carillon-toast" role="alert">
+      {texts.error(error)}
+      <IconButton path={ICONS.close} label={texts.close} onClick={() => setError(undefined)} />
     </div>
   );
 }
@@ -31,21 +33,25 @@ export class ErrorBoundary extends Component<{ children: ReactNode }, { error?: 
   static getDerivedStateFromError = (error: Error) => ({ error });
 
   override render() {
-    if (!this.state.error) return this.props.children;
-    return (
-      <div className="carillon-empty">
-        <ErrorLine error={this.state.error} />
-        <a href="#">Back</a>
-      </div>
-    );
+    return this.state.error ? <Failed error={this.state.error} /> : this.props.children;
   }
 }
 
+function Failed({ error }: { error: Error }) {
+  return (
+    <div className="carillon-empty">
+      <ErrorLine error={error} />
+      <a href="#">{useTexts().back}</a>
+    </div>
+  );
+}
+
 export function ErrorLine({ error }: { error: Error | undefined }) {
+  const texts = useTexts();
   return (
     error && (
-      <p className="error" role="alert">
-        {error.message}
+      <p className="carillon-problem" role="alert">
+        {texts.error(error)}
       </p>
     )
   );

@@ -1,60 +1,60 @@
-import type { contract } from "@carillon/client";
-import { usePresence, useProfile, useStatus, type LiveTimeline } from "@carillon/client/react";
-import { Avatar, IconButton, useChat } from "@carillon/client/react/components";
-import { useEffect, useState } from "react";
-import { Details } from "./details.tsx";
+import {
+  useConversation,
+  usePresence,
+  useProfile,
+  useStatus,
+  type LiveTimeline,
+} from "@carillon/client/react";
+import {
+  Avatar,
+  DetailsDialog,
+  IconButton,
+  otherUser,
+  PinsDialog,
+  useChat,
+} from "@carillon/client/react/components";
+import { useState } from "react";
 import { ICONS } from "./icons.ts";
-import { navigate } from "./route.ts";
+import { useTexts } from "./language.ts";
+import { navigate, open } from "./route.ts";
 import { describeStatus } from "./status.ts";
 
-const LAST_SEEN = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "short" });
-
-/** The other user of a direct conversation. In notes to oneself, that is the own user. */
-function otherUser(id: string, user: string): string | undefined {
-  const users = /^direct:(.*)/.exec(id)?.[1]?.split(",");
-  return users && (users.find(other => other !== user) ?? user);
-}
-
-/** Reads a group while the chat is online, and again after each system message. */
-function useGroup(id: string | undefined, { items }: LiveTimeline) {
+export function Header({
+  timeline: { id, row },
+  scrollTo,
+}: {
+  timeline: LiveTimeline;
+  scrollTo(seq: number): void;
+}) {
   const chat = useChat();
-  const online = useStatus(chat).state === "online";
-  const lastChange = items.findLast(item => item.kind === "system")?.seq;
-  const [group, setGroup] = useState<contract.Conversation>();
-  useEffect(() => {
-    if (!id || !online) return;
-    let current = true;
-    chat.call("GetConversation", { conversation_id: id }).then(
-      ({ conversation }) => current && setGroup(conversation),
-      // The header works without the group, and the timeline shows why it cannot be read.
-      () => current && setGroup(undefined),
-    );
-    return () => void (current = false);
-  }, [chat, id, online, lastChange]);
-  return group;
-}
-
-export function Header({ timeline }: { timeline: LiveTimeline }) {
-  const chat = useChat();
-  const { id, row } = timeline;
+  const texts = useTexts();
   const status = useStatus(chat);
   const otherId = otherUser(id, chat.user);
   const other = useProfile(chat, otherId);
   const presence = usePresence(chat, otherId);
-  const group = useGroup(otherId ? undefined : id, timeline);
-  const [showsDetails, setShowsDetails] = useState(false);
+  const group = useConversation(chat, otherId ? undefined : id).value;
+  const [dialog, setDialog] = useState<"details" | "pins">();
+  const close = () => setDialog(undefined);
   const title = other?.name || row?.title || otherId || group?.name || id;
 
   function subtitle() {
-    if (status.state !== "online") return describeStatus(status);
-    if (group) return group.member_count === 1 ? "1 member" : `${group.member_count ?? 0} members`;
-    if (presence?.online) return "Online";
-    return presence?.last_seen_ms ? `Last seen ${LAST_SEEN.format(presence.last_seen_ms)}` : "";
+    if (status.state !== "online") return describeStatus(status, texts);
+    if (group?.member_count) return texts.memberCount(group.member_count);
+    if (presence?.online) return texts.online;
+    if (!presence?.last_seen_ms) return "";
+    const style = { dateStyle: "medium", timeStyle: "short" } as const;
+    return texts.lastSeen(new Date(presence.last_seen_ms).toLocaleString(texts.locale, style));
   }
 
   return (
     <div className="bar header">
-      <IconButton className="back" path={ICONS.back} directed label="Back" onClick={() => navigate({})} />
+      <IconButton
+        className="back"
+        path={ICONS.back}
+        directed
+        label={texts.back}
+        onClick={() => navigate({})}
+      />
       <Avatar name={title} picture={other?.avatar_url ?? row?.picture} online={presence?.online} />
       <div className="title">
         <h1 className="carillon-ellipsis" dir="auto">
@@ -62,9 +62,18 @@ export function Header({ timeline }: { timeline: LiveTimeline }) {
         </h1>
         <bdi className="carillon-ellipsis">{subtitle()}</bdi>
       </div>
-      {row && <IconButton path={ICONS.details} label="Details" onClick={() => setShowsDetails(true)} />}
-      {row && showsDetails && (
-        <Details row={row} otherId={otherId} group={group} onClose={() => setShowsDetails(false)} />
+      {row && <IconButton path={ICONS.pin} label={texts.pinnedMessages} onClick={() => setDialog("pins")} />}
+      {(row || otherId) && (
+        <IconButton path={ICONS.details} label={texts.details} onClick={() => setDialog("details")} />
+      )}
+      {dialog === "pins" && <PinsDialog id={id} onSelect={scrollTo} onClose={close} />}
+      {dialog === "details" && (
+        <DetailsDialog
+          id={id}
+          onSelect={(id, seq) => (seq ? scrollTo(seq) : open(id))}
+          onLeft={() => navigate({})}
+          onClose={close}
+        />
       )}
     </div>
   );

@@ -4,7 +4,7 @@ import { usePush } from "@carillon/client/react";
 import { PushBanner } from "@carillon/client/react/components";
 import { createContext, use, useState } from "react";
 import { ErrorLine } from "./errors.tsx";
-import { Switch } from "./forms.tsx";
+import { useTexts } from "./language.ts";
 import { navigate } from "./route.ts";
 import { readSetting, writeSetting } from "./storage.ts";
 
@@ -33,16 +33,21 @@ export function PushOffer() {
 }
 
 export function PushSetting() {
+  const texts = useTexts();
   const { state, error, enable, disable } = usePush(use(PushContext));
-  if (state === "unavailable") return <ErrorLine error={error} />;
-  if (state === "blocked") return <p className="setting">The browser's settings block notifications.</p>;
+  if (state === "unavailable") return null;
+  if (state === "blocked") return <p className="carillon-setting">{texts.notificationsBlocked}</p>;
   return (
     <>
-      <Switch
-        label="Notify me in this browser"
-        on={state !== "off"}
-        onChange={on => (on ? enable() : disable())}
-      />
+      <label className="carillon-setting">
+        {texts.notifyMe}
+        <input
+          type="checkbox"
+          role="switch"
+          checked={state !== "off"}
+          onChange={() => (state === "off" ? enable() : disable())}
+        />
+      </label>
       <ErrorLine error={error} />
     </>
   );

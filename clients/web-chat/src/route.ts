@@ -1,10 +1,13 @@
 // The open conversation is in the address, so that a reload and the back button work.
+import { parseInviteLink } from "@carillon/client/messenger";
 import { useMemo, useSyncExternalStore } from "react";
 
 export interface Route {
   id?: string;
   /** The message to show. */
   seq?: number;
+  /** The group and the code of an invite link. */
+  invitation?: { id: string; inviteCode: string };
 }
 
 export function navigate({ id, seq }: Route, { replace = false } = {}) {
@@ -12,6 +15,8 @@ export function navigate({ id, seq }: Route, { replace = false } = {}) {
   if (replace) location.replace(hash);
   else location.assign(hash);
 }
+
+export const open = (id: string, seq?: number) => navigate({ id, seq });
 
 function subscribe(listener: () => void) {
   addEventListener("hashchange", listener);
@@ -25,6 +30,7 @@ export function useRoute(): Route {
     return {
       id: parameters.get("conversation") ?? undefined,
       seq: Number(parameters.get("seq")) || undefined,
+      invitation: parseInviteLink(location.href),
     };
   }, [hash]);
 }

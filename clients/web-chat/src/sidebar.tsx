@@ -1,11 +1,22 @@
-import { useProfile, useStatus } from "@carillon/client/react";
-import { Avatar, ConversationListView, Icon, IconButton, useChat } from "@carillon/client/react/components";
+import { useContacts, useInvitations, useProfile, useStatus } from "@carillon/client/react";
+import {
+  Avatar,
+  ContactsDialog,
+  ConversationListView,
+  Icon,
+  IconButton,
+  InvitationList,
+  MenuButton,
+  NewChatDialog,
+  ScheduledDialog,
+  SearchResults,
+  useChat,
+} from "@carillon/client/react/components";
 import { useState } from "react";
 import { ICONS } from "./icons.ts";
-import { NewChat } from "./new-chat.tsx";
+import { useTexts } from "./language.ts";
 import { PushOffer } from "./push.tsx";
-import { navigate } from "./route.ts";
-import { SearchResults } from "./search.tsx";
+import { open } from "./route.ts";
 import { Settings } from "./settings.tsx";
 import { describeStatus } from "./status.ts";
 
@@ -14,54 +25,75 @@ const QUERY_LENGTH_MAX = 500;
 
 export function Sidebar({ selectedId }: { selectedId: string | undefined }) {
   const chat = useChat();
+  const texts = useTexts();
   const status = useStatus(chat);
   const profile = useProfile(chat, chat.user);
+  // The list of invitations loads the code of all dialogs, so it waits until there are some.
+  const isInvited = useInvitations(chat).items.length > 0;
+  const requests = useContacts(chat, "received").items.length;
   const [query, setQuery] = useState("");
   const [archived, setArchived] = useState(false);
-  const [dialog, setDialog] = useState<"new" | "settings">();
+  const [dialog, setDialog] = useState<"new" | "settings" | "contacts" | "scheduled">();
   const name = profile?.name || chat.user;
   const close = () => setDialog(undefined);
   return (
-    <nav aria-label="Chats">
+    <nav aria-label={texts.chats}>
       <div className="bar">
-        <button
-          className="profile"
-          aria-label="Settings"
-          title="Settings"
-          onClick={() => setDialog("settings")}
-        >
-          <Avatar name={name} picture={profile?.avatar_url} />
-        </button>
-        <h1 className="carillon-ellipsis">{archived ? "Archive" : name}</h1>
+        {archived ? (
+          <IconButton path={ICONS.back} directed label={texts.chats} onClick={() => setArchived(false)} />
+        ) : (
+          <button
+            className="profile"
+            aria-label={texts.settings}
+            title={texts.settings}
+            onClick={() => setDialog("settings")}
+          >
+            <Avatar name={name} picture={profile?.avatar_url} />
+          </button>
+        )}
+        <h1 className="carillon-ellipsis">{archived ? texts.archive : name}</h1>
         <IconButton
-          path={ICONS.archive}
-          label="Archive"
-          aria-pressed={archived}
-          onClick={() => setArchived(!archived)}
+          path={ICONS.contacts}
+          label={requests ? `${texts.contacts} (${requests})` : texts.contacts}
+          data-news={requests > 0}
+          onClick={() => setDialog("contacts")}
         />
-        <IconButton path={ICONS.compose} label="New chat" onClick={() => setDialog("new")} />
+        <IconButton path={ICONS.compose} label={texts.newChat} onClick={() => setDialog("new")} />
+        <MenuButton
+          label={texts.menu}
+          items={[
+            { label: texts.archive, path: ICONS.archive, onSelect: () => setArchived(true) },
+            { label: texts.scheduledMessages, path: ICONS.clock, onSelect: () => setDialog("scheduled") },
+            { label: texts.settings, path: ICONS.settings, onSelect: () => setDialog("settings") },
+          ]}
+        />
       </div>
       <label className="search">
         <Icon path={ICONS.search} />
         <input
           type="search"
-          placeholder="Search"
-          aria-label="Search"
+          placeholder={texts.search}
+          aria-label={texts.search}
           maxLength={QUERY_LENGTH_MAX}
           value={query}
           onChange={event => setQuery(event.target.value)}
         />
       </label>
       {query.trim() ? (
-        <SearchResults query={query} />
+        <SearchResults query={query} onSelect={open} />
       ) : (
-        <ConversationListView archived={archived} selectedId={selectedId} onSelect={id => navigate({ id })} />
+        <>
+          {isInvited && !archived && <InvitationList onSelect={open} />}
+          <ConversationListView archived={archived} selectedId={selectedId} onSelect={id => open(id)} />
+        </>
       )}
       <PushOffer />
-      <p id="state" role="status" data-state={status.state} dir="auto">
-        {describeStatus(status)}
+      <p id="state" role="status" data-state={status.state}>
+        {describeStatus(status, texts)}
       </p>
-      {dialog === "new" && <NewChat onClose={close} />}
+      {dialog === "new" && <NewChatDialog onSelect={open} onClose={close} />}
+      {dialog === "contacts" && <ContactsDialog onSelect={open} onClose={close} />}
+      {dialog === "scheduled" && <ScheduledDialog onClose={close} />}
       {dialog === "settings" && <Settings onClose={close} />}
     </nav>
   );

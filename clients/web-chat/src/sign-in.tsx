@@ -1,28 +1,61 @@
-import { ErrorLine } from "./errors.tsx";
-import { Field, Form } from "./forms.tsx";
+import { parseInviteLink } from "@carillon/client/messenger";
+import { ErrorLine, reportError } from "./errors.tsx";
+import { applyLanguage, chosenLanguage, LANGUAGES, useTexts } from "./language.ts";
 
 /** The installed app opens the chat of this user. */
 export const LAST_USER_KEY = "carillon-last-user";
 
-/** Opens the page as another user, or without one. */
+/** Opens the page as another user, or without one. An invite link goes along. */
 export function switchUser(user?: string) {
   const parameters = new URLSearchParams(location.search);
   parameters.delete("with");
   parameters.delete("last");
   if (user) parameters.set("as", user);
   else parameters.delete("as");
-  location.assign(`?${parameters}`);
+  const query = `?${parameters}`;
+  if (!parseInviteLink(location.href)) location.assign(query);
+  else if (query === location.search) location.reload();
+  else location.assign(query + location.hash);
 }
 
-export function SignIn({ error }: { error?: Error }) {
+export function LanguageChoice() {
+  const texts = useTexts();
   return (
-    <main className="carillon sign-in">
+    <label className="carillon-setting">
+      {texts.language}
+      <select
+        name="language"
+        defaultValue={chosenLanguage()}
+        onChange={event => applyLanguage(event.target.value).catch(reportError)}
+      >
+        <option value="">{texts.automatic}</option>
+        {[...LANGUAGES].map(([code, [name]]) => (
+          <option key={code} value={code} lang={code}>
+            {name}
+          </option>
+        ))}
+      </select>
+    </label>
+  );
+}
+
+export function SignIn({ user = "alice", error }: { user?: string; error?: Error }) {
+  const texts = useTexts();
+  return (
+    <main className="carillon carillon-stack sign-in">
       <h1>Carillon</h1>
-      <p>This is a demo, so any user id works without a password.</p>
-      <Form submit="Open the chat" onSubmit={async field => switchUser(field("user"))}>
-        <Field label="Your user id" name="user" defaultValue="alice" required autoFocus />
-      </Form>
+      <p>{texts.demoHint}</p>
       <ErrorLine error={error} />
+      <form className="carillon-stack" action={fields => switchUser(String(fields.get("user")).trim())}>
+        <label className="carillon-field">
+          {texts.yourUserId}
+          <input name="user" dir="ltr" autoCapitalize="off" defaultValue={user} required autoFocus />
+        </label>
+        <button className="carillon-button" data-kind="primary">
+          {texts.openChat}
+        </button>
+      </form>
+      <LanguageChoice />
     </main>
   );
 }

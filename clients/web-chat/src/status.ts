@@ -1,9 +1,9 @@
 import type { Status } from "@carillon/client";
+import type { AppTexts } from "./language.ts";
 
-export function describeStatus({ state, endpoint, error }: Status): string {
-  if (state === "online") return endpoint ? `Connected to ${new URL(endpoint).host}` : "Connected";
-  if (state === "connecting") return "Connecting…";
-  if (state === "closed") return `Disconnected: ${error?.message ?? "reload the page"}`;
-  if (error?.reason === "STORE_FAILED") return `Offline, because the storage fails: ${error.message}`;
-  return "Offline. Messages are sent later.";
+export function describeStatus({ state, endpoint, error }: Status, texts: AppTexts): string {
+  if (state === "online") return endpoint ? texts.connectedTo(new URL(endpoint).host) : texts.connected;
+  if (state === "connecting") return texts.connecting;
+  // Without a reason, the network has failed.
+  return error?.reason ? texts.error(error) : texts.isOffline;
 }

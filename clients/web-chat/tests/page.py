@@ -121,10 +121,24 @@ class Page(Window):
         self.press("Enter")
 
     def act(self, text: str, label: str) -> None:
-        """Clicks the message with a text, and then one of its buttons."""
+        """Clicks the message with a text, and then a button of its toolbar or an item of its menu."""
         message = with_text(".carillon-message:not([data-delivery=sending], [data-delivery=queued])", text)
         self.click_on(f"{message}?.querySelector('time')")
-        self.click_on(f"{message}?.querySelector({json.dumps(labelled(label))})")
+        button = f"{message}?.querySelector({json.dumps(labelled(label))})"
+        if self.run(f"{button}?.checkVisibility()"):
+            return self.click_on(button)
+        self.click_on(f"{message}?.querySelector({json.dumps(labelled('More actions'))})")
+        self.click(f"[role=menuitem]{labelled(label)}")
+
+    def pick(self, user_id: str) -> None:
+        """Finds a user in the open people picker, and clicks them."""
+        self.type(".carillon-picker input", user_id)
+        self.click(".carillon-picker .carillon-entry-detail", user_id)
+
+    def choose(self, menu: str, item: str) -> None:
+        """Opens the menu with a label, and clicks one of its items."""
+        self.click(labelled(menu))
+        self.click("[role=menuitem]", item)
 
     def drop(self, selector: str, file: pathlib.Path) -> None:
         position = self.point_at(element(selector))

@@ -10,7 +10,7 @@ import socket
 import threading
 import time
 import uuid
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from unittest import mock
 
 import requests
@@ -25,6 +25,13 @@ GENERATED = pathlib.Path(__file__).parents[3] / "node/gateway/src/web/generated"
 IS_PAGE_FROM_FILES = bool(os.environ.get("CARILLON_PAGE_FROM_FILES"))
 # The page tries the two ports on each side of its own.
 NEIGHBOURS = 2
+
+
+def wait_until(holds: Callable[[], object], what: object) -> None:
+    deadline = time.monotonic() + WAIT_SECONDS_MAX
+    while not holds():
+        assert time.monotonic() < deadline, f"timed out waiting for {what() if callable(what) else what}"
+        time.sleep(POLL_SECONDS)
 
 
 class QuietHandler(http.server.SimpleHTTPRequestHandler):
@@ -132,10 +139,7 @@ class User:
 
     def wait_until_found(self, query: str) -> None:
         """Waits for the search index, which follows the messages with a delay."""
-        deadline = time.monotonic() + WAIT_SECONDS_MAX
-        while not self.call("Search", query=query).get("hits"):
-            assert time.monotonic() < deadline, f"no message has {query}"
-            time.sleep(POLL_SECONDS)
+        wait_until(lambda: self.call("Search", query=query).get("hits"), f"a message with {query}")
 
     @contextlib.contextmanager
     def _open_stream(self) -> Iterator[tuple[websocket.ClientConnection, dict]]:

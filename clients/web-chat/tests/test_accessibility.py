@@ -3,8 +3,9 @@
 import pytest
 
 from browser import element
-from page import labelled
+from page import SHIFT, labelled
 
+TAB_STOPS_MAX = 20
 EMPHASES = ["BOLD", "CODE", "SPOILER", "QUOTE"]
 
 
@@ -48,14 +49,15 @@ def test_screens_have_no_violations(alice, group, visit, scheme, direction, widt
 
     page.press("Escape")
     page.click(labelled("Details"))
-    page.sees(".members li")
+    page.click("[role=tab]", "Members")
+    page.sees(".carillon-members li")
     page.check_accessibility()
     page.press("Escape")
     if width == 320:
         page.click(labelled("Back"))
     alice.wait_until_found("last")
     page.type(labelled("Search"), "last")
-    page.sees(".hit")
+    page.sees(".carillon-results mark")
     page.check_accessibility()
 
 
@@ -65,17 +67,23 @@ def test_keyboard_opens_conversation_reacts_and_replies(alice, bob, group, visit
     page.shows(".carillon-row-title", "Bob", "Team")
     focused = "document.activeElement.ariaLabel ?? document.activeElement.textContent"
 
-    page.press(*["Tab"] * 5)
+    page.press(*["Tab"] * 6)
     page.wait_for(focused, "Conversations")
     page.press("ArrowDown", "Enter")
     page.sees(".carillon-text", "last")
     page.sees(labelled("Details"))
-    page.press("Tab", "Tab")
+    page.wait_for(focused, "Message")
+    for _ in range(TAB_STOPS_MAX):
+        if page.run(focused) != "Messages":
+            page.press("Tab", modifiers=SHIFT)
     page.wait_for(focused, "Messages")
     page.press("ArrowUp", "Tab", "Enter")
-    page.wait_for(focused, "👍")
-    page.press("ArrowRight", "Enter")
-    page.shows(".carillon-reaction[aria-pressed=true]", "❤️ 1")
+    page.wait_for(focused, "Search emoji")
+    page.write("bellhop")
+    page.shows("[role=gridcell][data-active]", "🛎️")
+    page.check_accessibility()
+    page.press("Enter")
+    page.shows(".carillon-reaction[aria-pressed=true]", "🛎️ 1")
     page.wait_for(focused, "Add a reaction")
     page.press("Tab", "Enter")
     page.wait_for(focused, "Message")

@@ -12,7 +12,7 @@ import subprocess
 import pytest
 
 from page import SDK, labelled
-from servers import consecutive_ports
+from servers import GENERATED, IS_PAGE_FROM_FILES, consecutive_ports, serve
 
 PICTURE_BYTES_MAX = 150_000
 # `carillon dev` uses ports up to this far above its base.
@@ -26,7 +26,13 @@ def url(tmp_path):
     with subprocess.Popen(command, stdout=subprocess.PIPE) as dev:
         try:
             ready, _ = (json.loads(dev.stdout.readline()) for _ in range(2))
-            yield f"http://{ready['nodes'][0]['web_address']}/"
+            address = ready["nodes"][0]["web_address"]
+            if IS_PAGE_FROM_FILES:
+                # The page finds the nodes on the ports beside its own.
+                with serve(GENERATED, int(address.split(":")[-1]) - 1) as url:
+                    yield url
+            else:
+                yield f"http://{address}/"
         finally:
             dev.terminate()
             dev.communicate()

@@ -50,6 +50,45 @@ HOOKS = """
     }
     createRoot(document.getElementById("root")!).render(<App />);
 """
+# Replaces or wraps each part. One of them fails for one message.
+PARTS = """
+    import * as ui from "@carillon/client/react/components";
+    import "@carillon/client/react/styles.css";
+    import { StrictMode, useState } from "react";
+    import { createRoot } from "react-dom/client";
+    const parts: ui.Parts = {
+      Message(props) {
+        if (props.item.text === "poison") throw new Error("a bug of the app");
+        return <ui.DefaultMessage {...props}><p className="bubble">{props.item.text}</p></ui.DefaultMessage>;
+      },
+      MessageActions: props => (
+        <ui.DefaultMessageActions {...props}>
+          <button className="action" onClick={() => props.commands.react?.("+1")}>+1</button>
+        </ui.DefaultMessageActions>
+      ),
+      ConversationRow: props => <><ui.DefaultConversationRow {...props} /><i className="row">!</i></>,
+      Avatar: ({ name }) => <i className="avatar">{name}</i>,
+      ComposerButtons: props => (
+        <ui.DefaultComposerButtons {...props}>
+          <button className="greet" onClick={() => props.insert("Hi ")}>Hi</button>
+        </ui.DefaultComposerButtons>
+      ),
+      EmojiPicker: ({ onPick }) => <button className="emoji" onClick={() => onPick(":)")}>:)</button>,
+      EmptyState: ({ kind }) => <p className="empty">{kind}</p>,
+    };
+    function App() {
+      const [id, setId] = useState<string>();
+      return (
+        <ui.ChatProvider endpoints={["http://127.0.0.1:7801"]} user="ALICE" parts={parts}>
+          <main style={{ position: "fixed", inset: 0, display: "grid", gridTemplate: "100% / 20rem 1fr" }}>
+            <ui.ConversationListView onSelect={setId} />
+            {id && <ui.ConversationView id={id} />}
+          </main>
+        </ui.ChatProvider>
+      );
+    }
+    createRoot(document.getElementById("root")!).render(<StrictMode><App /></StrictMode>);
+"""
 TUTORIAL_LINES_MAX = 99
 # The options of Vite's template for React with TypeScript.
 COMPILER_OPTIONS = {
@@ -75,7 +114,8 @@ def projects(tmp_path_factory) -> pathlib.Path:
     package.mkdir(parents=True)
     subprocess.run(["npm", "pack", "--silent", "--pack-destination", directory], cwd=SDK, check=True)
     subprocess.run(["tar", "xf", *directory.glob("*.tgz"), "--strip-components=1"], cwd=package, check=True)
-    for name in ["react", "react-dom", "vite", "@tanstack", "@types"]:
+    peers = json.loads((SDK / "package.json").read_text())["peerDependencies"]
+    for name in {"react-dom", "vite", "@types", *(peer.split("/")[0] for peer in peers)}:
         (directory / "node_modules" / name).symlink_to(SDK / "node_modules" / name)
     return directory
 
@@ -127,7 +167,7 @@ def test_two_people_chat_in_tutorial_app(site, projects, alice, bob, visit, tmp_
 
 
 def test_react_page_compiles_and_its_first_app_works(site, projects, alice, bob, visit):
-    first, *others = blocks("sdks/react.md", "tsx")
+    first, *others = blocks("sdks/react.md", "tsx") + blocks("sdks/react-dialogs.md", "tsx")
     files = {"main.tsx": first.replace('"alice"', f'"{alice.id}"')}
     files |= {f"part-{number}.tsx": block for number, block in enumerate(others)}
     bob.say(f"@{alice.id}", "Lunch?")
@@ -136,6 +176,25 @@ def test_react_page_compiles_and_its_first_app_works(site, projects, alice, bob,
         page.click(".carillon-row", "Bob")
         page.send("Yes!")
         page.shows("[data-delivery=sent] .carillon-text", "Lunch?", "Yes!")
+
+
+def test_parts_are_replaced_and_one_failure_leaves_the_others(site, projects, alice, bob, visit):
+    files = {"main.tsx": PARTS.replace("ALICE", alice.id)}
+    with serve(build(projects / "parts", files, site.nodes[0].web)) as url:
+        page = visit(url)
+        page.shows(".empty", "conversations")
+        bob.say(f"@{alice.id}", "poison")
+        page.shows(".avatar", "Bob")
+        page.click(".row")
+        page.shows(".carillon-system", "This message cannot be shown.")
+        page.click(".greet")
+        page.click('[aria-label="Emoji"]')
+        page.click(".emoji")
+        page.wait_for("document.activeElement.value", "Hi :)")
+        page.press("Enter")
+        page.click("[data-delivery=sent] .bubble", "Hi :)")
+        page.click("[data-own=true] .action")
+        page.shows(".carillon-reaction", "+1 1")
 
 
 def test_hooks_show_feed_and_search_results(site, projects, alice, bob, visit):

@@ -39,7 +39,7 @@ def test_slow_mode_shows_countdown_and_keeps_text(site, alice, bob, visit):
     page.click(".carillon-row", "Team")
     page.shows(".carillon-text", "one")
     page.send("**two**")
-    page.sees(".carillon-slow-mode", "you can send again in 59:")
+    page.sees(".carillon-obstacle", "you can send again in 59:")
     page.wait_for(f"{INPUT}.value", "**two**")
     page.shows(".carillon-text", "one")
     page.wait_for(f"{element(labelled('Send'))}.disabled", True)

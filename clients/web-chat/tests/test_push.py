@@ -1,17 +1,15 @@
 """The web chat is installable, and notifies while its tab is closed."""
 
 import json
-import time
-from collections.abc import Callable
 
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from websockets.sync import client as websocket
 
-from browser import POLL_SECONDS, WAIT_SECONDS_MAX, Window, element
+from browser import WAIT_SECONDS_MAX, Window, element
 from firefox import Relay, firefox
 from page import Page, labelled
-from servers import Site, User
+from servers import Site, User, wait_until
 
 DECRYPTED = 100
 # Scripts for Firefox's own window. It ends all subscriptions like this if its push service has lost them.
@@ -27,13 +25,6 @@ allowed_private_hosts = ["127.0.0.1"]
 key_file = "{}"
 subject = "mailto:tests@example.com"
 """
-
-
-def wait_until(holds: Callable[[], object], what: object) -> None:
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while not holds():
-        assert time.monotonic() < deadline, f"timed out waiting for {what() if callable(what) else what}"
-        time.sleep(POLL_SECONDS)
 
 
 def registration(user: User) -> str:
@@ -111,7 +102,7 @@ def test_firefox_subscribes_and_notifies_with_its_tab_closed(tmp_path):
         assert len(relay.channels - old_channels) == 1
 
         tab.click(labelled("Settings"))
-        tab.click("dialog > button:last-of-type")
+        tab.click("dialog [data-danger]")
         wait_until(lambda: not targets() and not relay.channels, "the sign-out")
 
 

@@ -22,8 +22,8 @@ def test_search_jumps_to_old_message_and_button_returns(alice, bob, visit):
     page.sees(TEXTS, "message 299.")
     alice.wait_until_found("lighthouse")
     page.type(labelled("Search"), "lighthouse")
-    page.shows(".hit mark", "lighthouse")
-    page.click(".hit")
+    page.shows(".carillon-results mark", "lighthouse")
+    page.click(".carillon-results mark")
     page.sees("[data-highlighted=true]", "lighthouse")
     page.sees(TEXTS, "message 41.")
     page.click(labelled("Go to the newest message"))
@@ -41,7 +41,7 @@ def test_search_finds_conversation_by_its_name(alice, bob, visit):
     page = visit(f"{alice.url}#none")
     page.sees(".carillon-row", "Lighthouse keepers")
     page.type(labelled("Search"), "keep")
-    page.click(".match", "Lighthouse keepers")
+    page.click(".carillon-results button", "Lighthouse keepers")
     page.sees(TEXTS, "Good evening")
 
 

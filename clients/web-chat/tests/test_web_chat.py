@@ -8,7 +8,7 @@ import requests
 
 from browser import element
 from page import SHIFT, labelled, png
-from servers import Site, User
+from servers import Site, User, wait_until
 
 TEXTS = ".carillon-text"
 INPUT = element(".carillon-input")
@@ -51,16 +51,16 @@ def test_two_people_chat(alice, bob, visit, tmp_path):
     left.sees(".header", "Online")
 
     right.act("helo", "Add a reaction")
-    right.click(".carillon-emoji-picker button", "👍")
+    right.click(".carillon-emoji-favorites button", "👍")
     left.click(".carillon-reaction[aria-pressed=false]", "👍 1")
     for page in (left, right):
         page.shows(".carillon-reaction[aria-pressed=true]", "👍 2")
 
     left.act("helo", "Edit")
     left.wait_for(f"{INPUT}.value", "helo")
-    left.write(" <b>**Bob**</b>")
+    left.write(" <b> **Bob**")
     left.press("Enter")
-    right.shows(TEXTS, "helo <b>Bob</b>")
+    right.shows(TEXTS, "helo <b> Bob")
     right.shows(f"{TEXTS} strong", "Bob")
     right.sees(".carillon-meta", "edited")
 
@@ -71,8 +71,8 @@ def test_two_people_chat(alice, bob, visit, tmp_path):
     right.drop(".carillon-timeline", tmp_path / "view.png")
     right.shows(".carillon-files li", "view.png")
     right.press("Enter")
-    left.shows(TEXTS, "helo <b>Bob</b>", "The view from here")
-    left.shows(".carillon-reply bdi", "Alice", "helo <b>Bob</b>")
+    left.shows(TEXTS, "helo <b> Bob", "The view from here")
+    left.shows(".carillon-reply bdi", "Alice", "helo <b> Bob")
     left.wait_for(f"{element('.carillon-picture img')}?.naturalWidth", 240)
     left.shows("[aria-live=polite]", "Bob: The view from here")
 
@@ -91,9 +91,10 @@ def test_group_with_mentions_members_and_settings(site, alice, bob, visit, tmp_p
     carol = User(site, "Carol")
     left, right = visit(alice.url), visit(f"{bob.url}#none")
     left.click(labelled("New chat"))
+    left.click("[role=tab]", "New group")
     left.type("[name=name]", "Team")
-    left.type("[name=members]", bob.id)
-    left.press("Enter")
+    left.pick(bob.id)
+    left.click("button", "Create")
     left.shows(".carillon-system", "Alice created the group")
 
     left.type(".carillon-input", "Hi @b")
@@ -104,14 +105,19 @@ def test_group_with_mentions_members_and_settings(site, alice, bob, visit, tmp_p
     right.shows("[data-mentioned=true] .carillon-mention", "@Bob")
 
     left.click(labelled("Details"))
-    left.shows(".members bdi", "Alice", "Bob")
-    left.type("[name=members]", carol.id)
-    left.press("Enter")
-    left.shows(".members bdi", "Alice", "Bob", "Carol")
-    left.click(labelled("Remove Carol"))
-    left.shows(".members bdi", "Alice", "Bob")
+    left.click("[role=tab]", "Members")
+    members = ".carillon-members .carillon-entry-title"
+    left.shows(members, "Alice", "Bob")
+    left.click("button", "Add members")
+    left.pick(carol.id)
+    left.click("[type=submit]", "Add")
+    left.shows(members, "Alice", "Bob", "Carol")
+    left.choose("Actions for Carol", "Remove")
+    left.click("[type=submit]", "Remove")
+    left.shows(members, "Alice", "Bob")
     right.shows(".carillon-system", "Alice created the group", "Alice added Carol", "Alice removed Carol")
-    left.click(".setting", "Pin to the top")
+    left.click("[role=tab]", "Overview")
+    left.click(".carillon-setting", "Pin to the top")
     left.press("Escape")
     left.sees(labelled("Pinned"))
 
@@ -122,9 +128,10 @@ def test_group_with_mentions_members_and_settings(site, alice, bob, visit, tmp_p
     (tmp_path / "face.png").write_bytes(png(64, 64))
     right.choose_file("dialog [type=file]", tmp_path / "face.png")
     right.wait_for(f"{element('.profile img')}?.naturalWidth", 64)
-    right.click(".setting", "what I have read")
-    right.wait_for(f"{element('.setting input')}.checked", False)
-    assert bob.call("GetSettings")["settings"]["read_receipts"] is False
+    right.click("[role=tab]", "Privacy")
+    right.click(".carillon-setting", "what I have read")
+    right.wait_for(f"{element('.carillon-setting input')}.checked", False)
+    wait_until(lambda: bob.call("GetSettings")["settings"].get("read_receipts") is False, "the setting")
 
 
 def test_enter_sends_neither_with_shift_nor_during_composition(alice, bob, visit):
@@ -174,6 +181,7 @@ def test_unsafe_urls_are_not_rendered(alice, bob, visit):
     page = visit(f"{alice.url}&with={bob.id}")
     page.resize(1000, 3000)
     page.shows(TEXTS, *["link"] * len(unsafe), "see https://example.com/a_b_c.")
+    page.sees(f"{TEXTS} a")
     urls = page.run(
         "[...document.querySelectorAll('main [href], main [src]')].map(one => one.href ?? one.src)"
     )
@@ -236,7 +244,7 @@ def test_failing_storage_is_shown_until_it_works_again(alice, bob, visit):
     page.run("window.put = IDBObjectStore.prototype.put; 0")
     page.run("IDBObjectStore.prototype.put = () => { throw new Error('the disk is broken') }; 0")
     bob.say(f"@{alice.id}", "during")
-    page.sees("#state", "the storage fails: Error: the disk is broken")
+    page.sees("#state", "This device cannot store messages")
     page.run("IDBObjectStore.prototype.put = window.put; 0")
     page.shows(TEXTS, "before", "during")
     page.sees("#state", "Connected")
@@ -245,7 +253,7 @@ def test_failing_storage_is_shown_until_it_works_again(alice, bob, visit):
 def test_invalid_conversation_id_leaves_the_page_usable(alice, bob, visit):
     bob.say(f"@{alice.id}", "hello")
     page = visit(f"{alice.url}&with=jürgen")
-    page.sees("section [role=alert]", "invalid id")
+    page.sees("section [role=alert]", "not a valid user or conversation")
     page.click(".carillon-row", "Bob")
     page.shows(TEXTS, "hello")
 

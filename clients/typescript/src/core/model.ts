@@ -28,6 +28,8 @@ export interface DeviceRecord {
   storedSincePrune: number;
   /** How far the cluster's clock was ahead of this device's at the last connection. Messages expire by it. */
   clockOffsetMs?: number;
+  /** The last tab that has begun to lead. A frozen tab may not know yet that it has lost its lock. */
+  leader?: string;
 }
 
 /** What the store knows of a conversation's timeline. It may have messages outside of the spans, too. */
@@ -63,12 +65,21 @@ export interface Send {
   kind: "send";
   /** The `client_message_id`. */
   id: string;
-  /** While `upload` is `pending`, the first attachment has the address of the stored file. */
+  /** It has the addresses of its files in the outbox, also after their upload. */
   content: contract.Content;
   expiry?: contract.Expiry;
   writtenAtMs: number;
   firstAttemptMs?: number;
-  upload?: "pending" | "done";
+  files?: OutboxFile[];
+}
+
+export interface OutboxFile {
+  /** The id of its message, a dot and a number. */
+  key: string;
+  mime_type: string;
+  size_bytes: number;
+  /** Its address in the cluster, once it is uploaded. */
+  url?: string;
 }
 
 export type Change =
@@ -85,11 +96,5 @@ export type OutboxEntry = Change & {
   rejection?: Rejection;
 };
 
-/** The start of the address of a file in the outbox. The id of its message follows. */
+/** The start of the address of a file in the outbox. Its key follows. */
 export const OUTBOX_SCHEME = "outbox:";
-
-/** The file of a message from `sendImage` or `sendFile`. */
-export function mediaOf(content: contract.Content): contract.Media {
-  const { image, file } = content.attachments![0]!;
-  return (image ?? file)!.media!;
-}

@@ -93,10 +93,10 @@ export function withRead(summary: Summary, seq: number, unread?: number): Summar
   return { ...summary, state };
 }
 
-/** A row after the unsent changes of its conversation. */
+/** A row after the unsent changes of its conversation, and with a draft that the cluster could not store. */
 export function withOutbox(summary: Summary, outbox: readonly OutboxEntry[]): Summary {
   for (const entry of outbox) {
-    if (entry.conversation !== summary.conversation_id || entry.rejection) continue;
+    if (entry.conversation !== summary.conversation_id) continue;
     const last = summary.last_message;
     if (entry.kind === "read") summary = withRead(summary, entry.seq);
     else if ("update" in entry) summary = withUpdate(summary, entry.update);

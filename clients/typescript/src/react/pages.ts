@@ -1,4 +1,4 @@
-// Hooks for calls that return pages. They need a network, and do not update themselves.
+// Hooks for searches. They need a network, and do not update themselves.
 import { useEffect, useMemo, useState } from "react";
 import type { Chat } from "../api.ts";
 import type {
@@ -13,7 +13,6 @@ import type {
 
 /** A search starts when the query has not changed for this time. */
 const SEARCH_DELAY_MS = 200;
-/** `GetProfiles` takes this many users. */
 const MEMBERS_PAGE_SIZE = 100;
 
 /** The pages of a call that are loaded so far. */
@@ -151,32 +150,20 @@ export function usePublicGroupSearch(chat: Chat, query: string): Pages<Conversat
   return usePages(read, words ? SEARCH_DELAY_MS : 0);
 }
 
-/**
- * Lists the members of a conversation with their profiles, 100 a page. With `query` it searches them by name.
- * Reads nothing without an id.
- */
-export function useMembers(
-  chat: Chat,
-  conversationId: string | undefined,
-  { query = "" } = {},
-): Pages<MemberWithProfile> {
-  const words = query.trim() || undefined;
+/** Searches the members of a conversation by their names, while the user types. */
+export function useMemberSearch(chat: Chat, id: string | undefined, query: string): Pages<MemberWithProfile> {
   const read = useMemo((): ReadPage<MemberWithProfile> | undefined => {
-    if (!conversationId) return;
+    if (!id || !query) return;
     return async page_token => {
-      const request = { conversation_id: conversationId, page_size: MEMBERS_PAGE_SIZE, page_token };
-      const page = await chat.call("ListMembers", { ...request, query: words });
-      const { members = [], next_page_token } = page;
-      const user_ids = members.map(member => member.user_id ?? "");
-      const { profiles = [] } =
-        words || !user_ids.length ? page : await chat.call("GetProfiles", { user_ids });
-      const items = members.map(({ user_id = "", ...member }) => ({
-        ...member,
-        user_id,
-        profile: profiles.find(profile => profile.user_id === user_id),
+      const request = { conversation_id: id, page_size: MEMBERS_PAGE_SIZE, page_token, query };
+      const { members = [], profiles = [], next_page_token } = await chat.call("ListMembers", request);
+      const items = members.map((one, index) => ({
+        ...one,
+        user_id: one.user_id!,
+        profile: profiles[index],
       }));
       return { items, next: next_page_token };
     };
-  }, [chat, conversationId, words]);
-  return usePages(read, words ? SEARCH_DELAY_MS : 0);
+  }, [chat, id, query]);
+  return usePages(read, SEARCH_DELAY_MS);
 }

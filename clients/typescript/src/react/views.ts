@@ -1,5 +1,5 @@
 // Hooks for live views. A view is open while its component is mounted.
-import { useMemo, useSyncExternalStore } from "react";
+import { useMemo, useState, useSyncExternalStore } from "react";
 import type {
   Chat,
   ConversationList,
@@ -10,12 +10,18 @@ import type {
   View,
 } from "../api.ts";
 import type { Presence, Profile } from "../contract.ts";
+import { OUTBOX_SCHEME } from "../core/model.ts";
+import { sendFiles, type FileSource, type FilesOptions } from "../messenger/files.ts";
+import { mediaUrl } from "../messenger/media-urls.ts";
 import type { WebPush, WebPushSnapshot } from "../push/web.ts";
 
 /** A view's snapshot together with its functions. The functions keep their identity. */
 type Live<Source, Snapshot> = Snapshot & Omit<Source, keyof View<Snapshot>>;
 export type LiveConversationList = Live<ConversationList, ConversationListSnapshot>;
-export type LiveTimeline = Live<Timeline, TimelineSnapshot>;
+export type LiveTimeline = Live<Timeline, TimelineSnapshot> & {
+  /** Like `sendFiles` of @carillon/client/messenger. It moves the window to the end, as `send` does. */
+  sendFiles(files: ArrayLike<FileSource>, options?: FilesOptions): Promise<string>;
+};
 
 type Source<Snapshot> = Pick<View<Snapshot>, "subscribe" | "getSnapshot">;
 const NO_VIEW: Source<undefined> = { subscribe: () => () => {}, getSnapshot: () => undefined };
@@ -44,7 +50,16 @@ export function useConversations(chat: Chat, { archived = false } = {}): LiveCon
 
 /** Returns a conversation's timeline, at its end or around a `seq`. `@bob` is the direct one with bob. */
 export function useTimeline(chat: Chat, id: string, { around }: { around?: number } = {}): LiveTimeline {
-  const timeline = useMemo(() => chat.timeline(id, { around }), [chat, id, around]);
+  const timeline = useMemo(() => {
+    const view = chat.timeline(id, { around });
+    return Object.assign(view, {
+      async sendFiles(files: ArrayLike<FileSource>, options?: FilesOptions) {
+        const itemId = await sendFiles(chat, id, files, options);
+        if (view.getSnapshot().hasNewer) view.jumpTo();
+        return itemId;
+      },
+    });
+  }, [chat, id, around]);
   const snapshot = useView(timeline);
   return useMemo(() => ({ ...timeline, ...snapshot }), [timeline, snapshot]);
 }
@@ -79,9 +94,19 @@ export function usePresence(chat: Chat, userId: string | undefined): Presence | 
 
 /**
  * Returns the URL from which to load a `Media.url` or an `avatar_url`. It is unset until it is known, and for
- * schemes other than `https:`, `http:` and `blob:`, because senders choose the address.
+ * schemes other than `https:`, `http:` and `blob:`, because senders choose the address. When an unsent file
+ * gets its address in the cluster, the local URL stays until the signed one is known.
  */
 export function useMediaUrl(chat: Chat, address: string | undefined): string | undefined {
-  const url = useView(useMemo(() => (address ? chat.mediaUrl(address) : NO_VIEW), [chat, address]));
-  return url && /^(https?|blob):/i.test(url) ? url : undefined;
+  const url = useView(useMemo(() => (address ? mediaUrl(chat, address) : NO_VIEW), [chat, address]));
+  const [local, setLocal] = useState<string>();
+  // A new address of the cluster keeps the local URL of the previous one, until it has a URL of its own.
+  const kept = address?.startsWith(OUTBOX_SCHEME)
+    ? url
+    : !url && address?.startsWith("media:")
+      ? local
+      : undefined;
+  if (kept !== local) setLocal(kept);
+  const shown = url ?? kept;
+  return shown && /^(https?|blob):/i.test(shown) ? shown : undefined;
 }

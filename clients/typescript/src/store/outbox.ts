@@ -4,8 +4,6 @@ import type { Change } from "../core/model.ts";
 import { CarillonError } from "../errors.ts";
 import type { Records } from "./records.ts";
 
-const DRAFT_BYTES_MAX = 4_096;
-
 /** Views show a content before the cluster has checked it, and also after a rejection. */
 const isShowable = ({ text, attachments, reply_to_seq }: Content) =>
   typeof (text ?? "") === "string" &&
@@ -25,8 +23,6 @@ function check(change: Change) {
   // Without its reaction, a stored entry would look like a deletion.
   if ("reaction" in change && typeof change.reaction !== "string")
     throw invalid("INVALID_REACTION", "a reaction is a string");
-  if ("update" in change && new TextEncoder().encode(change.update.draft?.text).length > DRAFT_BYTES_MAX)
-    throw invalid("TOO_LARGE", `a draft has at most ${DRAFT_BYTES_MAX} bytes`);
 }
 
 /** Removes the position from a change of a lost history. Returns whether the change still has a meaning. */
@@ -70,8 +66,7 @@ export async function retry(records: Records, conversation: string, id: string) 
   const entry = await findSend(records, conversation, id);
   if (entry?.kind !== "send" || !entry.rejection) return;
   records.deleteOutboxEntry(entry, true);
-  const upload = entry.upload && "pending";
-  records.putOutboxEntry({ ...entry, upload, rejection: undefined, firstAttemptMs: undefined }, true);
+  records.putOutboxEntry({ ...entry, rejection: undefined, firstAttemptMs: undefined }, true);
 }
 
 /** Deletes an unsent message. Does nothing for other messages. */

@@ -6,8 +6,9 @@
 //     t CONVERSATION              its history
 //     m CONVERSATION SEQ          a message
 //     o CONVERSATION PLACE        an outbox entry
-//     f ID                        the file of an outbox entry
+//     f ID.NUMBER                 a file of an outbox entry
 //     u USER                      a profile
+//     g CONVERSATION              see ../messenger/permissions-view.ts
 //     i, j, k                     see ../bot/incoming.ts
 //     p                           see ../push/target.ts
 import type { Profile } from "../contract.ts";
@@ -150,10 +151,11 @@ export class Records {
     this.changes.outboxes.add(entry.conversation);
   }
 
-  /** Deletes an entry that exists, and its file unless `keepsFile`. */
+  /** Deletes an entry that exists, and its files unless `keepsFile`. */
   deleteOutboxEntry(entry: OutboxEntry, keepsFile = false) {
     this.untyped.delete(only(outboxKey(entry)));
-    if (entry.kind === "send" && entry.upload && !keepsFile) this.untyped.delete(only(`f ${entry.id}`));
+    if (entry.kind === "send" && entry.files && !keepsFile)
+      this.untyped.delete([`f ${entry.id}.`, `f ${entry.id}/`]);
     this.device.outboxCount--;
     this.changes.outboxes.add(entry.conversation);
   }
@@ -188,7 +190,7 @@ export class Records {
 
   /** Deletes all that came from the cluster. The outbox and the device's id stay. */
   clearCache() {
-    for (const letter of "crtmu") this.untyped.delete(under(letter));
+    for (const letter of "crtmug") this.untyped.delete(under(letter));
     const { device } = this;
     device.cursor = device.changeToken = device.isListComplete = device.listHead = undefined;
     device.unreadTotal = 0;

@@ -23,6 +23,7 @@ import {
   readFirstPage,
   readList,
   readNames,
+  senderReader,
   type FirstPage,
 } from "./list.ts";
 import { Sender } from "./sender.ts";
@@ -32,6 +33,9 @@ import { Watches } from "./watches.ts";
 const LIST_INTERVAL_MS = 250;
 /** The delay of the first rows' names after a start, so that they do not delay what is on the screen. */
 const NAMES_DELAY_MS = 500;
+/** The shortest time between two reads of senders' profiles. In a large group, all who watch it read them. */
+const SENDERS_INTERVAL_MS = 3_000;
+const LARGE_SENDERS_INTERVAL_MS = 30_000;
 /** The store is pruned each time that this part of its limit was written. */
 const PRUNE_FRACTION = 0.1;
 const PRUNE_PAGE_HISTORIES = 500;
@@ -51,6 +55,8 @@ export class Leader {
   /** Runs events and reads of the list one at a time. */
   readonly #inTurn = serial();
   readonly #presences = new Map<string, contract.Presence>();
+  readonly #readSender;
+  readonly #readLargeSender;
   #connection: Connection | undefined;
   #status: PlainStatus;
   /** Watched conversations that did not exist for the user. */
@@ -72,6 +78,8 @@ export class Leader {
     this.#options = options;
     this.#signal = signal;
     this.#onTabClosed = onTabClosed;
+    this.#readSender = senderReader(context, signal, SENDERS_INTERVAL_MS);
+    this.#readLargeSender = senderReader(context, signal, LARGE_SENDERS_INTERVAL_MS);
     this.#status = { state: "connecting", features: context.status.features };
   }
 
@@ -90,6 +98,8 @@ export class Leader {
           this.#setStatus("connecting");
           await this.#clearCache().catch(context.report);
         } else if (error instanceof CarillonError && !error.isTransient) {
+          // The stream of the next leader may have replaced this one. A write then ends this turn.
+          await context.write(async () => {}).catch(() => {});
           this.#setStatus("closed", error);
           break;
         } else {
@@ -156,6 +166,7 @@ export class Leader {
           }
         }
         await this.#onEvent(event);
+        context.post({ type: "event", event });
       }
     } finally {
       stop();
@@ -176,6 +187,7 @@ export class Leader {
 
   #onSignal(signal: Signal) {
     if (signal.type === "frame") this.#connection?.sendFrame(signal.frame);
+    else if (signal.type === "ping") this.#context.post({ type: "status", status: this.#status });
     else if (signal.type === "changed" && signal.changes.timelines.size) this.#prune();
     else if (signal.type === "watch" && !this.#signal.aborted) {
       const send = () => this.#connection && this.#watches.send(this.#connection);
@@ -221,6 +233,7 @@ export class Leader {
       this.#setStatus("offline", data);
     } else if (type === "message" || type === "state" || type === "contact" || type === "unknown") {
       await write(records => this.#storeInboxEntry(records, data));
+      if (data.message?.sender_id !== context.user) this.#readSender(data.message);
       const { conversation_id: id = "", system } = data.message ?? {};
       const mayHaveJoined = this.#notFound.includes(id) || (system?.members_added && this.#watches.has(id));
       if (mayHaveJoined) this.#watches.send(this.#connection!, true);
@@ -238,6 +251,7 @@ export class Leader {
         if (await this.#keepsMessages(records, data.conversation_id!)) await storeDelivery(records, data);
         return applyTimelineMessage(records, data);
       });
+      if (this.#watches.has(data.conversation_id!)) this.#readLargeSender(data);
     } else if (type === "timeline_head") {
       const { conversation_id: id = "", last_seq = 0 } = data;
       await write(async records => {
@@ -259,8 +273,6 @@ export class Leader {
     } else if (type === "presence") {
       this.#presences.set(data.user_id!, data);
       context.post({ type: "presence", presence: data });
-    } else if (type === "feed_changed") {
-      context.post({ type });
     } else if (type === "error") {
       context.report(new Error(`the cluster rejects a frame of the stream: ${data.message}`));
     }

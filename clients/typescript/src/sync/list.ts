@@ -5,6 +5,7 @@ import type { Summary } from "../core/model.ts";
 import { afterInboxEntry, afterTimelineMessage, type RowUpdate } from "../core/rows.ts";
 import { CarillonError } from "../errors.ts";
 import type { Records } from "../store/records.ts";
+import { pause } from "../tasks.ts";
 
 /** A small first page fills the screen soon. Each page costs the cluster a scan, so the others are large. */
 const FIRST_PAGE_ROWS = 50;
@@ -87,6 +88,40 @@ export async function readNames(context: Context, signal: AbortSignal) {
       if (row) records.putRow({ ...row, other_user, ...preview }, row);
     }
   });
+}
+
+/**
+ * Returns a function that reads the profile of a message's sender again, into the store and the row. Senders
+ * share one call in `intervalMs`.
+ */
+export function senderReader(context: Context, signal: AbortSignal, intervalMs: number) {
+  const senders = new Set<string>();
+  const ids = new Set<string>();
+  let isReading = false;
+  return async ({ sender_id, conversation_id, content }: contract.Message = {}) => {
+    if (!content || !sender_id) return;
+    senders.add(sender_id);
+    ids.add(conversation_id!);
+    if (isReading) return;
+    for (isReading = true; ids.size && !signal.aborted; await pause(intervalMs, signal)) {
+      const [read, changed] = [[...senders].map(context.fetchProfile), [...ids]];
+      senders.clear();
+      ids.clear();
+      await Promise.all(read);
+      const update = async (records: Records, id: string) => {
+        const row = await records.row(id);
+        for (const field of ["other_user", "last_sender"] as const) {
+          const profile = row?.[field] && (await records.profile(row[field].user_id!));
+          if (!profile || !(profile.changed_at_ms! > (row![field]!.changed_at_ms ?? 0))) continue;
+          row![field] = profile;
+          records.putRow(row!, row);
+        }
+      };
+      // After a failure the next message tries again.
+      await context.write(records => Promise.all(changed.map(id => update(records, id)))).catch(() => {});
+    }
+    isReading = false;
+  };
 }
 
 /** Stores an update. Returns whether the list must be read. */

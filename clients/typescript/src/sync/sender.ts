@@ -5,10 +5,10 @@ import type { Connection } from "../connection/connection.ts";
 import type { Context } from "../context.ts";
 import type * as contract from "../contract.ts";
 import { revisionOf } from "../core/messages.ts";
-import { mediaOf, type OutboxEntry, type Send } from "../core/model.ts";
+import { OUTBOX_SCHEME, type OutboxEntry, type OutboxFile, type Send } from "../core/model.ts";
 import { withRead, withUpdate } from "../core/rows.ts";
 import { CarillonError, retryMs } from "../errors.ts";
-import { upload } from "../files.ts";
+import { transfer } from "../files.ts";
 import { storePage, storeSent } from "../store/history.ts";
 import type { Records } from "../store/records.ts";
 import { isRejection, pause } from "../tasks.ts";
@@ -36,7 +36,10 @@ export class Sender {
   /** The queues that are being sent, with the entry in flight and the means to cancel it. */
   readonly #running = new Map<string, { entry?: OutboxEntry; abort: AbortController }>();
   /** The unfinished upload of each conversation. A retry uses it again, because each new one costs budget. */
-  readonly #uploads = new Map<string, { id: string; created: contract.CreateUploadResponse }>();
+  readonly #uploads = new Map<
+    string,
+    { key: string; failed: number; created: contract.CreateUploadResponse }
+  >();
   readonly #stopped = new AbortController();
 
   constructor(context: Context, connection: Connection) {
@@ -154,12 +157,13 @@ export class Sender {
     // The user's list has a conversation only a moment after its first message.
     const isUnlisted = reason === "CONVERSATION_NOT_FOUND" && (entry.kind === "read" || "update" in entry);
     if (isUnlisted && tried < ATTEMPTS_MAX) throw error;
-    if (entry.kind === "send" && reason === "MEDIA_NOT_FOUND" && entry.upload && tried < ATTEMPTS_MAX) {
-      await this.#ifQueued(entry, records => records.putOutboxEntry({ ...entry, upload: "pending" }));
+    if (entry.kind === "send" && reason === "MEDIA_NOT_FOUND" && entry.files && tried < ATTEMPTS_MAX) {
+      for (const file of entry.files) delete file.url;
+      await this.#ifQueued(entry, records => records.putOutboxEntry(entry));
       throw error;
     }
-    // The draft of a conversation without messages stays on this device.
-    if (entry.kind === "send" || (isUnlisted && entry.kind === "draft" && entry.update.draft?.text)) {
+    // A draft stays on this device if it is too long, or if its conversation has no messages.
+    if (entry.kind === "send" || (entry.kind === "draft" && entry.update.draft?.text)) {
       await this.#ifQueued(entry, records =>
         records.putOutboxEntry({ ...entry, rejection: { reason, message, metadata } }),
       );
@@ -222,10 +226,14 @@ export class Sender {
     const { conversation: conversation_id, id: client_message_id, expiry } = entry;
     const save = (change: Partial<Send>) =>
       this.#ifQueued(entry, records => records.putOutboxEntry(Object.assign(entry, change)));
-    if (entry.upload === "pending" && !(await save(await this.#upload(entry, signal)))) return;
+    let json = JSON.stringify(entry.content);
+    for (const file of entry.files ?? []) {
+      if (!file.url && !((file.url = await this.#upload(entry, file, signal)) && (await save({})))) return;
+      json = json.replaceAll(`"${OUTBOX_SCHEME + file.key}"`, `"${file.url}"`);
+    }
     if (!entry.firstAttemptMs && !(await save({ firstAttemptMs: Date.now() }))) return;
     if (signal.aborted) return;
-    const { content, firstAttemptMs: first_attempt_ms } = entry;
+    const content: contract.Content = JSON.parse(json);
     const show = (state: "sending" | "queued") =>
       this.#context.post({
         type: "delivery",
@@ -239,7 +247,7 @@ export class Sender {
       ack = await this.#connection.send(conversation_id, content, {
         client_message_id,
         expiry,
-        first_attempt_ms,
+        first_attempt_ms: entry.firstAttemptMs,
         signal,
         retriesErrors: false,
       });
@@ -273,45 +281,44 @@ export class Sender {
     });
   }
 
-  async #upload(entry: SendEntry, signal: AbortSignal): Promise<Partial<Send>> {
-    const { conversation, id, content } = entry;
+  /** Returns the file's address in the cluster, unless the entry was discarded. */
+  async #upload(entry: SendEntry, file: OutboxFile, signal: AbortSignal): Promise<string | undefined> {
+    const { conversation, id, files = [] } = entry;
+    const { key, mime_type, size_bytes } = file;
     const { call, read, post } = this.#context;
-    const bytes = await read(records => records.file(id));
-    // The entry was discarded.
-    if (!bytes) return {};
-    const uploaded: contract.Content = JSON.parse(JSON.stringify(content));
-    const media = mediaOf(uploaded);
+    const bytes = await read(records => records.file(key));
+    if (!bytes) return;
     let shown = 0;
-    const onProgress = (progress: number) => {
-      if (progress - shown >= PROGRESS_STEP)
-        post({
-          type: "delivery",
-          conversation,
-          id,
-          delivery: { state: "preparing", progress: (shown = progress) },
-        });
-    };
-    const { mime_type, size_bytes } = media;
-    let target = this.#uploads.get(conversation);
-    const isRetry = target?.id === id;
-    if (!target || !isRetry) {
-      target = {
+    const onProgress = (part: number) => {
+      const sum = (partOf: (one: OutboxFile) => number) =>
+        files.reduce((total, one) => total + one.size_bytes * partOf(one), 0);
+      const progress = sum(one => (one === file ? part : one.url ? 1 : 0)) / sum(() => 1);
+      if (progress - shown < PROGRESS_STEP) return;
+      post({
+        type: "delivery",
+        conversation,
         id,
-        created: await call("CreateUpload", { mime_type, size_bytes }),
-      };
-      this.#uploads.set(conversation, target);
-    }
-    try {
-      media.url = await upload(target.created, bytes, onProgress, signal);
-    } catch (error) {
-      if (!isRejection(error)) throw error;
-      this.#uploads.delete(conversation);
-      // The URL of an earlier attempt may have expired.
-      if (isRetry) return this.#upload(entry, signal);
-      throw error;
-    }
+        delivery: { state: "preparing", progress: (shown = progress) },
+      });
+    };
+    let target = this.#uploads.get(conversation);
+    const isRetry = target?.key === key;
+    if (!target || !isRetry)
+      target = { key, failed: 0, created: await call("CreateUpload", { mime_type, size_bytes }) };
     this.#uploads.delete(conversation);
-    return { content: uploaded, upload: "done" };
+    try {
+      return await transfer(target.created, bytes, onProgress, signal);
+    } catch (thrown) {
+      const error = thrown as CarillonError;
+      // The URL of an earlier attempt may have expired.
+      if (isRejection(thrown)) return isRetry ? this.#upload(entry, file, signal) : Promise.reject(error);
+      this.#uploads.set(conversation, target);
+      if (signal.aborted || (++target.failed < ATTEMPTS_MAX && error.code === "unavailable")) throw error;
+      // If the cluster answers, only the media store is out of reach, and the later messages must not wait.
+      target.failed = 0;
+      await call("GetServerInfo", {});
+      throw new CarillonError(error.code, error.message, error.reason);
+    }
   }
 
   /** Looks for a message that the cluster may have stored long ago. Throws `error` if it cannot tell. */

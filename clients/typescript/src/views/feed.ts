@@ -102,7 +102,7 @@ export class FeedView extends LiveView<FeedSnapshot> implements Feed {
 
   protected onSignal(signal: Signal) {
     if (signal.type === "statusChanged") this.#onBreak();
-    else if (signal.type === "feed_changed") this.#read();
+    else if (signal.type === "event" && signal.event.type === "feed_changed") this.#read();
     else if (signal.type === "changed") {
       const { all, outboxes, profiles } = signal.changes;
       // No frame reports the user's reactions, which a timeline sends.

@@ -1,32 +1,15 @@
-import type {
-  Delivery,
-  FileOptions,
-  FileSource,
-  ImageOptions,
-  SendOptions,
-  Timeline,
-  TimelineItem,
-  TimelineSnapshot,
-} from "../api.ts";
+import type { Delivery, SendOptions, Timeline, TimelineItem, TimelineSnapshot } from "../api.ts";
 import type { Context, Signal } from "../context.ts";
 import type * as contract from "../contract.ts";
 import { atTime, toItem, withChange } from "../core/messages.ts";
-import {
-  OUTBOX_SCHEME,
-  type Change,
-  type OutboxEntry,
-  type Send,
-  type StoredMessage,
-} from "../core/model.ts";
+import { type Change, type OutboxEntry, type Send, type StoredMessage } from "../core/model.ts";
 import { toRow, withOutbox } from "../core/rows.ts";
 import { CarillonError } from "../errors.ts";
-import { describeImage, readFile } from "../files.ts";
 import { randomId } from "../ids.ts";
 import { historyOf } from "../store/history.ts";
 import { discard, enqueue, retry } from "../store/outbox.ts";
 import type { Records } from "../store/records.ts";
 import { around, AT_END, PAGE_ITEMS, readWindow, type Position } from "../store/window.ts";
-import { serial } from "../tasks.ts";
 import { MemberActivity } from "./members.ts";
 import { PageLoader } from "./pages.ts";
 import { LiveView, reuse, reuseFields } from "./view.ts";
@@ -57,7 +40,6 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
   #generation: string | undefined;
   /** That generation at the time when the application asked for the running write. */
   #writeGeneration: string | undefined;
-  readonly #writes = serial();
   #position: Position;
   /** What the application has asked of the window since the last snapshot began. */
   #moves: ((position: Position) => Position)[] = [];
@@ -82,12 +64,16 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
   loadNewer = () => this.#move(position => ({ ...position, older: 0, newer: this.#pageItems }));
   jumpTo = (seq?: number) => this.#move(() => this.#positionAt(seq));
 
-  send = (content: string | contract.Content, options: SendOptions = {}) =>
-    this.#inOrder(() =>
-      this.#send(randomId(), typeof content === "string" ? { text: content } : content, options),
-    );
-  sendImage = (file: FileSource, options: ImageOptions = {}) => this.#sendFile(file, options, true);
-  sendFile = (file: FileSource, options: FileOptions = {}) => this.#sendFile(file, options, false);
+  send = async (content: string | contract.Content, { replyTo, expiry }: SendOptions = {}) => {
+    const id = randomId();
+    if (typeof content === "string") content = { text: content };
+    if (replyTo) content = { ...content, reply_to_seq: replyTo };
+    await this.#change({ kind: "send", id, content, expiry, writtenAtMs: Date.now() });
+    this.#members.onSend();
+    this.#moves = [position => (position.isAtEnd ? position : AT_END)];
+    if (this.isOpen) this.refresh();
+    return id;
+  };
 
   edit = (seq: number, content: string | contract.Content) =>
     this.#write(async records => {
@@ -141,62 +127,21 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     }
   }
 
-  /** Keeps the order of writes, although files take time to read. */
-  #inOrder<Result>(write: () => Promise<Result>) {
-    // The snapshot of a closed view does not follow the store.
-    const generation = this.isOpen ? this.#generation : undefined;
-    return this.#writes(() => {
-      this.#writeGeneration = generation;
-      return write();
-    });
-  }
-
   #enqueue(records: Records, change: Change) {
     return enqueue(records, this.id, change, this.context.limits.outboxEntriesMax, this.#writeGeneration);
   }
 
   #write(work: (records: Records) => Promise<void>) {
-    return this.#inOrder(() => this.context.write(work, "durable"));
+    // The snapshot of a closed view does not follow the store.
+    const generation = this.isOpen ? this.#generation : undefined;
+    return this.context.inOrder(this.id, () => {
+      this.#writeGeneration = generation;
+      return this.context.write(work, "durable");
+    });
   }
 
   #change(change: Change) {
     return this.#write(records => this.#enqueue(records, change));
-  }
-
-  async #send(id: string, content: contract.Content, { replyTo, expiry }: SendOptions, file?: Uint8Array) {
-    if (replyTo) content = { ...content, reply_to_seq: replyTo };
-    const send: Send = {
-      kind: "send",
-      id,
-      content,
-      expiry,
-      writtenAtMs: Date.now(),
-      upload: file && "pending",
-    };
-    await this.context.write(async records => {
-      await this.#enqueue(records, send);
-      if (file) records.putFile(id, file);
-    }, "durable");
-    this.#members.onSend();
-    this.#moves = [position => (position.isAtEnd ? position : AT_END)];
-    if (this.isOpen) this.refresh();
-    return id;
-  }
-
-  #sendFile(file: FileSource, options: ImageOptions, isImage: boolean) {
-    return this.#inOrder(async () => {
-      const id = randomId();
-      const { bytes, media } = await readFile(file);
-      const { width, height, thumbnail } = {
-        ...(isImage && (await describeImage(bytes, media.mime_type))),
-        ...options,
-      };
-      const stored = { ...media, url: OUTBOX_SCHEME + id, thumbnail };
-      const kind = isImage ? { image: { media: stored, width, height } } : { file: { media: stored } };
-      // Lists show the fallback as the preview of a message without a text.
-      const attachment = { ...kind, fallback: media.name };
-      return this.#send(id, { text: options.text, attachments: [attachment] }, options, bytes);
-    });
   }
 
   protected override onOpen() {
@@ -273,7 +218,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
   #delivery(entry: OutboxEntry & Send): Delivery {
     if (entry.rejection) return { state: "rejected", ...entry.rejection };
     const news = this.#inFlight?.id === entry.id ? this.#inFlight.delivery : undefined;
-    if (entry.upload === "pending")
+    if (entry.files?.some(file => !file.url))
       return news?.state === "preparing" ? news : { state: "preparing", progress: 0 };
     const isSending =
       entry.firstAttemptMs && this.context.status.state === "online" && news?.state !== "queued";
@@ -313,9 +258,9 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
       });
     }
     if (this.isOpen && isOnline && !request) {
-      const unknown = [...profiles].flatMap(([sender, profile]) => (profile ? [] : sender));
-      for (const sender of unknown) if (!this.#askedUsers.has(sender)) context.fetchProfile(sender);
-      this.#askedUsers = new Set(unknown);
+      // A stored profile may be outdated: the cluster announces no changes of profiles.
+      for (const sender of profiles.keys()) if (!this.#askedUsers.has(sender)) context.fetchProfile(sender);
+      this.#askedUsers = new Set(profiles.keys());
       if (this.#needsReceipts && isListed && !summary?.state?.large) {
         this.#needsReceipts = false;
         this.#members.readReceipts().then(() => this.refresh());
@@ -355,9 +300,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     );
     const retryAtMs = request && isOnline && !this.#pages.running ? this.#pages.retryAtMs : 0;
     this.refreshAt([...expiries, ...this.#members.typingEndsMs, retryAtMs], nowMs);
-    // A conversation without a row shows the draft that the cluster could not store.
-    const local = summary ? outbox : outbox.map(entry => ({ ...entry, rejection: undefined }));
-    const current = withOutbox(summary ?? { conversation_id: this.id }, local);
+    const current = withOutbox(summary ?? { conversation_id: this.id }, outbox);
     const { error } = this.#pages;
     const mayLoad = isOnline || context.status.state === "connecting";
     return reuseFields(previous, {

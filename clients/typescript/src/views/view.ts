@@ -33,6 +33,7 @@ export function reuseFields<Snapshot extends object>(previous: Snapshot, next: S
 /** The life of a view: it opens with its first subscriber, and computes one snapshot at a time. */
 export abstract class LiveView<Snapshot> implements View<Snapshot> {
   protected readonly context: Context;
+  readonly #initial: Snapshot;
   #snapshot: Snapshot;
   readonly #listeners = new Set<{ listener: (snapshot: Snapshot) => void }>();
   readonly #inTurn = serial();
@@ -46,7 +47,7 @@ export abstract class LiveView<Snapshot> implements View<Snapshot> {
 
   constructor(context: Context, initial: Snapshot) {
     this.context = context;
-    this.#snapshot = initial;
+    this.#snapshot = this.#initial = initial;
   }
 
   /** Computes the next snapshot. */
@@ -55,6 +56,15 @@ export abstract class LiveView<Snapshot> implements View<Snapshot> {
   protected abstract onSignal(signal: Signal): boolean | undefined;
   /** Prepares for opening, after any number of missed signals. May return what to do on closing. */
   protected onOpen(): (() => void) | void {}
+
+  /** The snapshot after a sign-out, which shows nothing of the user. */
+  protected emptied() {
+    return (typeof this.#initial === "object" ? { ...this.#initial, loading: false } : undefined) as Snapshot;
+  }
+
+  get #isSignedOut() {
+    return this.context.status.error?.reason === "SIGNED_OUT";
+  }
 
   protected get isOpen() {
     return this.#listeners.size > 0;
@@ -65,7 +75,9 @@ export abstract class LiveView<Snapshot> implements View<Snapshot> {
   subscribe = (listener: (snapshot: Snapshot) => void) => {
     const subscription = { listener };
     if (this.#listeners.add(subscription).size === 1) {
-      const unlisten = this.context.listen(signal => this.onSignal(signal) && this.refresh());
+      const unlisten = this.context.listen(
+        signal => (this.onSignal(signal) || this.#isSignedOut) && this.refresh(),
+      );
       this.#onClose = [unlisten, this.onOpen() ?? (() => {})];
       this.refresh();
     }
@@ -87,7 +99,7 @@ export abstract class LiveView<Snapshot> implements View<Snapshot> {
       if (waitMs > 0) await new Promise(resolve => setTimeout(resolve, waitMs));
       this.#next = undefined;
       clearTimeout(this.#timer);
-      const snapshot = await this.compute(this.#snapshot);
+      const snapshot = this.#isSignedOut ? this.emptied() : await this.compute(this.#snapshot);
       this.#failures = 0;
       if (isEqual(snapshot, this.#snapshot)) return;
       this.#snapshot = snapshot;
@@ -115,7 +127,7 @@ export abstract class LiveView<Snapshot> implements View<Snapshot> {
       Infinity,
     );
     if (nextMs === Infinity || !this.isOpen || this.context.status.state === "closed") return;
-    this.#timer = setTimeout(() => this.refresh(), Math.min(TIMER_MS_MAX, nextMs - Date.now()));
+    this.#timer = setTimeout(() => this.refresh(), Math.min(TIMER_MS_MAX, Math.max(0, nextMs - Date.now())));
     // A view alone does not keep a Node.js process alive.
     (this.#timer as { unref?(): void }).unref?.();
   }

@@ -1,6 +1,14 @@
 import { expect, test } from "vitest";
 import type { Content } from "../../src/contract.ts";
-import { applyEdit, parseInput, safeLink, summarize } from "../../src/react/components/markup.ts";
+import { findLinks } from "../../src/react/components/links.ts";
+import { findStyles } from "../../src/react/components/markdown.ts";
+import {
+  applyEdit,
+  safeLink,
+  summarize,
+  toContent,
+  withoutMarks,
+} from "../../src/react/components/markup.ts";
 import { ENGLISH } from "../../src/react/components/texts.ts";
 
 const USERS = [
@@ -8,40 +16,78 @@ const USERS = [
   { id: "lee", name: "Ann Lee" },
 ];
 
-/** Each style as its kind and the text that it covers. */
-const parts = ({ text = "", styles = [] }: Content) =>
-  styles.map(
-    ({ start = 0, length = 0, ...kind }) => `${Object.values(kind)}:${text.slice(start, start + length)}`,
-  );
+const parseInput = (text: string, users = USERS) => toContent(text, findStyles(text), users);
+
+/** The text that a reader sees, and each style as its kind and the text that it covers. */
+function shown(content: Content) {
+  const { text, spans } = withoutMarks(content);
+  return [
+    text,
+    ...spans.map(({ start, end, ...kind }) => `${Object.values(kind)}:${text.slice(start, end)}`),
+  ];
+}
 
 test.each([
-  ["🔔 **a** and **b**", "🔔 a and b", ["EMPHASIS_BOLD:a", "EMPHASIS_BOLD:b"]],
-  ["x **a _b_**", "x a b", ["EMPHASIS_ITALIC:b", "EMPHASIS_BOLD:a b"]],
-  ["`**a** @Ann`", "**a** @Ann", ["EMPHASIS_CODE:**a** @Ann"]],
-  ["```js\nlet a;\n```", "let a;", ["js:let a;"]],
-  ["@Ann Lee, @Ann and @Anna", "@Ann Lee, @Ann and @Anna", ["lee:@Ann Lee", "ann:@Ann"]],
-])("converts %j to styles", (input, text, styles) => {
-  const content = parseInput(input, USERS);
-  expect([content.text, parts(content)]).toEqual([text, styles]);
+  ["🔔 **a** and (**b**).", "🔔 a and (b).", "EMPHASIS_BOLD:a", "EMPHASIS_BOLD:b"],
+  ["x **a _b_**", "x a b", "EMPHASIS_BOLD:a b", "EMPHASIS_ITALIC:b"],
+  ["这是**粗体**，~~不~~", "这是粗体，不", "EMPHASIS_BOLD:粗体", "EMPHASIS_STRIKETHROUGH:不"],
+  ["`**a** @Ann`", "**a** @Ann", "EMPHASIS_CODE:**a** @Ann"],
+  ["```js\n  let a;\n\nb\n```", "  let a;\n\nb", "js:  let a;\n\nb"],
+  ["```a b```", "a b", ":a b"],
+  ["@Ann Lee, @Ann and @Anna", "@Ann Lee, @Ann and @Anna", "lee:@Ann Lee", "ann:@Ann"],
+  ["你好@LEE你好", "你好@LEE你好", "lee:@LEE"],
+])("stores %j as it is typed, and shows its styles", (typed, ...expected) => {
+  const content = parseInput(typed);
+  expect(content.text).toBe(typed);
+  expect(shown(content)).toEqual(expected);
 });
 
 test.each([
+  "rm -r build/_tmp_/",
   "snake_case_name",
   "__init__",
   "a || b || c",
+  "a||b||c",
   "2 ** 3 ** 4",
+  "2*3*4 and 2**3**4",
+  "ls *.rs *.md src/**/a/**",
+  "f(**kwargs, **more)",
+  "¯\\_(ツ)_/¯",
+  "\\\\host\\share \\* &amp; <b>",
+  "x=`date`",
+  "[a](b) ~/a ~/b",
+  "  # indented\n- one\n> two\n",
   "https://example.com/_a_/b",
-  "me@Ann",
-])("leaves %j as it is", text =>
-  expect(parseInput(text, USERS)).toEqual({ text, styles: [], mentioned_user_ids: [] }),
+  "me@Ann @ann-marie https://example.com/@Ann",
+])("stores and shows %j as it is typed", text =>
+  expect(parseInput(text)).toEqual({ text, styles: [], mentioned_user_ids: [] }),
 );
 
+test.each([
+  ["", "https://example.com/Bell_(instrument)", ""],
+  ["(see ", "https://example.com/a", ")."],
+  ["见", "https://zh.wikipedia.org/wiki/钟_(乐器)", "，很好。"],
+  ["看", "https://example.com", "然后"],
+  ["", "https://ja.wikipedia.org/wiki/ジョン・レノン", "。"],
+  ["", "https://ar.wikipedia.org/wiki/جرس", "، نعم"],
+  ["«", "https://пример.рф/путь?я=1", "»"],
+  ["", "https://hi.wikipedia.org/wiki/घंटी", " "],
+  ["**", "https://example.com/a_b_", "**"],
+  ["main.rs `http://a.example` ", "http://localhost:3000/?to=https://b.example", ""],
+])("finds exactly the URL in %j %j %j", (before, url, after) => {
+  const { text, spans } = withoutMarks(parseInput(before + url + after));
+  const links = findLinks(text, spans).map(({ start, end, link_url }) => [text.slice(start, end), link_url]);
+  expect(links).toEqual([[url, url]]);
+});
+
 test("an edit keeps the styles and mentions of unchanged parts, and the other fields", () => {
-  const before = { ...parseInput("**helo** @Ann _end_", USERS), reply_to_seq: 7 };
-  const after = applyEdit(before, parseInput("hello @Ann end", USERS));
-  expect(parts(after)).toEqual(["EMPHASIS_BOLD:hello", "EMPHASIS_ITALIC:end", "ann:@Ann"]);
+  const typed = parseInput("helo @Ann _end_");
+  const styles = [{ start: 0, length: 4, emphasis: "EMPHASIS_BOLD" as const }, ...typed.styles!];
+  const before = { ...typed, styles, reply_to_seq: 7 };
+  const after = applyEdit(before, parseInput("hello @Ann _end_"));
+  expect(shown(after)).toEqual(["hello @Ann end", "EMPHASIS_BOLD:hello", "ann:@Ann", "EMPHASIS_ITALIC:end"]);
   expect(after).toMatchObject({ reply_to_seq: 7, mentioned_user_ids: ["ann"] });
-  expect(applyEdit(before, parseInput("helo end", USERS)).mentioned_user_ids).toEqual([]);
+  expect(shown(applyEdit(before, parseInput("helo end")))).toEqual(["helo end", "EMPHASIS_BOLD:helo"]);
 });
 
 test("an edit leaves every style inside of the text, and splits no character", () => {
@@ -68,8 +114,8 @@ test("a preview hides spoilers", () => {
 });
 
 test("a preview is short, and splits no character", () => {
-  const preview = summarize(parseInput(`||a||${"😀".repeat(5_000)}`, []), ENGLISH);
-  expect(preview).toMatch(/^░😀{10,500}$/u);
+  const preview = summarize(parseInput(`||a|| ${"😀".repeat(5_000)}`, []), ENGLISH);
+  expect(preview).toMatch(/^░ 😀{10,500}$/u);
 });
 
 test.each(["javascript:alert(1)", "\tjavascript:https://a", "data:text/html,a", "blob:https://a/b", "//a"])(

@@ -9,6 +9,7 @@ import {
   type View,
 } from "../../src/index.ts";
 import { openFeed, type Feed } from "../../src/feed.ts";
+import { sendFiles } from "../../src/messenger/index.ts";
 
 /** A command as the driver sends it. For `send_file` the runner's process adds the file in Base64. */
 export type Command = Record<string, any>;
@@ -104,9 +105,7 @@ export function commands(print: (line: string) => void, storeIn: (directory: str
       async send_file() {
         const bytes = Uint8Array.from(atob(command.base64), byte => byte.charCodeAt(0));
         const file = new File([bytes], command.path.split("/").at(-1), { type: command.mime_type });
-        return {
-          id: await (file.type.startsWith("image/") ? timeline.sendImage : timeline.sendFile)(file, { text }),
-        };
+        return { id: await sendFiles(chat, timeline.id, [file], { text }) };
       },
       edit: () => timeline.edit(seq, text),
       delete: () => timeline.delete(seq),

@@ -10,6 +10,7 @@ import type { View } from "../../src/api.ts";
 declare global {
   /** In a page: the package with its notifications, and `until`. */
   const sdk: typeof import("../../src/index.ts") &
+    typeof import("../../src/messenger/index.ts") &
     typeof import("../../src/push/index.ts") & {
       until<Snapshot>(view: View<Snapshot>, holds: (snapshot: Snapshot) => unknown): Promise<Snapshot>;
     };
@@ -27,8 +28,14 @@ export const launch = () => chromium.launch(launchOptions());
 export async function servePage() {
   const { outputFiles } = await build({
     stdin: {
-      contents:
-        'export * from "../../src/index.ts"; export * from "../../src/push/index.ts"; export * from "./until.ts";',
+      contents: [
+        "../../src/index.ts",
+        "../../src/messenger/index.ts",
+        "../../src/push/index.ts",
+        "./until.ts",
+      ]
+        .map(path => `export * from "${path}";`)
+        .join(""),
       resolveDir: fileURLToPath(new URL(".", import.meta.url)),
     },
     bundle: true,

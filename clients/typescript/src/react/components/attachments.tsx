@@ -1,56 +1,126 @@
-import { useState, type ReactNode } from "react";
+import { createContext, useContext, useState, type ReactNode } from "react";
 import type { TimelineItem } from "../../api.ts";
-import type { Attachment, Image, Media } from "../../contract.ts";
-import { useMediaUrl } from "../views.ts";
+import type { Attachment, Content, ForwardedMessage, Media } from "../../contract.ts";
+import { previewOf } from "../../messenger/index.ts";
+import { useMediaUrl, useNames } from "../views.ts";
 import { useEnvironment } from "./context.tsx";
 import { Icon, ICONS } from "./icons.tsx";
 import { safeLink, shorten } from "./markup.ts";
+import { deferred } from "./overlays.tsx";
+import { boxOf, PictureGrid, thumbnailOf, type Picture } from "./pictures.tsx";
+import { Player } from "./player.tsx";
+import { StyledText } from "./text.tsx";
 
-const PICTURE_SIDE_PX_MIN = 64;
-const PICTURE_SIDE_PX_MAX = 320;
+/** Further forwarded messages wait for a click, because each may hold 100 more. */
+const FORWARDED_SHOWN_MAX = 3;
 
-/** One attachment. A kind without a presentation of its own shows its fallback text. */
-export function AttachmentView({ attachment, item }: { attachment: Attachment; item: TimelineItem }) {
-  const { renderAttachment, texts } = useEnvironment();
-  const { image, file, audio, video, link, fallback } = attachment;
-  const standard = () => {
-    if (image)
-      return <Picture image={image} label={shorten(fallback || image.media?.name || texts.picture)} />;
-    if (file) return <Download media={file.media} />;
-    if (audio) return <Player key={audio.media?.url} element="audio" media={audio.media} />;
-    if (video) return <Player key={video.media?.url} element="video" media={video.media} />;
-    if (link)
-      return <Card url={safeLink(link.url)} title={link.title || fallback} detail={link.description} />;
-    return <Card title={fallback || texts.attachment} />;
-  };
-  const custom = renderAttachment?.(attachment, item);
-  return <div className="carillon-attachment">{custom === undefined ? standard() : custom}</div>;
+const PictureViewer = deferred(() => import("./viewer.tsx").then(module => module.PictureViewer));
+type Viewed = { pictures: Picture[]; start: number };
+const ViewerContext = createContext<((viewed: Viewed) => void) | undefined>(undefined);
+
+/** Shows the viewer for the pictures inside of it. The viewer stays when its message leaves the screen. */
+export function ViewerHost({ children }: { children: ReactNode }) {
+  const [viewed, setViewed] = useState<Viewed>();
+  if (useContext(ViewerContext)) return children;
+  return (
+    <>
+      <ViewerContext value={setViewed}>{children}</ViewerContext>
+      {viewed && <PictureViewer {...viewed} onClose={() => setViewed(undefined)} />}
+    </>
+  );
 }
 
-/** The box has its final size before the picture loads, so that the timeline does not move. */
-function Picture({ image: { media, width, height }, label }: { image: Image; label: string }) {
-  const url = useMediaUrl(useEnvironment().chat, media?.url);
-  const [loadedUrl, setLoadedUrl] = useState<string>();
-  const [failedUrl, setFailedUrl] = useState<string>();
-  const [fullWidth, fullHeight] =
-    width && height ? [width, height] : [PICTURE_SIDE_PX_MAX, PICTURE_SIDE_PX_MAX];
-  const scale = Math.min(1, PICTURE_SIDE_PX_MAX / Math.max(fullWidth, fullHeight));
-  const side = (full: number) => Math.max(PICTURE_SIDE_PX_MIN, Math.round(full * scale));
-  const thumbnail = !loadedUrl && /^[\w+/=-]+$/.test(media?.thumbnail ?? "") && media?.thumbnail;
-  const style = {
-    width: side(fullWidth),
-    aspectRatio: `${side(fullWidth)} / ${side(fullHeight)}`,
-    backgroundImage: thumbnail ? `url("data:image/jpeg;base64,${thumbnail}")` : undefined,
-  };
-  if (!url || url === failedUrl) {
-    return <span className="carillon-picture" style={style} role="img" aria-label={label} />;
+interface ContentProps {
+  item: TimelineItem;
+  content: Content;
+  /** Tells this content from the others of the conversation. */
+  place: string;
+}
+
+/** The attachments of a content in their order, and its text. Pictures that follow each other form a grid. */
+export function ContentView({ item, content, place }: ContentProps) {
+  const { renderAttachment, texts } = useEnvironment();
+  const view = useContext(ViewerContext);
+  const groups: (Picture[] | { node: ReactNode })[] = [];
+  for (const [index, attachment] of (content.attachments ?? []).entries()) {
+    const custom = renderAttachment?.(attachment, item);
+    const { image, fallback } = attachment;
+    if (image && custom === undefined) {
+      const label = shorten(fallback || image.media?.name || texts.picture);
+      const picture = { image, label, preview: previewOf(content, index) };
+      const last = groups.at(-1);
+      if (Array.isArray(last)) last.push(picture);
+      else groups.push([picture]);
+    } else {
+      const standard = <AttachmentView attachment={attachment} item={item} place={`${place} ${index}`} />;
+      groups.push({ node: custom === undefined ? standard : custom });
+    }
   }
-  // A local file has the page's origin, so an SVG must not open as a page.
-  const href = safeLink(url);
   return (
-    <a className="carillon-picture" style={style} href={href} target="_blank" rel="noreferrer">
-      <img src={url} alt={label} onLoad={() => setLoadedUrl(url)} onError={() => setFailedUrl(url)} />
-    </a>
+    <>
+      {groups.map((group, index) => (
+        <div key={index} className="carillon-attachment">
+          {Array.isArray(group) ? (
+            <PictureGrid pictures={group} onShow={start => view?.({ pictures: group, start })} />
+          ) : (
+            group.node
+          )}
+        </div>
+      ))}
+      {content.text && <StyledText content={content} />}
+    </>
+  );
+}
+
+/** One attachment that is no picture. A kind without a presentation of its own shows its fallback text. */
+function AttachmentView({
+  attachment,
+  item,
+  place,
+}: Omit<ContentProps, "content"> & { attachment: Attachment }) {
+  const { texts } = useEnvironment();
+  const { file, audio, video, link, location, forwarded, fallback } = attachment;
+  const playback = { place, itemId: item.id, media: (audio ?? video)?.media };
+  if (file) return <Download media={file.media} />;
+  if (audio) return <Player kind="audio" {...playback} />;
+  if (video)
+    return <Player kind="video" {...playback} poster={thumbnailOf(video.media)} style={boxOf(video)} />;
+  if (link) return <Card url={safeLink(link.url)} title={link.title || fallback} detail={link.description} />;
+  if (location)
+    return <Card title={location.name || fallback} detail={location.address} path={ICONS.place} />;
+  if (forwarded) return <ForwardedView {...forwarded} item={item} place={place} />;
+  return <Card title={fallback || texts.attachment} />;
+}
+
+function ForwardedView(
+  props: Omit<ContentProps, "content"> & { title?: string; messages?: ForwardedMessage[] },
+) {
+  const { title, messages = [], item, place } = props;
+  const { chat, texts } = useEnvironment();
+  const [expanded, setExpanded] = useState(false);
+  const shown = expanded ? messages : messages.slice(0, FORWARDED_SHOWN_MAX);
+  const senderIds = shown.map(message => message.sender_id ?? "");
+  const names = useNames(chat, senderIds.filter(Boolean));
+  return (
+    <div className="carillon-forwarded">
+      <small>
+        <Icon path={ICONS.forward} directed />
+        <bdi className="carillon-ellipsis">{title || texts.forwarded}</bdi>
+      </small>
+      {shown.map(({ sender_id, content = {} }, index) => (
+        <div key={index} className="carillon-bubble-content">
+          <bdi className="carillon-sender carillon-ellipsis">
+            {sender_id && names[senderIds.filter(Boolean).indexOf(sender_id)]}
+          </bdi>
+          <ContentView item={item} content={content} place={`${place} ${index}`} />
+        </div>
+      ))}
+      {shown.length < messages.length && (
+        <button type="button" className="carillon-link-button" onClick={() => setExpanded(true)}>
+          {texts.showMore}
+        </button>
+      )}
+    </div>
   );
 }
 
@@ -58,41 +128,18 @@ function Download({ media }: { media: Media | undefined }) {
   const { chat, texts, formats } = useEnvironment();
   const url = safeLink(useMediaUrl(chat, media?.url));
   const size = media?.size_bytes ? formats.size(media.size_bytes) : undefined;
-  return <Card url={url} title={media?.name || texts.file} detail={size} icon={<Icon path={ICONS.file} />} />;
-}
-
-/** A new `src` restarts the playback, so a renewed URL waits until the playback ends or fails. */
-function Player({ element: Element, media }: { element: "audio" | "video"; media: Media | undefined }) {
-  const url = useMediaUrl(useEnvironment().chat, media?.url);
-  const [playedUrl, setPlayedUrl] = useState<string>();
-  const release = () => setPlayedUrl(undefined);
-  return (
-    <Element
-      src={playedUrl ?? url}
-      controls
-      preload="none"
-      aria-label={media?.name}
-      onPlay={() => setPlayedUrl(playedUrl ?? url)}
-      onEnded={release}
-      onError={release}
-    />
-  );
+  return <Card url={url} title={media?.name || texts.file} detail={size} path={ICONS.file} />;
 }
 
 function Card({
   url,
   title = "",
   detail = "",
-  icon,
-}: {
-  url?: string;
-  title?: string;
-  detail?: string;
-  icon?: ReactNode;
-}) {
+  path,
+}: Partial<Record<"url" | "title" | "detail" | "path", string>>) {
   return (
     <a className="carillon-card" href={url} title={url && shorten(title)} target="_blank" rel="noreferrer">
-      {icon}
+      {path && <Icon path={path} />}
       <span dir="auto">
         <b>{shorten(title)}</b>
         <small>{shorten(detail)}</small>

@@ -1,6 +1,6 @@
 import { useState, type CSSProperties } from "react";
-import { useMediaUrl } from "../views.ts";
-import { useChat } from "./context.tsx";
+import { useEnvironment } from "./context.tsx";
+import { usePictureUrl } from "./hooks.ts";
 
 export interface AvatarProps {
   /** The name of the user or group. It gives the initials and their colour. */
@@ -12,8 +12,14 @@ export interface AvatarProps {
 }
 
 /** The picture of a user or group, or else the initials. It is decorative: show the name beside it. */
-export function Avatar({ name, picture, online }: AvatarProps) {
-  const url = useMediaUrl(useChat(), picture);
+export function Avatar(props: AvatarProps) {
+  const { Avatar: Part = DefaultAvatar } = useEnvironment().parts;
+  return <Part {...props} />;
+}
+
+/** A circle. It shows uploads, and pictures from the provider's `mediaHosts`. */
+export function DefaultAvatar({ name, picture, online }: AvatarProps) {
+  const { url } = usePictureUrl(picture);
   const [failedUrl, setFailedUrl] = useState<string>();
   const initials = (name.match(/(?<!\S)[\p{L}\p{N}]/gu) ?? []).slice(0, 2).join("").toUpperCase();
   const hue = [...name].reduce((sum, character) => (sum * 47 + character.codePointAt(0)!) % 360, 0);
@@ -24,7 +30,7 @@ export function Avatar({ name, picture, online }: AvatarProps) {
       data-online={online}
       aria-hidden
     >
-      {initials}
+      <span translate="no">{initials}</span>
       {url && url !== failedUrl && <img src={url} alt="" onError={() => setFailedUrl(url)} />}
     </span>
   );

@@ -1,14 +1,25 @@
 import { useEffect, useId, useImperativeHandle, useLayoutEffect, useRef, useState } from "react";
 import type { KeyboardEvent, Ref } from "react";
 import type { TimelineItem } from "../../api.ts";
-import type { LiveTimeline } from "../views.ts";
-import { Avatar } from "./avatar.tsx";
+import { FILES_MAX, scheduleMessage, sendFiles, type Permissions } from "../../messenger/index.ts";
+import { usePermissions } from "../index.ts";
+import { useStatus, type LiveTimeline } from "../views.ts";
+import { DefaultComposerButtons } from "./composer-buttons.tsx";
+import { Denial, FileList, SuggestionList } from "./composer-panels.tsx";
 import { useEnvironment } from "./context.tsx";
-import { EmojiButton } from "./emoji.tsx";
-import { FileList, isPicture } from "./files.tsx";
+import { isTouchScreen, useKept, useLibrary } from "./hooks.ts";
 import { IconButton, ICONS } from "./icons.tsx";
-import { suggest, useDraft, useMentionable, type Suggestion } from "./input.ts";
-import { applyEdit, parseInput, summarize } from "./markup.ts";
+import {
+  hasMarks,
+  MARKDOWN,
+  prepare,
+  sendersOf,
+  useDraft,
+  useSuggestions,
+  type Suggestion,
+} from "./input.ts";
+import { applyEdit, summarize } from "./markup.ts";
+import { ScheduledDialog, ScheduleDialog } from "./screens.tsx";
 import { isTooEarly, useSlowMode } from "./slow-mode.ts";
 
 /** The key code of keys that an input method handles. Safari ends the composition before its Enter. */
@@ -31,70 +42,103 @@ export interface ComposerProps {
   /** The result of `useTimeline`. */
   timeline: LiveTimeline;
   target?: ComposerTarget;
+  /** Called with the user's last message when the user presses Up in the empty field. */
+  onEdit?: (item: TimelineItem) => void;
   /** Called when the user has sent or cancelled the reply or the edit. */
   onTargetEnd?: () => void;
   /** Called when the outbox has a new message. */
   onSent?: () => void;
+  /** Takes the focus when it appears, but not from another field or on a touch screen. Default: true. */
+  autoFocus?: boolean;
   className?: string;
+  /** It is null while the user may not write. */
   ref?: Ref<ComposerHandle>;
 }
 
 /**
- * The field for new messages, with files, mentions, emoji and a draft. Enter sends, and Shift+Enter starts a
- * line. It converts `**bold**`, `_italic_`, `~~struck~~`, `||spoiler||` and code in backticks to styles.
+ * The field for new messages, with files, mentions, emoji and a draft. It sends a text exactly as it is typed.
+ * A user who may not write gets the reason instead, or the buttons of an invitation.
  */
 export function Composer(props: ComposerProps) {
-  return <OpenComposer key={props.timeline.id} {...props} />;
+  const { chat, texts } = useEnvironment();
+  const { timeline, className = "" } = props;
+  const permissions = usePermissions(chat, timeline.id);
+  return (
+    <div key={timeline.id} className={`carillon carillon-composer ${className}`} dir={texts.dir}>
+      {permissions.send ? (
+        <Editor {...props} permissions={permissions} />
+      ) : (
+        <Denial id={timeline.id} {...permissions} />
+      )}
+    </div>
+  );
 }
 
-function OpenComposer({ timeline, target, onTargetEnd, onSent, className = "", ref }: ComposerProps) {
-  const { texts, formats } = useEnvironment();
+function Editor(props: ComposerProps & { permissions: Permissions }) {
+  const { timeline, permissions, target, onEdit, onTargetEnd, onSent, autoFocus = true, ref } = props;
+  const { chat, texts, formats, parts } = useEnvironment();
+  const { ComposerButtons = DefaultComposerButtons } = parts;
+  const { id } = timeline;
   const field = useRef<HTMLTextAreaElement>(null);
   const chooser = useRef<HTMLInputElement>(null);
   const nextCaret = useRef<number>(undefined);
+  const lastSubmit = useRef(Promise.resolve());
   const listId = useId();
   const [error, setError] = useState<Error>();
-  const [files, setFiles] = useState<File[]>([]);
+  const [dialog, setDialog] = useState<"schedule" | "scheduled">();
+  const [files = [], setFiles] = useKept<File[]>(`files ${id}`);
+  const [asFiles, setAsFiles] = useState(false);
   const [draft, setDraft] = useDraft(timeline, setError);
-  const [revised, setRevised] = useState<{ target: ComposerTarget; text: string }>();
+  const [revised, setRevised] = useKept<{ target: ComposerTarget; text: string }>(`edit ${id}`);
   const editing = target?.action === "edit" ? target : undefined;
   const text = editing ? (revised?.target === editing ? revised.text : editing.item.text) : draft;
+  useLibrary(MARKDOWN, hasMarks(text));
 
   const [caret, setCaret] = useState(0);
   const [active, setActive] = useState(0);
   const [dismissedText, setDismissedText] = useState<string>();
-  const [picked, setPicked] = useState<Suggestion[]>([]);
-  const users = useMentionable(timeline, text.includes("@"));
-  const { start, suggestions } = suggest(text, caret, text === dismissedText ? [] : users);
+  const [picked = [], setPicked] = useKept<Suggestion[]>(`mentions ${id}`);
+  const beforeCaret = text === dismissedText ? "" : text.slice(0, caret);
+  const { start, suggestions } = useSuggestions(timeline, beforeCaret, permissions.listMembers);
   const suggestion = suggestions[active] ?? suggestions[0];
-  const hasAttachments = editing ? editing.item.content?.attachments?.length : files.length;
+
+  const canAttach = useStatus(chat).features.includes("media") && !editing;
   const slowSeconds = useSlowMode(timeline, setError);
-  const mustWait = slowSeconds > 0 && !editing;
-  const canSend = Boolean(text.trim() || hasAttachments) && !mustWait;
-  /** The last text from this field, as it was typed, and the id of its item. */
-  const [lastSent, setLastSent] = useState<{ id: string; text: string }>();
+  const obstacle =
+    (text.length > TEXT_LENGTH_MAX && texts.textTooLong(text.length - TEXT_LENGTH_MAX)) ||
+    (!editing && files.length > FILES_MAX && texts.tooManyFiles(FILES_MAX)) ||
+    (!editing && slowSeconds > 0 && texts.slowMode(formats.countdown(slowSeconds)));
+  const hasAttachments = editing ? editing.item.content?.attachments?.length : files.length;
+  const canSend = Boolean(text.trim() || hasAttachments) && !obstacle;
+  /** The id of the item of the last text from this field. */
+  const [lastSentId, setLastSentId] = useState<string>();
 
   // A text that came too early returns to the empty field. Else its item stays, with a button to retry.
   useEffect(() => {
-    const item = timeline.items.findLast(({ id }) => id === lastSent?.id);
-    if (!lastSent || !item || !isTooEarly(item)) return;
-    setLastSent(undefined);
+    const item = timeline.items.findLast(({ id }) => id === lastSentId);
+    if (!item || !isTooEarly(item)) return;
+    setLastSentId(undefined);
     if (draft || item.content?.reply_to_seq) return;
-    setDraft(lastSent.text);
+    setDraft(item.text);
     timeline.discard(item.id).catch(setError);
-  }, [timeline, lastSent, draft, setDraft]);
+  }, [timeline, lastSentId, draft, setDraft]);
 
   function addFiles(added: Iterable<File>) {
-    const copy = [...added];
-    setFiles(files => [...files, ...copy]);
+    if (canAttach) setFiles([...files, ...added]);
     field.current?.focus();
   }
-  useImperativeHandle(ref, () => ({ addFiles }), []);
+  useImperativeHandle(ref, () => ({ addFiles }));
+
+  useEffect(() => {
+    const isTyping = document.activeElement?.closest("input, textarea, [contenteditable], dialog");
+    if (autoFocus && !isTyping && !isTouchScreen()) field.current!.focus({ preventScroll: true });
+  }, [autoFocus]);
 
   useEffect(() => {
     if (!target) return;
-    field.current?.focus();
-    field.current?.setSelectionRange(TEXT_LENGTH_MAX, TEXT_LENGTH_MAX);
+    const element = field.current!;
+    element.focus();
+    element.setSelectionRange(element.value.length, element.value.length);
   }, [target]);
 
   useLayoutEffect(() => {
@@ -124,60 +168,75 @@ function OpenComposer({ timeline, target, onTargetEnd, onSent, className = "", r
     replace(start, caret, `@${user.name} `);
   }
 
-  async function submit() {
-    if (!canSend) return;
-    const content = parseInput(text.trim(), [...picked, ...users]);
-    setError(undefined);
-    field.current?.focus();
-    if (editing) {
-      const { seq, content: before = {} } = editing.item;
-      if (text !== before.text) await timeline.edit(seq!, applyEdit(before, content));
-      return onTargetEnd?.();
-    }
-    // The field empties at once, and gets back what the outbox does not accept.
-    let [unsentText, unsentFiles, replyTo] = [text, files, target?.item.seq];
+  const prepareText = () => prepare(chat, id, text.trim() && text, [...picked, ...sendersOf(timeline)]);
+
+  function clear() {
     change("", 0);
-    setFiles([]);
+    setFiles(undefined);
+    setAsFiles(false);
     onTargetEnd?.();
+  }
+
+  async function saveEdit({ seq, content: before = {} }: TimelineItem) {
+    if (text !== before.text) await timeline.edit(seq!, applyEdit(before, await prepareText()));
+    onTargetEnd?.();
+  }
+
+  /** The field empties at once, and gets back what the outbox does not accept. */
+  async function send(previous: Promise<void>) {
+    clear();
     try {
-      for (const file of files) {
-        // A caption has no styles, so a text with styles becomes a message of its own.
-        const caption = unsentText && !content.styles?.length ? content.text : undefined;
-        await (isPicture(file) ? timeline.sendImage : timeline.sendFile)(file, { text: caption, replyTo });
-        [unsentText, unsentFiles, replyTo] = [caption ? "" : unsentText, unsentFiles.slice(1), undefined];
-      }
-      if (unsentText.trim()) setLastSent({ id: await timeline.send(content, { replyTo }), text: unsentText });
+      const [content] = await Promise.all([prepareText(), previous]);
+      const replyTo = target?.item.seq;
+      if (files.length) await sendFiles(chat, id, files, { content, replyTo, asFiles });
+      else setLastSentId(await timeline.send(content, { replyTo }));
     } catch (error) {
-      setDraft(typed => unsentText + (typed ?? ""));
-      addFiles(unsentFiles);
+      if (field.current) setDraft(typed => text + (typed ?? ""));
+      else await timeline.setDraft(text);
+      if (files.length) setFiles(files);
       throw error;
     }
     onSent?.();
   }
 
+  function submit() {
+    if (!canSend) return;
+    setError(undefined);
+    field.current?.focus();
+    lastSubmit.current = (editing ? saveEdit(editing.item) : send(lastSubmit.current)).catch(setError);
+  }
+
+  async function schedule(atMs: number) {
+    await scheduleMessage(chat, id, { ...(await prepareText()), reply_to_seq: target?.item.seq }, atMs);
+    clear();
+  }
+
   function onKeyDown(event: KeyboardEvent) {
     if (event.nativeEvent.isComposing || event.keyCode === INPUT_METHOD_KEY_CODE) return;
-    const { key, shiftKey } = event;
+    const { key, shiftKey, ctrlKey, metaKey, altKey } = event;
     const step = { ArrowDown: 1, ArrowUp: suggestions.length - 1 }[key];
+    const editsLast = key === "ArrowUp" && !text && !target && !altKey && !timeline.hasNewer;
+    const last = editsLast && timeline.items.findLast(({ own, kind }) => own && kind === "content");
     if (suggestion && step !== undefined) setActive((active + step) % suggestions.length);
     else if (suggestion && !shiftKey && (key === "Enter" || key === "Tab")) mention(suggestion);
     else if (suggestion && key === "Escape") setDismissedText(text);
     else if (target && key === "Escape") onTargetEnd?.();
-    else if (key === "Enter" && !shiftKey) submit().catch(setError);
+    else if (last && onEdit && permissions.message(last).edit) onEdit(last);
+    else if (key === "Enter" && (ctrlKey || metaKey || !(shiftKey || isTouchScreen()))) submit();
     else return;
     event.preventDefault();
   }
 
   return (
-    <div className={`carillon carillon-composer ${className}`}>
+    <>
       {error && (
         <p className="carillon-error" role="alert">
           {texts.error(error)}
         </p>
       )}
-      {mustWait && (
-        <p className="carillon-slow-mode" role="timer">
-          {texts.slowMode(formats.countdown(slowSeconds))}
+      {obstacle && (
+        <p className="carillon-obstacle" role={slowSeconds ? "timer" : "alert"}>
+          {obstacle}
         </p>
       )}
       {target && (
@@ -192,25 +251,9 @@ function OpenComposer({ timeline, target, onTargetEnd, onSent, className = "", r
         </div>
       )}
       {!editing && files.length > 0 && (
-        <FileList files={files} onRemove={index => setFiles(files.filter((_, other) => other !== index))} />
+        <FileList files={files} onChange={setFiles} asFiles={asFiles} onAsFiles={setAsFiles} />
       )}
-      {suggestion && (
-        <div className="carillon-suggestions" id={listId} role="listbox" aria-label={texts.members}>
-          {suggestions.map(user => (
-            <div
-              key={user.id}
-              id={`${listId}-${suggestions.indexOf(user)}`}
-              role="option"
-              aria-selected={user === suggestion}
-              onMouseDown={event => event.preventDefault()}
-              onClick={() => mention(user)}
-            >
-              <Avatar name={user.name} picture={user.picture} />
-              <bdi className="carillon-ellipsis">{user.name}</bdi>
-            </div>
-          ))}
-        </div>
-      )}
+      {suggestion && <SuggestionList id={listId} users={suggestions} active={suggestion} onPick={mention} />}
       <div className="carillon-composer-line">
         <input
           ref={chooser}
@@ -222,11 +265,13 @@ function OpenComposer({ timeline, target, onTargetEnd, onSent, className = "", r
             input.value = "";
           }}
         />
-        <IconButton
-          path={ICONS.attach}
-          label={texts.attach}
-          disabled={editing !== undefined}
-          onClick={() => chooser.current?.click()}
+        <ComposerButtons
+          conversationId={id}
+          insert={part => replace(field.current!.selectionStart, field.current!.selectionEnd, part)}
+          addFiles={canAttach ? addFiles : undefined}
+          chooseFiles={canAttach ? () => chooser.current?.click() : undefined}
+          schedule={canSend && !editing && !files.length ? () => setDialog("schedule") : undefined}
+          showScheduled={() => setDialog("scheduled")}
         />
         <textarea
           ref={field}
@@ -234,9 +279,7 @@ function OpenComposer({ timeline, target, onTargetEnd, onSent, className = "", r
           rows={1}
           dir={text ? "auto" : undefined}
           value={text}
-          maxLength={TEXT_LENGTH_MAX}
           placeholder={texts.message}
-          enterKeyHint="send"
           aria-label={texts.message}
           aria-describedby={target && `${listId}-target`}
           aria-autocomplete="list"
@@ -246,24 +289,23 @@ function OpenComposer({ timeline, target, onTargetEnd, onSent, className = "", r
           onSelect={event => setCaret(event.currentTarget.selectionStart)}
           onKeyDown={onKeyDown}
           onPaste={event => {
+            const { files, types } = event.clipboardData;
             // Office programs copy a picture of the text beside the text.
-            if (!event.clipboardData.files.length || event.clipboardData.types.includes("text/rtf")) return;
+            if (!files.length || types.includes("text/rtf") || !canAttach) return;
             event.preventDefault();
-            addFiles(event.clipboardData.files);
+            addFiles(files);
           }}
-        />
-        <EmojiButton
-          label={texts.emoji}
-          onPick={emoji => replace(field.current!.selectionStart, field.current!.selectionEnd, emoji)}
         />
         <IconButton
           className="carillon-send"
           path={editing ? ICONS.sent : ICONS.send}
           label={editing ? texts.save : texts.send}
           disabled={!canSend}
-          onClick={() => submit().catch(setError)}
+          onClick={submit}
         />
       </div>
-    </div>
+      {dialog === "schedule" && <ScheduleDialog onSchedule={schedule} onClose={() => setDialog(undefined)} />}
+      {dialog === "scheduled" && <ScheduledDialog id={id} onClose={() => setDialog(undefined)} />}
+    </>
   );
 }

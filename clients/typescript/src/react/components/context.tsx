@@ -1,34 +1,88 @@
-import { createContext, useContext, useMemo, type ReactNode } from "react";
+import { createContext, useContext, useMemo, useState, type ReactNode } from "react";
 import type { Chat, TimelineItem } from "../../api.ts";
 import type { Attachment } from "../../contract.ts";
+import { useOpenChat, type OpenChatOptions } from "../open.ts";
 import { createFormats, type Formats } from "./formats.ts";
+import type { Parts } from "./parts.tsx";
 import { ENGLISH, type Texts } from "./texts.ts";
 
-export interface ChatProviderProps {
-  chat: Chat;
-  /** Replacements for the English texts. Pass a constant: a new object renders all components again. */
+interface Presentation {
+  /** A language, or replacements for English texts. Pass a constant: a new object renders all again. */
   texts?: Partial<Texts>;
-  /** The language of dates, sizes and lists, such as "de". Default: the browser's. */
+  /** The language of dates, sizes and lists, such as "de". Default: that of `texts`, else the browser's. */
   locale?: string;
+  /** Your components in place of ours. Define them outside of a component, or they lose their state. */
+  parts?: Partial<Parts>;
+  /** The hosts whose pictures load without a click, such as "cdn.example.com". Uploads always load. */
+  mediaHosts?: readonly string[];
   /** Renders an attachment, such as a custom one. If it returns `undefined`, the default is shown. */
   renderAttachment?: (attachment: Attachment, item: TimelineItem) => ReactNode;
   children: ReactNode;
 }
 
-interface Environment extends Pick<ChatProviderProps, "chat" | "renderAttachment"> {
+interface Opening extends OpenChatOptions {
+  chat?: undefined;
+  /** What to show on the server, and while the chat opens. */
+  loading?: ReactNode;
+  /** What to show if the chat cannot open. Default: the error's text, and a button that tries again. */
+  renderError?: (error: Error, retry: () => void) => ReactNode;
+}
+
+/** Either an open `chat`, or the options with which the provider opens and closes one. */
+export type ChatProviderProps = Presentation & ({ chat: Chat } | Opening);
+
+interface Environment extends Pick<Presentation, "renderAttachment"> {
+  chat: Chat;
   texts: Texts;
   formats: Formats;
+  parts: Partial<Parts>;
+  mediaHosts: readonly string[];
 }
 
 const Context = createContext<Environment | undefined>(undefined);
 
-/** Gives the components inside of it their chat and their language. */
-export function ChatProvider({ chat, texts, locale, renderAttachment, children }: ChatProviderProps) {
+/** Gives the components inside of it their chat, their language and their parts. */
+export function ChatProvider(props: ChatProviderProps) {
+  const {
+    texts: replaced,
+    locale,
+    parts: given,
+    mediaHosts: hosts,
+    renderAttachment,
+    children,
+    ...rest
+  } = props;
+  const { loading, renderError, ...options } = rest as Opening;
+  const opened = useOpenChat(props.chat ? undefined : options);
+  const chat = props.chat ?? opened.chat;
+  const texts = useMemo(() => ({ ...ENGLISH, ...replaced }), [replaced]);
+  const formats = useMemo(() => createFormats(locale ?? texts.locale), [locale, texts]);
+  const parts = useUnchanged(given ?? {});
+  const mediaHosts = useUnchanged(hosts ?? []);
   const value = useMemo(
-    () => ({ chat, renderAttachment, texts: { ...ENGLISH, ...texts }, formats: createFormats(locale) }),
-    [chat, texts, locale, renderAttachment],
+    () => chat && { chat, texts, formats, parts, mediaHosts, renderAttachment },
+    [chat, texts, formats, parts, mediaHosts, renderAttachment],
   );
-  return <Context value={value}>{children}</Context>;
+  if (value) return <Context value={value}>{children}</Context>;
+  if (!opened.error) return loading;
+  if (renderError) return renderError(opened.error, opened.retry);
+  return (
+    <p className="carillon carillon-empty" role="alert" dir={texts.dir}>
+      <span>{texts.error(opened.error)}</span>
+      <button type="button" className="carillon-link-button" onClick={opened.retry}>
+        {texts.retry}
+      </button>
+    </p>
+  );
+}
+
+/** Returns the earlier object while its entries are the same, so that a literal in a prop costs nothing. */
+function useUnchanged<Value extends object>(value: Value): Value {
+  const [earlier, setEarlier] = useState(value);
+  const [before, now] = [Object.entries(earlier).flat(), Object.entries(value).flat()];
+  if (before.length === now.length && before.every((entry, index) => entry === now[index])) return earlier;
+  setEarlier(value);
+  return value;
 }
 
 export function useEnvironment(): Environment {

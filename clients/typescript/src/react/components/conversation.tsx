@@ -1,8 +1,9 @@
 import { useCallback, useRef, useState, type DragEvent, type ReactNode } from "react";
 import type { TimelineItem } from "../../api.ts";
-import { useTimeline, type LiveTimeline } from "../views.ts";
+import { useStatus, useTimeline, type LiveTimeline } from "../views.ts";
 import { Composer, type ComposerHandle, type ComposerTarget } from "./composer.tsx";
 import { useEnvironment } from "./context.tsx";
+import { useKept } from "./hooks.ts";
 import { TimelineView, type TimelineHandle } from "./timeline.tsx";
 
 export interface ConversationViewProps {
@@ -11,7 +12,9 @@ export interface ConversationViewProps {
   /** The `seq` of a message to show and highlight, such as a search hit. */
   around?: number;
   /** Renders a header above the messages. `timeline.row` has the title and the picture. */
-  renderHeader?: (timeline: LiveTimeline) => ReactNode;
+  renderHeader?: (timeline: LiveTimeline, scrollTo: (seq?: number) => void) => ReactNode;
+  /** Whether the composer takes the focus when the conversation opens. Default: true. */
+  autoFocus?: boolean;
   className?: string;
 }
 
@@ -20,40 +23,45 @@ export function ConversationView(props: ConversationViewProps) {
   return <OpenConversation key={props.id} {...props} />;
 }
 
-function OpenConversation({ id, around, renderHeader, className = "" }: ConversationViewProps) {
+function OpenConversation({ id, around, renderHeader, autoFocus, className = "" }: ConversationViewProps) {
   const { chat, texts } = useEnvironment();
   const timeline = useTimeline(chat, id, { around });
   const messages = useRef<TimelineHandle>(null);
   const composer = useRef<ComposerHandle>(null);
-  const [target, setTarget] = useState<ComposerTarget>();
+  const [target, setTarget] = useKept<ComposerTarget>(`target ${timeline.id}`);
+  const hasMedia = useStatus(chat).features.includes("media");
+  const scrollTo = useCallback((seq?: number) => void messages.current?.scrollTo(seq), []);
   const [dragging, setDragging] = useState(false);
-  const onReply = useCallback((item: TimelineItem) => setTarget({ action: "reply", item }), []);
-  const onEdit = useCallback((item: TimelineItem) => setTarget({ action: "edit", item }), []);
+  const onReply = useCallback((item: TimelineItem) => setTarget({ action: "reply", item }), [setTarget]);
+  const onEdit = useCallback((item: TimelineItem) => setTarget({ action: "edit", item }), [setTarget]);
 
   function onDrag(event: DragEvent) {
     if (!event.dataTransfer.types.includes("Files")) return;
     event.preventDefault();
-    setDragging(event.type === "dragover");
+    setDragging(event.type === "dragover" && hasMedia && composer.current !== null);
     if (event.type === "drop") composer.current?.addFiles(event.dataTransfer.files);
   }
 
   return (
     <div
       className={`carillon carillon-conversation ${className}`}
+      dir={texts.dir}
       onDragOver={onDrag}
       onDrop={onDrag}
       onDragLeave={event =>
         setDragging(dragging && event.currentTarget.contains(event.relatedTarget as Node))
       }
     >
-      {renderHeader?.(timeline)}
+      {renderHeader?.(timeline, scrollTo)}
       <TimelineView ref={messages} timeline={timeline} around={around} onReply={onReply} onEdit={onEdit} />
       <Composer
         ref={composer}
         timeline={timeline}
         target={target}
+        autoFocus={autoFocus}
+        onEdit={onEdit}
         onTargetEnd={() => setTarget(undefined)}
-        onSent={() => messages.current?.scrollTo()}
+        onSent={() => scrollTo()}
       />
       {dragging && <div className="carillon-drop">{texts.dropFiles}</div>}
     </div>

@@ -1,6 +1,7 @@
 // Dates, sizes and lists in the user's language.
 
 const DAY_MS = 24 * 60 * 60 * 1000;
+const UNIT_SECONDS = { day: 86_400, hour: 3_600, minute: 60, second: 1 };
 const WEEK_DAYS = 7;
 const SIZE_UNITS = ["byte", "kilobyte", "megabyte", "gigabyte"];
 
@@ -25,6 +26,14 @@ export function createFormats(locale: string | undefined) {
   const lists = new Intl.ListFormat(locale);
   return {
     time,
+    dateTime: dates({ dateStyle: "medium", timeStyle: "short" }),
+    /** "30 seconds" or "7 days", in the largest unit that fits without a remainder. */
+    duration(seconds: number) {
+      const [unit, length] = Object.entries(UNIT_SECONDS).find(([, length]) => seconds % length === 0)!;
+      return (seconds / length).toLocaleString(locale, { style: "unit", unit, unitDisplay: "long" });
+    },
+    /** The date with its time. */
+    moment: dates({ dateStyle: "medium", timeStyle: "short" }),
     list: (parts: string[]) => lists.format(parts),
     /** "Today", "Yesterday" or the date. */
     day(ms: number) {

@@ -16,6 +16,18 @@ export const ICONS = {
   reply: "M10 5l-6 6 6 6M4 11h9q7 0 7 8",
   send: "M12 19V5M6 11l6-6 6 6",
   sent: "M5 13l4 4 9-10",
+  bubble: "M4 5h16v11h-9l-4 4v-4H4z",
+  disconnected: "M4 4l16 16M8 8a5 5 0 0 0-1 10h11M11 6a6 6 0 0 1 7 5 4 4 0 0 1 3 5",
+  copy: "M9 9h11v11H9zM5 15H4V4h11v1",
+  forward: "M14 5l6 6-6 6M20 11h-9q-7 0-7 8",
+  info: "M12 3a9 9 0 1 0 0 18 9 9 0 0 0 0-18M12 11v5M12 8v.01",
+  mention: "M16 12a4 4 0 1 0-8 0 4 4 0 0 0 8 0v1.5a2.5 2.5 0 0 0 5 0V12a9 9 0 1 0-4 7.5",
+  next: "M10 6l6 6-6 6",
+  previous: "M14 6l-6 6 6 6",
+  picture: "M4 5h16v14H4zM4 16l5-5 4 4 2-2 5 5M15.5 9v.01",
+  download: "M12 4v11M7 11l5 5 5-5M5 20h14",
+  place: "M12 21q7-7 7-11a7 7 0 0 0-14 0q0 4 7 11M12 10v.01",
+  lock: "M6 11h12v9H6zM8.5 11V8a3.5 3.5 0 0 1 7 0v3",
 };
 
 interface IconProps {

@@ -1,12 +1,23 @@
-// Ready-made components for browsers. They need React 19, @tanstack/react-virtual and ../styles.css.
-export { Avatar, type AvatarProps } from "./avatar.tsx";
+// Ready-made components for browsers. They need React 19, the package's peers and ../styles.css.
+export { DefaultMessageActions, type MessageActionsProps, type MessageCommands } from "./actions.tsx";
+export { DefaultComposerButtons, type ComposerButtonsProps } from "./composer-buttons.tsx";
+export { DefaultEmojiPicker, type EmojiPickerProps } from "./emoji.tsx";
+export { DefaultMessage, MessageContent, type MessageProps } from "./message.tsx";
+export { DefaultEmptyState, type EmptyStateProps, type Parts } from "./parts.tsx";
+export { Avatar, DefaultAvatar, type AvatarProps } from "./avatar.tsx";
 export { Composer, type ComposerHandle, type ComposerProps, type ComposerTarget } from "./composer.tsx";
 export { ChatProvider, useChat, type ChatProviderProps } from "./context.tsx";
 export { ConversationView, type ConversationViewProps } from "./conversation.tsx";
-export { Icon, IconButton } from "./icons.tsx";
+export { Icon, IconButton, ICONS } from "./icons.tsx";
 export { ConversationListView, type ConversationListViewProps } from "./list.tsx";
+export { DefaultConversationRow, type ConversationRowProps } from "./list.tsx";
 export { safeLink } from "./markup.ts";
 export { PushBanner, type PushBannerProps } from "./push.tsx";
-export { ReportDialog, type ReportDialogProps } from "./report.tsx";
+export { otherUser } from "./direct.ts";
+export * from "./screens.tsx";
+export { deferred, Dialog, Menu, MenuButton, Popover } from "./overlays.tsx";
+export type { DialogProps, MenuButtonProps, MenuProps, PopoverProps } from "./overlays.tsx";
+export { describeErrors, type ErrorTexts, type Failure } from "./texts/errors.ts";
+export { plural } from "./texts/plural.ts";
 export { ENGLISH, type Texts } from "./texts.ts";
 export { TimelineView, type TimelineHandle, type TimelineViewProps } from "./timeline.tsx";

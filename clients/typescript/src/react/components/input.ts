@@ -1,15 +1,26 @@
-// The state behind the composer's text field: the draft, and the users to mention.
-import { useCallback, useEffect, useMemo, useRef, useState } from "react";
-import { useMembers } from "../pages.ts";
+// The state behind the composer's text field: the draft, the users to mention, and the content to send.
+import { useCallback, useEffect, useRef, useState } from "react";
+import type { Chat } from "../../api.ts";
+import type { Content } from "../../contract.ts";
+import { useMembers } from "../index.ts";
 import type { LiveTimeline } from "../views.ts";
 import { useChat } from "./context.tsx";
-import type { Mentionable } from "./markup.ts";
+import { library } from "./hooks.ts";
+import { mentionStarts, toContent, type Mentionable } from "./markup.ts";
 
 /** The draft is stored when the text has not changed for this time. */
 const DRAFT_DELAY_MS = 1000;
-/** The contract's limit. A longer text can be sent, but is no draft. */
-const DRAFT_BYTES_MAX = 4096;
 const SUGGESTIONS_MAX = 6;
+/** A word after `@` that is no longer is a name. The cluster searches at most 100 characters. */
+const NAME = /^[^\s@]{0,64}$/;
+const NAME_START = /^[\p{L}\p{M}\p{N}_.-]{0,63}[\p{L}\p{M}\p{N}]/u;
+/** A message looks up this many unknown names. */
+const LOOKUPS_MAX = 10;
+/** A message waits this long for its styles and mentions. Then it goes without those that are missing. */
+const PREPARE_MS_MAX = 3_000;
+
+export const MARKDOWN = library(() => import("./markdown.ts"));
+export const hasMarks = (text: string) => /\*\*|~~|\|\||[_`]/.test(text);
 
 /** The text in the field. It is the stored draft, also of another device, until the user types. */
 export function useDraft({ draft, setDraft }: LiveTimeline, onError: (error: Error) => void) {
@@ -20,7 +31,7 @@ export function useDraft({ draft, setDraft }: LiveTimeline, onError: (error: Err
   const save = useCallback(() => {
     const text = unsaved.current;
     unsaved.current = undefined;
-    if (text === undefined || new Blob([text]).size > DRAFT_BYTES_MAX) return;
+    if (text === undefined) return;
     saved.current = text;
     setDraft(text).catch(onError);
   }, [setDraft, onError]);
@@ -32,7 +43,13 @@ export function useDraft({ draft, setDraft }: LiveTimeline, onError: (error: Err
     const timer = setTimeout(save, typed ? DRAFT_DELAY_MS : 0);
     return () => clearTimeout(timer);
   }, [typed, save]);
-  useEffect(() => save, [save]);
+  useEffect(() => {
+    const controller = new AbortController();
+    for (const type of ["beforeunload", "visibilitychange"]) {
+      addEventListener(type, save, { capture: true, signal: controller.signal });
+    }
+    return () => (controller.abort(), save());
+  }, [save]);
   return [typed ?? stored, setTyped] as const;
 }
 
@@ -40,31 +57,59 @@ export interface Suggestion extends Mentionable {
   picture: string | undefined;
 }
 
-/** The users whom the text can mention: the first page of members, and the senders in the window. */
-export function useMentionable({ id, items }: LiveTimeline, isNeeded: boolean): Suggestion[] {
-  const chat = useChat();
-  const members = useMembers(chat, isNeeded ? id : undefined).items;
-  return useMemo(() => {
-    const users = new Map<string, Suggestion>();
-    for (const { user_id: id, profile } of members) {
-      users.set(id, { id, name: profile?.name || id, picture: profile?.avatar_url });
-    }
-    for (const { sender: id, senderName: name, senderPicture: picture } of isNeeded ? items : []) {
-      if (id && !users.has(id)) users.set(id, { id, name, picture });
-    }
-    users.delete(chat.user);
-    return [...users.values()];
-  }, [chat, members, items, isNeeded]);
+/** The other users who have written in the window, the latest first. */
+export function sendersOf({ items }: LiveTimeline): Suggestion[] {
+  const others = items.filter(({ sender, own }) => sender && !own).reverse();
+  return distinct(
+    others.map(item => ({ id: item.sender, name: item.senderName, picture: item.senderPicture })),
+  );
 }
 
+const distinct = (users: Suggestion[]) => [...new Map(users.map(user => [user.id, user])).values()];
+
 /** Returns the users that fit the `@word` before the caret, and where that word starts. */
-export function suggest(text: string, caret: number, users: Suggestion[]) {
-  const word = /(?<!\S)@([^\s@]*)$/.exec(text.slice(0, caret));
-  const prefix = word?.[1]!.toLowerCase() ?? "";
+export function useSuggestions(timeline: LiveTimeline, beforeCaret: string, mayListMembers: boolean) {
+  const chat = useChat();
+  const start = mentionStarts(beforeCaret).at(-1);
+  const word = start === undefined ? undefined : NAME.exec(beforeCaret.slice(start + 1))?.[0];
+  const id = word !== undefined && mayListMembers ? timeline.id : undefined;
+  // The first page answers at once in a small group, and the cluster searches a large one.
+  const first = useMembers(chat, id);
+  const found = useMembers(chat, word && first.hasMore ? id : undefined, { query: word });
+  if (word === undefined) return { start: beforeCaret.length, suggestions: [] };
+
+  const toUser = ({ user_id: id, profile }: (typeof first.items)[number]) => ({
+    id,
+    name: profile?.name || id,
+    picture: profile?.avatar_url,
+  });
   const fits = ({ id, name }: Suggestion) =>
-    [id, ...name.split(/\s+/)].some(part => part.toLowerCase().startsWith(prefix));
-  return {
-    start: word?.index ?? caret,
-    suggestions: word ? users.filter(fits).slice(0, SUGGESTIONS_MAX) : [],
-  };
+    [id, ...name.split(/\s+/)].some(part => part.toLowerCase().startsWith(word.toLowerCase()));
+  const known = [...sendersOf(timeline), ...first.items.map(toUser)].filter(fits);
+  const users = distinct([...known, ...found.items.map(toUser)]).filter(({ id }) => id !== chat.user);
+  return { start: start!, suggestions: users.slice(0, SUGGESTIONS_MAX) };
+}
+
+/** Returns the content for a typed text. Looks for the members whom it names, and who are not `known`. */
+export async function prepare(chat: Chat, id: string, text: string, known: Mentionable[]): Promise<Content> {
+  const users = [...known];
+  const named = toContent(text, [], users).styles!.map(({ start }) => start);
+  const unknown = mentionStarts(text)
+    .filter(start => !named.includes(start))
+    .flatMap(start => NAME_START.exec(text.slice(start + 1))?.[0] ?? []);
+  const queries = chat.status.getSnapshot().state === "online" ? [...new Set(unknown)] : [];
+  const lookups = queries.slice(0, LOOKUPS_MAX).map(async query => {
+    const { members = [], profiles = [] } = await chat.call("ListMembers", { conversation_id: id, query });
+    for (const { user_id: id = "" } of members) {
+      users.push({ id, name: profiles.find(profile => profile.user_id === id)?.name || id });
+    }
+  });
+  let timer: ReturnType<typeof setTimeout> | undefined;
+  await Promise.race([
+    Promise.allSettled([...lookups, hasMarks(text) && MARKDOWN.load()]),
+    new Promise(resolve => (timer = setTimeout(resolve, PREPARE_MS_MAX))),
+  ]);
+  clearTimeout(timer);
+  const others = users.filter(({ id }) => id !== chat.user);
+  return toContent(text, MARKDOWN.module?.findStyles(text) ?? [], others);
 }

@@ -1,11 +1,12 @@
 import { useVirtualizer } from "@tanstack/react-virtual";
 import { memo, useCallback, useEffect, useId, useRef, useState, type KeyboardEvent } from "react";
 import type { ConversationRow } from "../../api.ts";
-import { useConversations } from "../views.ts";
+import { useConversations, useStatus } from "../views.ts";
 import { Avatar } from "./avatar.tsx";
 import { useEnvironment } from "./context.tsx";
 import { Icon, ICONS, Sign } from "./icons.tsx";
 import { summarize } from "./markup.ts";
+import { Boundary, EmptyState } from "./parts.tsx";
 import { deletionText, useSystemText } from "./system.ts";
 
 const ROW_HEIGHT_PX = 66;
@@ -34,6 +35,7 @@ export function ConversationListView({
 }: ConversationListViewProps) {
   const { chat, texts } = useEnvironment();
   const { rows, loading, hasMore, loadMore } = useConversations(chat, { archived });
+  const { state } = useStatus(chat);
   const scroller = useRef<HTMLDivElement>(null);
   const activeElementId = useId();
   const [activeId, setActiveId] = useState<string>();
@@ -69,9 +71,18 @@ export function ConversationListView({
     event.preventDefault();
   }
 
+  function renderEmpty() {
+    // Only the cluster knows that there are no conversations.
+    if (state !== "online" && state !== "connecting")
+      return <EmptyState kind="offline" text={texts.listNotLoaded} />;
+    if (loading || state === "connecting") return <EmptyState kind="loading" text={texts.loading} />;
+    if (archived) return <EmptyState kind="archive" text={texts.nothingArchived} />;
+    return <EmptyState kind="conversations" text={texts.noConversations} />;
+  }
+
   return (
-    <div className={`carillon carillon-list ${className}`}>
-      {!rows.length && <p className="carillon-empty">{loading ? texts.loading : texts.noConversations}</p>}
+    <div className={`carillon carillon-list ${className}`} dir={texts.dir}>
+      {!rows.length && renderEmpty()}
       <div
         ref={scroller}
         className="carillon-scroller"
@@ -100,7 +111,7 @@ export function ConversationListView({
               data-active={index === activeIndex}
               onClick={() => select(rows[index]!)}
             >
-              <Row row={rows[index]!} />
+              <Row row={rows[index]!} selected={key === selectedId} />
             </div>
           ))}
         </div>
@@ -109,7 +120,22 @@ export function ConversationListView({
   );
 }
 
-const Row = memo(function Row({ row }: { row: ConversationRow }) {
+export interface ConversationRowProps {
+  row: ConversationRow;
+  selected: boolean;
+}
+
+const Row = memo(function Row(props: ConversationRowProps) {
+  const { ConversationRow: Part = DefaultConversationRow } = useEnvironment().parts;
+  return (
+    <Boundary subject={props.row} fallback={<bdi className="carillon-ellipsis">{props.row.title}</bdi>}>
+      <Part {...props} />
+    </Boundary>
+  );
+});
+
+/** The inside of a row: picture, title, time, preview and counts. The list handles clicks and keys. */
+export function DefaultConversationRow({ row }: ConversationRowProps) {
   const { texts, formats } = useEnvironment();
   const preview = usePreview(row);
   return (
@@ -142,7 +168,7 @@ const Row = memo(function Row({ row }: { row: ConversationRow }) {
       </span>
     </>
   );
-});
+}
 
 function usePreview({ summary: { last_message: message, last_sender, kind } }: ConversationRow): string {
   const { chat, texts } = useEnvironment();

@@ -2,27 +2,24 @@
 import type { Content, Emphasis, TextStyle } from "../../contract.ts";
 import type { Texts } from "./texts.ts";
 
-const EMPHASES: Record<string, Emphasis> = {
-  "**": "EMPHASIS_BOLD",
-  _: "EMPHASIS_ITALIC",
-  "~~": "EMPHASIS_STRIKETHROUGH",
-  "||": "EMPHASIS_SPOILER",
+/** The marks that a user types around a styled part. They stay in the text, and readers hide them. */
+export const MARKS: Partial<Record<Emphasis, string>> = {
+  EMPHASIS_BOLD: "**",
+  EMPHASIS_ITALIC: "_",
+  EMPHASIS_STRIKETHROUGH: "~~",
+  EMPHASIS_SPOILER: "||",
+  EMPHASIS_CODE: "`",
 };
-const LINK = /https?:\/\/[^\s<>]*[^\s<>.,:;!?"')\]]/giu;
-/** Further URLs in a text are no links, because the time to nest spans grows with their square. */
-const LINKS_MAX = 100;
+export const FENCE = "```";
+/** A letter of a script that puts spaces between its words. In the others, any letter may start a word. */
+export const SPACED_LETTER = "(?![\\p{sc=Han}\\p{scx=Hira}\\p{scx=Kana}\\p{sc=Thai}])[\\p{L}\\p{N}]";
+const MENTION_START = new RegExp(`(?<!${SPACED_LETTER}|[/_.])@`, "gu");
+const WORD_CONTINUES = new RegExp(`^[-_.@]?${SPACED_LETTER}`, "u");
 /** A browser lays out all of a preview, also what it does not show. That takes seconds for some long texts. */
 const SUMMARY_LENGTH_MAX = 500;
-/** A link, which stays as it is, a block of code, code within a line, or an emphasis. */
-const MARKUP = new RegExp(
-  [
-    LINK.source,
-    "```(?:(?<language>\\w{0,64})\\n)?(?<block>[^]+?)\\n?```",
-    "`(?<code>[^`\\n]+)`",
-    "(?<![\\p{L}\\p{N}_])(?<mark>\\*\\*|~~|\\|\\||_)(?<inner>[^\\s_](?:.*?\\S)??)\\k<mark>(?![\\p{L}\\p{N}_])",
-  ].join("|"),
-  "gu",
-);
+/** The contract's limits. */
+const STYLES_MAX = 500;
+const MENTIONS_MAX = 100;
 
 /** A user whom a text can mention as `@name`. */
 export interface Mentionable {
@@ -38,36 +35,28 @@ export function safeLink(url: string | undefined): string | undefined {
   return url && /^(https?:\/\/|mailto:|tel:)/i.test(url) ? url : undefined;
 }
 
-function parseMarkup(input: string, offset: number, styles: TextStyle[]): string {
-  let [text, position] = ["", 0];
-  for (const match of input.matchAll(MARKUP)) {
-    const { language = "", block, code, mark, inner } = match.groups!;
-    if (!block && !code && !inner) continue;
-    text += input.slice(position, match.index);
-    position = match.index + match[0].length;
-    const start = offset + text.length;
-    const part = block ?? code ?? parseMarkup(inner!, start, styles);
-    const emphasis = mark ? EMPHASES[mark] : "EMPHASIS_CODE";
-    styles.push({ start, length: part.length, ...(block ? { code_language: language } : { emphasis }) });
-    text += part;
-  }
-  return text + input.slice(position);
-}
+/** Returns the positions of each `@` that may start a mention. */
+export const mentionStarts = (text: string) => [...text.matchAll(MENTION_START)].map(({ index }) => index);
 
-/** Converts typed text to content. Of two users with the same name, a mention means the first. */
-export function parseInput(input: string, users: readonly Mentionable[]): Content {
-  const styles: TextStyle[] = [];
-  const text = parseMarkup(input, 0, styles);
-  const code = toSpans(styles).filter(isCode);
-  const longestFirst = [...users].sort((a, b) => b.name.length - a.name.length);
-  for (const { index: start } of text.matchAll(/(?<![\p{L}\p{N}])@/gu)) {
-    if (code.some(span => span.start <= start && start < span.end)) continue;
+/**
+ * Returns the content for a typed text, which stays exactly as it is, and the styles of its marks. `@name` and
+ * `@id` are mentions in any case. Of two users with the same name, a mention means the first.
+ */
+export function toContent(text: string, marked: TextStyle[], users: readonly Mentionable[]): Content {
+  const code = toSpans(marked).filter(isCode);
+  const names = users
+    .flatMap(({ id, name }) => [name, id].map(name => ({ id, name: name.toLowerCase() })))
+    .sort((a, b) => b.name.length - a.name.length);
+  const mentions = mentionStarts(text).flatMap((start): TextStyle[] => {
+    if (code.some(span => span.start <= start && start < span.end)) return [];
     const rest = text.slice(start + 1);
-    const user = longestFirst.find(
-      ({ name }) => rest.startsWith(name) && !/^[\p{L}\p{N}]/u.test(rest.slice(name.length)),
+    const user = names.find(
+      ({ name }) =>
+        rest.slice(0, name.length).toLowerCase() === name && !WORD_CONTINUES.test(rest.slice(name.length)),
     );
-    if (user) styles.push({ start, length: user.name.length + 1, user_id: user.id });
-  }
+    return user ? [{ start, length: user.name.length + 1, user_id: user.id }] : [];
+  });
+  const styles = [...marked.slice(0, STYLES_MAX - MENTIONS_MAX), ...mentions.slice(0, MENTIONS_MAX)];
   return { text, styles, mentioned_user_ids: mentionedIn(styles) };
 }
 
@@ -87,7 +76,9 @@ export function applyEdit(before: Content, edited: Content): Content {
   const [from, to] = [units(old, head), units(old, old.length - tail)];
   const growth = units(text) - units(old);
 
-  const styles = toSpans(before.styles).flatMap(({ start, end, ...style }): TextStyle[] => {
+  // The edited text has its own marks, so only the styles without marks move.
+  const unmarked = toSpans(before.styles).filter(span => !marksOf(before.text ?? "", span).length);
+  const styles = unmarked.flatMap(({ start, end, ...style }): TextStyle[] => {
     const length = end - start;
     if (end <= from) return [{ ...style, start, length }];
     if (start >= to) return [{ ...style, start: start + growth, length }];
@@ -110,17 +101,36 @@ function toSpans(styles: readonly TextStyle[] = []): Span[] {
   return styles.map(({ start = 0, length = 0, ...style }) => ({ ...style, start, end: start + length }));
 }
 
-const isCode = (span: Span) => span.emphasis === "EMPHASIS_CODE" || span.code_language !== undefined;
+export const isCode = (span: Span) => span.emphasis === "EMPHASIS_CODE" || span.code_language !== undefined;
 
-/** Returns the styles of a content, and a link for each URL in its text that is not code. */
-export function spansOf({ text = "", styles }: Content): Span[] {
+/** Returns where the two marks of a style start and end, or nothing if the text does not have them. */
+function marksOf(text: string, { start, end, emphasis, code_language: language }: Span): [number, number][] {
+  const mark = emphasis && MARKS[emphasis];
+  const isBlock = language !== undefined;
+  const openings = isBlock ? [`${FENCE}${language}\n`, FENCE] : mark ? [mark] : [];
+  const opening = openings.find(one => text.endsWith(one, start));
+  const closing = (isBlock ? [`\n${FENCE}`, FENCE] : openings).find(one => text.startsWith(one, end));
+  if (!opening || !closing) return [];
+  return [
+    [start - opening.length, start],
+    [end, end + closing.length],
+  ];
+}
+
+/** Returns the text that a reader sees, which lacks the marks of its styles, and the styles in that text. */
+export function withoutMarks({ text = "", styles }: Content): { text: string; spans: Span[] } {
   const spans = toSpans(styles);
-  const taken = spans.filter(span => isCode(span) || span.link_url);
-  for (const { 0: url, index: start } of [...text.matchAll(LINK)].slice(0, LINKS_MAX)) {
-    const end = start + url.length;
-    if (!taken.some(span => span.start < end && start < span.end)) spans.push({ start, end, link_url: url });
-  }
-  return spans;
+  const marks = spans.flatMap(span => marksOf(text, span));
+  if (!marks.length) return { text, spans };
+  const units = text.split("");
+  for (const [start, end] of marks) units.fill("", start, end);
+  const positions = [0];
+  for (const unit of units) positions.push(positions.at(-1)! + unit.length);
+  const moved = (position: number) => positions[Math.min(position, text.length)]!;
+  return {
+    text: units.join(""),
+    spans: spans.map(span => ({ ...span, start: moved(span.start), end: moved(span.end) })),
+  };
 }
 
 /** Returns the first `lengthMax` code units of a text, without half of a character. */
@@ -131,14 +141,17 @@ export const cut = (text: string, lengthMax: number) =>
 export const shorten = (text: string) => cut(text, SUMMARY_LENGTH_MAX);
 
 /** Returns the start of a content as plain text, for previews. Spoilers stay hidden. */
-export function summarize(content: Content, texts: Texts): string {
-  let text = shorten(content.text ?? "");
-  for (const { start, end, emphasis } of toSpans(content.styles)) {
+export function summarize(content: Content | undefined = {}, texts: Texts): string {
+  const shown = withoutMarks(content);
+  let text = shorten(shown.text);
+  for (const { start, end, emphasis } of shown.spans) {
     if (emphasis !== "EMPHASIS_SPOILER") continue;
     text = text.slice(0, start).padEnd(Math.min(end, text.length), "░") + text.slice(end);
   }
   const first = content.attachments?.[0];
   if (text || !first) return text;
   if (first.image) return shorten(first.fallback || texts.picture);
-  return shorten(first.fallback || first.file?.media?.name || texts.attachment);
+  return shorten(
+    first.fallback || (first.file ?? first.video ?? first.audio)?.media?.name || texts.attachment,
+  );
 }

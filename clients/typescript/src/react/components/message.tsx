@@ -1,28 +1,20 @@
-import { memo, useState } from "react";
-import type { Timeline, TimelineItem } from "../../api.ts";
-import { AttachmentView } from "./attachments.tsx";
+import { memo, useMemo, type ReactNode } from "react";
+import type { TimelineItem } from "../../api.ts";
+import {
+  commandsOf,
+  DefaultMessageActions,
+  type CommandSource,
+  type MessageActionsProps,
+} from "./actions.tsx";
+import { ContentView, ViewerHost } from "./attachments.tsx";
 import { Avatar } from "./avatar.tsx";
 import { useEnvironment } from "./context.tsx";
-import { EmojiButton } from "./emoji.tsx";
-import { Icon, IconButton, ICONS, Sign } from "./icons.tsx";
+import { Icon, ICONS, Sign } from "./icons.tsx";
 import { summarize } from "./markup.ts";
+import { Boundary } from "./parts.tsx";
 import { deletionText, useSystemText } from "./system.ts";
-import { StyledText } from "./text.tsx";
 
-/** What a user can do with a message. The object keeps its identity, so that messages render rarely. */
-export interface MessageActions extends Pick<Timeline, "react" | "unreact" | "delete" | "retry" | "discard"> {
-  jumpTo(seq: number): void;
-  reply: ((item: TimelineItem) => void) | undefined;
-  edit: ((item: TimelineItem) => void) | undefined;
-  /** Opens the dialog for a report. Unset if the cluster takes none. */
-  startReport: ((item: TimelineItem) => void) | undefined;
-  /** Shows the error if the change fails. */
-  report(change: Promise<unknown>): void;
-}
-
-interface MessageProps {
-  item: TimelineItem;
-  actions: MessageActions;
+export interface MessageProps extends MessageActionsProps {
   /** The message starts a run of messages of one sender. */
   first: boolean;
   /** Shows the names and pictures of other senders, which a direct conversation does not need. */
@@ -32,19 +24,36 @@ interface MessageProps {
   highlighted: boolean;
 }
 
-export function SystemLine({ item }: { item: TimelineItem }) {
+/** One item of a timeline. Its failure leaves the others as they are. */
+export const Item = memo(function Item(props: Omit<MessageProps, "commands"> & { source: CommandSource }) {
+  const { source, ...message } = props;
+  const { item } = message;
+  const { parts, texts } = useEnvironment();
+  const { Message = DefaultMessage } = parts;
+  const commands = useMemo(() => commandsOf(item, source), [item, source]);
   return (
-    <article className="carillon-system" tabIndex={-1} dir="auto">
-      {useSystemText(item.system, item.sender)}
-    </article>
+    <Boundary subject={item} fallback={<Notice text={texts.brokenMessage} />}>
+      {item.kind === "system" ? <SystemLine item={item} /> : <Message {...message} commands={commands} />}
+    </Boundary>
   );
-}
+});
 
-export const Message = memo(function Message(props: MessageProps) {
-  const { item, actions, first, withSender, readCount, highlighted } = props;
-  const { chat, texts, formats } = useEnvironment();
-  const { content, delivery, own, seq } = item;
-  const showsSender = withSender && !own;
+const Notice = ({ text }: { text: string }) => (
+  <article className="carillon-system" tabIndex={-1} dir="auto">
+    {text}
+  </article>
+);
+
+const SystemLine = ({ item }: { item: TimelineItem }) => (
+  <Notice text={useSystemText(item.system, item.sender)} />
+);
+
+/** The sender's picture, the bubble, the reactions and the toolbar. `children` replace the bubble. */
+export function DefaultMessage({ children, ...props }: MessageProps & { children?: ReactNode }) {
+  const { item, commands, first, withSender, highlighted } = props;
+  const { chat, parts } = useEnvironment();
+  const { MessageActions = DefaultMessageActions } = parts;
+  const { content, delivery, own } = item;
   const mentioned = !own && (content?.mentions_all || content?.mentioned_user_ids?.includes(chat.user));
   return (
     <article
@@ -56,87 +65,75 @@ export const Message = memo(function Message(props: MessageProps) {
       data-mentioned={mentioned}
       data-highlighted={highlighted}
     >
-      {showsSender && (
+      {withSender && !own && (
         <span className="carillon-message-avatar">
           {first && <Avatar name={item.senderName} picture={item.senderPicture} />}
         </span>
       )}
       <div className="carillon-message-body">
-        <div className="carillon-bubble">
-          <div className="carillon-bubble-content">
-            <bdi className={showsSender && first ? "carillon-sender carillon-ellipsis" : "carillon-hidden"}>
-              {own ? texts.you : item.senderName}
-            </bdi>
-            {content?.reply_to_seq ? <Quotation item={item} jumpTo={actions.jumpTo} /> : null}
-            {content?.attachments?.map((attachment, index) => (
-              <AttachmentView key={index} attachment={attachment} item={item} />
-            ))}
-            {delivery.state === "preparing" && (
-              <progress
-                className="carillon-progress"
-                value={delivery.progress}
-                aria-label={texts.preparing}
-              />
-            )}
-            {content?.text && <StyledText content={content} />}
-            {item.kind === "deleted" && (
-              <span className="carillon-deleted">{deletionText(item.deletion, texts)}</span>
-            )}
-          </div>
-          <span className="carillon-meta">
-            {item.edited && content && <span>{texts.edited}</span>}
-            <time dir="auto">{formats.time(item.sentAtMs)}</time>
-            {own && content && <DeliverySign item={item} readCount={readCount} />}
-          </span>
-        </div>
-        {seq !== undefined && item.reactions.length > 0 && (
-          <div className="carillon-reactions">
-            {item.reactions.map(({ reaction, count, own }) => (
-              <button
-                key={reaction}
-                type="button"
-                className="carillon-reaction"
-                aria-pressed={own}
-                onClick={() => actions.report((own ? actions.unreact : actions.react)(seq, reaction))}
-              >
-                {reaction} {count}
-              </button>
-            ))}
-          </div>
-        )}
-        {delivery.state === "rejected" ? (
-          <div className="carillon-rejection">
-            <span role="alert">{texts.rejected(delivery.reason, delivery.message)}</span>
-            {(["retry", "discard"] as const).map(action => (
-              <button
-                key={action}
-                type="button"
-                className="carillon-link-button"
-                onClick={() => actions.report(actions[action](item.id))}
-              >
-                {texts[action]}
-              </button>
-            ))}
-          </div>
-        ) : (
-          content && <Toolbar item={item} actions={actions} />
-        )}
+        {children ?? <Bubble {...props} />}
+        <Reactions item={item} commands={commands} />
+        <Rejection item={item} commands={commands} />
       </div>
+      {content && (
+        <div className="carillon-actions-place">
+          <div className="carillon-actions">
+            <MessageActions item={item} commands={commands} />
+          </div>
+        </div>
+      )}
     </article>
   );
-});
+}
 
-function Quotation({
-  item: { content, repliedTo },
-  jumpTo,
-}: {
-  item: TimelineItem;
-  jumpTo(seq: number): void;
-}) {
+/** The attachments and the styled text of a message, or that it is deleted. */
+export function MessageContent({ item }: { item: TimelineItem }) {
+  const { texts } = useEnvironment();
+  const { content, delivery } = item;
+  if (!content) return <span className="carillon-deleted">{deletionText(item.deletion, texts)}</span>;
+  return (
+    <ViewerHost>
+      <ContentView item={item} content={content} place={item.id} />
+      {delivery.state === "preparing" && (
+        <progress className="carillon-progress" value={delivery.progress} aria-label={texts.preparing} />
+      )}
+    </ViewerHost>
+  );
+}
+
+function Bubble({ item, commands, first, withSender, readCount }: MessageProps) {
+  const { texts, formats } = useEnvironment();
+  const { content, own } = item;
+  return (
+    <div className="carillon-bubble">
+      <div className="carillon-bubble-content">
+        <bdi
+          className={withSender && !own && first ? "carillon-sender carillon-ellipsis" : "carillon-hidden"}
+        >
+          {own ? texts.you : item.senderName}
+        </bdi>
+        {content?.reply_to_seq ? <Quotation item={item} commands={commands} /> : null}
+        <MessageContent item={item} />
+      </div>
+      <span className="carillon-meta">
+        {item.pinned && (
+          <Sign className="carillon-delivery" label={texts.pinned}>
+            <Icon path={ICONS.pin} />
+          </Sign>
+        )}
+        {item.edited && content && <span>{texts.edited}</span>}
+        <time dir="auto">{formats.time(item.sentAtMs)}</time>
+        {own && content && <DeliverySign item={item} readCount={readCount} />}
+      </span>
+    </div>
+  );
+}
+
+function Quotation({ item: { content, repliedTo }, commands }: MessageActionsProps) {
   const { texts } = useEnvironment();
   const absent = repliedTo?.kind === "deleted" ? texts.deleted : texts.earlierMessage;
   return (
-    <button type="button" className="carillon-reply" onClick={() => jumpTo(content!.reply_to_seq!)}>
+    <button type="button" className="carillon-reply" onClick={() => commands.jumpTo(content!.reply_to_seq!)}>
       <bdi className="carillon-sender carillon-ellipsis">{repliedTo?.senderName}</bdi>
       <bdi className="carillon-ellipsis">
         {repliedTo?.content ? summarize(repliedTo.content, texts) : absent}
@@ -160,41 +157,39 @@ function DeliverySign({ item: { delivery }, readCount }: { item: TimelineItem; r
   );
 }
 
-function Toolbar({ item, actions }: { item: TimelineItem; actions: MessageActions }) {
-  const { texts } = useEnvironment();
-  const [confirming, setConfirming] = useState(false);
-  const { seq, own } = item;
-  const { reply, edit, startReport, report } = actions;
-  if (seq === undefined) {
-    return (
-      <div className="carillon-actions">
-        <IconButton
-          path={ICONS.close}
-          label={texts.discard}
-          onClick={() => report(actions.discard(item.id))}
-        />
-      </div>
-    );
-  }
+function Reactions({ item: { reactions }, commands: { react, unreact } }: MessageActionsProps) {
+  if (!reactions.length) return null;
   return (
-    <div className="carillon-actions">
-      <EmojiButton label={texts.react} onPick={emoji => report(actions.react(seq, emoji))} />
-      {reply && <IconButton path={ICONS.reply} directed label={texts.reply} onClick={() => reply(item)} />}
-      {own && edit && <IconButton path={ICONS.edit} label={texts.edit} onClick={() => edit(item)} />}
-      {own && (
-        <IconButton
-          path={confirming ? ICONS.close : ICONS.delete}
-          label={confirming ? texts.cancel : texts.delete}
-          onClick={() => setConfirming(!confirming)}
-        />
-      )}
-      {!own && startReport && (
-        <IconButton path={ICONS.flag} label={texts.reportMessage} onClick={() => startReport(item)} />
-      )}
-      {confirming && (
-        <button type="button" className="carillon-link-button" onClick={() => report(actions.delete(seq))}>
-          {texts.confirmDelete}
+    <div className="carillon-reactions">
+      {reactions.map(({ reaction, count, own }) => (
+        <button
+          key={reaction}
+          type="button"
+          className="carillon-reaction"
+          aria-pressed={own}
+          disabled={!react}
+          onClick={() => (own ? unreact : react)?.(reaction)}
+        >
+          {`${reaction} ${count}`}
         </button>
+      ))}
+    </div>
+  );
+}
+
+function Rejection({ item: { delivery }, commands }: MessageActionsProps) {
+  const { texts } = useEnvironment();
+  if (delivery.state !== "rejected") return null;
+  return (
+    <div className="carillon-rejection">
+      <span role="alert">{texts.rejected(texts.error(delivery))}</span>
+      {(["retry", "discard"] as const).map(
+        name =>
+          commands[name] && (
+            <button key={name} type="button" className="carillon-link-button" onClick={commands[name]}>
+              {texts[name]}
+            </button>
+          ),
       )}
     </div>
   );

@@ -17,7 +17,7 @@ export function PushBanner({ push, onDismiss, className = "" }: PushBannerProps)
   const { state, error, enable } = usePush(push);
   if (state !== "off" && state !== "enabling") return null;
   return (
-    <div className={`carillon carillon-push-banner ${className}`}>
+    <div className={`carillon carillon-push-banner ${className}`} dir={texts.dir}>
       <div>
         <button type="button" className="carillon-link-button" disabled={state !== "off"} onClick={enable}>
           {texts.enableNotifications}

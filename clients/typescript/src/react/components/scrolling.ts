@@ -1,37 +1,26 @@
-// Where a timeline scrolls to, when it loads pages, and when it counts as read.
-import { useVirtualizer } from "@tanstack/react-virtual";
+// Where a timeline scrolls to, and when it loads pages.
+import { defaultRangeExtractor, useVirtualizer, type Range } from "@tanstack/react-virtual";
 import { useCallback, useEffect, useLayoutEffect, useRef, useState } from "react";
-import type { TimelineItem } from "../../api.ts";
-import { useView, type LiveTimeline } from "../views.ts";
-import { useChat } from "./context.tsx";
+import type { LiveTimeline } from "../views.ts";
+import { useAttention, useFirstUnread } from "./reading.ts";
 
 const ITEM_HEIGHT_PX = 48;
-/** Space for the toolbar of the first message, and for the typing line below the last one. */
+/** Space for the typing line below the last message. */
 const PADDING_PX = 24;
 /** Within this distance from the end, the timeline follows new messages. */
 const END_DISTANCE_PX_MAX = 40;
 /** The next page loads when the screen is this near to an end of the window. */
 const PRELOAD_ITEMS = 10;
 const OVERSCAN_ITEMS = 6;
-/** A message counts as read when it was on the screen for this time. */
-const READ_DELAY_MS = 200;
 
 /** Where to scroll to. Each request is a new object. */
 type Target = { place: "unread" | "end" } | { place: "message"; seq: number };
 
-/** Returns the index of the first message that was unread when the timeline opened, or -1. */
-export function useFirstUnread({ items, row, readSeq, loading, hasOlder }: LiveTimeline): number {
-  const [readAtStart, setReadAtStart] = useState<number>();
-  if (readAtStart === undefined && row && !loading) setReadAtStart(row.unread ? readSeq : Infinity);
-  const isUnread = ({ seq = 0, own, kind }: TimelineItem) =>
-    seq > (readAtStart ?? Infinity) && !own && kind !== "system";
-  const index = items.findIndex(isUnread);
-  const hasEarlierUnread = hasOlder && (items[0]?.seq ?? 0) > (readAtStart ?? Infinity) + 1;
-  return hasEarlierUnread ? -1 : index;
-}
-
-export function useScrolling(timeline: LiveTimeline, firstUnread: number, around: number | undefined) {
-  const { items, loading, hasOlder, hasNewer, loadOlder, loadNewer, jumpTo } = timeline;
+/** `keptId` is an item that stays rendered when it leaves the screen. */
+export function useScrolling(timeline: LiveTimeline, around: number | undefined, keptId: string | undefined) {
+  const { items, loading, hasOlder, hasNewer, loadOlder, loadNewer, jumpTo, row } = timeline;
+  const { firstUnread, unloadedSeq, restart } = useFirstUnread(timeline);
+  const keptIndex = items.findIndex(({ id }) => id === keptId);
   const scroller = useRef<HTMLDivElement>(null);
   const hadNewer = useRef(false);
   const [target, setTarget] = useState<Target | undefined>(
@@ -45,6 +34,13 @@ export function useScrolling(timeline: LiveTimeline, firstUnread: number, around
     getItemKey: useCallback((index: number) => items[index]!.id, [items]),
     estimateSize: () => ITEM_HEIGHT_PX,
     overscan: OVERSCAN_ITEMS,
+    rangeExtractor: useCallback(
+      (range: Range) =>
+        [...new Set([keptIndex, ...defaultRangeExtractor(range)])]
+          .filter(at => at >= 0)
+          .sort((a, b) => a - b),
+      [keptIndex],
+    ),
     paddingStart: PADDING_PX / 2,
     paddingEnd: PADDING_PX,
     anchorTo: "end",
@@ -58,8 +54,16 @@ export function useScrolling(timeline: LiveTimeline, firstUnread: number, around
     item.start < (scrollOffset ?? 0);
   useEffect(() => void (hadNewer.current = hasNewer));
 
+  // The window opens at the end, which may be far from the first unread message. One try is enough.
+  const [loadedFor, setLoadedFor] = useState<Target>();
+  const seqToLoad = target?.place === "unread" && target !== loadedFor && !loading ? unloadedSeq : undefined;
+  useEffect(
+    () => void (seqToLoad && jumpTo(seqToLoad).then(() => setLoadedFor(target))),
+    [seqToLoad, target, jumpTo],
+  );
+
   useLayoutEffect(() => {
-    if (!target || loading || !items.length) return;
+    if (!target || loading || seqToLoad || !items.length) return;
     // New items repeat the scroll, which ends the previous one.
     let replaced = false;
     const onSettled = () => replaced || setTarget(now => (now === target ? undefined : now));
@@ -68,9 +72,10 @@ export function useScrolling(timeline: LiveTimeline, firstUnread: number, around
       virtualizer.scrollToIndex(index < 0 ? items.length - 1 : index, { align: "center", onSettled });
     } else if (target.place === "unread" && firstUnread >= 0) {
       virtualizer.scrollToIndex(firstUnread, { align: "start", onSettled });
-    } else virtualizer.scrollToEnd({ onSettled });
+    } else if (target.place === "unread" && unloadedSeq) virtualizer.scrollToIndex(0, { onSettled });
+    else virtualizer.scrollToEnd({ onSettled });
     return () => void (replaced = true);
-  }, [target, loading, items, firstUnread, virtualizer]);
+  }, [target, loading, seqToLoad, unloadedSeq, items, firstUnread, virtualizer]);
 
   // The end stays in view when the composer grows, or a phone shows its keyboard.
   useEffect(() => {
@@ -117,6 +122,19 @@ export function useScrolling(timeline: LiveTimeline, firstUnread: number, around
     if (following.current) virtualizer.scrollToEnd();
   }, [lastId, virtualizer]);
 
+  // Messages that came while the user was away have scrolled by unseen, so the timeline returns to the first.
+  const { isWatching, isOnline } = useAttention(scroller);
+  const wasAway = useRef(true);
+  const unread = row?.unread ?? 0;
+  useLayoutEffect(() => {
+    if (!isWatching || !isOnline) return void (wasAway.current = true);
+    if (!wasAway.current || !unread) return;
+    wasAway.current = false;
+    if (!following.current || unread === 1) return;
+    restart();
+    setTarget({ place: "unread" });
+  }, [isWatching, isOnline, unread, restart]);
+
   /** Scrolls to a message, or to the end. Moves the window if it lacks that place. */
   const scrollTo = useCallback(
     async (seq?: number) => {
@@ -132,36 +150,17 @@ export function useScrolling(timeline: LiveTimeline, firstUnread: number, around
     [jumpTo],
   );
 
-  const lastSeen = settled ? items.findLast((item, index) => index <= endIndex && item.seq) : undefined;
+  const lastSeen =
+    settled && isWatching ? items.findLast((item, index) => index <= endIndex && item.seq) : undefined;
   const atEnd = !hasNewer && endIndex >= items.length - 1;
   return {
     scroller,
     virtualizer,
     visible,
     scrollTo,
+    firstUnread,
     highlightedSeq,
     seenSeq: lastSeen?.seq,
     showsEnd: atEnd || !settled,
   };
-}
-
-/**
- * Moves the read position to the last message on the screen, while the user is active. An idle page that read
- * messages would cancel the notifications of the user's phone.
- */
-export function useMarkRead(
-  { row, readSeq, markRead }: LiveTimeline,
-  seenSeq = 0,
-  onError: (error: Error) => void,
-) {
-  const isActive = useView(useChat().active);
-  const isDue = isActive && row !== undefined && seenSeq > readSeq;
-  const seen = useRef(seenSeq);
-  useEffect(() => void (seen.current = seenSeq));
-  // The timer does not restart for each message, or a busy conversation would never count as read.
-  useEffect(() => {
-    if (!isDue) return;
-    const timer = setTimeout(() => markRead(seen.current).catch(onError), READ_DELAY_MS);
-    return () => clearTimeout(timer);
-  }, [isDue, readSeq, markRead, onError]);
 }

@@ -1,7 +1,10 @@
 import { Fragment, useState, type ReactNode } from "react";
 import type { Content, Emphasis } from "../../contract.ts";
 import { useEnvironment } from "./context.tsx";
-import { cut, safeLink, spansOf, type Span } from "./markup.ts";
+import { library, useLibrary } from "./hooks.ts";
+import { cut, safeLink, withoutMarks, type Span } from "./markup.ts";
+
+const LINKS = library(() => import("./links.ts"));
 
 const ELEMENTS: Partial<Record<Emphasis, "strong" | "em" | "u" | "s" | "code">> = {
   EMPHASIS_BOLD: "strong",
@@ -22,12 +25,15 @@ const SHOWN_LINES_MAX = 50;
 export function StyledText({ content }: { content: Content }) {
   const { texts } = useEnvironment();
   const [expanded, setExpanded] = useState(false);
-  const text = content.text ?? "";
+  const { text, spans: styles } = withoutMarks(content);
   const shown = expanded ? text : cut(text, SHOWN_LENGTH_MAX).split("\n", SHOWN_LINES_MAX).join("\n");
+  const links = useLibrary(LINKS, /https?:\/\/|www\./i.test(text));
+  const spans = [...styles, ...(links?.findLinks(text, styles, shown.length) ?? [])];
   return (
     <>
-      <div className="carillon-text" dir="auto">
-        {renderRange(text, 0, shown.length, spansOf(content))}
+      {/* A browser's translation replaces the nodes in this element, so each change gets a new one. */}
+      <div key={JSON.stringify([shown, spans])} className="carillon-text" dir="auto">
+        {renderRange(text, 0, shown.trimEnd().length, spans)}
       </div>
       {shown !== text && (
         <button type="button" className="carillon-link-button" onClick={() => setExpanded(true)}>
@@ -65,14 +71,23 @@ function wrap(span: Span, children: ReactNode): ReactNode {
   const Element = span.emphasis && ELEMENTS[span.emphasis];
   if (Element) return <Element>{children}</Element>;
   if (span.emphasis === "EMPHASIS_SPOILER")
-    return <Spoiler length={span.end - span.start}>{children}</Spoiler>;
+    return (
+      <span>
+        <Spoiler length={span.end - span.start}>{children}</Spoiler>
+      </span>
+    );
   if (span.emphasis === "EMPHASIS_QUOTE") return <span className="carillon-quote">{children}</span>;
   if (span.user_id) return <bdi className="carillon-mention">{children}</bdi>;
-  if (span.code_language !== undefined) return <code className="carillon-code-block">{children}</code>;
+  if (span.code_language !== undefined)
+    return (
+      <code className="carillon-code-block" dir="ltr">
+        {children}
+      </code>
+    );
   const href = safeLink(span.link_url);
   if (!href) return children;
   return (
-    <a href={href} title={href} target="_blank" rel="noreferrer">
+    <a href={href} dir="auto" title={href} target="_blank" rel="noreferrer">
       {children}
     </a>
   );
@@ -83,7 +98,7 @@ const SPOILER_WIDTH_MAX = 20;
 function Spoiler({ length, children }: { length: number; children: ReactNode }) {
   const { texts } = useEnvironment();
   const [shown, setShown] = useState(false);
-  if (shown) return children;
+  if (shown) return <span>{children}</span>;
   return (
     <button
       type="button"

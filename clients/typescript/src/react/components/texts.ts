@@ -1,103 +1,18 @@
-/** The default texts of the components. `ChatProvider` takes replacements. */
+import { conversation } from "./texts/en/conversation.ts";
+import { errors } from "./texts/en/errors.ts";
+import { screens } from "./texts/en/screens.ts";
+import { describeErrors } from "./texts/errors.ts";
+
+/** The default texts of the components. `ChatProvider` takes replacements, or another language. */
 export const ENGLISH = {
-  conversations: "Conversations",
-  noConversations: "No conversations yet",
-  messages: "Messages",
-  noMessages: "No messages yet",
-  loading: "Loading…",
-  you: "You",
-  draft: "Draft:",
-  pinned: "Pinned",
-  unreadCount: (count: number) => `${count} unread`,
-  mentionCount: (count: number) => (count === 1 ? "1 mention" : `${count} mentions`),
-  newMessages: "New messages",
-  toNewest: "Go to the newest message",
-  typing: (names: string, count: number) => `${names} ${count === 1 ? "is" : "are"} typing…`,
-  others: (count: number) => (count === 1 ? "1 other" : `${count} others`),
-
-  deleted: "Message deleted",
-  deletedByModerator: "Deleted by a moderator",
-  edited: "edited",
-  picture: "Picture",
-  file: "File",
-  attachment: "Attachment",
-  spoiler: "Show the hidden text",
-  showMore: "Show more",
-  earlierMessage: "An earlier message",
-  preparing: "Uploading",
-  queued: "Waiting to be sent",
-  sending: "Sending",
-  sent: "Sent",
-  readBy: (count: number) => (count === 1 ? "Read" : `Read by ${count}`),
-  /** `reason` is a constant such as "MUTED", and `message` is the cluster's English text. */
-  rejected: (reason: string, message: string) => `Not sent: ${message || reason}`,
-  retry: "Retry",
-  discard: "Discard",
-  react: "Add a reaction",
-  reply: "Reply",
-  edit: "Edit",
-  delete: "Delete",
-  confirmDelete: "Delete for everyone",
-
-  reportMessage: "Report the message",
-  reportUser: "Report the user",
-  reportConversation: "Report the conversation",
-  reportReason: "What is wrong?",
-  reasonSpam: "Spam or fraud",
-  reasonHarassment: "Harassment or bullying",
-  reasonHate: "Hate speech",
-  reasonSexualContent: "Sexual content",
-  reasonViolence: "Violence, threats or self-harm",
-  reasonChildSafety: "A child is in danger",
-  reasonOther: "Something else",
-  reportComment: "Details (optional)",
-  sendReport: "Send the report",
-  reportSent: "The moderators have your report. The reported users do not learn of it.",
-  close: "Close",
-
-  message: "Message",
-  send: "Send",
-  save: "Save",
-  cancel: "Cancel",
-  emoji: "Emoji",
-  attach: "Attach files",
-  removeFile: (name: string) => `Remove ${name}`,
-  dropFiles: "Drop files to attach them",
-  replyingTo: (name: string) => `Reply to ${name}`,
-  editing: "Edit message",
-  members: "Members",
-  slowMode: (time: string) => `Slow mode: you can send again in ${time}`,
-  /** A `CarillonError` has a `reason`, such as "OUTBOX_FULL". */
-  error: (error: Error & { reason?: string }) => error.message,
-  notLoaded: "The messages load when the connection is back.",
-
-  enableNotifications: "Turn on notifications",
-  notNow: "Not now",
-
-  /** The actor of a change that a moderator of the cluster has made. */
-  moderator: "A moderator",
-  created: (actor: string) => `${actor} created the group`,
-  joined: (actor: string) => `${actor} joined`,
-  added: (actor: string, users: string) => `${actor} added ${users}`,
-  left: (actor: string) => `${actor} left`,
-  removed: (actor: string, users: string) => `${actor} removed ${users}`,
-  invited: (actor: string, users: string) => `${actor} invited ${users}`,
-  invitationsEnded: (users: string) => `The invitation of ${users} ended`,
-  joinRequested: (actor: string) => `${actor} asked to join`,
-  renamed: (actor: string, name: string) => `${actor} renamed the group to “${name}”`,
-  updated: (actor: string) => `${actor} changed the group's settings`,
-  madeOwner: (actor: string, user: string) => `${actor} made ${user} the owner`,
-  madeAdmin: (actor: string, user: string) => `${actor} made ${user} an admin`,
-  madeMember: (actor: string, user: string) => `${actor} made ${user} an ordinary member`,
-  muted: (actor: string, user: string) => `${actor} muted ${user}`,
-  unmuted: (actor: string, user: string) => `${actor} unmuted ${user}`,
-  groupDeleted: (actor: string) => `${actor} deleted the group`,
-  contactRequested: (actor: string) => `${actor} sent a contact request`,
-  contactAccepted: (actor: string) => `${actor} accepted the contact request`,
-  supportWaiting: "The conversation waits for an agent",
-  supportAssigned: (agent: string) => `${agent} handles the conversation`,
-  supportClosed: (actor: string) => `${actor} closed the conversation`,
-  changed: "The conversation changed",
+  /** The language of dates, sizes and lists. Unset: the browser's. */
+  locale: undefined as string | undefined,
+  /** The direction of the components. Unset: that of the page. */
+  dir: undefined as "ltr" | "rtl" | undefined,
+  ...conversation,
+  ...screens,
+  /** Explains any error to a user. The error's `message` is for developers and operators. */
+  error: describeErrors(errors),
 };
 
 export type Texts = typeof ENGLISH;

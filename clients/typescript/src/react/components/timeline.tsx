@@ -1,13 +1,18 @@
 import { useImperativeHandle, useMemo, useState, type KeyboardEvent, type Ref } from "react";
 import type { TimelineItem } from "../../api.ts";
+import { usePermissions } from "../index.ts";
 import { useStatus, type LiveTimeline } from "../views.ts";
+import { MessageDialogView, type CommandSource, type MessageDialog } from "./actions.tsx";
+import { ViewerHost } from "./attachments.tsx";
 import { useEnvironment } from "./context.tsx";
 import { daysBetween } from "./formats.ts";
 import { IconButton, ICONS } from "./icons.tsx";
 import { summarize } from "./markup.ts";
-import { Message, SystemLine, type MessageActions } from "./message.tsx";
-import { ReportDialog } from "./report.tsx";
-import { useFirstUnread, useMarkRead, useScrolling } from "./scrolling.ts";
+import { Item } from "./message.tsx";
+import { EmptyState } from "./parts.tsx";
+import { PlayerDock } from "./player.tsx";
+import { useMarkRead } from "./reading.ts";
+import { useScrolling } from "./scrolling.ts";
 import { useNameList } from "./system.ts";
 
 /** Messages of one sender form a run while they are at most this far apart. */
@@ -35,32 +40,42 @@ export interface TimelineViewProps {
  * loads pages while the user scrolls, and marks the messages that the user sees as read.
  */
 export function TimelineView(props: TimelineViewProps) {
-  return <OpenTimeline key={`${props.timeline.id} ${props.around}`} {...props} />;
+  const { texts } = useEnvironment();
+  const { timeline, around, className = "" } = props;
+  return (
+    <div key={timeline.id} className={`carillon carillon-timeline ${className}`} dir={texts.dir}>
+      <ViewerHost>
+        <PlayerDock items={timeline.items}>
+          <OpenTimeline key={around} {...props} />
+        </PlayerDock>
+      </ViewerHost>
+    </div>
+  );
 }
 
-function OpenTimeline({ timeline, around, onReply, onEdit, className = "", ref }: TimelineViewProps) {
+function OpenTimeline({ timeline, around, onReply, onEdit, ref }: TimelineViewProps) {
   const { chat, texts, formats } = useEnvironment();
-  const { items, receipts, typing, loading, hasOlder } = timeline;
+  const { id, items, receipts, typing, loading, hasOlder, row, readSeq } = timeline;
   const [changeError, setChangeError] = useState<Error>();
-  const firstUnread = useFirstUnread(timeline);
-  const scrolling = useScrolling(timeline, firstUnread, around);
-  const { scroller, virtualizer, scrollTo } = scrolling;
+  const [dialog, openDialog] = useState<MessageDialog>();
+  /** The message that had the focus last. It stays rendered, because its menu may be open. */
+  const [currentId, setCurrentId] = useState<string>();
+  const scrolling = useScrolling(timeline, around, currentId);
+  const { scroller, virtualizer, scrollTo, firstUnread } = scrolling;
   useMarkRead(timeline, scrolling.seenSeq, setChangeError);
   useImperativeHandle(ref, () => ({ scrollTo }), [scrollTo]);
   const typingNames = useNameList(typing);
-  // The item as the user saw it: its sender may delete the message while the dialog is open.
-  const [reported, setReported] = useState<TimelineItem>();
-  const canReport = useStatus(chat).features.includes("moderation");
+  const permissions = usePermissions(chat, id);
+  const { state } = useStatus(chat);
 
   const { react, unreact, delete: remove, retry, discard } = timeline;
-  const actions = useMemo(
-    (): MessageActions => ({
-      ...{ react, unreact, delete: remove, retry, discard },
-      ...{ jumpTo: scrollTo, reply: onReply, edit: onEdit },
-      startReport: canReport ? setReported : undefined,
-      report: change => void change.then(() => setChangeError(undefined), setChangeError),
+  const source = useMemo(
+    (): CommandSource => ({
+      ...{ chat, id, permissions, react, unreact, delete: remove, retry, discard },
+      ...{ jumpTo: scrollTo, onReply, onEdit, openDialog },
+      attempt: change => void change.then(() => setChangeError(undefined), setChangeError),
     }),
-    [react, unreact, remove, retry, discard, scrollTo, onReply, onEdit, canReport],
+    [chat, id, permissions, react, unreact, remove, retry, discard, scrollTo, onReply, onEdit],
   );
 
   function renderItem(index: number) {
@@ -75,26 +90,31 @@ function OpenTimeline({ timeline, around, onReply, onEdit, className = "", ref }
       <>
         {startsDay && <div className="carillon-day">{formats.day(item.sentAtMs)}</div>}
         {index === firstUnread && <div className="carillon-unread">{texts.newMessages}</div>}
-        {item.kind === "system" ? (
-          <SystemLine item={item} />
-        ) : (
-          <Message
-            item={item}
-            actions={actions}
-            first={!continuesRun || startsDay || index === firstUnread}
-            withSender={!timeline.id.startsWith("direct:")}
-            readCount={readers.length}
-            highlighted={item.seq !== undefined && item.seq === scrolling.highlightedSeq}
-          />
-        )}
+        <Item
+          item={item}
+          source={source}
+          first={!continuesRun || startsDay || index === firstUnread}
+          withSender={!id.startsWith("direct:")}
+          readCount={readers.length}
+          highlighted={item.seq !== undefined && item.seq === scrolling.highlightedSeq}
+        />
       </>
     );
   }
 
+  function renderEmpty() {
+    if (loading) return <EmptyState kind="loading" text={texts.loading} />;
+    if (isWaiting || state !== "online") return <EmptyState kind="offline" text={texts.notLoaded} />;
+    return <EmptyState kind="messages" text={texts.noMessages} />;
+  }
+
   const isWaiting = timeline.error?.isTransient;
-  const error = changeError ?? (isWaiting ? undefined : timeline.error);
+  // The composer's place tells an invited user why there are no messages.
+  const isInvited = permissions.sendDenied === "invited";
+  const error = changeError ?? (isWaiting || isInvited ? undefined : timeline.error);
+  const mentionSeq = (row?.mentions && row.summary.state?.next_mention_seq) || 0;
   return (
-    <div className={`carillon carillon-timeline ${className}`}>
+    <>
       {error && (
         <p className="carillon-error" role="alert">
           {texts.error(error)}
@@ -111,11 +131,7 @@ function OpenTimeline({ timeline, around, onReply, onEdit, className = "", ref }
         tabIndex={0}
         onKeyDown={moveFocus}
       >
-        {!items.length && !error && (
-          <p className="carillon-empty">
-            {loading ? texts.loading : isWaiting ? texts.notLoaded : texts.noMessages}
-          </p>
-        )}
+        {!items.length && !error && !isInvited && renderEmpty()}
         <div className="carillon-items" style={{ height: virtualizer.getTotalSize() }} hidden={!items.length}>
           {scrolling.visible.map(({ key, index, start }) => (
             <div
@@ -124,6 +140,8 @@ function OpenTimeline({ timeline, around, onReply, onEdit, className = "", ref }
               className="carillon-item"
               style={{ top: start }}
               data-index={index}
+              data-current={key === currentId}
+              onFocus={() => setCurrentId(items[index]!.id)}
             >
               {renderItem(index)}
             </div>
@@ -135,31 +153,32 @@ function OpenTimeline({ timeline, around, onReply, onEdit, className = "", ref }
           {texts.typing(typingNames, typing.length)}
         </div>
       )}
-      {!scrolling.showsEnd && (
-        <IconButton
-          className="carillon-to-newest"
-          path={ICONS.down}
-          label={texts.toNewest}
-          onClick={() => scrollTo()}
-        />
-      )}
+      <div className="carillon-jumps">
+        {mentionSeq > Math.max(readSeq, scrolling.seenSeq ?? 0) && (
+          <span data-count={row!.mentions}>
+            <IconButton path={ICONS.mention} label={texts.toMention} onClick={() => scrollTo(mentionSeq)} />
+          </span>
+        )}
+        {!scrolling.showsEnd && (
+          <span data-count={row?.unread || undefined}>
+            <IconButton path={ICONS.down} label={texts.toNewest} onClick={() => scrollTo()} />
+          </span>
+        )}
+      </div>
       <Announcement timeline={timeline} />
-      {reported && (
-        <ReportDialog
-          subject={{ conversationId: timeline.id, userId: reported.sender, messages: [reported] }}
-          onClose={() => setReported(undefined)}
-        />
-      )}
-    </div>
+      {dialog && <MessageDialogView {...dialog} source={source} />}
+    </>
   );
 }
 
 /** The up and down keys move the focus from message to message. Tab then reaches a message's buttons. */
 function moveFocus(event: KeyboardEvent<HTMLElement>) {
   const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
-  if (!step || event.defaultPrevented) return;
+  const target = event.target as Element;
+  const hasOwnKeys = !event.currentTarget.contains(target) || target.closest("input, textarea, audio, video");
+  if (!step || event.defaultPrevented || hasOwnKeys) return;
   const messages = [...event.currentTarget.querySelectorAll("article")];
-  const index = messages.findIndex(message => message.contains(event.target as Node));
+  const index = messages.findIndex(message => message.contains(target));
   const { bottom } = event.currentTarget.getBoundingClientRect();
   const next =
     index < 0 ? messages.findLast(one => one.getBoundingClientRect().top < bottom) : messages[index + step];

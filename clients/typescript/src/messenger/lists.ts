@@ -1,0 +1,258 @@
+// Live views of members, invitations, contacts and the like. They need a network, and are not stored.
+import type { Chat, TimelineItem } from "../api.ts";
+import type * as contract from "../contract.ts";
+import { toItem } from "../core/messages.ts";
+import { paged, remote, type News } from "./remote.ts";
+
+/** `GetProfiles` takes this many users. */
+const PAGE_ENTRIES = 100;
+const CONTACTS_PAGE_ENTRIES = 500;
+/** A scheduled message that fails causes no event, so the view looks this long after its time. */
+const SCHEDULED_DELAY_MS = 3_000;
+const MEMBERSHIP_CALLS = /Conversation$|Members?$|JoinRequests$|InviteCode$/;
+const CONTACT_CALLS = /Contact$|lockUser$/;
+
+const CONTACT_FILTERS = {
+  contacts: undefined,
+  received: "CONTACT_FILTER_REQUESTS_RECEIVED",
+  sent: "CONTACT_FILTER_REQUESTS_SENT",
+  blocked: "CONTACT_FILTER_BLOCKED",
+  all: "CONTACT_FILTER_ALL",
+} as const;
+
+/** The user's contacts, received or sent requests, blocked users, or all of them. */
+export type ContactsPart = keyof typeof CONTACT_FILTERS;
+export type WithProfile<Entry> = Entry & { user_id: string; profile: contract.Profile | undefined };
+export type PinWithItem = contract.Pin & { item: TimelineItem };
+
+async function withProfiles<Entry extends { user_id?: string }>(chat: Chat, entries: Entry[] = []) {
+  const user_ids = entries.map(entry => entry.user_id ?? "");
+  const { profiles = [] } = entries.length ? await chat.call("GetProfiles", { user_ids }) : {};
+  return entries.map((entry, index): WithProfile<Entry> => ({
+    ...entry,
+    user_id: user_ids[index]!,
+    profile: profiles[index],
+  }));
+}
+
+const pageOf = (id: string, page_token?: string) => ({
+  conversation_id: id,
+  page_size: PAGE_ENTRIES,
+  page_token,
+});
+
+/** A group changes with its system messages. The unlisted ones of a large group are too many to follow. */
+function groupTriggers(chat: Chat, id: string) {
+  const fullId = chat.timeline(id).id;
+  return {
+    calls: MEMBERSHIP_CALLS,
+    isChangedBy: ({ message }: News) =>
+      message?.conversation_id === fullId &&
+      message.system &&
+      (!message.unlisted || message.system.join_requested),
+  };
+}
+
+/** The reactions, the pin and the edits of one message, or of all. */
+function messageTriggers(chat: Chat, id: string, seq?: number) {
+  const watched = chat.timeline(id).id;
+  return {
+    watched,
+    calls: /pinMessage$|^Hide/i,
+    // A frame without messages says that changes may have been missed.
+    isChangedBy: ({ updated }: News) =>
+      updated?.conversation_id === watched &&
+      (updated.messages?.some(one => !seq || one.seq === seq) ?? true),
+  };
+}
+
+/** A conversation with its rules, its number of members and its invite code. */
+export const openConversation = (chat: Chat, id: string) =>
+  remote(chat, {
+    ...groupTriggers(chat, id),
+    read: async () => (await chat.call("GetConversation", { conversation_id: id })).conversation ?? {},
+  });
+
+/** The members of a conversation, by user id. */
+export const openMembers = (chat: Chat, id: string) =>
+  paged(
+    chat,
+    async token => {
+      const page = await chat.call("ListMembers", pageOf(id, token));
+      return [await withProfiles(chat, page.members), page.next_page_token];
+    },
+    groupTriggers(chat, id),
+  );
+
+/** The groups to which this user is invited, each with its `inviter`. */
+export const openInvitations = (chat: Chat) =>
+  paged(
+    chat,
+    async page_token => {
+      const request = { filter: "CONVERSATION_FILTER_INVITATIONS", page_token } as const;
+      const page = await chat.call("ListConversations", request);
+      return [page.conversations ?? [], page.next_page_token];
+    },
+    {
+      calls: /^(JoinConversation|RemoveMembers|BlockUser)$/,
+      isChangedBy({ message, state, contact }) {
+        const { members_invited, invitations_ended, members_added } = message?.system ?? {};
+        const userIds = (members_invited ?? invitations_ended)?.user_ids ?? members_added?.member_ids;
+        return userIds?.includes(chat.user) || state?.hidden || contact?.block_mode;
+      },
+    },
+  );
+
+/** The pending invitations of a group. */
+export const openSentInvitations = (chat: Chat, id: string) =>
+  paged(
+    chat,
+    async token => {
+      const page = await chat.call("ListInvitations", pageOf(id, token));
+      return [await withProfiles(chat, page.invitations), page.next_page_token];
+    },
+    groupTriggers(chat, id),
+  );
+
+/** The open join requests of a group. */
+export function openJoinRequests(chat: Chat, id: string) {
+  return paged(
+    chat,
+    async token => {
+      const page = await chat.call("ListJoinRequests", pageOf(id, token));
+      return [await withProfiles(chat, page.requests), page.next_page_token];
+    },
+    groupTriggers(chat, id),
+  );
+}
+
+/** A request and its acceptance come as system messages. */
+const changesContacts = ({ contact, message }: News) =>
+  contact ?? message?.system?.contact_requested ?? message?.system?.contact_accepted;
+
+/** A part of this user's contact list, by user id. */
+export const openContacts = (chat: Chat, part: ContactsPart = "contacts") =>
+  paged(
+    chat,
+    async page_token => {
+      const request = { filter: CONTACT_FILTERS[part], page_size: PAGE_ENTRIES, page_token };
+      const page = await chat.call("ListContacts", request);
+      return [await withProfiles(chat, page.contacts), page.next_page_token];
+    },
+    { calls: CONTACT_CALLS, isChangedBy: changesContacts },
+  );
+
+/** Looks for a user in a part of the contact list. The result has only the id if that part lacks the user. */
+export async function findContact(chat: Chat, userId: string, part: ContactsPart = "all") {
+  for (let page_token: string | undefined; ;) {
+    const request = { filter: CONTACT_FILTERS[part], page_size: CONTACTS_PAGE_ENTRIES, page_token };
+    const page: contract.ListContactsResponse = await chat.call("ListContacts", request);
+    const next = page.contacts?.find(contact => contact.user_id! >= userId);
+    page_token = page.next_page_token;
+    if (next || !page_token)
+      return next?.user_id === userId ? next : ({ user_id: userId } as contract.Contact);
+  }
+}
+
+/** This user's record of another user: whether they are a contact, or blocked. */
+export const openContact = (chat: Chat, userId: string) =>
+  remote(chat, {
+    calls: CONTACT_CALLS,
+    isChangedBy: changesContacts,
+    read: () => findContact(chat, userId),
+  });
+
+/** The pinned messages of a conversation, newest first. */
+export const openPins = (chat: Chat, id: string) =>
+  paged<PinWithItem>(
+    chat,
+    async token => {
+      const { pins = [], next_page_token } = await chat.call("ListPins", pageOf(id, token));
+      const senders = await withProfiles(
+        chat,
+        pins.map(pin => ({ user_id: pin.message?.sender_id || chat.user })),
+      );
+      const itemOf = (pin: contract.Pin, index: number) =>
+        toItem(pin.message ?? {}, chat.user, senders[index]!.profile, { state: "sent" });
+      return [pins.map((pin, index) => ({ ...pin, item: itemOf(pin, index) })), next_page_token];
+    },
+    messageTriggers(chat, id),
+  );
+
+/** The earlier contents of a message, oldest first. */
+export const openEdits = (chat: Chat, id: string, seq: number) =>
+  paged(
+    chat,
+    async () => [(await chat.call("ListEdits", { conversation_id: id, seq })).edits ?? [], undefined],
+    messageTriggers(chat, id, seq),
+  );
+
+/** The users who have one reaction to a message. */
+export const openReactionUsers = (chat: Chat, id: string, seq: number, reaction: string) =>
+  paged(
+    chat,
+    async token => {
+      const page = await chat.call("ListReactions", { ...pageOf(id, token), seq, reaction });
+      return [await withProfiles(chat, page.users), page.next_page_token];
+    },
+    messageTriggers(chat, id, seq),
+  );
+
+/** The other members who have read a message. */
+export function openReaders(chat: Chat, id: string, seq: number) {
+  const watched = chat.timeline(id).id;
+  const hasRead = (receipt: { read_seq?: number }) => (receipt.read_seq ?? 0) >= seq;
+  return paged(
+    chat,
+    async token => {
+      const page = await chat.call("ListReceipts", { ...pageOf(id, token), seq });
+      const readers = await withProfiles(chat, page.receipts?.filter(hasRead));
+      return [readers, page.read_count ? page.next_page_token : undefined];
+    },
+    { watched, isChangedBy: ({ ephemeral }) => ephemeral?.conversation_id === watched && hasRead(ephemeral) },
+  );
+}
+
+/** This user's scheduled messages, and those that could not be sent, by time. With `id`, of one conversation. */
+export function openScheduledMessages(chat: Chat, id?: string) {
+  const fullId = id && chat.timeline(id).id;
+  return paged<contract.ScheduledMessage>(
+    chat,
+    async () => {
+      // A user has at most 100, and the cluster sorts them by id.
+      const all: contract.ScheduledMessage[] = [];
+      let page_token: string | undefined;
+      do {
+        const request = { page_size: PAGE_ENTRIES, page_token };
+        const page: contract.ListScheduledMessagesResponse = await chat.call(
+          "ListScheduledMessages",
+          request,
+        );
+        all.push(...(page.messages ?? []));
+        page_token = page.next_page_token;
+      } while (page_token);
+      const messages = all.filter(message => !fullId || message.conversation_id === fullId);
+      return [messages.sort((one, other) => (one.send_at_ms ?? 0) - (other.send_at_ms ?? 0)), undefined];
+    },
+    {
+      calls: /^(Schedule|CancelScheduled)Message$/,
+      changesAtMs({ items }) {
+        const next = items.find(message => !message.failure_reason);
+        return next && Math.max(Date.now(), next.send_at_ms ?? 0) + SCHEDULED_DELAY_MS;
+      },
+    },
+  );
+}
+
+/** This user's devices. `Chat.device` is the id of this one. */
+export const openDevices = (chat: Chat) =>
+  paged(chat, async () => [(await chat.call("ListDevices", {})).devices ?? [], undefined], {
+    calls: /^(DeleteDevice|SetPushTarget)$/,
+  });
+
+/** This user's settings. */
+export const openSettings = (chat: Chat) =>
+  remote(chat, {
+    calls: /^UpdateSettings$/,
+    read: async () => (await chat.call("GetSettings", {})).settings ?? {},
+  });

@@ -1,0 +1,129 @@
+// Removes the metadata of pictures, such as the place and the camera, without decoding them. Each format keeps
+// only the parts that it needs to be shown, so unknown parts and trailing data go, too.
+type Bytes = Uint8Array<ArrayBuffer>;
+
+const ORIENTATION_TAG = 0x112;
+const PNG_CHUNKS = /^(IHDR|PLTE|IDAT|IEND|tRNS|gAMA|cHRM|sRGB|iCCP|cICP|sBIT|acTL|fcTL|fdAT)$/;
+const WEBP_CHUNKS = /^(VP8[ LX]|ALPH|ANIM|ANMF|ICCP)$/;
+/** The flags of a WebP picture that announce EXIF and XMP. */
+const WEBP_METADATA_FLAGS = 0x0c;
+/** The segments of applications that a JPEG picture needs for its colours: APP0, APP2 and APP14. */
+const JPEG_SEGMENTS: Record<number, string> = { 0xe0: "JFIF", 0xe2: "ICC_PROFILE", 0xee: "Adobe" };
+
+const textAt = (bytes: Bytes, at: number, length: number) =>
+  String.fromCharCode(...bytes.subarray(at, at + length));
+const viewOf = (bytes: Bytes) => new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+
+function join(parts: Bytes[]) {
+  const joined = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
+  parts.reduce((at, part) => (joined.set(part, at), at + part.length), 0);
+  return joined;
+}
+
+/** How to turn the picture, from 1 (not at all) to 8. `exif` starts with its TIFF header, or with "Exif". */
+function orientationOf(exif: Bytes) {
+  const tiff = viewOf(exif.subarray(textAt(exif, 0, 4) === "Exif" ? 6 : 0));
+  try {
+    const isLittle = tiff.getUint8(0) === 0x49;
+    const start = tiff.getUint32(4, isLittle);
+    for (let at = start + 2, left = tiff.getUint16(start, isLittle); left--; at += 12)
+      if (tiff.getUint16(at, isLittle) === ORIENTATION_TAG) return tiff.getUint16(at + 8, isLittle);
+  } catch {
+    // Browsers ignore damaged metadata, too.
+  }
+  return 1;
+}
+
+/** A JPEG segment with EXIF data whose only entry is the orientation. */
+// prettier-ignore
+const orientationSegment = (orientation: number) => Uint8Array.of(
+  0xff, 0xe1, 0, 34, 0x45, 0x78, 0x69, 0x66, 0, 0, 0x4d, 0x4d, 0, 42, 0, 0, 0, 8,
+  0, 1, 0x01, 0x12, 0, 3, 0, 0, 0, 1, 0, orientation, 0, 0, 0, 0, 0, 0);
+
+function cleanJpeg(bytes: Bytes) {
+  const parts = [bytes.subarray(0, 2)];
+  for (let at = 2; bytes[at] === 0xff;) {
+    while (bytes[at + 1] === 0xff) at++;
+    const marker = bytes[at + 1]!;
+    if (marker === 0xd9) return join([...parts, bytes.subarray(at, at + 2)]);
+    let end = at + 2 + viewOf(bytes).getUint16(at + 2);
+    // The data of a scan ends at a marker other than an escaped 0xff or a restart.
+    const isMarker = (next = 0) => next !== 0 && (next < 0xd0 || next > 0xd7);
+    if (marker === 0xda)
+      while (end < bytes.length && !(bytes[end] === 0xff && isMarker(bytes[end + 1]))) end++;
+    const name = textAt(bytes, at + 4, 11);
+    const isMetadata = marker === 0xfe || (marker >= 0xe0 && marker <= 0xef);
+    if (!isMetadata || name.startsWith(JPEG_SEGMENTS[marker] ?? "\uffff"))
+      parts.push(bytes.subarray(at, end));
+    else if (marker === 0xe1 && name.startsWith("Exif")) {
+      const orientation = orientationOf(bytes.subarray(at + 4, end));
+      if (orientation > 1) parts.push(orientationSegment(orientation));
+    }
+    at = end;
+  }
+}
+
+function cleanPng(bytes: Bytes) {
+  const parts = [bytes.subarray(0, 8)];
+  for (let at = 8; ;) {
+    const chunk = bytes.subarray(at, (at += 12 + viewOf(bytes).getUint32(at)));
+    const name = textAt(chunk, 4, 4);
+    if (name === "eXIf" && orientationOf(chunk.subarray(8)) > 1) return;
+    if (PNG_CHUNKS.test(name)) parts.push(chunk);
+    if (name === "IEND") return join(parts);
+  }
+}
+
+function cleanWebp(bytes: Bytes) {
+  const parts = [bytes.subarray(0, 12)];
+  for (let at = 12, end = 8 + viewOf(bytes).getUint32(4, true); at < end;) {
+    const size = viewOf(bytes).getUint32(at + 4, true);
+    const chunk = bytes.subarray(at, (at += 8 + size + (size % 2)));
+    const name = textAt(chunk, 0, 4);
+    if (name === "EXIF" && orientationOf(chunk.subarray(8)) > 1) return;
+    if (WEBP_CHUNKS.test(name)) parts.push(chunk);
+  }
+  const clean = join(parts);
+  viewOf(clean).setUint32(4, clean.length - 8, true);
+  if (textAt(clean, 12, 4) === "VP8X") clean[20]! &= ~WEBP_METADATA_FLAGS;
+  return clean;
+}
+
+function cleanGif(bytes: Bytes) {
+  const byteAt = (at: number) => viewOf(bytes).getUint8(at);
+  const colorTableBytes = (flags: number) => (flags & 0x80 ? 3 * 2 ** ((flags & 7) + 1) : 0);
+  let at = 13 + colorTableBytes(byteAt(10));
+  const parts = [bytes.subarray(0, at)];
+  while (byteAt(at) !== 0x3b) {
+    const [start, isFrame] = [at, byteAt(at) === 0x2c];
+    at += isFrame ? 11 + colorTableBytes(byteAt(at + 9)) : 2;
+    while (byteAt(at)) at += 1 + byteAt(at);
+    at++;
+    // Of the extensions, a frame's delay and the number of loops stay.
+    const isKept = isFrame || byteAt(start + 1) === 0xf9 || textAt(bytes, start + 3, 8) === "NETSCAPE";
+    if (isKept) parts.push(bytes.subarray(start, at));
+  }
+  return join([...parts, bytes.subarray(at, at + 1)]);
+}
+
+const FORMATS = [
+  { type: "image/jpeg", start: /^\xff\xd8\xff/, clean: cleanJpeg },
+  { type: "image/png", start: /^\x89PNG/, clean: cleanPng },
+  { type: "image/webp", start: /^RIFF.{4}WEBP/s, clean: cleanWebp },
+  { type: "image/gif", start: /^GIF8/, clean: cleanGif },
+];
+
+/**
+ * A JPEG, PNG, WebP or GIF picture without its metadata, with the same pixels and orientation. Unset for other
+ * formats, for damaged files, and if a picture other than a JPEG one would lose its orientation.
+ */
+export function withoutMetadata(bytes: Bytes): { bytes: Bytes; type: string } | undefined {
+  const format = FORMATS.find(({ start }) => start.test(textAt(bytes, 0, 12)));
+  try {
+    const clean = format?.clean(bytes);
+    return clean && { bytes: clean, type: format!.type };
+  } catch (error) {
+    // A part reaches beyond the end of the file.
+    if (!(error instanceof RangeError)) throw error;
+  }
+}

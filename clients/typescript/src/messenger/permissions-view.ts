@@ -1,0 +1,136 @@
+// Reads the facts from which `permissionsOf` decides, and keeps a copy for starts without a network.
+import type { Chat, View } from "../api.ts";
+import type * as contract from "../contract.ts";
+import { deviceOf } from "../internals.ts";
+import { END } from "../store/records.ts";
+import { isRejection } from "../tasks.ts";
+import { findContact } from "./lists.ts";
+import { permissionsOf, type PermissionFacts, type Permissions } from "./permissions.ts";
+import { remote, type News } from "./remote.ts";
+
+const PAGE_MEMBERS = 500;
+/** An admin of a larger group takes the other admins beyond these pages for members. */
+const ROLE_PAGES_MAX = 10;
+/** The stored messages in which to look for the user's mute, if the user may not list the members. */
+const SEARCHED_MESSAGES = 200;
+const QUERY_CHARACTERS_MAX = 100;
+const ORDINARY = "MEMBER_ROLE_MEMBER";
+
+type Facts = Omit<PermissionFacts, "user" | "nowMs"> & { clockOffsetMs?: number };
+
+/** Turns a rejection into `undefined`. */
+const unlessRejected = <Response>(call: Promise<Response>, code: string) =>
+  call.catch(error => (isRejection(error) && error.code === code ? undefined : Promise.reject(error)));
+
+async function readMembers(chat: Chat, { conversation_id, member_count = 0 }: contract.Conversation) {
+  const list = async (request: contract.ListMembersRequest) =>
+    (await unlessRejected(chat.call("ListMembers", { conversation_id, ...request }), "permission_denied")) ??
+    {};
+  const members: contract.Member[] = [];
+  if (member_count > PAGE_MEMBERS && chat.user.length <= QUERY_CHARACTERS_MAX) {
+    const own = (await list({ query: chat.user, page_size: 1 })).members?.[0];
+    if (own?.user_id !== chat.user) return [];
+    // Only an admin needs the roles of others.
+    if (own.role !== "MEMBER_ROLE_ADMIN") return [own];
+    members.push(own);
+  }
+  for (let pages = 0, page_token: string | undefined; pages < ROLE_PAGES_MAX; pages++) {
+    const page = await list({ page_size: PAGE_MEMBERS, page_token });
+    members.push(...(page.members ?? []));
+    if (!(page_token = page.next_page_token)) break;
+  }
+  return members;
+}
+
+async function readFacts(chat: Chat, id: string): Promise<Facts> {
+  const { user } = chat;
+  const [, prefix, names = ""] = /^(\w+):(.*)/.exec(id) ?? [];
+  const other = prefix === "direct" && names.split(",").find(name => name !== user);
+  const [response, contact] = await Promise.all([
+    unlessRejected(chat.call("GetConversation", { conversation_id: id }), "not_found"),
+    other ? findContact(chat, other, "blocked") : undefined,
+  ]);
+  const changeWindowMs = (response as { message_change_window_ms?: number } | undefined)
+    ?.message_change_window_ms;
+  if (prefix) {
+    // These conversations have no roles, and begin with their first message.
+    const kind = `CONVERSATION_KIND_${prefix.toUpperCase()}` as contract.ConversationKind;
+    const role = id === `posts:${user}` ? "MEMBER_ROLE_OWNER" : ORDINARY;
+    const isMember = response || prefix === "broadcast" || names.split(",").includes(user);
+    const conversation = { conversation_id: id, kind, ...response?.conversation };
+    const member = isMember ? ({ user_id: user, role } as const) : undefined;
+    return { conversation, member, isBlocked: Boolean(contact?.block_mode), changeWindowMs };
+  }
+  const { conversation = { conversation_id: id } } = response ?? {};
+  if (!response || conversation.inviter_id) return { conversation };
+  const members = await readMembers(chat, conversation);
+  const member = members.find(one => one.user_id === user) ?? {
+    user_id: user,
+    role: ORDINARY,
+    muted_until_ms: await storedMuteEndMs(chat, id),
+  };
+  const roles = members.flatMap(({ user_id, role }) => (role === ORDINARY ? [] : [[user_id, role]]));
+  return { conversation, member, roles: Object.fromEntries(roles), changeWindowMs };
+}
+
+async function storedMuteEndMs(chat: Chat, id: string) {
+  const newest = await deviceOf(chat).read(records => records.messages(id, 0, END, SEARCHED_MESSAGES, true));
+  return newest.find(({ system }) => system?.muted?.member_id === chat.user)?.system!.muted!.until_ms;
+}
+
+/** Whether a system message can change what the user may do. */
+function concerns(user: string, system: contract.SystemMessage) {
+  const { members_added, members_removed, members_invited, invitations_ended } = system;
+  const userIds =
+    (members_added ?? members_removed)?.member_ids ?? (members_invited ?? invitations_ended)?.user_ids;
+  const isForAll = system.created ?? system.updated ?? system.deleted ?? system.role_changed ?? system.size;
+  return (
+    isForAll || members_removed?.new_owner_id || userIds?.includes(user) || system.muted?.member_id === user
+  );
+}
+
+/** What this user may do in a conversation. Without a network it has the last answer of the cluster. */
+export function openPermissions(chat: Chat, id: string): View<Permissions> {
+  const device = deviceOf(chat);
+  const { user } = chat;
+  const fullId = chat.timeline(id).id;
+  const key = `g ${fullId}`;
+  const facts = remote<Facts>(chat, {
+    calls: /Conversation$|Members?$|lockUser$/,
+    isChangedBy: ({ message, contact }: News) =>
+      contact
+        ? fullId.startsWith("direct:")
+        : message?.conversation_id === fullId &&
+          (message.system ? concerns(user, message.system) : message.seq === 1),
+    readStored: () => device.read(records => records.untyped.get<Facts>(key)),
+    async read() {
+      const read = await readFacts(chat, fullId);
+      return device.write(async records => {
+        const offset = records.device.clockOffsetMs ?? 0;
+        // The end of a mute causes no event, but must change the snapshot.
+        if ((read.member?.muted_until_ms ?? Infinity) <= Date.now() + offset)
+          delete read.member!.muted_until_ms;
+        const stored = { ...read, clockOffsetMs: offset };
+        records.untyped.put(key, stored);
+        return stored;
+      });
+    },
+    changesAtMs: ({ member, clockOffsetMs = 0 }) =>
+      member?.muted_until_ms && member.muted_until_ms - clockOffsetMs,
+  });
+  let last: [Facts | undefined, Permissions] | undefined;
+  function getSnapshot() {
+    const { value } = facts.getSnapshot();
+    if (!last || last[0] !== value) {
+      const now = () => permissionsOf({ ...value, user, nowMs: Date.now() + (value?.clockOffsetMs ?? 0) });
+      // The time to change a message ends without an event, too.
+      last = [value, { ...now(), message: item => now().message(item) }];
+    }
+    return last[1];
+  }
+  return {
+    getSnapshot,
+    subscribe: listener => facts.subscribe(() => listener(getSnapshot())),
+    close: facts.close,
+  };
+}

@@ -1,0 +1,134 @@
+// Decides what a user may do. It follows node/core/src/permissions.rs, and a test compares it with a node.
+import type { TimelineItem } from "../api.ts";
+import type { Conversation, GroupPermission, Member, MemberRole } from "../contract.ts";
+
+/** The default of `clients.message_change_window`, for nodes that do not report it. */
+const CHANGE_WINDOW_MS = 86_400_000;
+const RANKS: Partial<Record<MemberRole, number>> = { MEMBER_ROLE_ADMIN: 1, MEMBER_ROLE_OWNER: 2 };
+
+/** What the cluster has reported about a user and a conversation. */
+export interface PermissionFacts {
+  user: string;
+  /** Unset until it is known. */
+  conversation?: Conversation;
+  /** The user's membership, or participation in a room. Unset if the user has none. */
+  member?: Member;
+  /** The roles of the owner and the admins, by user id. */
+  roles?: Record<string, MemberRole>;
+  /** Whether the user blocks the other user of a direct conversation. */
+  isBlocked?: boolean;
+  /** How long a sender may edit and delete a message. */
+  changeWindowMs?: number;
+  /** The time by the cluster's clock. */
+  nowMs: number;
+}
+
+/** What a user may do in a conversation. The cluster still decides: a change may be on its way. */
+export interface Permissions {
+  /** False until the conversation is known. The user may then write, react, and change their own messages. */
+  readonly known: boolean;
+  readonly role: MemberRole | undefined;
+  /** Also to schedule messages. */
+  readonly send: boolean;
+  /** Why the user may not send. */
+  readonly sendDenied?: "not_member" | "invited" | "read_only" | "muted" | "blocked";
+  readonly mutedUntilMs?: number;
+  readonly mentionAll: boolean;
+  readonly skipSlowMode: boolean;
+  readonly listMembers: boolean;
+  /** Also to list invitations, and to decide about join requests. */
+  readonly addMembers: boolean;
+  /** Also to create and delete the invite code. */
+  readonly changeSettings: boolean;
+  readonly changeRoles: boolean;
+  readonly deleteConversation: boolean;
+  readonly leave: boolean;
+  message(item: Pick<TimelineItem, "seq" | "kind" | "sender" | "sentAtMs">): MessagePermissions;
+  member(member: Pick<Member, "user_id" | "role">): MemberPermissions;
+}
+
+export type MessagePermissions = Record<
+  | "reply"
+  | "react"
+  | "edit"
+  | "delete"
+  | "pin"
+  | "forward"
+  | "report"
+  | "hide"
+  | "listReactions"
+  | "listReaders",
+  boolean
+>;
+export type MemberPermissions = Record<"remove" | "mute" | "changeRole", boolean>;
+
+const rankOf = (role?: MemberRole) => (role && RANKS[role]) || 0;
+
+/** What a user may do in a conversation, to its messages and to its members. */
+export function permissionsOf(facts: PermissionFacts): Permissions {
+  const { user, conversation, member, roles, isBlocked, changeWindowMs = CHANGE_WINDOW_MS, nowMs } = facts;
+  const is = (...kinds: string[]) => kinds.some(kind => conversation?.kind === `CONVERSATION_KIND_${kind}`);
+  const known = Boolean(conversation);
+  const isMember = !known || Boolean(member);
+  const isGroup = Boolean(member) && is("GROUP", "CHANNEL", "ROOM", "SUPPORT_TEAM");
+  const rank = rankOf(member?.role);
+  const isAdmin = isGroup && rank > 0;
+  const isOwner = isGroup && member?.role === "MEMBER_ROLE_OWNER";
+  const allows = (rule?: GroupPermission) => isMember && (rank > 0 || rule !== "GROUP_PERMISSION_ADMINS");
+  const mutedUntilMs = (member?.muted_until_ms ?? 0) > nowMs ? member!.muted_until_ms : undefined;
+
+  function whyNotSend(): Permissions["sendDenied"] {
+    if (!isMember) return conversation?.inviter_id ? "invited" : "not_member";
+    if (isBlocked) return "blocked";
+    if (mutedUntilMs) return "muted";
+    const isReader = is("BROADCAST") || (is("POSTS") && conversation?.conversation_id !== `posts:${user}`);
+    if (isReader || !allows(conversation?.send_permission)) return "read_only";
+  }
+  const sendDenied = whyNotSend();
+  const send = !sendDenied;
+  const listMembers = known && !is("BROADCAST") && allows(conversation?.list_members_permission);
+  const mayAnnotate = isMember && !mutedUntilMs && !isBlocked && !is("BROADCAST");
+  const hasReadPositions = known && isMember && !is("ROOM", "BROADCAST", "POSTS");
+
+  return {
+    known,
+    role: member?.role,
+    send,
+    sendDenied,
+    mutedUntilMs,
+    mentionAll: send && isGroup && allows(conversation?.mention_all_permission),
+    skipSlowMode: isAdmin,
+    listMembers,
+    addMembers: isGroup && listMembers && allows(conversation?.add_members_permission),
+    changeSettings: isAdmin,
+    changeRoles: isOwner,
+    deleteConversation: isOwner,
+    // The participants of a room have no membership to end.
+    leave:
+      isGroup &&
+      (!is("ROOM") || Boolean(member?.joined_seq)) &&
+      !(isOwner && conversation?.large && conversation.member_count! > 1),
+    message({ seq, kind, sender, sentAtMs }) {
+      const isSent = Boolean(seq) && kind === "content";
+      const isOwn = sender === user;
+      const mayChange = isSent && isMember && isOwn && nowMs - sentAtMs <= changeWindowMs;
+      return {
+        reply: isSent && send,
+        react: isSent && mayAnnotate,
+        edit: mayChange && send,
+        delete: mayChange || (isSent && rank > (isOwn ? 0 : rankOf(roles?.[sender]))),
+        pin: isSent && mayAnnotate && (rank > 0 || is("DIRECT", "SUPPORT")),
+        forward: isSent,
+        report: isSent && !isOwn && Boolean(sender),
+        hide: Boolean(seq) && hasReadPositions,
+        listReactions: isSent && listMembers,
+        listReaders: isSent && listMembers && hasReadPositions,
+      };
+    },
+    member({ user_id, role }) {
+      const isOther = user_id !== user;
+      const outranks = isAdmin && isOther && rank > rankOf(role);
+      return { remove: outranks, mute: outranks, changeRole: isOwner && isOther };
+    },
+  };
+}

@@ -1,0 +1,163 @@
+// The views of what the cluster has, and the store does not. They read again when it may have changed.
+import type { Chat, View } from "../api.ts";
+import type { Context, Signal } from "../context.ts";
+import type * as contract from "../contract.ts";
+import { CarillonError, retryMs } from "../errors.ts";
+import { deviceOf } from "../internals.ts";
+import { LiveView, reuseFields } from "../views/view.ts";
+
+/** The shortest time between two reads that the cluster's events cause. */
+const EVENT_INTERVAL_MS = 500;
+
+export interface RemoteSnapshot<Value> {
+  /** It stays while the view reads again, and after a transient error. */
+  readonly value: Value | undefined;
+  /** True until the first answer, unless the chat is offline. */
+  readonly loading: boolean;
+  /** Why the last read has failed, or why the chat is offline. Transient errors are retried. */
+  readonly error: CarillonError | undefined;
+}
+
+/** A value that follows this device's changes, the cluster's events and each reconnect. */
+export interface RemoteView<Value> extends View<RemoteSnapshot<Value>> {
+  /** Reads again, for the changes that the cluster does not report. It never fails. */
+  reload(): Promise<void>;
+}
+
+export type PagedSnapshot<Item> = RemoteSnapshot<{ items: readonly Item[]; hasMore: boolean }>;
+
+export interface PagedView<Item> extends RemoteView<{ items: readonly Item[]; hasMore: boolean }> {
+  /** Adds a page. Resolves when the snapshot has it, or its error. */
+  loadMore(): Promise<void>;
+}
+
+/** What the stream has brought, in one form for inbox entries, large groups and changed messages. */
+export interface News extends contract.InboxEntry {
+  updated?: contract.MessagesUpdated;
+  ephemeral?: contract.EphemeralEvent;
+}
+
+/** When a value may have changed. */
+export interface Triggers<Value> {
+  /** The methods whose calls change it. */
+  calls?: RegExp;
+  isChangedBy?(news: News): unknown;
+  /** The conversation to watch, because only watchers get its reactions, pins and receipts. */
+  watched?: string;
+  /** When it changes without an event. */
+  changesAtMs?(value: Value): number | undefined;
+}
+
+function newsOf(signal: Signal): News | undefined {
+  if (signal.type === "ephemeral") return { ephemeral: signal.event };
+  if (signal.type !== "event") return;
+  const { type, data } = signal.event;
+  if (type === "timeline_message") return { message: data };
+  if (type === "messages_updated") return { updated: data };
+  if (type === "message" || type === "state" || type === "contact") return data;
+}
+
+interface Source<Value> extends Triggers<Value> {
+  read(): Promise<Value>;
+  /** A copy to show until the cluster answers. */
+  readStored?(): Promise<Value | undefined>;
+}
+
+export class Remote<Value> extends LiveView<RemoteSnapshot<Value>> implements RemoteView<Value> {
+  readonly #source: Source<Value>;
+  /** When to read next. */
+  #dueAtMs = 0;
+  #readAtMs = 0;
+  #failed = 0;
+  #hasReadStored = false;
+
+  constructor(context: Context, source: Source<Value>) {
+    super(context, { value: undefined, loading: true, error: undefined });
+    this.#source = source;
+  }
+
+  reload = () => {
+    this.#dueAtMs = 0;
+    return this.refresh();
+  };
+
+  protected override onOpen() {
+    this.#dueAtMs = 0;
+    const { watched } = this.#source;
+    if (watched) return this.context.watch("conversations", watched);
+  }
+
+  protected onSignal(signal: Signal) {
+    const { calls, isChangedBy } = this.#source;
+    const news = newsOf(signal);
+    const isDue =
+      signal.type === "statusChanged" ||
+      (signal.type === "changed" && signal.changes.all) ||
+      (signal.type === "called" && calls?.test(signal.method));
+    if (isDue) this.#dueAtMs = 0;
+    else if (news && isChangedBy?.(news))
+      this.#dueAtMs = Math.min(this.#dueAtMs, this.#readAtMs + EVENT_INTERVAL_MS);
+    else return false;
+    return true;
+  }
+
+  protected async compute(previous: RemoteSnapshot<Value>): Promise<RemoteSnapshot<Value>> {
+    if (!this.#hasReadStored) {
+      this.#hasReadStored = true;
+      const value = await this.#source.readStored?.().catch(() => undefined);
+      if (value) return (this.refresh(), { value, loading: false, error: undefined });
+    }
+    const { state, error } = this.context.status;
+    if (state !== "online") return { ...previous, loading: state === "connecting" && !previous.value, error };
+    const next = this.#dueAtMs <= Date.now() ? await this.#read(previous) : previous;
+    this.refreshAt([Math.max(1, this.#dueAtMs)], 0);
+    return next;
+  }
+
+  async #read(previous: RemoteSnapshot<Value>) {
+    this.#dueAtMs = Infinity;
+    this.#readAtMs = Date.now();
+    try {
+      const value = await this.#source.read();
+      this.#failed = 0;
+      this.#dueAtMs = Math.min(this.#dueAtMs, this.#source.changesAtMs?.(value) ?? Infinity);
+      return reuseFields<RemoteSnapshot<Value>>(previous, { value, loading: false, error: undefined });
+    } catch (error) {
+      if (!(error instanceof CarillonError)) throw ((this.#dueAtMs = 0), error);
+      if (error.isTransient)
+        this.#dueAtMs = Math.min(this.#dueAtMs, Date.now() + retryMs(++this.#failed, error));
+      // After a rejection the user may no longer see the value.
+      return { value: error.isTransient ? previous.value : undefined, loading: false, error };
+    }
+  }
+}
+
+export const remote = <Value>(chat: Chat, source: Source<Value>): RemoteView<Value> =>
+  new Remote(deviceOf(chat), source);
+
+/** A view of a call's first pages. It reads all of them again, so that it has no gaps or duplicates. */
+export function paged<Item>(
+  chat: Chat,
+  readPage: (token: string | undefined) => Promise<[items: Item[], next: string | undefined]>,
+  triggers: Triggers<{ items: readonly Item[] }>,
+): PagedView<Item> {
+  let [wantedPages, shownPages] = [1, 0];
+  const view = remote<{ items: readonly Item[]; hasMore: boolean }>(chat, {
+    ...triggers,
+    async read() {
+      const items: Item[] = [];
+      let token: string | undefined;
+      let pages = 0;
+      do {
+        const [page, next] = await readPage(token);
+        items.push(...page);
+        token = next;
+        // A filter may leave a page empty.
+        if (page.length) pages++;
+      } while (token && pages < wantedPages);
+      shownPages = pages;
+      return { items, hasMore: Boolean(token) };
+    },
+  });
+  return Object.assign(view, { loadMore: () => ((wantedPages = shownPages + 1), view.reload()) });
+}

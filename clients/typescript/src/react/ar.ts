@@ -1,0 +1,14 @@
+import type { Texts } from "./components/texts.ts";
+import { conversation } from "./components/texts/ar/conversation.ts";
+import { errors } from "./components/texts/ar/errors.ts";
+import { screens } from "./components/texts/ar/screens.ts";
+import { describeErrors } from "./components/texts/errors.ts";
+
+/** The texts of the components in Arabic, for `ChatProvider`. */
+export const ARABIC: Texts = {
+  locale: "ar",
+  dir: "rtl",
+  ...conversation,
+  ...screens,
+  error: describeErrors(errors, "ar"),
+};

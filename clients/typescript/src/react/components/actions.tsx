@@ -1,0 +1,165 @@
+// What a user can do with a message: the commands, their toolbar, and their dialogs.
+import type { ReactNode } from "react";
+import type { Chat, Timeline, TimelineItem } from "../../api.ts";
+import { hideMessages, pinMessage, unpinMessage, type Permissions } from "../../messenger/index.ts";
+import { useEnvironment } from "./context.tsx";
+import { EmojiButton } from "./emoji.tsx";
+import { IconButton, ICONS } from "./icons.tsx";
+import { summarize } from "./markup.ts";
+import { Dialog, MenuButton, type MenuItem } from "./overlays.tsx";
+import { ForwardDialog, MessageInfoDialog, ReportDialog } from "./screens.tsx";
+
+/** A command is unset if the user may not use it on this message. The timeline shows its errors. */
+export interface MessageCommands {
+  /** Scrolls to another message, such as the one that this one replies to. */
+  jumpTo(seq: number): void;
+  react?(reaction: string): void;
+  unreact?(reaction: string): void;
+  reply?(): void;
+  edit?(): void;
+  copy?(): void;
+  pin?(): void;
+  unpin?(): void;
+  /** These four open a dialog. `showInfo` tells who has reacted, and who has read. */
+  forward?(): void;
+  showInfo?(): void;
+  startReport?(): void;
+  delete?(): void;
+  /** For a message that is not sent. */
+  retry?(): void;
+  discard?(): void;
+}
+
+/** `item` is the message as the user saw it: its sender may delete it while the dialog is open. */
+export interface MessageDialog {
+  kind: "forward" | "info" | "report" | "delete";
+  item: TimelineItem;
+}
+
+/** What the commands of all messages share. It keeps its identity, so that messages render rarely. */
+export interface CommandSource extends Pick<
+  Timeline,
+  "id" | "react" | "unreact" | "delete" | "retry" | "discard"
+> {
+  chat: Chat;
+  permissions: Permissions;
+  jumpTo(seq: number): void;
+  onReply: ((item: TimelineItem) => void) | undefined;
+  onEdit: ((item: TimelineItem) => void) | undefined;
+  openDialog(dialog: MessageDialog | undefined): void;
+  /** Shows the error if the change fails. */
+  attempt(change: Promise<unknown>): void;
+}
+
+export function commandsOf(item: TimelineItem, source: CommandSource): MessageCommands {
+  const { chat, id, jumpTo, attempt, onReply, onEdit } = source;
+  const { seq, text, pinned } = item;
+  const when = <Command,>(isAllowed: unknown, command: Command) => (isAllowed ? command : undefined);
+  const open = (kind: MessageDialog["kind"]) => () => source.openDialog({ kind, item });
+  const copy = when(text && navigator.clipboard, () => attempt(navigator.clipboard.writeText(text)));
+  if (seq === undefined) {
+    const mayRetry = item.delivery.state === "rejected" && source.permissions.send;
+    const retry = when(mayRetry, () => attempt(source.retry(item.id)));
+    return { jumpTo, copy, retry, discard: () => attempt(source.discard(item.id)) };
+  }
+  const may = source.permissions.message(item);
+  return {
+    jumpTo,
+    copy,
+    react: when(may.react, reaction => attempt(source.react(seq, reaction))),
+    unreact: when(may.react, reaction => attempt(source.unreact(seq, reaction))),
+    reply: when(may.reply && onReply, () => onReply!(item)),
+    edit: when(may.edit && onEdit, () => onEdit!(item)),
+    pin: when(may.pin && !pinned, () => attempt(pinMessage(chat, id, seq))),
+    unpin: when(may.pin && pinned, () => attempt(unpinMessage(chat, id, seq))),
+    forward: when(may.forward, open("forward")),
+    showInfo: when(may.listReaders || (may.listReactions && item.reactions.length), open("info")),
+    startReport: when(may.report, open("report")),
+    delete: when(may.delete || may.hide, open("delete")),
+  };
+}
+
+export interface MessageActionsProps {
+  item: TimelineItem;
+  commands: MessageCommands;
+}
+
+/** The buttons to react, reply and edit, then `children`, then a menu with all commands and `menu`. */
+export function DefaultMessageActions(
+  props: MessageActionsProps & { children?: ReactNode; menu?: MenuItem[] },
+) {
+  const { commands, children, menu = [] } = props;
+  const { texts } = useEnvironment();
+  const { react, reply, edit } = commands;
+  const entry = (onSelect: (() => void) | undefined, label: string, path: string, danger = false) =>
+    onSelect ? [{ onSelect, label, path, danger }] : [];
+  const items = [
+    ...entry(reply, texts.reply, ICONS.reply),
+    ...entry(edit, texts.edit, ICONS.edit),
+    ...entry(commands.copy, texts.copyText, ICONS.copy),
+    ...entry(commands.forward, texts.forward, ICONS.forward),
+    ...entry(commands.pin, texts.pinMessage, ICONS.pin),
+    ...entry(commands.unpin, texts.unpinMessage, ICONS.pin),
+    ...entry(commands.showInfo, texts.messageInfo, ICONS.info),
+    ...menu,
+    ...entry(commands.startReport, texts.reportMessage, ICONS.flag),
+    ...entry(commands.delete, texts.delete, ICONS.delete, true),
+    ...entry(commands.discard, texts.discard, ICONS.delete, true),
+  ];
+  return (
+    <>
+      {react && <EmojiButton label={texts.react} onPick={react} />}
+      {reply && (
+        <IconButton
+          className="carillon-wide"
+          path={ICONS.reply}
+          directed
+          label={texts.reply}
+          onClick={reply}
+        />
+      )}
+      {edit && <IconButton className="carillon-wide" path={ICONS.edit} label={texts.edit} onClick={edit} />}
+      {children}
+      <MenuButton label={texts.moreActions} items={items} />
+    </>
+  );
+}
+
+export function MessageDialogView({ kind, item, source }: MessageDialog & { source: CommandSource }) {
+  const { texts } = useEnvironment();
+  const { chat, id } = source;
+  const onClose = () => source.openDialog(undefined);
+  if (kind === "forward") return <ForwardDialog items={[item]} onClose={onClose} />;
+  if (kind === "info") return <MessageInfoDialog conversationId={id} item={item} onClose={onClose} />;
+  if (kind === "report") {
+    return (
+      <ReportDialog
+        subject={{ conversationId: id, userId: item.sender, messages: [item] }}
+        onClose={onClose}
+      />
+    );
+  }
+  const may = source.permissions.message(item);
+  const choice = (label: string, change: () => Promise<unknown>) => (
+    <button
+      type="button"
+      className="carillon-button"
+      data-danger
+      onClick={() => (onClose(), source.attempt(change()))}
+    >
+      {label}
+    </button>
+  );
+  return (
+    <Dialog title={texts.deleteQuestion} onClose={onClose}>
+      <p className="carillon-reply">
+        <bdi className="carillon-sender carillon-ellipsis">{item.senderName}</bdi>
+        <bdi className="carillon-ellipsis">{summarize(item.content ?? {}, texts)}</bdi>
+      </p>
+      <div className="carillon-buttons">
+        {may.hide && choice(texts.deleteForMe, () => hideMessages(chat, id, [item.seq!]))}
+        {may.delete && choice(texts.confirmDelete, () => source.delete(item.seq!))}
+      </div>
+    </Dialog>
+  );
+}

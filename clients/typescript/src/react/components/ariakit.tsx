@@ -1,0 +1,129 @@
+// The only module that knows the library behind overlays.tsx. Import it only from deferred modules.
+import * as Ariakit from "@ariakit/react";
+import { useId, useInsertionEffect, useLayoutEffect, useState, type ReactNode } from "react";
+import { useEnvironment } from "./context.tsx";
+import { Icon, IconButton, ICONS } from "./icons.tsx";
+import type { DialogProps, MenuProps, PopoverProps } from "./overlays.tsx";
+
+const GUTTER_PIXELS = 4;
+
+export function Dialog({ title, onClose, className = "", children }: DialogProps) {
+  const { texts } = useEnvironment();
+  const titleId = useId();
+  return (
+    <Ariakit.Dialog
+      open
+      onClose={() => onClose()}
+      render={<dialog open />}
+      backdrop={<div className="carillon-backdrop" />}
+      className={`carillon carillon-dialog ${className}`}
+      dir={texts.dir}
+      aria-labelledby={titleId}
+    >
+      <div className="carillon-dialog-title">
+        <h2 id={titleId} className="carillon-ellipsis">
+          <bdi>{title}</bdi>
+        </h2>
+        <Ariakit.DialogDismiss render={<IconButton path={ICONS.close} label={texts.close} />} />
+      </div>
+      {children}
+    </Ariakit.Dialog>
+  );
+}
+
+/** Ties an overlay to a button that Ariakit has not rendered, and returns the props that both kinds share. */
+function useAnchor(store: Ariakit.PopoverStore, anchor: HTMLElement, label: string) {
+  const { texts } = useEnvironment();
+  // Outside of scrolled and transformed rows, but inside of the dialog or landmark that has the button.
+  const [portalElement] = useState(() => document.createElement("div"));
+  useInsertionEffect(() => {
+    portalElement.style.display = "contents";
+    (anchor.closest("dialog, main") ?? document.body).append(portalElement);
+    return () => portalElement.remove();
+  }, [anchor, portalElement]);
+  useLayoutEffect(() => {
+    store.setAnchorElement(anchor);
+    store.setDisclosureElement(anchor);
+  }, [store, anchor]);
+  const dir = texts.dir ?? getComputedStyle(anchor).direction;
+  return {
+    portal: true,
+    preserveTabOrder: false,
+    portalElement,
+    fixed: true,
+    gutter: GUTTER_PIXELS,
+    dir,
+    "aria-label": label,
+  };
+}
+
+export function Popover({ anchor, label, placement, onClose, className = "", children }: PopoverProps) {
+  const store = Ariakit.usePopoverStore({ open: true, setOpen: open => open || onClose(), placement });
+  return (
+    <Ariakit.Popover
+      store={store}
+      {...useAnchor(store, anchor, label)}
+      overlap
+      className={`carillon carillon-popover ${className}`}
+    >
+      {children}
+    </Ariakit.Popover>
+  );
+}
+
+export function Menu({ anchor, label, items, onClose }: MenuProps) {
+  const setOpen = (open: boolean) => open || onClose();
+  const store = Ariakit.useMenuStore({ open: true, setOpen, placement: "bottom-end", focusLoop: true });
+  useLayoutEffect(() => {
+    store.setAutoFocusOnShow(true);
+    store.setInitialFocus("first");
+  }, [store]);
+  return (
+    <Ariakit.Menu
+      store={store}
+      {...useAnchor(store, anchor, label)}
+      className="carillon carillon-popover carillon-menu"
+    >
+      {items.map(({ label, path, danger, onSelect }) => (
+        <Ariakit.MenuItem
+          key={label}
+          aria-label={label}
+          data-danger={danger}
+          hideOnClick={false}
+          onClick={() => {
+            // A dialog that the item opens returns the focus to where it is now.
+            anchor.focus();
+            onClose();
+            onSelect();
+          }}
+        >
+          {path && <Icon path={path} />}
+          {label}
+        </Ariakit.MenuItem>
+      ))}
+    </Ariakit.Menu>
+  );
+}
+
+/** Tabs by a stable id. `false` leaves one out, and a single tab shows only its content. */
+export function Tabs({ tabs }: { tabs: Record<string, false | [label: string, content: ReactNode]> }) {
+  const { texts } = useEnvironment();
+  const prefix = useId();
+  const [chosen, setChosen] = useState<string | null>();
+  const shown = Object.entries(tabs).flatMap(([id, tab]) => (tab ? [[prefix + id, ...tab] as const] : []));
+  const [selectedId, , content] = shown.find(([id]) => id === chosen) ?? shown[0]!;
+  return (
+    <Ariakit.TabProvider selectedId={selectedId} setSelectedId={setChosen} rtl={texts.dir === "rtl"}>
+      <Ariakit.TabList className="carillon-tabs" hidden={shown.length === 1}>
+        {shown.map(([id, label]) => (
+          <Ariakit.Tab key={id} id={id}>
+            {label}
+          </Ariakit.Tab>
+        ))}
+      </Ariakit.TabList>
+      <Ariakit.TabPanel key={selectedId} tabId={selectedId} className="carillon-stack" focusable={false}>
+        {content}
+      </Ariakit.TabPanel>
+    </Ariakit.TabProvider>
+  );
+}

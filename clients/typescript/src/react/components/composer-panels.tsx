@@ -1,0 +1,103 @@
+// What the composer shows above its field, or in its place.
+import { useEffect, useState } from "react";
+import type { Permissions } from "../../messenger/index.ts";
+import { Avatar } from "./avatar.tsx";
+import { useEnvironment } from "./context.tsx";
+import { Icon, IconButton, ICONS } from "./icons.tsx";
+import type { Suggestion } from "./input.ts";
+import { InvitationBar } from "./screens.tsx";
+
+/** Tells why the user may not write. */
+export function Denial({ id, sendDenied = "not_member", mutedUntilMs }: Permissions & { id: string }) {
+  const { texts, formats } = useEnvironment();
+  if (sendDenied === "invited") return <InvitationBar id={id} />;
+  const reasons = {
+    not_member: texts.deniedNotMember,
+    read_only: texts.deniedReadOnly,
+    muted: texts.deniedMuted(mutedUntilMs ? formats.moment(mutedUntilMs) : ""),
+    blocked: texts.deniedBlocked,
+  };
+  return (
+    <p className="carillon-denial" role="status">
+      <Icon path={ICONS.lock} />
+      <span>{reasons[sendDenied]}</span>
+    </p>
+  );
+}
+
+interface FileListProps {
+  files: File[];
+  onChange(files: File[]): void;
+  asFiles: boolean;
+  onAsFiles(asFiles: boolean): void;
+}
+
+/** Whether all browsers can show the file. */
+const isPicture = (file: File) => /^image\/(avif|gif|jpeg|png|webp)$/.test(file.type);
+
+/** The files that the composer will send. */
+export function FileList({ files, onChange, asFiles, onAsFiles }: FileListProps) {
+  const { texts } = useEnvironment();
+  return (
+    <>
+      <ul className="carillon-files">
+        {files.map((file, index) => (
+          <li key={index}>
+            {isPicture(file) ? <Preview file={file} /> : <Icon path={ICONS.file} />}
+            <bdi className="carillon-ellipsis">{file.name}</bdi>
+            <IconButton
+              path={ICONS.close}
+              label={texts.removeFile(file.name)}
+              onClick={() => onChange(files.toSpliced(index, 1))}
+            />
+          </li>
+        ))}
+      </ul>
+      {files.some(file => file.type.startsWith("image/")) && (
+        <label className="carillon-as-files">
+          <input type="checkbox" checked={asFiles} onChange={event => onAsFiles(event.target.checked)} />
+          <span>{texts.sendAsFiles}</span>
+        </label>
+      )}
+    </>
+  );
+}
+
+function Preview({ file }: { file: File }) {
+  const [url, setUrl] = useState<string>();
+  useEffect(() => {
+    const created = URL.createObjectURL(file);
+    setUrl(created);
+    return () => URL.revokeObjectURL(created);
+  }, [file]);
+  return <img src={url} alt="" />;
+}
+
+interface SuggestionListProps {
+  id: string;
+  users: Suggestion[];
+  active: Suggestion;
+  onPick(user: Suggestion): void;
+}
+
+/** The users to mention. The focus stays in the composer's field. */
+export function SuggestionList({ id, users, active, onPick }: SuggestionListProps) {
+  const { texts } = useEnvironment();
+  return (
+    <div className="carillon-suggestions" id={id} role="listbox" aria-label={texts.members}>
+      {users.map((user, index) => (
+        <div
+          key={user.id}
+          id={`${id}-${index}`}
+          role="option"
+          aria-selected={user === active}
+          onMouseDown={event => event.preventDefault()}
+          onClick={() => onPick(user)}
+        >
+          <Avatar name={user.name} picture={user.picture} />
+          <bdi className="carillon-ellipsis">{user.name}</bdi>
+        </div>
+      ))}
+    </div>
+  );
+}

@@ -1,0 +1,30 @@
+import { useEffect, useState, type ComponentType } from "react";
+import { useEnvironment } from "./context.tsx";
+import { IconButton, ICONS } from "./icons.tsx";
+
+/**
+ * Returns a component whose code loads when it is first rendered. Unlike `React.lazy`, it needs no boundaries:
+ * it is empty while the code loads, shows a failure to the user, and tries again at its next use.
+ */
+export function deferred<Props extends object>(load: () => Promise<ComponentType<Props>>) {
+  let Loaded: ComponentType<Props> | undefined;
+  return function Deferred(props: Props) {
+    const { texts } = useEnvironment();
+    const [state, setState] = useState(Loaded ? "loaded" : "loading");
+    useEffect(() => {
+      (Loaded ? Promise.resolve() : load().then(component => (Loaded = component))).then(
+        () => setState("loaded"),
+        () => setState("failed"),
+      );
+    }, []);
+    if (state === "loaded" && Loaded) return <Loaded {...props} />;
+    if (state !== "failed") return null;
+    const { onClose = () => setState("dismissed") } = props as { onClose?: () => void };
+    return (
+      <div className="carillon carillon-toast" role="alert" dir={texts.dir}>
+        {texts.codeNotLoaded}
+        <IconButton path={ICONS.close} label={texts.close} onClick={() => onClose()} />
+      </div>
+    );
+  };
+}

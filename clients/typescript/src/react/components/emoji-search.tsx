@@ -1,0 +1,84 @@
+// All emoji with a search. The picker loads this file with `import()`. The data is in the app's own bundle.
+import { EmojiPicker, type EmojiData, type EmojiPickerListComponents } from "frimousse";
+import { useEffect, useState } from "react";
+import { useEnvironment } from "./context.tsx";
+import type { EmojiPickerProps } from "./emoji.tsx";
+import { isTouchScreen } from "./hooks.ts";
+
+/** As in the styles. */
+const COLUMNS = 8;
+/** Many devices show newer emoji as boxes. */
+const EMOJI_VERSION_MAX = 15;
+/** The numbers of the data's groups, in the order of `texts.emojiGroups`. */
+const GROUPS = [0, 1, 3, 4, 5, 6, 7, 8, 9];
+
+const fromOne = (index: number | undefined) => (index === undefined ? undefined : index + 1);
+/** The library counts rows and columns from 0, and ARIA from 1. */
+const GRID: Partial<EmojiPickerListComponents> = {
+  Row: props => <div {...props} aria-rowindex={fromOne(props["aria-rowindex"])} />,
+  Emoji: ({ emoji, ...props }) => (
+    <button type="button" {...props} aria-colindex={fromOne(props["aria-colindex"])}>
+      {emoji.emoji}
+    </button>
+  ),
+};
+
+interface Entry {
+  emoji: string;
+  annotation: string;
+  tags?: string[];
+  group: number;
+  version: number;
+}
+
+/** The English names are always found. The data has no Arabic ones. */
+async function loadEmoji(isChinese: boolean): Promise<EmojiData["emojis"]> {
+  const [english, local]: ({ default: Entry[] } | undefined)[] = await Promise.all([
+    import("emoji-picker-element-data/en/cldr-native/data.json"),
+    isChinese ? import("emoji-picker-element-data/zh/cldr-native/data.json") : undefined,
+  ]);
+  const translations = new Map(local?.default.map(entry => [entry.emoji, entry]));
+  return english!.default
+    .filter(({ version, group }) => version <= EMOJI_VERSION_MAX && GROUPS.includes(group))
+    .map(({ emoji, annotation, tags = [], group, version }) => {
+      const translated = translations.get(emoji);
+      return {
+        // Keyboards omit this needless selector, and equal reactions must be equal strings.
+        emoji: emoji.replace(/(?<=\p{Emoji_Presentation})\ufe0f/gu, ""),
+        label: translated?.annotation ?? annotation,
+        tags: translated ? [annotation, ...tags, ...(translated.tags ?? [])] : tags,
+        category: group,
+        version,
+      };
+    });
+}
+
+export function EmojiSearch({ onPick }: EmojiPickerProps) {
+  const { texts } = useEnvironment();
+  const [emojis, setEmojis] = useState<EmojiData["emojis"] | Error>();
+  const isChinese = texts.locale?.startsWith("zh") ?? false;
+  useEffect(() => void loadEmoji(isChinese).then(setEmojis, setEmojis), [isChinese]);
+  if (!Array.isArray(emojis))
+    return <p className="carillon-empty">{emojis ? texts.offline : texts.loading}</p>;
+
+  const categories = GROUPS.map((index, place) => ({ index, label: texts.emojiGroups[place] ?? "" }));
+  const skinTones = { light: "", "medium-light": "", medium: "", "medium-dark": "", dark: "" };
+  return (
+    <EmojiPicker.Root
+      columns={COLUMNS}
+      resolveEmojiData={locale => ({ locale, emojis, categories, skinTones })}
+      onEmojiSelect={({ emoji }) => onPick(emoji)}
+    >
+      <EmojiPicker.Search
+        placeholder={texts.searchEmoji}
+        aria-label={texts.searchEmoji}
+        autoFocus={!isTouchScreen()}
+      />
+      {/* The library's arrow keys move from left to right. */}
+      <EmojiPicker.Viewport dir="ltr" tabIndex={0}>
+        <EmojiPicker.Empty className="carillon-empty">{texts.noEmoji}</EmojiPicker.Empty>
+        <EmojiPicker.List components={GRID} aria-label={texts.emoji} />
+      </EmojiPicker.Viewport>
+    </EmojiPicker.Root>
+  );
+}

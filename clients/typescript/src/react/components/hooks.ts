@@ -1,0 +1,70 @@
+// Small hooks that several components share.
+import { useCallback, useEffect, useState } from "react";
+import type { Chat } from "../../api.ts";
+import { useMediaUrl } from "../views.ts";
+import { useChat, useEnvironment } from "./context.tsx";
+
+/** Beyond this many values of a chat, `useKept` forgets the oldest. */
+const KEPT_VALUES_MAX = 1_000;
+const kept = new WeakMap<Chat, Map<string, unknown>>();
+
+/** A state that outlives its component until the page closes. `key` must not change. */
+export function useKept<Value>(key: string): [Value | undefined, (value: Value | undefined) => void] {
+  const chat = useChat();
+  const [value, setValue] = useState(() => kept.get(chat)?.get(key) as Value | undefined);
+  const keep = useCallback(
+    (value: Value | undefined) => {
+      const values = kept.get(chat) ?? new Map<string, unknown>();
+      kept.set(chat, values);
+      values.delete(key);
+      if (value !== undefined) values.set(key, value);
+      if (values.size > KEPT_VALUES_MAX) values.delete(values.keys().next().value!);
+      setValue(value);
+    },
+    [chat, key],
+  );
+  return [value, keep];
+}
+
+/** Code that loads when it is needed, and without which the components still work. */
+export interface Library<Module> {
+  module?: Module;
+  /** Never fails. After a failure, the next call tries again. */
+  load(): Promise<Module | undefined>;
+}
+
+export function library<Module>(load: () => Promise<Module>): Library<Module> {
+  const self: Library<Module> = {
+    load: async () => (self.module ??= await load().catch(error => void console.warn(error))),
+  };
+  return self;
+}
+
+/** Returns a library once it has loaded. */
+export function useLibrary<Module>(source: Library<Module>, isNeeded: boolean): Module | undefined {
+  const [module, setModule] = useState(source.module);
+  useEffect(() => void (isNeeded && !module && source.load().then(setModule)), [source, isNeeded, module]);
+  return module ?? source.module;
+}
+
+/**
+ * The URL of a picture that another user has named. A foreign host would learn the reader's IP address, so
+ * there is no URL without `isWanted`, and `foreignHost` names the host.
+ */
+export function usePictureUrl(address: string | undefined, isWanted = false) {
+  const { chat, mediaHosts } = useEnvironment();
+  const host = address && /^https?:/i.test(address) ? hostOf(address) : undefined;
+  const foreignHost = host === undefined || isWanted || mediaHosts.includes(host) ? undefined : host;
+  return { url: useMediaUrl(chat, foreignHost === undefined ? address : undefined), foreignHost };
+}
+
+function hostOf(url: string): string {
+  try {
+    return new URL(url).host;
+  } catch {
+    return "";
+  }
+}
+
+/** Whether the main pointer is a finger. Such a device usually has its keyboard on the screen. */
+export const isTouchScreen = () => globalThis.matchMedia?.("(pointer: coarse)").matches ?? false;

@@ -1,0 +1,84 @@
+import { useState, type CSSProperties } from "react";
+import type { Image, Media } from "../../contract.ts";
+import { useEnvironment } from "./context.tsx";
+import { useKept, usePictureUrl } from "./hooks.ts";
+import { Icon, ICONS } from "./icons.tsx";
+import { shorten } from "./markup.ts";
+
+const SIDE_PX_MIN = 64;
+const SIDE_PX_MAX = 320;
+
+export interface Picture {
+  image: Image;
+  /** The address of the small version. */
+  preview: string | undefined;
+  label: string;
+}
+
+/** The size of a picture's or a video's box. It is final before the file loads, so that nothing moves. */
+export function boxOf({ width, height }: Pick<Image, "width" | "height">): CSSProperties {
+  const [fullWidth, fullHeight] = width && height ? [width, height] : [SIDE_PX_MAX, (SIDE_PX_MAX * 3) / 4];
+  const scale = Math.min(1, SIDE_PX_MAX / Math.max(fullWidth, fullHeight));
+  const side = (full: number) => Math.max(SIDE_PX_MIN, Math.round(full * scale));
+  return { width: side(fullWidth), aspectRatio: `${side(fullWidth)} / ${side(fullHeight)}` };
+}
+
+export const thumbnailOf = (media: Media | undefined) =>
+  /^[\w+/=-]+$/.test(media?.thumbnail ?? "") ? `data:image/jpeg;base64,${media!.thumbnail}` : undefined;
+
+/** Returns a picture's URL, and for a foreign one the button that loads it instead. */
+export function useConsent(address: string | undefined) {
+  const { texts } = useEnvironment();
+  const [allowed, allow] = useKept<string>(`picture ${address}`);
+  const { url, foreignHost } = usePictureUrl(address, allowed === address);
+  const button = foreignHost !== undefined && (
+    <button type="button" className="carillon-consent" onClick={() => allow(address)}>
+      <Icon path={ICONS.picture} />
+      <span>{texts.loadPicture(shorten(foreignHost))}</span>
+    </button>
+  );
+  return { url, button };
+}
+
+/** One picture in its own proportions, or several in a grid. */
+export function PictureGrid({ pictures, onShow }: { pictures: Picture[]; onShow(index: number): void }) {
+  return (
+    <div className="carillon-pictures" data-grid={pictures.length > 1}>
+      {pictures.map((picture, index) => (
+        <Tile key={index} {...picture} isAlone={pictures.length === 1} onShow={() => onShow(index)} />
+      ))}
+    </div>
+  );
+}
+
+function Tile({ image, preview, label, isAlone, onShow }: Picture & { isAlone: boolean; onShow(): void }) {
+  const { url, button } = useConsent(preview);
+  const [loadedUrl, setLoadedUrl] = useState<string>();
+  const [failedUrl, setFailedUrl] = useState<string>();
+  const thumbnail = !loadedUrl && thumbnailOf(image.media);
+  const style = {
+    ...(isAlone && boxOf(image)),
+    backgroundImage: thumbnail ? `url("${thumbnail}")` : undefined,
+  };
+  // A picture that has loaded stays, also if its renewed URL fails.
+  const shown = url && url !== failedUrl ? url : loadedUrl !== failedUrl ? loadedUrl : undefined;
+  return (
+    <div className="carillon-picture" style={style}>
+      {button || (
+        <button type="button" aria-label={label} aria-haspopup="dialog" onClick={onShow}>
+          {shown ? (
+            <img
+              src={shown}
+              alt=""
+              referrerPolicy="no-referrer"
+              onLoad={() => setLoadedUrl(shown)}
+              onError={() => setFailedUrl(shown)}
+            />
+          ) : (
+            !thumbnail && <Icon path={ICONS.picture} />
+          )}
+        </button>
+      )}
+    </div>
+  );
+}

@@ -1,0 +1,70 @@
+// Which messages are unread, and when they count as read.
+import { useCallback, useEffect, useRef, useState, useSyncExternalStore, type RefObject } from "react";
+import type { TimelineItem } from "../../api.ts";
+import { useStatus, useView, type LiveTimeline } from "../views.ts";
+import { useChat } from "./context.tsx";
+
+/** A message counts as read when it was on the screen for this time. */
+const READ_DELAY_MS = 200;
+
+/**
+ * Finds the first message that was unread when the timeline opened, or at `restart`. `firstUnread` is its index,
+ * or -1. If the window starts after it, `unloadedSeq` tells where it is.
+ */
+export function useFirstUnread({ items, row, readSeq, loading, hasOlder }: LiveTimeline) {
+  const [readAtStart, setReadAtStart] = useState<number>();
+  if (readAtStart === undefined && row && !loading) setReadAtStart(row.unread ? readSeq : Infinity);
+  const nextSeq = (readAtStart ?? Infinity) + 1;
+  const isUnread = ({ seq = 0, own, kind }: TimelineItem) => seq >= nextSeq && !own && kind !== "system";
+  const unloadedSeq = hasOlder && (items[0]?.seq ?? 0) > nextSeq ? nextSeq : undefined;
+  const restart = useCallback(() => setReadAtStart(undefined), []);
+  return { firstUnread: unloadedSeq ? -1 : items.findIndex(isUnread), unloadedSeq, restart };
+}
+
+const hasFocus = () => !document.hidden && document.hasFocus();
+
+function watchFocus(listener: () => void) {
+  const controller = new AbortController();
+  for (const type of ["focus", "blur", "visibilitychange"]) {
+    addEventListener(type, listener, { capture: true, signal: controller.signal });
+  }
+  return () => controller.abort();
+}
+
+/**
+ * The user watches an element while it is on the screen, this tab has the focus, and the user is active. An
+ * idle page that read messages would cancel the notifications of the user's phone.
+ */
+export function useAttention(element: RefObject<HTMLElement | null>) {
+  const chat = useChat();
+  const isActive = useView(chat.active);
+  const isFocused = useSyncExternalStore(watchFocus, hasFocus, () => false);
+  const [isOnScreen, setOnScreen] = useState(false);
+  useEffect(() => {
+    const observer = new IntersectionObserver(entries => setOnScreen(entries.at(-1)!.isIntersecting));
+    observer.observe(element.current!);
+    return () => observer.disconnect();
+  }, [element]);
+  return { isWatching: isActive && isFocused && isOnScreen, isOnline: useStatus(chat).state === "online" };
+}
+
+/** Moves the read position to the last message that the user sees. */
+export function useMarkRead(
+  { row, readSeq, markRead }: LiveTimeline,
+  seenSeq = 0,
+  onError: (error: Error) => void,
+) {
+  // Opening ends a mark as unread. A mark that the user sets afterwards stays.
+  const [wasMarked, setWasMarked] = useState<boolean>();
+  const isMarked = row?.summary.state?.marked_unread ?? false;
+  if (row && (wasMarked === undefined || (wasMarked && !isMarked))) setWasMarked(isMarked);
+  const isDue = row !== undefined && seenSeq > (wasMarked ? 0 : readSeq);
+  const seen = useRef(seenSeq);
+  useEffect(() => void (seen.current = seenSeq));
+  // The timer does not restart for each message, or a busy conversation would never count as read.
+  useEffect(() => {
+    if (!isDue) return;
+    const timer = setTimeout(() => hasFocus() && markRead(seen.current).catch(onError), READ_DELAY_MS);
+    return () => clearTimeout(timer);
+  }, [isDue, readSeq, markRead, onError]);
+}

@@ -1,0 +1,217 @@
+import { useRef, useState } from "react";
+import type { ConversationRow, StateUpdate } from "../../../api.ts";
+import type { Conversation, ConversationUpdate, JoinRule } from "../../../contract.ts";
+import { deleteConversation, leaveConversation, updateConversation } from "../../../messenger/index.ts";
+import { useConversation, usePermissions, useStatus, useTimeline } from "../../index.ts";
+import { Dialog, Tabs } from "../ariakit.tsx";
+import { Avatar } from "../avatar.tsx";
+import { useEnvironment } from "../context.tsx";
+import { otherUser } from "../direct.ts";
+import { ICONS } from "../icons.tsx";
+import { ContactCommands } from "./contacts.tsx";
+import {
+  Choice,
+  Command,
+  Field,
+  Form,
+  NAME_LENGTH_MAX,
+  PictureField,
+  Section,
+  Switch,
+  textOf,
+  useAction,
+} from "./forms.tsx";
+import { InviteLink, JoinRequestList, SentInvitations } from "./joining.tsx";
+import { MemberList } from "./members.tsx";
+import { PinsDialog } from "./messages.tsx";
+import { PATHS } from "./paths.ts";
+import type { DetailsDialogProps } from "./props.ts";
+import { ReportDialog } from "./report.tsx";
+import { useTitle } from "./rows.tsx";
+import { ScheduledDialog } from "./schedule.tsx";
+
+const SLOW_MODE_SECONDS = [0, 10, 30, 60, 300, 3_600, 21_600];
+/** At three bytes a character, an announcement still fits in the contract's 4,096 bytes. */
+const ANNOUNCEMENT_LENGTH_MAX = 1_365;
+
+export function DetailsDialog({ id, pageUrl, onSelect, onLeft, onClose }: DetailsDialogProps) {
+  const { chat, texts } = useEnvironment();
+  const { row } = useTimeline(chat, id);
+  const otherId = otherUser(id, chat.user);
+  const group = useConversation(chat, otherId ? undefined : id).value;
+  const may = usePermissions(chat, id);
+  const named = useTitle(id);
+  // The row is stored, so it names the conversation without a network, too.
+  const { title, picture } = row ?? named;
+  const canReport = useStatus(chat).features.includes("moderation") && otherId !== chat.user;
+  const [dialog, setDialog] = useState<"pins" | "scheduled" | "reporting">();
+  const { ask, feedback } = useAction();
+  const back = () => setDialog(undefined);
+  function open(id: string, seq?: number) {
+    onClose();
+    onSelect(id, seq);
+  }
+  const end = (label: string, text: string, call: typeof leaveConversation) => () =>
+    ask({ label, text, action: () => call(chat, id).then(() => (onClose(), onLeft?.())) });
+
+  const overview = (
+    <>
+      {group?.announcement && (
+        <p className="carillon-announcement" dir="auto">
+          {group.announcement}
+        </p>
+      )}
+      {row && <OwnState row={row} />}
+      <div className="carillon-section">
+        {row && <Command path={ICONS.pin} label={texts.pinnedMessages} onClick={() => setDialog("pins")} />}
+        <Command path={ICONS.clock} label={texts.scheduledMessages} onClick={() => setDialog("scheduled")} />
+        {otherId && otherId !== chat.user && <ContactCommands userId={otherId} name={title} />}
+        {canReport && (
+          <Command
+            path={ICONS.flag}
+            label={otherId ? texts.reportUser : texts.reportConversation}
+            danger
+            onClick={() => setDialog("reporting")}
+          />
+        )}
+        {may.leave && (
+          <Command
+            path={PATHS.leave}
+            label={texts.leaveGroup}
+            danger
+            onClick={end(texts.leaveGroup, texts.askLeave(title), leaveConversation)}
+          />
+        )}
+        {may.deleteConversation && (
+          <Command
+            path={ICONS.delete}
+            label={texts.deleteGroup}
+            danger
+            onClick={end(texts.deleteGroup, texts.askDeleteGroup(title), deleteConversation)}
+          />
+        )}
+      </div>
+    </>
+  );
+  const members = (
+    <>
+      <JoinRequestList id={id} />
+      <InviteLink id={id} pageUrl={pageUrl} />
+      {may.addMembers && <SentInvitations id={id} />}
+      <MemberList id={id} onSelect={open} />
+    </>
+  );
+  const requests = may.addMembers && group?.join_requests;
+  return (
+    <Dialog title={texts.details} onClose={onClose}>
+      <div className="carillon-identity">
+        <Avatar name={title} picture={picture} />
+        <div>
+          <bdi>{title}</bdi>
+          <small>
+            <bdi>{group ? texts.memberCount(group.member_count ?? 0) : otherId}</bdi>
+          </small>
+        </div>
+      </div>
+      <Tabs
+        tabs={{
+          overview: [texts.overview, overview],
+          members: !!group &&
+            may.listMembers && [requests ? `${texts.members} (+${requests})` : texts.members, members],
+          settings: !!group &&
+            may.changeSettings && [texts.settings, <GroupSettings id={id} group={group} />],
+        }}
+      />
+      {feedback}
+      {dialog === "pins" && <PinsDialog id={id} onSelect={seq => open(id, seq)} onClose={back} />}
+      {dialog === "scheduled" && <ScheduledDialog id={id} onClose={back} />}
+      {dialog === "reporting" && (
+        <ReportDialog subject={otherId ? { userId: otherId } : { conversationId: id }} onClose={back} />
+      )}
+    </Dialog>
+  );
+}
+
+function OwnState({ row }: { row: ConversationRow }) {
+  const { chat, texts } = useEnvironment();
+  const { archived = false, notifications } = row.summary.state ?? {};
+  const update = (change: StateUpdate) => chat.updateConversationState(row.id, change);
+  return (
+    <div>
+      <Switch label={texts.pinToTop} value={row.pinned} save={pinned => update({ pinned })} />
+      <Switch
+        label={texts.muteNotifications}
+        value={notifications?.level === "NOTIFICATION_LEVEL_NONE"}
+        save={on => update({ notifications: on ? { level: "NOTIFICATION_LEVEL_NONE" } : {} })}
+      />
+      <Switch label={texts.archiveConversation} value={archived} save={archived => update({ archived })} />
+    </div>
+  );
+}
+
+function GroupSettings({ id, group }: { id: string; group: Conversation }) {
+  const { chat, texts, formats } = useEnvironment();
+  const update = (update: ConversationUpdate) => updateConversation(chat, id, update);
+  const { name, announcement, avatar_url, slow_mode_s = 0, join_rule = "JOIN_RULE_INVITE" } = group;
+  // The fields keep their first values, so an untouched one must not undo another admin's change.
+  const saved = useRef({ name, announcement });
+  async function save(fields: FormData) {
+    const changed = (["name", "announcement"] as const).filter(
+      key => textOf(fields, key) !== (saved.current[key] ?? ""),
+    );
+    const change = Object.fromEntries(changed.map(key => [key, textOf(fields, key)]));
+    if (changed.length) await update(change);
+    Object.assign(saved.current, change);
+  }
+  const onlyAdmins = (label: string, rule: keyof ConversationUpdate & `${string}_permission`) => (
+    <Switch
+      label={label}
+      value={group[rule] === "GROUP_PERMISSION_ADMINS"}
+      save={on => update({ [rule]: on ? "GROUP_PERMISSION_ADMINS" : "GROUP_PERMISSION_EVERYONE" })}
+    />
+  );
+  return (
+    <>
+      <PictureField name={name || id} picture={avatar_url} save={avatar_url => update({ avatar_url })} />
+      <Form submit={texts.save} done={texts.saved} onSubmit={save}>
+        <Field label={texts.groupName} name="name" defaultValue={name} maxLength={NAME_LENGTH_MAX} required />
+        <label className="carillon-field">
+          {texts.announcement}
+          <textarea
+            name="announcement"
+            dir="auto"
+            defaultValue={announcement}
+            maxLength={ANNOUNCEMENT_LENGTH_MAX}
+          />
+        </label>
+      </Form>
+      <div className="carillon-section">
+        <Choice<JoinRule>
+          label={texts.whoJoins}
+          value={join_rule}
+          options={[
+            ["JOIN_RULE_INVITE", texts.joinByInvitation],
+            ["JOIN_RULE_ON_REQUEST", texts.joinOnRequest],
+            ["JOIN_RULE_PUBLIC", texts.everyone],
+          ]}
+          save={join_rule => update({ join_rule })}
+        />
+        <Choice
+          label={texts.slowModeSetting}
+          value={String(slow_mode_s)}
+          options={[...new Set([...SLOW_MODE_SECONDS, slow_mode_s])].map(seconds => [
+            String(seconds),
+            seconds ? formats.duration(seconds) : texts.off,
+          ])}
+          save={seconds => update({ slow_mode_s: Number(seconds) })}
+        />
+      </div>
+      <Section title={texts.onlyAdmins}>
+        {onlyAdmins(texts.maySend, "send_permission")}
+        {onlyAdmins(texts.addMembers, "add_members_permission")}
+        {onlyAdmins(texts.mayMentionAll, "mention_all_permission")}
+        {onlyAdmins(texts.mayListMembers, "list_members_permission")}
+      </Section>
+    </>
+  );
+}

@@ -1,0 +1,11 @@
+export { ContactsDialog } from "./contacts.tsx";
+export { DetailsDialog } from "./details.tsx";
+export { InvitationBar, InvitationList, InviteLink, JoinDialog, JoinRequestList } from "./joining.tsx";
+export { MemberList } from "./members.tsx";
+export { ForwardDialog, MessageInfoDialog, PinsDialog } from "./messages.tsx";
+export { NewChatDialog } from "./new-chat.tsx";
+export { PeoplePicker } from "./people.tsx";
+export { ReportDialog } from "./report.tsx";
+export { ScheduledDialog, ScheduleDialog } from "./schedule.tsx";
+export { SearchResults } from "./search.tsx";
+export { DeviceList, SettingsDialog } from "./settings.tsx";

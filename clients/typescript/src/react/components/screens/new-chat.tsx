@@ -1,0 +1,75 @@
+import { useState } from "react";
+import { randomId } from "../../../ids.ts";
+import { createConversation, joinConversation } from "../../../messenger/index.ts";
+import { usePublicGroupSearch } from "../../index.ts";
+import { Dialog, Tabs } from "../ariakit.tsx";
+import { useEnvironment } from "../context.tsx";
+import type { Closable } from "../overlays.tsx";
+import { Button, Field, Form, NAME_LENGTH_MAX, SearchField, textOf, useAction } from "./forms.tsx";
+import { PeoplePicker } from "./people.tsx";
+import type { SelectProps } from "./props.ts";
+import { List, Row } from "./rows.tsx";
+
+export function NewChatDialog({ onSelect, onClose }: SelectProps & Closable) {
+  const { chat, texts } = useEnvironment();
+  function open(id: string) {
+    onClose();
+    onSelect(id);
+  }
+  return (
+    <Dialog title={texts.newChat} onClose={onClose}>
+      <Tabs
+        tabs={{
+          person: [texts.person, <PeoplePicker onChange={([id]) => open(chat.timeline(`@${id}`).id)} />],
+          group: [texts.newGroup, <NewGroup onSelect={open} />],
+          discover: [texts.publicGroups, <PublicGroups onSelect={open} />],
+        }}
+      />
+    </Dialog>
+  );
+}
+
+function NewGroup({ onSelect }: SelectProps) {
+  const { chat, texts } = useEnvironment();
+  const [memberIds, setMemberIds] = useState<string[]>([]);
+  // A second try has the same id, so it cannot create a second group.
+  const [requestId] = useState(randomId);
+  async function create(fields: FormData) {
+    const kind = fields.has("channel") ? "CONVERSATION_KIND_CHANNEL" : undefined;
+    onSelect(
+      (await createConversation(chat, { requestId, name: textOf(fields, "name"), memberIds, kind })).id,
+    );
+  }
+  return (
+    <Form submit={texts.create} onSubmit={create}>
+      <Field label={texts.groupName} name="name" maxLength={NAME_LENGTH_MAX} required />
+      <label className="carillon-setting">
+        {texts.asChannel}
+        <input type="checkbox" role="switch" name="channel" />
+      </label>
+      <PeoplePicker selected={memberIds} onChange={setMemberIds} />
+    </Form>
+  );
+}
+
+function PublicGroups({ onSelect }: SelectProps) {
+  const { chat, texts } = useEnvironment();
+  const [query, setQuery] = useState("");
+  const { run, busy, feedback } = useAction();
+  const join = (id: string) => run(() => joinConversation(chat, id).then(() => onSelect(id)));
+  return (
+    <>
+      <SearchField label={texts.findGroups} value={query} onChange={setQuery} />
+      {feedback}
+      <List pages={usePublicGroupSearch(chat, query)} empty={texts.noResults}>
+        {({ conversation_id: id = "", name, avatar_url, member_count = 0 }) => (
+          <Row key={id} title={name || id} picture={avatar_url} detail={texts.memberCount(member_count)}>
+            <Button busy={busy} onClick={() => join(id)}>
+              {texts.join}
+            </Button>
+          </Row>
+        )}
+      </List>
+    </>
+  );
+}

@@ -1,0 +1,108 @@
+import { useState } from "react";
+import {
+  useContacts,
+  useConversations,
+  useConversationSearch,
+  useNames,
+  useProfile,
+  useProfileSearch,
+} from "../../index.ts";
+import { Dialog } from "../ariakit.tsx";
+import { useEnvironment } from "../context.tsx";
+import { Icon, ICONS } from "../icons.tsx";
+import type { Closable } from "../overlays.tsx";
+import { Form, SearchField } from "./forms.tsx";
+import type { PeoplePickerProps } from "./props.ts";
+import { List, nameOf, Person, toggled, type User } from "./rows.tsx";
+
+/** The form of a user's id, as in docs/chat/ids.md. */
+const USER_ID = /^(?:(?![,/])[!-~]){1,128}$/;
+
+/** The people whom the user knows, then those whom the cluster finds. */
+function useCandidates(query: string) {
+  const { chat } = useEnvironment();
+  const contacts = useContacts(chat, "contacts");
+  const { rows } = useConversations(chat);
+  const conversations = useConversationSearch(chat, query);
+  const profiles = useProfileSearch(chat, query);
+  const loading = query ? profiles.loading || conversations.loading : contacts.loading;
+  // Users need no profile and need not be searchable, so a whole id is a candidate, too.
+  const typedId = !loading && USER_ID.test(query) ? query : undefined;
+  const typed = useProfile(chat, typedId);
+
+  const usersOf = (all: readonly User["profile"][]) =>
+    all.flatMap((profile): User[] => (profile?.user_id ? [{ user_id: profile.user_id, profile }] : []));
+  const matches = (user: User) => nameOf(user).toLowerCase().includes(query.toLowerCase());
+  const users = [
+    ...[...contacts.items, ...usersOf(rows.map(row => row.summary.other_user))].filter(matches),
+    ...usersOf([...conversations.items.map(match => match.other), ...profiles.items]),
+  ];
+  if (typedId && (typed?.name || !users.length)) users.push({ user_id: typedId, profile: typed });
+  const items = [...new Map(users.map(user => [user.user_id, user])).values()];
+  return { ...(query ? profiles : contacts), loading, items };
+}
+
+export function PeoplePicker({ selected, onChange, excluded = [] }: PeoplePickerProps) {
+  const { chat, texts } = useEnvironment();
+  const [query, setQuery] = useState("");
+  const candidates = useCandidates(query.trim());
+  const names = useNames(chat, selected ?? []);
+  const items = candidates.items.filter(
+    ({ user_id, profile }) => user_id !== chat.user && !excluded.includes(user_id) && !profile?.deleted,
+  );
+  const pick = (id: string) => onChange(toggled(selected ?? [], id));
+  return (
+    <div className="carillon carillon-stack carillon-picker" dir={texts.dir}>
+      <SearchField
+        label={texts.findPeople}
+        value={query}
+        onChange={setQuery}
+        onEnter={() => query.trim() && items[0] && pick(items[0].user_id)}
+      />
+      {Boolean(selected?.length) && (
+        <div className="carillon-chips">
+          {selected?.map((id, index) => (
+            <button
+              key={id}
+              type="button"
+              aria-label={texts.removeName(names[index]!)}
+              onClick={() => pick(id)}
+            >
+              <bdi className="carillon-ellipsis">{names[index]}</bdi>
+              <Icon path={ICONS.close} />
+            </button>
+          ))}
+        </div>
+      )}
+      <List pages={{ ...candidates, items }} empty={query.trim() ? texts.noResults : texts.findPeopleHint}>
+        {user => (
+          <Person
+            key={user.user_id}
+            user={user}
+            detail={user.profile?.name ? user.user_id : texts.userId}
+            checked={selected?.includes(user.user_id)}
+            onClick={() => pick(user.user_id)}
+          />
+        )}
+      </List>
+    </div>
+  );
+}
+
+interface AddPeopleProps extends Closable {
+  title: string;
+  excluded: readonly string[];
+  add(userIds: string[]): Promise<unknown>;
+}
+
+export function AddPeopleDialog({ title, excluded, add, onClose }: AddPeopleProps) {
+  const { texts } = useEnvironment();
+  const [selected, setSelected] = useState<string[]>([]);
+  return (
+    <Dialog title={title} onClose={onClose}>
+      <Form submit={texts.add} disabled={!selected.length} onSubmit={() => add(selected).then(onClose)}>
+        <PeoplePicker selected={selected} onChange={setSelected} excluded={excluded} />
+      </Form>
+    </Dialog>
+  );
+}

@@ -1,0 +1,108 @@
+// Lists of people, conversations and messages.
+import type { ReactNode } from "react";
+import type { Profile } from "../../../contract.ts";
+import { useConversation, useProfile, useStatus, type Pages } from "../../index.ts";
+import { Avatar } from "../avatar.tsx";
+import { useEnvironment } from "../context.tsx";
+import { otherUser } from "../direct.ts";
+import { ErrorLine } from "./forms.tsx";
+
+interface ListProps<Item> {
+  pages: Pages<Item>;
+  /** What a list without items says. */
+  empty?: string;
+  /** Returns a `Row` with a key. */
+  children(item: Item): ReactNode;
+}
+
+/** The items of pages, and why there are none: they load, nothing can connect, or a call has failed. */
+export function List<Item>({ pages, empty, children }: ListProps<Item>) {
+  const { chat, texts } = useEnvironment();
+  const { items, loading, error, hasMore, loadMore, reload } = pages;
+  const waiting = useStatus(chat).state === "offline" ? texts.offline : texts.loading;
+  return (
+    <div>
+      {items.length > 0 && <ul className="carillon-entries">{items.map(item => children(item))}</ul>}
+      <p className="carillon-note" role="status">
+        {!items.length && !error && (loading ? waiting : !hasMore && empty)}
+      </p>
+      <ErrorLine error={error} />
+      {(error || hasMore) && (
+        <button type="button" className="carillon-link-button" onClick={hasMore ? loadMore : reload}>
+          {error ? texts.retry : texts.showMore}
+        </button>
+      )}
+    </div>
+  );
+}
+
+interface RowProps {
+  title: string;
+  picture?: string;
+  /** Replaces the avatar. */
+  icon?: ReactNode;
+  /** A short text after the title, such as a role or a time. */
+  tag?: string;
+  detail?: ReactNode;
+  /** Makes the row a button, or with `checked` a checkbox. */
+  onClick?(): void;
+  checked?: boolean;
+  /** Buttons at the end. */
+  children?: ReactNode;
+}
+
+export function Row({ title, picture, icon, tag, detail, onClick, checked, children }: RowProps) {
+  const content = (
+    <>
+      {icon ?? <Avatar name={title} picture={picture} />}
+      <span className="carillon-entry-lines">
+        <span>
+          <bdi className="carillon-entry-title carillon-ellipsis">{title}</bdi>
+          {tag && <small>{tag}</small>}
+        </span>
+        {detail && <bdi className="carillon-entry-detail">{detail}</bdi>}
+      </span>
+    </>
+  );
+  return (
+    <li className="carillon-entry">
+      {checked !== undefined ? (
+        <label>
+          {content}
+          <input type="checkbox" checked={checked} onChange={onClick} />
+        </label>
+      ) : onClick ? (
+        <button type="button" onClick={onClick}>
+          {content}
+        </button>
+      ) : (
+        <div>{content}</div>
+      )}
+      {children && <span className="carillon-entry-buttons">{children}</span>}
+    </li>
+  );
+}
+
+export interface User {
+  user_id: string;
+  profile?: Profile | undefined;
+}
+
+export const nameOf = ({ user_id, profile }: User) => profile?.name || user_id;
+
+export function Person({ user, ...row }: { user: User } & Omit<RowProps, "title">) {
+  return <Row title={nameOf(user)} picture={user.profile?.avatar_url} {...row} />;
+}
+
+/** The name and the picture of any conversation, also of one that the list has not loaded. */
+export function useTitle(id: string) {
+  const { chat, texts } = useEnvironment();
+  const otherId = otherUser(id, chat.user);
+  const profile = useProfile(chat, otherId);
+  const group = useConversation(chat, otherId ? undefined : id);
+  const { name, avatar_url } = profile ?? group.value ?? {};
+  return { title: name || otherId || (group.loading ? texts.loading : id), picture: avatar_url };
+}
+
+export const toggled = (all: readonly string[], id: string) =>
+  all.includes(id) ? all.filter(one => one !== id) : [...all, id];

@@ -1,0 +1,81 @@
+import type { SearchHit } from "../../../contract.ts";
+import { useConversationSearch, useNames, useSearch, useStatus } from "../../index.ts";
+import { useEnvironment } from "../context.tsx";
+import { QUERY_LENGTH_MAX, Section } from "./forms.tsx";
+import type { SearchResultsProps, SelectProps } from "./props.ts";
+import { List, Row, useTitle } from "./rows.tsx";
+
+export function SearchResults({ query, conversationId, onSelect }: SearchResultsProps) {
+  const { chat, texts } = useEnvironment();
+  const { features } = useStatus(chat);
+  // Before the first connection no feature is known.
+  const searchesMessages = features.includes("search") || !features.length;
+  const hits = useSearch(chat, searchesMessages ? query : "", { conversationId });
+  const matches = useConversationSearch(chat, conversationId || query.length > QUERY_LENGTH_MAX ? "" : query);
+  const hasMatches = matches.items.length > 0;
+  return (
+    <div className="carillon carillon-results" dir={texts.dir}>
+      {(hasMatches || !searchesMessages) && (
+        <Section title={texts.conversations}>
+          <List pages={matches} empty={texts.noResults}>
+            {({ conversation: { conversation_id: id = "", name, avatar_url } = {}, other }) => (
+              <Row
+                key={id}
+                title={name || other?.name || other?.user_id || id}
+                picture={avatar_url || other?.avatar_url}
+                onClick={() => onSelect(id)}
+              />
+            )}
+          </List>
+        </Section>
+      )}
+      {searchesMessages && (
+        <Section title={texts.messages}>
+          <List pages={hits} empty={texts.noResults}>
+            {hit => (
+              <Hit
+                key={`${hit.message?.conversation_id} ${hit.message?.seq}`}
+                hit={hit}
+                onSelect={onSelect}
+              />
+            )}
+          </List>
+        </Section>
+      )}
+    </div>
+  );
+}
+
+function Hit({ hit, onSelect }: { hit: SearchHit } & SelectProps) {
+  const { chat, texts, formats } = useEnvironment();
+  const { conversation_id: id = "", seq, sender_id: sender, sent_at_ms } = hit.message ?? {};
+  const [name] = useNames(chat, sender ? [sender] : []);
+  const detail = (
+    <>
+      {name && (
+        <>
+          <bdi>{sender === chat.user ? texts.you : name}</bdi>:{" "}
+        </>
+      )}
+      {highlight(hit)}
+    </>
+  );
+  return (
+    <Row
+      {...useTitle(id)}
+      tag={formats.recent(sent_at_ms ?? NaN)}
+      detail={detail}
+      onClick={() => onSelect(id, seq)}
+    />
+  );
+}
+
+/** Marks the matches in the snippet. Their ranges count bytes of UTF-8. */
+function highlight({ snippet, ranges = [] }: SearchHit) {
+  const bytes = new TextEncoder().encode(snippet);
+  const borders = [0, ...ranges.flatMap(({ start = 0, end = 0 }) => [start, end])];
+  return borders.map((start, index) => {
+    const Part = index % 2 ? "mark" : "span";
+    return <Part key={index}>{new TextDecoder().decode(bytes.subarray(start, borders[index + 1]))}</Part>;
+  });
+}

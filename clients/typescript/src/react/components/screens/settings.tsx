@@ -1,0 +1,131 @@
+import type { Device, UserSettings, Who } from "../../../contract.ts";
+import { deleteDevice, updateProfile, updateSettings } from "../../../messenger/index.ts";
+import { useDevices, useProfile, useSettings } from "../../index.ts";
+import { Dialog, Tabs } from "../ariakit.tsx";
+import { useEnvironment } from "../context.tsx";
+import { Icon } from "../icons.tsx";
+import {
+  Button,
+  Choice,
+  Field,
+  Form,
+  NAME_LENGTH_MAX,
+  PictureField,
+  Switch,
+  textOf,
+  useAction,
+} from "./forms.tsx";
+import { PATHS } from "./paths.ts";
+import type { SettingsDialogProps } from "./props.ts";
+import { List, Row } from "./rows.tsx";
+
+const PHONES: Record<string, string> = { ios: "iOS", android: "Android" };
+
+export function SettingsDialog({ children, onClose }: SettingsDialogProps) {
+  const { chat, texts } = useEnvironment();
+  const profile = useProfile(chat, chat.user);
+  const { name, avatar_url } = profile ?? {};
+  const general = (
+    <>
+      <PictureField
+        name={name || chat.user}
+        picture={avatar_url}
+        save={avatar_url => updateProfile(chat, { avatar_url })}
+      />
+      <Form
+        submit={texts.save}
+        done={texts.saved}
+        onSubmit={fields => updateProfile(chat, { name: textOf(fields, "name") })}
+      >
+        <Field
+          // The field starts again when the profile arrives.
+          key={String(!profile)}
+          label={texts.yourName}
+          name="name"
+          defaultValue={name}
+          placeholder={chat.user}
+          maxLength={NAME_LENGTH_MAX}
+        />
+      </Form>
+      {children}
+    </>
+  );
+  return (
+    <Dialog title={texts.settings} onClose={onClose}>
+      <Tabs
+        tabs={{
+          general: [texts.general, general],
+          privacy: [texts.privacy, <Privacy />],
+          devices: [texts.devices, <DeviceList />],
+        }}
+      />
+    </Dialog>
+  );
+}
+
+function Privacy() {
+  const { chat, texts } = useEnvironment();
+  const loaded = useSettings(chat);
+  const settings = loaded.value;
+  if (!settings)
+    return <List pages={{ ...loaded, items: [], hasMore: false, loadMore() {} }}>{() => null}</List>;
+  const update = (update: UserSettings) => updateSettings(chat, update);
+  const toggle = (label: string, name: "read_receipts" | "presence" | "searchable", otherwise: boolean) => (
+    <Switch label={label} value={settings[name] ?? otherwise} save={on => update({ [name]: on })} />
+  );
+  const who = (label: string, name: "can_message" | "can_add") => (
+    <Choice<Who>
+      label={label}
+      value={settings[name] ?? "WHO_EVERYONE"}
+      options={[
+        ["WHO_EVERYONE", texts.everyone],
+        ["WHO_CONTACTS", texts.contacts],
+        ["WHO_NOBODY", texts.nobody],
+      ]}
+      save={value => update({ [name]: value })}
+    />
+  );
+  return (
+    <div>
+      {toggle(texts.showReceipts, "read_receipts", true)}
+      {toggle(texts.showPresence, "presence", true)}
+      {toggle(texts.beSearchable, "searchable", false)}
+      {who(texts.whoMessages, "can_message")}
+      {who(texts.whoAdds, "can_add")}
+    </div>
+  );
+}
+
+export function DeviceList() {
+  const { chat, texts, formats } = useEnvironment();
+  const { ask, feedback } = useAction();
+  const activity = ({ online, last_seen_ms }: Device) =>
+    online ? texts.online : last_seen_ms ? texts.lastSeen(formats.dateTime(last_seen_ms)) : "";
+  return (
+    <div className="carillon" dir={texts.dir}>
+      <List pages={useDevices(chat)}>
+        {device => {
+          const { device_id: id = "", platform = "" } = device;
+          const isPhone = Object.hasOwn(PHONES, platform);
+          const remove = {
+            label: texts.removeDevice,
+            text: texts.askRemoveDevice,
+            action: () => deleteDevice(chat, id),
+          };
+          return (
+            <Row
+              key={id}
+              icon={<Icon path={isPhone ? PATHS.phone : PATHS.device} />}
+              title={isPhone ? PHONES[platform]! : platform === "web" ? texts.browser : platform || id}
+              tag={id === chat.device ? texts.thisDevice : undefined}
+              detail={activity(device)}
+            >
+              {id !== chat.device && <Button onClick={() => ask(remove)}>{texts.remove}</Button>}
+            </Row>
+          );
+        }}
+      </List>
+      {feedback}
+    </div>
+  );
+}
