@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 # scripts/build/install-tools.sh puts Go there if the machine has none.
 PATH=$CARILLON_CACHE/go/bin:$PATH
 
-PARTS=(sdk typescript web-chat python kotlin android swift old_node backend keycloak conformance)
+PARTS=(sdk typescript web-chat console python kotlin android swift old_node backend keycloak conformance)
 declare -A SCRIPTS=([android]=clients/kotlin/robolectric/test.sh [old_node]=clients/conformance/old-client.sh
     [keycloak]=tests/compatibility/keycloak.sh)
 # A part exits with this status if the machine cannot build its runner, which has the same name.

@@ -16,4 +16,5 @@ run_cargo build "${select[@]}" --locked --quiet --example write_yaml
 scripts/build/render-charts.sh
 clients/backend/go/generate.sh
 clients/web-chat/build.sh
+clients/console/build.sh
 git status --short

@@ -1,9 +1,10 @@
 """Writes docs/reference/openapi.json, the OpenAPI description of the JSON calls of carillon.v1.
 
-    "$(tests/compatibility/venv.sh)/bin/python" -B node/proto/openapi/generate.py [--check]
+    "$(tests/compatibility/venv.sh)/bin/python" -B node/proto/openapi/generate.py [--check | --types PACKAGE]
 
 Its sources are the .proto files, rules.yaml and examples.yaml. It has version 3.0, because several
 generators do not read 3.1. tests/compatibility/test_openapi*.py compare it with a node.
+--types prints only the calls and types of a package, without limits and examples, for the console.
 """
 
 import json
@@ -49,6 +50,8 @@ SCALARS = {
     FieldDescriptor.TYPE_BYTES: {"type": "string", "format": "byte"},
     FieldDescriptor.TYPE_BOOL: {"type": "boolean"},
     FieldDescriptor.TYPE_DOUBLE: {"type": "number", "format": "double"},
+    FieldDescriptor.TYPE_FLOAT: {"type": "number", "format": "float"},
+    FieldDescriptor.TYPE_FIXED64: {"type": "integer", "format": "int64", "minimum": 0},
     FieldDescriptor.TYPE_INT32: {"type": "integer", "format": "int32"},
     FieldDescriptor.TYPE_INT64: {"type": "integer", "format": "int64"},
     FieldDescriptor.TYPE_UINT32: {"type": "integer", "format": "int64", "minimum": 0, "maximum": 2**32 - 1},
@@ -59,11 +62,11 @@ DECLARATIONS = {"message_type", "nested_type", "enum_type", "field", "value", "s
 
 
 class Contract:
-    """The declarations of carillon.v1, and their comments."""
+    """The declarations of a package, and their comments."""
 
-    def __init__(self) -> None:
+    def __init__(self, package: str = "carillon.v1") -> None:
         proto = HERE.parent / "proto"
-        names = sorted(str(path.relative_to(proto)) for path in proto.glob("carillon/v1/*.proto"))
+        names = sorted(str(path.relative_to(proto)) for path in proto.glob(package.replace(".", "/") + "/*.proto"))
         with tempfile.NamedTemporaryFile() as output:
             if protoc.main(["protoc", f"-I{proto}", "--include_source_info", f"-o{output.name}", *names]):
                 sys.exit("error: the .proto files do not compile")
@@ -124,10 +127,6 @@ def reachable(roots: Iterable[Descriptor]) -> set[Descriptor]:
 
 def description(contract: Contract) -> dict:
     rules.check_complete(list(contract.inputs))
-    examples, paths = read_examples(contract), {}
-    for call in contract.calls:
-        path = f"/{call.containing_service.full_name}/{call.name}"
-        paths[path] = {"post": operation(contract, call, examples[call.name])}
     package = tomllib.loads((ROOT / "Cargo.toml").read_text(encoding="utf-8"))["workspace"]["package"]
     return {
         "openapi": "3.0.3",
@@ -141,8 +140,20 @@ def description(contract: Contract) -> dict:
         # Development mode needs no credential.
         "security": [{"bearer": []}, {}],
         "tags": [{"name": service.name} for service in contract.services],
-        "paths": paths,
+        "paths": paths(contract, read_examples(contract)),
         "components": components(contract),
+    }
+
+
+def types(contract: Contract) -> dict:
+    contract.inputs = contract.shared = set()
+    return {"paths": paths(contract, {}), "components": components(contract)}
+
+
+def paths(contract: Contract, examples: dict[str, dict]) -> dict:
+    return {
+        f"/{call.containing_service.full_name}/{call.name}": {"post": operation(contract, call, examples.get(call.name))}
+        for call in contract.calls
     }
 
 
@@ -163,7 +174,7 @@ def read_examples(contract: Contract) -> dict[str, dict]:
     return examples
 
 
-def operation(contract: Contract, call: MethodDescriptor, examples: dict) -> dict:
+def operation(contract: Contract, call: MethodDescriptor, examples: dict | None) -> dict:
     service = call.containing_service.name
     headers = [USER_HEADER, TIMEOUT_HEADER] if service == "Chat" else [TIMEOUT_HEADER]
     request = json_body(contract.link(call.input_type), examples=examples)
@@ -323,6 +334,8 @@ def link(section: str, name: str) -> dict:
 
 
 def main() -> None:
+    if sys.argv[1:2] == ["--types"]:
+        return json.dump(types(Contract(sys.argv[2])), sys.stdout)
     try:
         text = json.dumps(description(Contract()), indent=2, sort_keys=True, ensure_ascii=False) + "\n"
     except RuleError as error:

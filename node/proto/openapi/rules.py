@@ -22,7 +22,7 @@ class RuleError(Exception):
 
 
 def short_name(descriptor) -> str:
-    return descriptor.full_name.removeprefix("carillon.v1.")
+    return descriptor.full_name.partition(".v1.")[2]
 
 
 def is_map(field: FieldDescriptor) -> bool:

@@ -1,0 +1,144 @@
+// What the pages about users, conversations and messages share.
+import { useIsFetching } from "@tanstack/react-query";
+import { CircleAlert, CircleCheck, CircleHelp, CircleX, Clock, RefreshCw } from "lucide-react";
+import { useEffect, useLayoutEffect, useRef, type ReactNode } from "react";
+import { queries, usePages, type Method, type Request } from "../api.ts";
+import type { ShardLocation } from "../contract/v1.ts";
+import { useUrlQuery } from "../location.ts";
+import { Button, Field, NodeLink, ShardLink, valuesOf, type Tone } from "../ui/blocks.tsx";
+import { sh, words } from "../ui/format.ts";
+
+/** How often a list that others fill is fetched. The audit log counts each call. */
+export const WATCH_MS = 5_000;
+const EMPTY_PAGES_MAX = 20;
+
+export const TONE_ICONS = {
+  good: CircleCheck,
+  warning: CircleAlert,
+  critical: CircleX,
+  info: Clock,
+  neutral: CircleHelp,
+};
+
+/** The answer to the question of a page. */
+export function Verdict({ tone, title, children }: { tone: Tone; title: ReactNode; children?: ReactNode }) {
+  const Icon = TONE_ICONS[tone];
+  return (
+    <div className="answer" data-tone={tone} role="status">
+      <Icon />
+      <div>
+        <b>{title}</b>
+        {children}
+      </div>
+    </div>
+  );
+}
+
+/** Repeats the reads of the page. They are not live, because the audit log records them. */
+export function Refresh() {
+  return (
+    <Button aria-disabled={useIsFetching({ predicate: isRecorded }) > 0} onClick={refresh}>
+      <RefreshCw /> Refresh
+    </Button>
+  );
+}
+const isRecorded = ({ queryKey: [method] }: { queryKey: readonly unknown[] }) =>
+  /^(Backend|Moderation|Admin\.ListAudit)/.test(String(method));
+const refresh = () => queries.invalidateQueries({ predicate: isRecorded });
+
+/** A form whose named inputs are the URL's query. A `<select>` applies at once. */
+export function UrlForm({ submit, children }: { submit: string; children: ReactNode }) {
+  const [values, change] = useUrlQuery();
+  const form = useRef<HTMLFormElement>(null);
+  useLayoutEffect(() => {
+    for (const input of form.current!.querySelectorAll<HTMLInputElement>("[name]")) {
+      input.value = values[input.name] ?? "";
+    }
+  }, [JSON.stringify(values)]);
+  const apply = () => {
+    const entries = Object.entries(valuesOf(form.current!)).map(([name, value]) => [name, value.trim()]);
+    const isSame = entries.every(([name, value]) => value === (values[name!] ?? ""));
+    if (isSame) void refresh();
+    else change(Object.fromEntries(entries));
+  };
+  return (
+    <form
+      ref={form}
+      className="row"
+      onChange={event => event.target instanceof HTMLSelectElement && apply()}
+      onSubmit={event => (event.preventDefault(), apply())}
+    >
+      {children}
+      <Button type="submit">{submit}</Button>
+    </form>
+  );
+}
+
+/** A `<select>`. `options` has the labels by their values. */
+export function Choice(props: { label: string; name: string; options: [string, string][]; first?: string }) {
+  return (
+    <Field label={props.label}>
+      <select name={props.name} defaultValue={props.first}>
+        {props.options.map(([value, label]) => (
+          <option key={value} value={value}>
+            {label}
+          </option>
+        ))}
+      </select>
+    </Field>
+  );
+}
+
+/** Periods in the form that commands take. */
+export const PERIODS: [string, string][] = [
+  ["1h", "1 hour"],
+  ["1d", "1 day"],
+  ["7d", "7 days"],
+  ["30d", "30 days"],
+];
+export const secondsOf = (period = "") => (parseInt(period) || 0) * (period.endsWith("d") ? 86_400 : 3_600);
+
+/** The options of a command that have a value: `flags({ user: "bob" })` is " --user bob". */
+export const flags = (values: Record<string, string | number | undefined>) =>
+  Object.entries(values)
+    .map(([name, value]) => (value ? sh` --${name} ${value}` : ""))
+    .join("");
+
+/** The command for a method that has none of its own. */
+export const callCommand = (method: string, request: object, user?: string) =>
+  `carillon call${flags({ as: user })}${sh` ${method} ${JSON.stringify(request)}`}`;
+
+/** An enum value without its prefix, which has `prefixWords` words. */
+export const named = (value: string | undefined, prefixWords: number) =>
+  words(value).split(" ").slice(prefixWords).join(" ");
+
+/** Like `usePages`, for a filtered list: it goes on while the last page is empty. */
+export function useFilteredPages<M extends Method>(
+  method: M,
+  request: Request<M>,
+  list: "users" | "groups" | "reports" | "records",
+) {
+  const query = usePages(method, request);
+  const pages = (query.data ?? []) as Partial<Record<typeof list, unknown>>[];
+  const emptyPages = pages.length - 1 - pages.findLastIndex(page => page[list]);
+  const isSearching = query.hasNextPage && !query.error && emptyPages > 0 && emptyPages < EMPTY_PAGES_MAX;
+  useEffect(() => {
+    if (isSearching && !query.isFetching) void query.fetchNextPage();
+  }, [isSearching, query.isFetching, pages.length]);
+  return isSearching && emptyPages === pages.length ? { ...query, data: undefined } : query;
+}
+
+export function Place({ at = {} }: { at?: ShardLocation }) {
+  return (
+    <>
+      <ShardLink id={at.shard_id} />, slot {at.slot ?? 0},{" "}
+      {at.leader_node_id ? (
+        <>
+          led by <NodeLink id={at.leader_node_id} />
+        </>
+      ) : (
+        <b>no leader</b>
+      )}
+    </>
+  );
+}

@@ -1,0 +1,60 @@
+// Tells an agent's page that the queue of a team has changed. The SDK has no view for that, so this is a
+// stream of its own (docs/chat/support.md).
+import type { contract } from "@carillon/client";
+import { useEffect, useEffectEvent, useRef, useState } from "react";
+
+const RETRY_MS = 3_000;
+/** As in the node: a stream without a frame for so many heartbeat intervals is dead. */
+const SILENT_INTERVALS_MAX = 3;
+
+/** `live` is proven by a frame about the team. In all other states the caller must poll. */
+export type QueueState = "connecting" | "waiting" | "live";
+
+export function useQueueStream(user_id: string, team: string | undefined, onChange: () => void): QueueState {
+  const [[hasStarted, setStarted], [liveTeam, setLiveTeam]] = [useState(false), useState<string>()];
+  const sendWatch = useRef<() => void>(undefined);
+  const changed = useEffectEvent(onChange);
+  const teams = useEffectEvent(() => (team ? [team] : []));
+  useEffect(() => sendWatch.current?.(), [team]);
+  useEffect(() => {
+    // A reload stays the same device, because a user has only 100 of them.
+    const device_id = (sessionStorage.queueDevice ??= `console-queue-${crypto.randomUUID().slice(0, 8)}`);
+    let [socket, timer] = [undefined as WebSocket | undefined, 0];
+    const send = (frame: contract.ClientFrame) => socket!.send(JSON.stringify(frame));
+    function end(reconnects: boolean) {
+      socket!.onopen = socket!.onmessage = socket!.onclose = null;
+      socket!.close();
+      sendWatch.current = undefined;
+      clearTimeout(timer);
+      setStarted(true);
+      setLiveTeam(undefined);
+      if (reconnects) timer = window.setTimeout(connect, RETRY_MS);
+    }
+    function connect() {
+      let silentIntervals = 0;
+      const beat = () => (++silentIntervals > SILENT_INTERVALS_MAX ? end(true) : send({ heartbeat: {} }));
+      socket = new WebSocket(
+        `${location.origin.replace("http", "ws")}/carillon.v1.Chat/Connect`,
+        "carillon.v1.json",
+      );
+      socket.onopen = () => send({ hello: { user_id, device_id, platform: "console-queue", pinned: true } });
+      socket.onclose = () => end(true);
+      socket.onmessage = ({ data }) => {
+        const { welcome, disconnect, support_queue_changed: change }: contract.ServerFrame = JSON.parse(data);
+        silentIntervals = 0;
+        if (disconnect) end(!/REPLACED|DEVICE_REMOVED/.test(disconnect.reason ?? ""));
+        if (change) (setLiveTeam(change.team_id), changed());
+        if (!welcome) return;
+        // An active device would delay the notifications of the agent's phone.
+        if (welcome.features?.includes("push")) send({ activity: { active: false } });
+        sendWatch.current = () => send({ request_id: Date.now(), watch: { support_team_ids: teams() } });
+        sendWatch.current();
+        timer = window.setInterval(beat, welcome.heartbeat_interval_ms);
+        setStarted(true);
+      };
+    }
+    connect();
+    return () => end(false);
+  }, [user_id]);
+  return !hasStarted ? "connecting" : team && team === liveTeam ? "live" : "waiting";
+}

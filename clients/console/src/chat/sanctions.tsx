@@ -1,0 +1,63 @@
+// The actions that several pages offer to a moderator.
+import { call, now } from "../api.ts";
+import type { ActionProps } from "../ui/action.tsx";
+import { plural, sh } from "../ui/format.ts";
+import { Choice, flags, PERIODS, secondsOf } from "./parts.tsx";
+
+const DELETION_CALLS_MAX = 10_000;
+
+export const ban = (user_id: string): ActionProps<"Backend.BanUser"> => ({
+  method: "Backend.BanUser",
+  request: ({ period, reason }) => ({ user_id, seconds: secondsOf(period), reason }),
+  label: "Ban",
+  title: `Ban ${user_id}`,
+  command: ({ period }) => sh`carillon user ban ${user_id}` + flags({ for: period }),
+  danger: true,
+  children: (
+    <>
+      <p>The user's streams end, and the user cannot connect. The user sees the reason.</p>
+      <Choice label="For" name="period" first="1d" options={[...PERIODS, ["", "Until reactivated"]]} />
+    </>
+  ),
+});
+
+export const deletion = (
+  conversation_id: string,
+  seqs: number[],
+): ActionProps<"Moderation.DeleteMessages"> => ({
+  method: "Moderation.DeleteMessages",
+  request: { conversation_id, seqs },
+  label: "Delete",
+  title: `Delete ${plural(seqs.length, "message")} in ${conversation_id}`,
+  command: sh`carillon moderation messages delete --conversation ${conversation_id} ` + seqs.join(" "),
+  danger: true,
+  children: <p>The content is deleted for all users. Reports keep their copies.</p>,
+});
+
+export const deletionFrom = (sender_id: string): ActionProps<"Moderation.DeleteMessages"> => ({
+  method: "Moderation.DeleteMessages",
+  request: ({ since }) => ({ sender_id, since_ms: since === "all" ? 1 : now() - 1_000 * secondsOf(since) }),
+  label: "Delete messages",
+  title: `Delete the messages of ${sender_id}`,
+  command: ({ since }) => sh`carillon moderation messages delete-from ${sender_id} --since ${since}`,
+  danger: true,
+  // One call deletes a part.
+  async run(request, reason) {
+    let [deleted_messages, incomplete, page_token] = [0, false, undefined as string | undefined];
+    for (let calls = 0; calls < DELETION_CALLS_MAX && (page_token || !calls); calls++) {
+      const part = await call("Moderation.DeleteMessages", { ...request, page_token }, { reason });
+      deleted_messages += part.deleted_messages ?? 0;
+      incomplete ||= !!part.incomplete;
+      page_token = part.next_page_token;
+    }
+    if (!incomplete && !page_token) return { deleted_messages };
+    throw new Error(`deleted ${plural(deleted_messages, "message")}, but others remain. Use the command.`);
+  },
+  onDone: ({ deleted_messages }) => `Deleted ${plural(deleted_messages, "message")}`,
+  children: (
+    <>
+      <p>The user's messages and reactions are deleted in all conversations, for all users.</p>
+      <Choice label="Of the last" name="since" options={[...PERIODS, ["all", "All times"]]} />
+    </>
+  ),
+});

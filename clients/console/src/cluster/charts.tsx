@@ -1,0 +1,206 @@
+// The last hour of the main metrics.
+import { useEffect, useRef, useState, useSyncExternalStore } from "react";
+import uPlot from "uplot";
+import { now, useCall } from "../api.ts";
+import type { GetMetricHistoryResponse } from "../contract/admin.ts";
+import { Button, Card, Loaded, Notice } from "../ui/blocks.tsx";
+import { bytes, compact, duration } from "../ui/format.ts";
+
+const STEP_MS = 10_000;
+const HEIGHT_PX = 140;
+/** A young cluster's charts show at least this period. */
+const PERIOD_S_MIN = 300;
+const COLOURS = ["#6d66f2", "#e08a00"];
+
+interface Metric {
+  title: string;
+  format: (value: number) => string;
+  /** The labels by the names of the series. */
+  series: Record<string, string>;
+}
+
+const latency = (title: string, name: string): Metric => ({
+  title,
+  format: duration,
+  series: { [`${name}_p50_ms`]: "median", [`${name}_p99_ms`]: "p99" },
+});
+const MAIN: Metric[] = [
+  latency("Time to store a message", "ack"),
+  latency("Time to deliver it", "delivery"),
+  {
+    title: "Traffic per second",
+    format: compact,
+    series: { sends_per_s: "sends", deliveries_per_s: "deliveries" },
+  },
+  {
+    title: "Failures per second",
+    format: compact,
+    series: { server_errors_per_s: "server", webhook_failures_per_s: "webhooks" },
+  },
+];
+const MORE: Metric[] = [
+  { title: "Connections", format: compact, series: { streams: "streams" } },
+  latency("Time to sync the disk", "fsync"),
+  { title: "CPU cores", format: value => compact(value / 1_000), series: { cpu_millicores: "used" } },
+  { title: "Memory", format: bytes, series: { memory_bytes: "used" } },
+  {
+    title: "Waiting work",
+    format: compact,
+    series: { operations_in_flight: "operations", deliveries_pending: "deliveries" },
+  },
+  {
+    title: "Lag",
+    format: value => duration(value * 1_000),
+    series: { webhook_lag_s: "webhooks", notification_lag_s: "notifications" },
+  },
+];
+
+export const useHistory = (node_id?: number) =>
+  useCall("Admin.GetMetricHistory", { node_id }, { live: STEP_MS });
+
+/** The values of a series. A point without nodes, and a percentile of nothing, are gaps. */
+export function pointsOf({ series, node_counts = [] }: GetMetricHistoryResponse, name: string) {
+  const values = series?.find(one => one.name === name)?.values ?? [];
+  return node_counts.map((nodes, at) =>
+    nodes && (values[at] || !/_p\d+_/.test(name)) ? (values[at] ?? 0) : null,
+  );
+}
+
+const dark = matchMedia("(prefers-color-scheme: dark)");
+const onScheme = (changed: () => void) => {
+  dark.addEventListener("change", changed);
+  return () => dark.removeEventListener("change", changed);
+};
+/** A canvas cannot use the variables of CSS, so it is drawn again when this changes. */
+export const useIsDark = () => useSyncExternalStore(onScheme, () => dark.matches);
+export const colourOf = (name: string) =>
+  getComputedStyle(document.body).getPropertyValue(`--carillon-${name}`);
+export const clock = (ms: number) => new Date(ms).toTimeString().slice(0, 5);
+
+export function Charts({ nodeId }: { nodeId?: number }) {
+  const [isAll, setAll] = useState(false);
+  const toggle = (
+    <Button aria-expanded={isAll} onClick={() => setAll(!isAll)}>
+      {isAll ? "Fewer charts" : "More charts"}
+    </Button>
+  );
+  return (
+    <Card title="The last hour" actions={toggle}>
+      <Loaded query={useHistory(nodeId)} everyMs={STEP_MS}>
+        {history => (
+          <>
+            <Missing nodeIds={history.unreachable_node_ids} />
+            <div className="charts">
+              {(isAll ? [...MAIN, ...MORE] : MAIN).map(metric => (
+                <Chart key={metric.title} metric={metric} history={history} />
+              ))}
+            </div>
+          </>
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+export const Missing = ({ nodeIds }: { nodeIds?: number[] }) =>
+  nodeIds && (
+    <Notice tone="warning">
+      These figures lack{" "}
+      {nodeIds.length > 1 ? `nodes ${nodeIds.join(", ")}, which do` : `node ${nodeIds[0]}, which does`} not
+      answer.
+    </Notice>
+  );
+
+function Chart({ metric, history }: { metric: Metric; history: GetMetricHistoryResponse }) {
+  const [element, plot, isDark] = [useRef<HTMLDivElement>(null), useRef<uPlot>(null), useIsDark()];
+  const [pointedAt, setPointedAt] = useState<number | null>();
+  const { first_at_ms = 0, step_ms = STEP_MS, node_counts = [] } = history;
+  const times = node_counts.map((_, at) => (first_at_ms + at * step_ms) / 1_000);
+  const series = Object.keys(metric.series).map(name => pointsOf(history, name));
+  useEffect(() => {
+    const axis = { stroke: colourOf("muted"), font: "11px system-ui", ticks: { show: false } };
+    const chart = new uPlot(
+      {
+        width: element.current!.clientWidth,
+        height: HEIGHT_PX,
+        padding: [8, 18, 0, 0],
+        legend: { show: false },
+        cursor: { y: false, drag: { x: false }, sync: { key: "metrics", scales: ["x", null] } },
+        hooks: { setCursor: [({ cursor }) => setPointedAt(cursor.idx)] },
+        scales: {
+          x: {
+            range: (_, first, last) =>
+              last
+                ? [Math.min(first, last - PERIOD_S_MIN), last]
+                : [now() / 1_000 - PERIOD_S_MIN, now() / 1_000],
+          },
+          y: { range: (_, __, highest) => [0, highest * 1.15 || 1] },
+        },
+        axes: [
+          {
+            ...axis,
+            size: 24,
+            space: 60,
+            incrs: [60, 120, 300, 600, 900, 1_800],
+            grid: { show: false },
+            values: (_, all) => all.map(s => clock(s * 1_000)),
+          },
+          {
+            ...axis,
+            size: 54,
+            space: 36,
+            grid: { stroke: colourOf("border"), width: 1 },
+            values: (_, all) => all.map(metric.format),
+          },
+        ],
+        series: [
+          {},
+          ...series.map((_, at) => ({
+            stroke: COLOURS[at],
+            fill: at ? undefined : `${COLOURS[0]}1f`,
+            width: 1.75,
+            // A point between two gaps has no line.
+            points: {
+              show: false,
+              size: 4,
+              fill: COLOURS[at],
+              filter: (chart: uPlot) => alone(chart.data[at + 1]!),
+            },
+          })),
+        ],
+      },
+      [times, ...series],
+      element.current!,
+    );
+    const sizes = new ResizeObserver(([entry]) =>
+      chart.setSize({ width: entry!.contentRect.width, height: HEIGHT_PX }),
+    );
+    sizes.observe(element.current!);
+    plot.current = chart;
+    return () => (sizes.disconnect(), chart.destroy());
+  }, [isDark]);
+  useEffect(() => plot.current?.setData([times, ...series]), [history]);
+  const at = pointedAt ?? times.length - 1;
+  return (
+    <figure className="chart">
+      <figcaption>
+        <h3>{metric.title}</h3>
+        {Object.values(metric.series).map((label, index) => {
+          const value = series[index]![at];
+          return (
+            <span key={label}>
+              <i style={{ background: COLOURS[index] }} />
+              <span className="muted">{label}</span> {typeof value === "number" ? metric.format(value) : "–"}
+            </span>
+          );
+        })}
+      </figcaption>
+      <div ref={element} aria-hidden />
+    </figure>
+  );
+}
+
+const alone = (values: ArrayLike<number | null | undefined>) =>
+  Array.from(values).flatMap((value, at) =>
+    value != null && values[at - 1] == null && values[at + 1] == null ? at : [],
+  );

@@ -1,0 +1,82 @@
+// What the pages about the cluster share.
+import { LIVE_MS, useCall } from "../api.ts";
+import type { NodeStatus, ShardStatus } from "../contract/admin.ts";
+import { Badge, type Tone } from "../ui/blocks.tsx";
+import { duration, sh, words } from "../ui/format.ts";
+
+/** The list of more shards than this has megabytes, so it is fetched less often. */
+const MANY_SHARDS = 500;
+const MANY_SHARDS_EVERY_MS = 10_000;
+/** For so long after its start, a node that receives replicas counts as joining. */
+const JOINING_S = 600;
+const JUST_STARTED_S = 60;
+/** Nodes that have started together with the oldest one are not marked as new. */
+const STARTED_TOGETHER_S = 2;
+
+export const useCluster = () => useCall("Admin.GetCluster", {}, { live: true });
+export const useNodes = () => useCall("Admin.ListNodes", {}, { live: true });
+export const useMoves = () => useCall("Admin.ListMoves", {}, { live: true });
+
+/** The query of all shards and its interval, for `<Loaded>`. */
+export function useShards() {
+  const everyMs = (useCluster().data?.shards ?? 0) > MANY_SHARDS ? MANY_SHARDS_EVERY_MS : LIVE_MS;
+  return { query: useCall("Admin.ListShards", {}, { live: everyMs }), everyMs };
+}
+
+/** Returns a function that gives the state of a node in a word or two. */
+export function useStateOf() {
+  const [{ nodes = [] } = {}, { moves = [] } = {}] = [useNodes().data, useMoves().data];
+  const oldestS = Math.max(0, ...nodes.map(node => node.uptime_seconds ?? 0));
+  return (node: NodeStatus) =>
+    stateOf(
+      node,
+      moves.some(move => move.target_node_id === node.node_id),
+      oldestS,
+    );
+}
+
+function stateOf(node: NodeStatus, isReceiving: boolean, oldestS: number): [Tone, string] {
+  if (node.state === "NODE_STATE_LOST") return ["critical", "lost"];
+  if (!node.up)
+    return [
+      "critical",
+      node.unreachable_ms ? `down for ${duration(Math.max(1_000, node.unreachable_ms))}` : "down",
+    ];
+  if (node.stopping) return ["warning", "stopping"];
+  if (node.disk_pressure) return ["critical", "disk full"];
+  if (node.state && node.state !== "NODE_STATE_ACTIVE") return ["warning", words(node.state, "NODE_STATE_")];
+  const { uptime_seconds = 0, replicas_placed } = node;
+  const isNewer = oldestS - uptime_seconds > STARTED_TOGETHER_S;
+  if (((isNewer && isReceiving) || !replicas_placed) && uptime_seconds < JOINING_S)
+    return ["info", "joining"];
+  return isNewer && uptime_seconds < JUST_STARTED_S ? ["info", "just started"] : ["good", "up"];
+}
+
+export function NodeBadge({ node }: { node: NodeStatus }) {
+  const [tone, text] = useStateOf()(node);
+  return <Badge tone={tone}>{text}</Badge>;
+}
+
+/** The states of shards, the worst first. */
+export const SHARD_TONES: Record<string, Tone> = {
+  SHARD_STATE_UNAVAILABLE: "critical",
+  SHARD_STATE_RECOVERING: "critical",
+  SHARD_STATE_UNDER_REPLICATED: "warning",
+  SHARD_STATE_MERGING: "info",
+  SHARD_STATE_SPLITTING: "info",
+  SHARD_STATE_MOVING: "info",
+  SHARD_STATE_OVER_REPLICATED: "info",
+  SHARD_STATE_HEALTHY: "good",
+};
+
+export const ShardBadge = ({ shard: { state = "SHARD_STATE_UNSPECIFIED" } }: { shard: ShardStatus }) => (
+  <Badge tone={SHARD_TONES[state]}>{words(state, "SHARD_STATE_")}</Badge>
+);
+
+/** Under the Kubernetes operator: makes the commands for the `ImCluster`. */
+export function useKubectl() {
+  const { name = "", namespace } = useCluster().data?.kubernetes ?? {};
+  const command = (words: string) => `kubectl ${words}${sh` --namespace ${namespace}`}`;
+  const patch = (spec: object) => command(sh`patch imc ${name} --type merge -p ${JSON.stringify({ spec })}`);
+  return name ? { name, command, patch } : undefined;
+}

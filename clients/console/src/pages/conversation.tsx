@@ -1,0 +1,347 @@
+// One conversation: who is in it, and what has happened?
+import { Search, Users } from "lucide-react";
+import { now, useMay, usePages } from "../api.ts";
+import { MessageView, moderatorUploads, UploadsContext } from "../chat/content.tsx";
+import { RecentErrors } from "../chat/errors.tsx";
+import { Choice, flags, named, PERIODS, Place, Refresh, secondsOf } from "../chat/parts.tsx";
+import { UrlForm, useFilteredPages } from "../chat/parts.tsx";
+import { deletion } from "../chat/sanctions.tsx";
+import type { Conversation, InspectConversationResponse, Member } from "../contract/v1.ts";
+import { href, navigate, to, useId, useUrlQuery } from "../location.ts";
+import { Action, WithReason } from "../ui/action.tsx";
+import { Badge, Card, Command, ConversationLink, Empty, Facts, Field, Loaded } from "../ui/blocks.tsx";
+import { Page, Stat, Time, UserLink } from "../ui/blocks.tsx";
+import { count, duration, plural, sentence, sh, time } from "../ui/format.ts";
+import { More, Table } from "../ui/table.tsx";
+
+const MESSAGES_PER_PAGE = 20;
+const SLOW_MODE_S_MAX = 21_600;
+
+const kindOf = ({ kind }: Conversation) => named(kind, 2);
+/** Only these kinds have an owner, rules and moderation. */
+const isGroup = ({ kind = "CONVERSATION_KIND_UNSPECIFIED" }: Conversation) =>
+  /_(GROUP|CHANNEL|ROOM|TEAM)$/.test(kind);
+
+export function ConversationPage() {
+  const id = useId();
+  return id ? <OneConversation key={id} id={id} /> : <Groups />;
+}
+
+function Groups() {
+  const [{ q = "" }] = useUrlQuery();
+  const query = useFilteredPages("Backend.SearchGroups", { query: q }, "groups");
+  return (
+    <Page title="Conversations" about="Who is in it? What has happened?">
+      <Card title="Find a conversation">
+        <UrlForm submit="Search">
+          <Field label="Name or id" name="q" placeholder="team, or direct:alice,bob" maxLength={300} />
+        </UrlForm>
+        {/^\S+$/.test(q) && (
+          <p className="muted">
+            The search finds only groups. <a href={to.conversation(q)}>Open the id {q}</a>
+          </p>
+        )}
+        <Loaded query={query}>
+          {pages => (
+            <Table
+              label="Groups"
+              rows={pages.flatMap(page => page.groups ?? [])}
+              empty={<Empty icon={Search} title="No group found" />}
+              columns={[
+                { title: "Conversation", cell: group => <ConversationLink id={group.conversation_id} /> },
+                { title: "Name", cell: group => <bdi className="written">{group.name}</bdi> },
+                { title: "Kind", cell: kindOf },
+                { title: "Members", end: true, cell: group => count(group.member_count) },
+              ]}
+            />
+          )}
+        </Loaded>
+        <More query={query} />
+        <Command>{sh`carillon call SearchGroups ${JSON.stringify({ query: q })}`}</Command>
+      </Card>
+    </Page>
+  );
+}
+
+function OneConversation({ id }: { id: string }) {
+  const query = usePages("Backend.InspectConversation", { conversation_id: id });
+  const one = query.data?.[0]?.conversation;
+  const mayRead = useMay()("Moderation.ReadMessages");
+  const about = one && (
+    <>
+      {sentence(kindOf(one))} {one.name && "·"} <bdi className="written">{one.name}</bdi>
+    </>
+  );
+  const actions = (
+    <>
+      <Refresh />
+      {one?.member_count && isGroup(one) && <Actions id={id} group={one} />}
+    </>
+  );
+  return (
+    <Page title={id} about={about} actions={actions}>
+      <Loaded query={query}>
+        {pages => (
+          <>
+            <Figures {...pages[0]} />
+            <Card title="Members">
+              <Members id={id} pages={pages} />
+              <More query={query} />
+            </Card>
+            <div className="split">
+              {mayRead && (
+                <Card title="Messages">
+                  <WithReason title="Messages stay closed until you give a reason">
+                    {reason => <Messages id={id} reason={reason} />}
+                  </WithReason>
+                </Card>
+              )}
+              <Settings id={id} {...pages[0]} />
+            </div>
+          </>
+        )}
+      </Loaded>
+      <RecentErrors conversation_id={id} />
+      <Command>{sh`carillon conversation inspect ${id}`}</Command>
+    </Page>
+  );
+}
+
+function Figures({ conversation: one = {}, last_entry_at_ms, outbox_lag }: InspectConversationResponse) {
+  return (
+    <div className="stats">
+      <Stat label="Members" note={one.large && "a large group: it uses no inboxes"}>
+        {count(one.member_count)}
+      </Stat>
+      <Stat label="Last seq" note={last_entry_at_ms && <Time ms={last_entry_at_ms} ago />}>
+        {count(one.last_seq)}
+      </Stat>
+      <Stat label="Outbox" note="entries on their way to inboxes">
+        {count(outbox_lag)}
+      </Stat>
+      {isGroup(one) && (
+        <Stat label="Slow mode" tone={one.slow_mode_s ? "info" : undefined}>
+          {one.slow_mode_s ? duration(one.slow_mode_s * 1_000) : "off"}
+        </Stat>
+      )}
+    </div>
+  );
+}
+
+function Settings({ id, conversation: one = {}, ...data }: InspectConversationResponse & { id: string }) {
+  const may = useMay();
+  const retention = [
+    one.retention_days && plural(one.retention_days, "day"),
+    one.retention_entries && `${count(one.retention_entries)} entries`,
+  ];
+  return (
+    <Card title="Settings">
+      <Facts>
+        {{
+          Created: one.created_at_ms && <Time ms={one.created_at_ms} />,
+          Creator: one.creator_id && <UserLink id={one.creator_id} />,
+          ...(isGroup(one) && {
+            Joining: named(one.join_rule, 2),
+            "Open join requests": one.join_requests,
+            "New members read": named(one.history_visibility, 2),
+            "May send": named(one.send_permission, 2),
+            "May add members": named(one.add_members_permission, 2),
+            "May mention all": named(one.mention_all_permission, 2),
+            "May list members": named(one.list_members_permission, 2),
+          }),
+          Support: named(one.support?.state, 2),
+          Keeps: retention.filter(Boolean).join(", ") || "all entries",
+          "First seq": (one.first_seq ?? 1) > 1 && count(one.first_seq),
+          "Cold tier": data.offloaded_through_seq && `through seq ${count(data.offloaded_through_seq)}`,
+          "Stored in": <Place at={data.location} />,
+        }}
+      </Facts>
+      <div className="row links">
+        <a href={to.message(id, one.last_seq)}>Explain a delivery</a>
+        {may("Moderation.ListReports") && (
+          <a href={href("reports", undefined, { conversation: id })}>Reports</a>
+        )}
+        {may("Admin.ListAuditRecords") && (
+          <a href={href("audit", undefined, { target: `conversation/${id}` })}>Audit log</a>
+        )}
+      </div>
+    </Card>
+  );
+}
+
+const isMuted = ({ muted_until_ms = 0 }: Member) => muted_until_ms > now();
+
+function Members({ id, pages }: { id: string; pages: InspectConversationResponse[] }) {
+  const mayModerate = useMay()("Moderation.ModerateGroup") && isGroup(pages[0]?.conversation ?? {});
+  return (
+    <Table
+      label="Members"
+      rows={pages.flatMap(page => page.members ?? []).map(({ member, ...rest }) => ({ ...member, ...rest }))}
+      rowKey={member => member.user_id}
+      step={10}
+      empty={<Empty icon={Users} title="It has no members" />}
+      columns={[
+        { title: "User", cell: member => <UserLink id={member.user_id} /> },
+        {
+          title: "Role",
+          sort: member => member.role,
+          cell: member => (
+            <>
+              {named(member.role, 2)}{" "}
+              {isMuted(member) && <Badge tone="warning">muted until {time(member.muted_until_ms!)}</Badge>}
+            </>
+          ),
+        },
+        {
+          title: "Joined at seq",
+          end: true,
+          sort: member => member.joined_seq,
+          cell: member => count(member.joined_seq),
+        },
+        {
+          title: "Read through",
+          end: true,
+          sort: member => member.read_seq,
+          cell: member => count(member.read_seq),
+        },
+        mayModerate && {
+          title: "Actions",
+          end: true,
+          cell: member => <MemberActions id={id} member={member} />,
+        },
+      ]}
+    />
+  );
+}
+
+function MemberActions({ id, member }: { id: string; member: Member }) {
+  const { user_id: member_id } = member;
+  const method = "Moderation.ModerateGroup";
+  const command = (verb: string) => sh`carillon moderation group ${verb} ${id} ${member_id}`;
+  return (
+    <div className="row end quiet">
+      {member.role !== "MEMBER_ROLE_OWNER" && (
+        <Action
+          method={method}
+          request={{ conversation_id: id, new_owner_id: member_id }}
+          label="Make owner"
+          title={`Make ${member_id} the owner`}
+          command={command("set-owner")}
+        >
+          <p>The present owner becomes an admin.</p>
+        </Action>
+      )}
+      {isMuted(member) ? (
+        <Action
+          method={method}
+          request={{ conversation_id: id, mute: { member_id } }}
+          label="Unmute"
+          title={`Unmute ${member_id}`}
+          command={command("unmute")}
+        />
+      ) : (
+        <Action
+          method={method}
+          request={({ period }) => ({
+            conversation_id: id,
+            mute: { member_id, mute_seconds: secondsOf(period) },
+          })}
+          label="Mute"
+          title={`Mute ${member_id}`}
+          command={({ period }) => command("mute") + flags({ for: period })}
+        >
+          <Choice label="For" name="period" options={PERIODS} />
+        </Action>
+      )}
+      <Action
+        method={method}
+        request={({ period }) => ({
+          conversation_id: id,
+          remove: { member_id, ban_seconds: secondsOf(period) },
+        })}
+        label="Remove"
+        title={`Remove ${member_id} from ${id}`}
+        command={({ period }) => command("remove") + flags({ "ban-for": period })}
+        danger
+      >
+        <Choice label="May join again after" name="period" options={PERIODS.slice(1)} />
+      </Action>
+    </div>
+  );
+}
+
+function Actions({ id, group }: { id: string; group: Conversation }) {
+  return (
+    <>
+      <Action
+        method="Moderation.ModerateGroup"
+        request={({ seconds }) => ({ conversation_id: id, slow_mode_s: Number(seconds) })}
+        label="Set slow mode"
+        title={`Set the slow mode of ${id}`}
+        command={({ seconds }) => sh`carillon moderation group slow-mode ${id} ${seconds}`}
+      >
+        <Field
+          label="Seconds between two messages of a member"
+          hint="0 ends slow mode. The owner and the admins are exempt."
+          name="seconds"
+          type="number"
+          min={0}
+          max={SLOW_MODE_S_MAX}
+          defaultValue={group.slow_mode_s ?? 10}
+          required
+        />
+      </Action>
+      <Action
+        method="Moderation.ModerateGroup"
+        request={{ conversation_id: id, delete_group: true }}
+        label="Delete the group"
+        title={`Delete ${id}`}
+        command={sh`carillon moderation group delete ${id}`}
+        onDone={() => navigate(href("conversations"))}
+        danger
+      >
+        <p>The group and its messages are deleted permanently, for {plural(group.member_count, "member")}.</p>
+      </Action>
+    </>
+  );
+}
+
+function Messages({ id, reason }: { id: string; reason: string }) {
+  const around = Number(useUrlQuery()[0].around) || undefined;
+  const request = { conversation_id: id, around_seq: around, page_size: MESSAGES_PER_PAGE };
+  const query = usePages("Moderation.ReadMessages", request, { reason });
+  return (
+    <UploadsContext value={moderatorUploads(reason)}>
+      <UrlForm submit="Go">
+        <Field label="Around seq" name="around" type="number" min={1} placeholder="Newest first" />
+      </UrlForm>
+      <Loaded query={query}>
+        {pages => (
+          <div className="entries">
+            {pages
+              .flatMap(page => page.messages ?? [])
+              .map(({ seq = 0, ...message }) => (
+                <div key={seq} aria-current={seq === around}>
+                  <MessageView
+                    message={{ seq, ...message }}
+                    actions={
+                      message.content && (
+                        <div className="row quiet">
+                          <a className="button" href={to.message(id, seq)}>
+                            Explain
+                          </a>
+                          <Action {...deletion(id, [seq])} />
+                        </div>
+                      )
+                    }
+                  />
+                </div>
+              ))}
+          </div>
+        )}
+      </Loaded>
+      <More query={query} />
+      <Command>{`carillon moderation messages read${flags({ conversation: id, around, reason })}`}</Command>
+    </UploadsContext>
+  );
+}

@@ -1,0 +1,353 @@
+// The moderators' queue: what must I decide next?
+import { useMutation } from "@tanstack/react-query";
+import { CircleCheck } from "lucide-react";
+import { useEffect, useRef, useState } from "react";
+import { call, useCall, useSession } from "../api.ts";
+import {
+  ContentView,
+  MessageView,
+  moderatorUploads,
+  Upload,
+  UploadsContext,
+  Written,
+} from "../chat/content.tsx";
+import { Choice, flags, named, Refresh, UrlForm, useFilteredPages, Verdict } from "../chat/parts.tsx";
+import { ban, deletion } from "../chat/sanctions.tsx";
+import type { Report, ReportReason, ReportResolution, ResolveReportResponse } from "../contract/v1.ts";
+import { href, navigate, useId, useUrlQuery } from "../location.ts";
+import { Action, toast } from "../ui/action.tsx";
+import { Age, Badge, Button, Card, Command, ConversationLink, Empty, Failure, Field } from "../ui/blocks.tsx";
+import { Loaded, Page, Time, UserLink } from "../ui/blocks.tsx";
+import { count, plural, sentence, sh } from "../ui/format.ts";
+import { More } from "../ui/table.tsx";
+
+const REASONS = [
+  "spam",
+  "harassment",
+  "hate",
+  "sexual-content",
+  "violence",
+  "child-safety",
+  "filter",
+  "other",
+];
+/** The next page is read when so few reports follow the open one. */
+const AHEAD_MIN = 5;
+/** The node takes 1,024 bytes. */
+const COMMENT_LENGTH_MAX = 256;
+
+const reasonOf = ({ reason }: { reason?: ReportReason }) => sentence(named(reason, 2));
+const decisionOf = ({ decision }: ReportResolution) => named(decision, 2);
+
+/** Presses the button with this `aria-keyshortcuts`, unless the person types or a dialog is open. */
+function pressShortcut(event: KeyboardEvent) {
+  const { key, target, ctrlKey, metaKey, altKey, repeat } = event;
+  if (ctrlKey || metaKey || altKey || !/^[a-z]$/.test(key) || (repeat && !"jk".includes(key))) return;
+  if ((target as Element).closest("input, textarea, select") || document.querySelector("[role=dialog]"))
+    return;
+  event.preventDefault();
+  const selector = key === "s" ? ".picture" : `[aria-keyshortcuts=${key}]`;
+  document.querySelectorAll<HTMLElement>(selector).forEach(button => button.click());
+}
+
+export function ReportsPage() {
+  const [id, [filter]] = [useId(), useUrlQuery()];
+  const { state, reason, user, conversation } = filter;
+  const wanted = reason && (`REPORT_REASON_${reason.toUpperCase().replace("-", "_")}` as ReportReason);
+  const request = {
+    resolved: !!state,
+    reason: wanted || undefined,
+    user_id: user,
+    conversation_id: conversation,
+  };
+  const query = useFilteredPages("Moderation.ListReports", request, "reports");
+  // The list stays as it is while the person decides, so that no report moves under their fingers.
+  const [decided, setDecided] = useState<Record<string, ResolveReportResponse>>({});
+  const reports = query.data?.flatMap(page => page.reports ?? []) ?? [];
+  const resolutionOf = (report: Report) => decided[report.report_id!]?.resolution ?? report.resolution;
+  const open = reports.filter(report => !resolutionOf(report));
+  const index = reports.findIndex(report => report.report_id === id);
+  const linked = useCall(
+    "Moderation.ListReports",
+    { report_id: id },
+    { enabled: !!id && !!query.data && index < 0 },
+  );
+  const current = reports[index] ?? linked.data?.reports?.[0];
+  const urlOf = (report?: Report) => href("reports", report?.report_id, filter);
+  const show = (report?: Report) => navigate(urlOf(report), { replace: true });
+
+  const first = state ? reports[0] : open[0];
+  useEffect(() => void (!id && first && !query.isFetching && show(first)));
+  const needsMore =
+    query.hasNextPage &&
+    !query.isFetching &&
+    !query.error &&
+    index >= reports.length - AHEAD_MIN &&
+    index >= 0;
+  useEffect(() => void (needsMore && query.fetchNextPage()), [needsMore]);
+  // Other filters make another queue, which starts at its first report.
+  const [queue, previous] = [JSON.stringify(request), useRef<{ id?: string; queue: string }>(undefined)];
+  useEffect(() => {
+    if (id && id === previous.current?.id && queue !== previous.current.queue) show();
+    previous.current = { id, queue };
+  }, [id, queue]);
+  useEffect(() => {
+    addEventListener("keydown", pressShortcut);
+    return () => removeEventListener("keydown", pressShortcut);
+  }, []);
+
+  function onDecided(report: Report, response: ResolveReportResponse) {
+    setDecided(before => ({ ...before, [report.report_id!]: response }));
+    if (response.already_resolved) return;
+    toast(`${sentence(decisionOf(response.resolution!))}: ${reasonOf(report).toLowerCase()}`);
+    show([...reports.slice(index + 1), ...reports].find(next => next !== report && !resolutionOf(next)));
+  }
+  const step = (key: string, label: string, report?: Report) => (
+    <Button aria-keyshortcuts={key} disabled={!report} onClick={() => show(report)}>
+      {label}
+    </Button>
+  );
+  const options = { "reported-for": reason, about: user, conversation };
+  return (
+    <Page title="Reports" about="What must I decide next?" actions={<Refresh />}>
+      <UrlForm submit="Filter">
+        <Choice
+          label="State"
+          name="state"
+          options={[
+            ["", "Open"],
+            ["resolved", "Decided"],
+          ]}
+        />
+        <Choice
+          label="Reported for"
+          name="reason"
+          options={[
+            ["", "Any reason"],
+            ...REASONS.map((one): [string, string] => [one, sentence(one.replace("-", " "))]),
+          ]}
+        />
+        <Field label="User" name="user" />
+        <Field label="Conversation" name="conversation" />
+      </UrlForm>
+      <Loaded query={query}>
+        {() => (
+          <div className="desk">
+            <Card
+              title={`${count((state ? reports : open).length)}${query.hasNextPage ? "+" : ""} ${state ? "decided" : "open"}`}
+              about="Oldest first"
+            >
+              <ul className="queue">
+                {reports.map(report => (
+                  <Row
+                    key={report.report_id}
+                    href={urlOf(report)}
+                    isCurrent={report === current}
+                    report={report}
+                    resolution={resolutionOf(report)}
+                  />
+                ))}
+              </ul>
+              <More query={query} />
+              <div className="row quiet">
+                {step("k", "Previous", reports[index - 1])}
+                {step("j", "Next", reports[index + 1])}
+              </div>
+            </Card>
+            {current ? (
+              <Details key={id} report={current} response={decided[id!]} onDecided={onDecided} />
+            ) : id ? (
+              <Loaded query={linked}>{() => null}</Loaded>
+            ) : (
+              <div className="card">
+                <Empty icon={CircleCheck} title={state ? "No decided reports" : "Nothing to decide"}>
+                  Refresh to look for new reports.
+                </Empty>
+              </div>
+            )}
+          </div>
+        )}
+      </Loaded>
+      <Command>{`carillon moderation reports list${state ? " --resolved" : ""}${flags(options)}`}</Command>
+    </Page>
+  );
+}
+
+function Row(props: { report: Report; resolution?: ReportResolution; href: string; isCurrent: boolean }) {
+  const { report, resolution, isCurrent } = props;
+  const row = useRef<HTMLLIElement>(null);
+  // Only the list scrolls, and not the page.
+  useEffect(() => {
+    const list = row.current!.parentElement!;
+    if (isCurrent)
+      list.scrollTop = row.current!.offsetTop - (list.clientHeight - row.current!.clientHeight) / 2;
+  }, [isCurrent]);
+  return (
+    <li ref={row}>
+      <a href={props.href} aria-current={isCurrent}>
+        <b>{reasonOf(report)}</b>
+        {resolution ? (
+          <Badge>{decisionOf(resolution)}</Badge>
+        ) : (
+          <small>
+            <Age ms={report.created_at_ms!} />
+          </small>
+        )}
+        <small>{[report.user_id, report.conversation_id].filter(Boolean).join(" in ")}</small>
+        <small>{(report.reporter_count ?? 0) > 1 && `× ${count(report.reporter_count)}`}</small>
+      </a>
+    </li>
+  );
+}
+
+interface DetailsProps {
+  report: Report;
+  /** The response to this person's decision. */
+  response?: ResolveReportResponse;
+  onDecided(report: Report, response: ResolveReportResponse): void;
+}
+
+function Details({ report, response, onDecided }: DetailsProps) {
+  const { report_id, user_id, conversation_id, profile, messages = [], statements = [] } = report;
+  const moderator = useSession().name;
+  const [comment, setComment] = useState("");
+  const resolve = useMutation({
+    mutationFn: (decision: "UPHELD" | "DISMISSED") =>
+      call("Moderation.ResolveReport", {
+        report_id,
+        decision: `REPORT_DECISION_${decision}`,
+        moderator,
+        comment,
+      }),
+    onSuccess: response => onDecided(report, response),
+  });
+  const decide = (decision: "UPHELD" | "DISMISSED") => ({
+    "aria-disabled": resolve.isPending,
+    onClick: () => resolve.isPending || resolve.mutate(decision),
+  });
+  const resolution = response?.resolution ?? report.resolution;
+  const seqs = messages.map(({ message }) => message?.seq ?? 0);
+  return (
+    <UploadsContext value={moderatorUploads(`report ${report_id}`)}>
+      <article className="card report" aria-label={`Report ${report_id}`}>
+        <header>
+          <div aria-live="polite">
+            <h2>
+              {reasonOf(report)}
+              {user_id && (
+                <>
+                  {" "}
+                  by <UserLink id={user_id} />
+                </>
+              )}
+              {conversation_id && (
+                <>
+                  {" "}
+                  in <ConversationLink id={conversation_id} />
+                </>
+              )}
+            </h2>
+            <small className="muted">
+              {report_id} ·{" "}
+              {report.reporter_count ? plural(report.reporter_count, "reporter") : "from a filter"} ·{" "}
+              <Time ms={report.created_at_ms} ago />
+            </small>
+          </div>
+          <div className="row">
+            {!resolution && (
+              <>
+                <Button kind="primary" aria-keyshortcuts="u" {...decide("UPHELD")}>
+                  Uphold
+                </Button>
+                <Button aria-keyshortcuts="d" {...decide("DISMISSED")}>
+                  Dismiss
+                </Button>
+              </>
+            )}
+            {seqs.length > 0 && <Action {...deletion(conversation_id!, seqs)} shortcut="x" />}
+            {user_id && <Action {...ban(user_id)} shortcut="b" />}
+          </div>
+        </header>
+        {resolve.error && <Failure error={resolve.error} />}
+        {resolution && (
+          <Verdict
+            tone={response?.already_resolved ? "warning" : "neutral"}
+            title={`${response?.already_resolved ? "Already decided" : "Decided"}: ${decisionOf(resolution)} by ${resolution.moderator ?? resolution.api_key_name ?? "a moderator"}`}
+          >
+            <Written>{resolution.comment}</Written>
+            <small className="muted">
+              <Time ms={resolution.resolved_at_ms} ago />. The first decision stays.
+            </small>
+          </Verdict>
+        )}
+        {messages.map(({ message = {}, edits = [], omitted_edits }) => (
+          <div className="evidence" key={message.seq}>
+            <MessageView
+              message={message}
+              actions={<a href={href("conversations", conversation_id, { around: message.seq })}>Context</a>}
+            >
+              {edits.map(({ content = {}, replaced_at_ms }, index) => (
+                <div className="attachment" key={index}>
+                  <small className="muted">
+                    Before the edit at <Time ms={replaced_at_ms} />
+                  </small>
+                  <ContentView content={content} />
+                </div>
+              ))}
+              {omitted_edits && (
+                <small className="muted">The report lacks {plural(omitted_edits, "later edit")}.</small>
+              )}
+            </MessageView>
+          </div>
+        ))}
+        <h3>Statements</h3>
+        {statements.map((statement, index) => (
+          <div className="entry" key={index}>
+            <div className="row">
+              <b>{statement.reporter_id ? <UserLink id={statement.reporter_id} /> : "A filter"}</b>
+              <Badge>{named(statement.reason, 2)}</Badge>
+              <small className="muted">
+                <Time ms={statement.created_at_ms} />
+              </small>
+            </div>
+            <Written>{statement.comment}</Written>
+            {statement.unverified_texts?.map(({ seq, text }, index) => (
+              <div className="attachment" key={index}>
+                <small className="muted">
+                  {statement.reporter_id
+                    ? `Seq ${seq}, as the reporter quotes it. The cluster cannot verify this.`
+                    : "The text"}
+                </small>
+                <Written>{text}</Written>
+              </div>
+            ))}
+          </div>
+        ))}
+        {(profile?.name || profile?.avatar_url || profile?.status?.text) && (
+          <>
+            <h3>Profile at the time of the report</h3>
+            <div className="entry">
+              <Written>{profile.name}</Written>
+              <Written>{profile.status?.text}</Written>
+              <Upload media={{ url: profile.avatar_url }} isPicture />
+            </div>
+          </>
+        )}
+        {!resolution && (
+          <footer className="stack">
+            <Field
+              label="Comment for other moderators (optional)"
+              maxLength={COMMENT_LENGTH_MAX}
+              value={comment}
+              onChange={event => setComment(event.target.value)}
+              hint="A decision is final. It deletes nothing and bans nobody."
+            />
+            <Command>
+              {sh`carillon moderation reports resolve ${report_id} upheld` + flags({ moderator, comment })}
+            </Command>
+          </footer>
+        )}
+      </article>
+    </UploadsContext>
+  );
+}

@@ -1,0 +1,76 @@
+// Who sees content, and what the audit log says about it. Each person signs in with one role.
+import { expect, test } from "vitest";
+import { checkScreen, open, shareCluster } from "./harness.ts";
+import { button, people, see } from "./people.ts";
+
+const cluster = await shareCluster({ secure: true });
+const { group, send } = people(cluster);
+await group("team", "ann", ["bob", "joe"], { name: "The team" });
+await send("ann", "team", "The launch is on Friday.");
+await send("bob", "team", "Do not tell anybody yet.");
+
+test("a moderator reads messages only with a reason, and an auditor finds it", async () => {
+  const page = await open(cluster, "/conversations/team", "moderator");
+  const readings: string[] = [];
+  page.on("request", request => /ReadMessages/.test(request.url()) && readings.push(request.url()));
+  await button(page, "Show the content").click();
+  await checkScreen(page, "conversation-closed");
+  expect(readings).toEqual([]);
+  await page.getByLabel("Reason").fill("Ticket 4711: Beschwerde über Bob");
+  await button(page, "Show the content").click();
+  await see(page, "The launch is on Friday.");
+  await checkScreen(page, "conversation");
+  await page.reload();
+  await button(page, "Show the content").waitFor();
+  expect(readings).toHaveLength(1);
+
+  const audit = await open(cluster, "/audit", "auditor");
+  await see(audit, "Console.Login");
+  await checkScreen(audit, "audit");
+  await audit.getByRole("link", { name: "conversation/team" }).first().click();
+  await audit.getByLabel("Person or key").fill("moderator");
+  await button(audit, "Filter").click();
+  await see(audit, "carillon admin audit --by moderator --target conversation/team");
+  const record = await audit.getByRole("row", { name: "Moderation.ReadMessages" }).innerText();
+  expect(record).toMatch(/Ticket 4711: Beschwerde über Bob\s+moderator\s+console\/api_key · 127\.0\.0\.1/);
+});
+
+test("a developer gets no content and no sanctions, and can check a token", async () => {
+  const page = await open(cluster, "/conversations/team", "developer");
+  await see(page, "Recent errors");
+  await page.getByRole("link", { name: "joe" }).waitFor();
+  expect(await page.getByRole("button", { name: /content|Mute|Remove|Delete|slow/ }).count()).toBe(0);
+  await page.getByRole("link", { name: "Integrations" }).click();
+  await page.getByLabel("A user's token").fill("Bearer not-a-token");
+  await button(page, "Check").click();
+  await see(page, "The node rejects the token");
+  expect(page.url()).not.toContain("not-a-token");
+  await checkScreen(page, "integrations-token");
+});
+
+test("an agent answers under their own user id, and signing out leaves no messages behind", async () => {
+  await group("help", "agent", [], { kind: "CONVERSATION_KIND_SUPPORT_TEAM" });
+  await group("other", "ann", [], { kind: "CONVERSATION_KIND_SUPPORT_TEAM" });
+  await send("bob", "support:other,bob", "Not for this team.");
+  const page = await open(cluster, "/support/support:other,bob?as=ann", "agent");
+  await see(page, "CONVERSATION_NOT_FOUND");
+  await page.getByRole("link", { name: "help" }).click();
+  await page.getByText("live", { exact: true }).waitFor();
+  await send("bob", "support:help,bob", "My card is lost.");
+  await page.getByRole("link", { name: "bob" }).click();
+  await button(page, "Take").click();
+  await page.locator(".customer textarea").fill("I have blocked it.");
+  await page.keyboard.press("Enter");
+  await see(page, "My card is lost.");
+  const read = () => cluster.call("Chat.ListMessages", { conversation_id: "support:help,bob" }, "bob");
+  await expect
+    .poll(async () => (await read()).messages?.[0])
+    .toMatchObject({ sender_id: "agent", content: { text: "I have blocked it." } });
+  await page.getByRole("link", { name: "help" }).click();
+  await send("bob", "support:help,bob", "Thanks.");
+  await see(page, "unread");
+
+  await button(page, "Sign out").click();
+  await page.getByLabel("API key").waitFor();
+  await expect.poll(() => page.evaluate(() => indexedDB.databases())).toEqual([]);
+});

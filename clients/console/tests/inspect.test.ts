@@ -1,0 +1,128 @@
+// The pages that explain: User, Message and Integrations. The last test ends two of the three nodes.
+import { once } from "node:events";
+import { writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import { expect, onTestFinished, test } from "vitest";
+import { freePort } from "./cluster.ts";
+import { checkScreen, open, shareCluster } from "./harness.ts";
+import { button, confirm, people, see } from "./people.ts";
+
+const hookPort = await freePort();
+const cluster = await shareCluster({
+  nodes: 3,
+  sections({ directory }) {
+    writeFileSync(`${directory}/secret`, "a secret of the tests");
+    return `[webhooks]\nurl = "http://127.0.0.1:${hookPort}/events"\nsecret_file = "${directory}/secret"
+events = ["message_created"]\n[push]\n`;
+  },
+});
+const { group, send, name, connect } = people(cluster);
+
+test("a wrong webhook address is obvious, and a dead letter can be retried", async () => {
+  await send("ann", "@joe", "the first event");
+  const page = await open(cluster, "/integrations");
+  const verdict = page.locator(".answer").first();
+  await expect
+    .poll(() => verdict.innerText())
+    .toMatch(new RegExp(`Requests to \\S+:${hookPort}\\S* fail\\b`));
+  expect(await verdict.getAttribute("data-tone")).toBe("critical");
+  await button(page, "Send a test event").click();
+  await see(page, "has not accepted the test event");
+  expect(await verdict.innerText()).toContain("Connection refused");
+
+  let status = 422;
+  const backend = createServer((_, response) => response.writeHead(status).end());
+  onTestFinished(() => (backend.close(), backend.closeAllConnections()));
+  await once(backend.listen(hookPort, "127.0.0.1"), "listening");
+  await expect.poll(async () => (await cluster.call("Backend.ListDeadLetters", {})).events).toHaveLength(1);
+  await button(page, "Send a test event").click();
+  await page.getByLabel("Recipient").fill("joe");
+  await button(page, "Notify").click();
+  await see(page, "No device of joe has a push target");
+  await button(page, "Retry").waitFor();
+  await checkScreen(page, "integrations");
+
+  await button(page, "Retry").click();
+  await page.keyboard.press("Enter");
+  await see(page, "1 event not accepted");
+  status = 200;
+  expect(await confirm(page)).toMatch(/^carillon webhooks dead-letters retry \S+$/);
+  await see(page, "No dead letters");
+  await button(page, "Send a test event").click();
+  await expect.poll(() => verdict.getAttribute("data-tone")).toBe("good");
+});
+
+test("a user's page explains the badge and a ban, and lists rejections", async () => {
+  await name("una", "Una Ruiz");
+  await group("club", "ann", ["una"]);
+  for (const [to, text] of [
+    ["club", "a"],
+    ["club", "b"],
+    ["@una", "c"],
+  ] as const)
+    await send("ann", to, text);
+  await expect(send("una", "nowhere", "hello")).rejects.toThrow();
+  await (
+    await connect("una", "tablet")
+  )();
+  const disconnect = await connect("una", "phone");
+  await expect
+    .poll(async () => (await cluster.call("Backend.InspectUser", { user_id: "una" })).badge)
+    .toBe(3);
+
+  const page = await open(cluster, "/users?q=ruiz");
+  await page.getByRole("link", { name: "una", exact: true }).waitFor();
+  await checkScreen(page, "users");
+  await page.getByRole("link", { name: "una", exact: true }).click();
+  await see(page, "The badge is 3");
+  const rows = page.getByRole("table", { name: "Unread conversations" }).locator("td:nth-child(2)");
+  expect(await rows.allInnerTexts()).toEqual(["2", "1"]);
+  await see(page, "CONVERSATION_NOT_FOUND");
+  await checkScreen(page, "user");
+  await disconnect();
+
+  await button(page, "Ban").click();
+  expect(await confirm(page, "spam, twice")).toBe("carillon user ban una --for 1d --reason 'spam, twice'");
+  await expect.poll(() => page.locator(".answer").innerText()).toContain("banned");
+  await button(page, "Reactivate").click();
+  await confirm(page);
+  await button(page, "Sign out devices").click();
+  expect(await confirm(page)).toBe(`carillon call SignOutUser '{"user_id":"una"}'`);
+});
+
+test("five causes get five different explanations", async () => {
+  await group("team", "ann", ["muting", "blocking", "offline"]);
+  const notifications = { level: "NOTIFICATION_LEVEL_NONE" } as const;
+  const mute = () =>
+    cluster.call("Chat.UpdateConversationState", { conversation_id: "team", notifications }, "muting");
+  await expect.poll(mute).toBeTruthy();
+  await cluster.call("Chat.BlockUser", { user_id: "ann" }, "blocking");
+  await (
+    await connect("offline", "phone")
+  )();
+  const seq = await send("ann", "team", "lunch?");
+  await cluster.call("Chat.AddMembers", { conversation_id: "team", member_ids: ["late"] }, "ann");
+  const outbox = async () =>
+    (await cluster.call("Backend.InspectConversation", { conversation_id: "team" })).outbox_lag;
+  await expect.poll(outbox).toBeUndefined();
+
+  const page = await open(cluster, `/messages?conversation=team&seq=${seq}`);
+  const answers = new Set<string>();
+  async function explain(user: string, answer: RegExp) {
+    await page.getByLabel("Recipient").fill(user);
+    await page.keyboard.press("Enter");
+    await expect.poll(() => page.locator(".answer").innerText()).toMatch(answer);
+    answers.add((await page.locator(".answer").innerText()).replaceAll(user, "bob"));
+  }
+  await explain("muting", /level .* NONE/);
+  await checkScreen(page, "message");
+  await explain("blocking", /blocks ann/);
+  await explain("late", /joined/);
+  await explain("offline", /offline.*offline/);
+  const shown = await page.locator(".command code").first().innerText();
+  expect(cluster.command(...shown.split(" ").slice(1))).toContain(await page.locator(".answer").innerText());
+
+  await Promise.all([cluster.kill(2), cluster.kill(3)]);
+  await explain("offline", /Shard \d.* (no leader|does not answer)/);
+  expect(answers.size).toBe(5);
+});

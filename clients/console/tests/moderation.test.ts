@@ -1,0 +1,202 @@
+// The pages of moderators and agents.
+import type { Page } from "playwright-core";
+import { expect, test } from "vitest";
+import { checkScreen, open, shareCluster } from "./harness.ts";
+import { button, confirm, people, see } from "./people.ts";
+
+const cluster = await shareCluster({
+  sections: ({ directory }) => `[media]\nstore = "file://${directory}/media"\n`,
+});
+const { group, send, report, name } = people(cluster);
+
+/** Uploads a picture that the browser has drawn. */
+async function upload(page: Page, user: string) {
+  const body = await page.screenshot({ clip: { x: 0, y: 0, width: 320, height: 200 } });
+  const about = { mime_type: "image/png", size_bytes: body.length };
+  const { url, upload_url, method, headers } = await cluster.call("Chat.CreateUpload", about, user);
+  expect((await fetch(upload_url!, { method, headers, body: new Uint8Array(body) })).ok).toBe(true);
+  return { image: { media: { url, name: "offer.png", ...about } } };
+}
+
+test("a moderator decides 20 reports by keyboard, and a second one is too late", async () => {
+  await group("market", "ann", ["eve", "bob"], { name: "Flea market" });
+  await name("eve", "Eve Coins");
+  const page = await open(cluster, "/reports");
+  await see(page, "Nothing to decide");
+  const attachments = [await upload(page, "eve")];
+  for (let number = 1; number <= 20; number++) {
+    const seq = await send("eve", "market", {
+      text: `Buy coins, offer ${number}!`,
+      ...(number === 1 && { attachments }),
+    });
+    await report(
+      "bob",
+      "market",
+      "eve",
+      seq,
+      "She posts this all day.",
+      number % 5 ? undefined : "REPORT_REASON_HATE",
+    );
+  }
+  const second = await open(cluster, "/reports?reason=hate");
+  await see(second, "4 open");
+  await button(page, "Refresh").click();
+
+  const picture = page.locator(".picture img");
+  const blur = () =>
+    picture.evaluate((image: HTMLImageElement) => image.naturalWidth && getComputedStyle(image).filter);
+  await expect.poll(blur).toContain("blur");
+  await checkScreen(page, "reports");
+  await page.keyboard.press("s");
+  await expect.poll(blur).toBe("none");
+  await page.keyboard.press("j");
+  await see(page, "offer 2!");
+  await page.keyboard.press("k");
+  await expect.poll(blur).toContain("blur");
+  await page.keyboard.press("x");
+  expect(await confirm(page, "spam")).toBe(
+    "carillon moderation messages delete --conversation market 2 --reason spam",
+  );
+  for (let number = 1; number <= 20; number++) {
+    await see(page, `offer ${number}!`);
+    if (number === 20) await page.keyboard.press("b").then(() => confirm(page, "spam"));
+    await page.keyboard.press(number % 2 ? "u" : "d");
+  }
+  await see(page, "Nothing to decide");
+  const { reports = [] } = await cluster.call("Moderation.ListReports", { resolved: true });
+  expect(reports.map(one => one.resolution?.decision?.at(16)).join("")).toBe("UD".repeat(10));
+  expect((await cluster.call("Backend.GetUsers", { user_ids: ["eve"] })).users?.[0]?.ban?.reason).toBe(
+    "spam",
+  );
+
+  await second.keyboard.press("d");
+  await see(second, "Already decided: upheld");
+});
+
+test("scripts and remote pictures in names, messages and reports neither run nor load", async () => {
+  const remote = "https://evil.example/x.png";
+  const attack = `<img src=${remote} onerror=alert(1)><script>alert(2)</script> ![x](${remote}) javascript:alert(3)`;
+  const media = { url: remote, name: attack, mime_type: "image/png" };
+  const attachments = [
+    { image: { media } },
+    { file: { media } },
+    { fallback: attack, link: { url: "javascript:alert(4)", title: attack, image: { media } } },
+    { fallback: attack, sticker: { sticker_id: "a", url: remote } },
+    {
+      fallback: attack,
+      forwarded: { messages: [{ sender_id: "mal", content: { attachments: [{ image: { media } }] } }] },
+    },
+  ];
+  const update = { name: attack, avatar_url: remote };
+  await cluster.call("Chat.UpdateProfile", { update }, "mal");
+  await group("den", "mal", ["bob"], { name: attack, update: { avatar_url: remote } });
+  await group("abuse", "sam", [], { kind: "CONVERSATION_KIND_SUPPORT_TEAM", name: attack });
+  await send("mal", "support:abuse,mal", { text: attack, attachments });
+  await report("bob", "den", "mal", await send("mal", "den", { text: attack, attachments }), attack);
+
+  // The harness fails the test for each request to another host, and for each that the policy blocks.
+  const page = await open(cluster, "/");
+  page.on("dialog", dialog => expect.unreachable(dialog.message()));
+  const views = {
+    "/users": "mal",
+    "/users/mal": "The badge is",
+    "/conversations": "den",
+    "/reports?user=mal": "not loaded",
+    "/support/support:abuse,mal?as=sam": "not loaded",
+    "/conversations/den": "not loaded",
+  };
+  for (const [view, text] of Object.entries(views)) {
+    await page.goto(`${cluster.url()}/#${view}`);
+    if (view === "/conversations/den")
+      await page
+        .getByLabel("Reason")
+        .fill(attack)
+        .then(() => page.keyboard.press("Enter"));
+    await Promise.all([see(page, text), see(page, "<script>alert(2)</script>")]);
+    expect(
+      await page.locator("main :is(img, script, video, audio, iframe, a:not([href^='#']))").count(),
+      view,
+    ).toBe(0);
+  }
+});
+
+test("a moderator slows a group down, mutes a member, and deletes a user's messages", async () => {
+  await group("lobby", "ann", ["bob", "tom"], { name: "The lobby" });
+  await send("tom", "lobby", "first!");
+  const page = await open(cluster, "/conversations/lobby");
+  await button(page, "Set slow mode").click();
+  const command = await confirm(page);
+  await see(page, "10 s");
+  expect(cluster.command(...command.split(" ").slice(1))).toContain("10 s");
+  await send("bob", "lobby", "one");
+  await expect(send("bob", "lobby", "two")).rejects.toThrow("SLOW_MODE");
+  await page.getByRole("row", { name: "tom" }).getByRole("button", { name: "Mute" }).click();
+  await confirm(page);
+  await see(page, "muted until");
+  await expect(send("tom", "lobby", "hey")).rejects.toThrow("MUTED");
+  await page.getByRole("link", { name: "tom" }).first().click();
+  await button(page, "Delete messages").click();
+  await confirm(page, "spam");
+  await see(page, "Deleted 1 message");
+});
+
+test("a moderator adds, tries and deletes filters", async () => {
+  const page = await open(cluster, "/filters");
+  await button(page, "Add filters").click();
+  await page.getByRole("combobox", { name: "Action" }).selectOption("MASK");
+  await page.getByLabel("Patterns").fill("darn\n\nsilly goose\n");
+  expect(await confirm(page)).toBe("carillon moderation filters add mask --word darn --word 'silly goose'");
+  await see(page, "2 filters");
+  await page.getByLabel("Text of a message").fill("Darn, it rains");
+  await button(page, "Test").click();
+  await see(page, "****, it rains");
+  await checkScreen(page, "filters");
+  await button(page, "Delete").first().click();
+  await confirm(page);
+  await see(page, "1 filter");
+  await button(page, "Test").click();
+  await see(page, "No filter matches");
+});
+
+test("an agent sees a customer arrive, takes, answers and closes the conversation", async () => {
+  await group("billing", "sue", ["max"], { kind: "CONVERSATION_KIND_SUPPORT_TEAM", name: "Billing" });
+  await name("cleo", "Cleo Park");
+  await send("carl", "support:billing,carl", "Hello?");
+  const page = await open(cluster, "/support?as=sue");
+  // The page does not poll in this state.
+  await page.getByText("live", { exact: true }).waitFor();
+  const id = "support:billing,cleo";
+  await send("cleo", id, "I was charged twice.");
+  const waiting = page.getByRole("list", { name: "Waiting" }).getByRole("link");
+  await expect
+    .poll(() => waiting.allInnerTexts())
+    .toEqual([expect.stringMatching(/^carl\s+\d+ s/), expect.stringMatching(/^Cleo Park\s+\d+ s/)]);
+  await waiting.last().click();
+  await see(page, "I was charged twice.");
+  await send("cleo", id, "It is order 1042.");
+  await see(page, "It is order 1042.");
+  await checkScreen(page, "support-waiting");
+
+  await button(page, "Take").click();
+  await page.locator(".customer textarea").fill("I have refunded it.");
+  await page.keyboard.press("Enter");
+  const last = async () =>
+    (await cluster.call("Chat.ListMessages", { conversation_id: id }, "cleo")).messages?.find(
+      one => one.content,
+    );
+  await expect.poll(last).toMatchObject({ sender_id: "sue", content: { text: "I have refunded it." } });
+  await send("cleo", id, { text: "Thank you!", attachments: [await upload(page, "cleo")] });
+  await expect
+    .poll(() => page.locator(".picture img").evaluate((image: HTMLImageElement) => image.naturalWidth))
+    .toBe(320);
+  await checkScreen(page, "support");
+  await button(page, "Close").click();
+  await see(page, "cleo · closed");
+  await cluster.call(
+    "Chat.AssignSupportConversation",
+    { conversation_id: "support:billing,carl", agent_id: "max" },
+    "max",
+  );
+  await see(page, "with max");
+  expect(await waiting.count()).toBe(0);
+});
