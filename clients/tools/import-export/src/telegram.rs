@@ -6,7 +6,7 @@
 
 mod posts;
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::io::{self, BufRead, Seek};
 
 use carillon_proto::v1;
@@ -130,6 +130,28 @@ impl Outline {
         }
     }
 
+    /// Gives direct chats the ids that their other users have as senders. Some exports of 2020 add
+    /// [`OLD_USER_OFFSET`] only to the id of the chat.
+    fn match_senders<R: BufRead + Seek>(&mut self, scanner: &mut Scanner<R>) -> io::Result<()> {
+        for chat in self.chats.iter_mut().filter(|chat| chat.is_direct()) {
+            let id = chat.id.as_deref().and_then(|id| id.parse::<i64>().ok());
+            let id = id.filter(|id| *id > OLD_USER_OFFSET);
+            let (Some(id), Some(offset)) = (id, chat.messages_offset) else {
+                continue;
+            };
+            scanner.seek(offset)?;
+            let ids = [id, id - OLD_USER_OFFSET].map(|id| id.to_string());
+            while scanner.has_element(b']') {
+                let sender = sender(&scanner.value());
+                if let Some(id) = ids.iter().find(|id| sender == Some(user_id(id))) {
+                    chat.id = Some(id.clone());
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the id of the exporter, if the file shows it.
     fn exporter_id<R: BufRead + Seek>(
         &self,
@@ -199,6 +221,7 @@ pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Resul
             why: "it has neither chats nor messages".to_owned(),
         });
     }
+    outline.match_senders(&mut scanner)?;
     let exporter = outline.exporter_id(&mut scanner)?;
     let name = joined(&outline.exporter, &["first_name", "last_name"], " ");
     let old_id = integer::<i64>(&outline.exporter["user_id"]);
@@ -212,6 +235,7 @@ pub(crate) fn read(input: impl BufRead + Seek, sink: &mut dyn ItemSink) -> Resul
         named: HashSet::new(),
         zone: TimeZone::system(),
         previous_ms: 0,
+        joined: BTreeMap::new(),
     };
     if let Some(exporter) = converter.exporter.clone().filter(|_| !name.is_empty()) {
         converter.named.insert(exporter.clone());
@@ -248,6 +272,8 @@ struct Converter {
     zone: TimeZone,
     /// The time of the previous message of the chat.
     previous_ms: i64,
+    /// The names of the users who have joined the chat by themselves, by their ids.
+    joined: BTreeMap<String, String>,
 }
 
 impl Converter {
@@ -284,6 +310,14 @@ impl Converter {
                     self.service(&post, &mut conversation, entry)?;
                 }
                 self.message(&post, &id, entry)
+            })?;
+        }
+        for (user, name) in std::mem::take(&mut self.joined) {
+            self.name(&user, name, sink)?;
+            sink.push(Item::Member {
+                conversation: id.clone(),
+                user,
+                is_admin: false,
             })?;
         }
         sink.push(Item::Conversation(conversation))?;
@@ -330,7 +364,7 @@ impl Converter {
         }
     }
 
-    /// Keeps what a system message says about the chat: its creator, its picture and its pins.
+    /// Keeps what a system message says about the chat: its creator, members, picture and pins.
     fn service(
         &mut self,
         post: &Value,
@@ -348,6 +382,20 @@ impl Converter {
                     )?;
                     chat.members = vec![creator];
                 }
+            }
+            (Some("join_group_by_link" | "join_group_by_request"), Some(_)) => {
+                let name = text(&post["actor"]).unwrap_or_default();
+                self.joined.extend(actor.map(|user| (user, name)));
+            }
+            // The file has only the names of those who leave or are removed.
+            (Some("remove_members"), _) => {
+                let names = entry.list(post, "members");
+                let is_named = |name: &str| {
+                    names
+                        .iter()
+                        .any(|gone| gone.as_str().unwrap_or_default() == name)
+                };
+                self.joined.retain(|_, name| !is_named(name));
             }
             (Some("edit_group_photo" | "delete_group_photo"), Some(settings)) => {
                 settings.avatar_url = text(&post["photo"]);

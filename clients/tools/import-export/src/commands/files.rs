@@ -22,6 +22,7 @@ use carillon_import_export::{
     visit_files,
 };
 use carillon_proto::errors::Reason;
+use carillon_proto::limits::THUMBNAIL_BYTES_MAX;
 use tokio::io::{AsyncRead, ReadBuf};
 
 use super::has_reason;
@@ -141,6 +142,11 @@ impl<'a> Files<'a> {
         location: &str,
     ) -> anyhow::Result<()> {
         let url = reference.url().clone();
+        if let FileReference::Media(media) = &mut reference
+            && let Some(thumbnail) = self.thumbnail(&url)
+        {
+            media.thumbnail = thumbnail.into();
+        }
         let remembered = self.uploaded.borrow().get(&url).cloned();
         if let Some(upload) = remembered {
             refer_to(upload, reference);
@@ -179,6 +185,16 @@ impl<'a> Files<'a> {
             *reference.url() = url.replacen("media:", MISSING_SCHEME, 1);
         }
         Ok(())
+    }
+
+    /// Reads the small picture that Telegram stores beside a video or a file, if a message can hold
+    /// it.
+    fn thumbnail(&self, url: &str) -> Option<Vec<u8>> {
+        let path = (self.format == Format::Telegram).then(|| format!("{url}_thumb.jpg"))?;
+        let FileRange { file, bytes } = self.open_beside(&path, &TELEGRAM_FOLDERS)?;
+        let size = usize::try_from(bytes.end).ok();
+        let mut picture = vec![0; size.filter(|size| *size <= THUMBNAIL_BYTES_MAX)?];
+        file.read_exact_at(&mut picture, 0).ok().map(|()| picture)
     }
 
     fn remember(&self, url: String, upload: &v1::Media) {

@@ -405,12 +405,20 @@ async fn files_beside_an_export_are_uploaded(cluster: &Cluster) -> Result<()> {
     assert_eq!(urls[1..], paths[1..]);
 
     cluster.file("telegram/stickers/1.webp", "RIFF....WEBP")?;
-    let chat = json!({"id": 6, "type": "private_group", "messages": [{"id": 1, "date_unixtime": 1,
-        "from_id": "user1", "file": "stickers/1.webp", "media_type": "sticker"}]});
+    cluster.file("telegram/video_files/1.mp4", "a video")?;
+    cluster.file("telegram/video_files/1.mp4_thumb.jpg", "small")?;
+    let chat = json!({"id": 6, "type": "private_group", "messages": [
+        {"id": 1, "date_unixtime": 1, "from_id": "user1", "file": "stickers/1.webp",
+            "media_type": "sticker"},
+        {"id": 2, "date_unixtime": 2, "from_id": "user1", "file": "video_files/1.mp4",
+            "mime_type": "video/mp4"}]});
     let file = cluster.file("telegram/result.json", chat.to_string())?;
     cluster.import("telegram", &file)?;
-    let urls = self::urls(&messages(&api, "chat6").await?[0]);
+    let imported = messages(&api, "chat6").await?;
+    let urls = self::urls(&imported[0]);
     assert_eq!(download(&api, &urls[0]).await?, b"RIFF....WEBP");
+    let video = &carillon_proto::json::to_value(&imported[1])["content"]["attachments"][0]["video"];
+    assert_eq!(video["media"]["thumbnail"], "c21hbGw=");
 
     cluster.file("mattermost/data/1/a.txt", "a file")?;
     let post = json!({"type": "post", "post": {"team": "t", "channel": "files", "user": "user1",

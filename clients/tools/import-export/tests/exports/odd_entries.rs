@@ -26,6 +26,33 @@ fn with(mut object: Value, fields: Value) -> Value {
 }
 
 #[test]
+fn telegram_user_stays_one_user_when_only_the_chat_has_the_old_id() {
+    let from = |id, user: i64| with(telegram_message(id, "hi"), json!({"from_id": user}));
+    let chat = json!({"type": "personal_chat", "id": (1_i64 << 32) + 6,
+        "messages": [from(1, 6), from(2, 5)]});
+    let export = Parsed::new(chat.to_string(), Format::Telegram);
+    assert_eq!(export.ids(), ["direct:user5,user6"]);
+}
+
+#[test]
+fn telegram_user_who_joins_is_a_member_until_removed() {
+    let joins = |id: u32, name| {
+        json!({"id": id, "type": "service", "action": "join_group_by_link",
+            "actor": name, "actor_id": format!("user{id}")})
+    };
+    let removal =
+        json!({"id": 4, "type": "service", "action": "remove_members", "members": ["Kim"]});
+    let messages = vec![
+        telegram_message(1, "hi"),
+        joins(2, "Jon"),
+        joins(3, "Kim"),
+        removal,
+    ];
+    let export = Parsed::new(telegram_group(messages).to_string(), Format::Telegram);
+    assert_eq!(export.members("chat7"), ["user1", "user2"]);
+}
+
+#[test]
 fn telegram_polls_lists_and_places_are_imported_in_any_form() {
     let poll = json!({"question": ["Which ", {"type": "bold", "text": "song"}, "?"],
         "answers": [{"text": "Ave"}, {"text": [{"type": "custom_emoji", "text": "🎄"}, " Noël"]}]});
