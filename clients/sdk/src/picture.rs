@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn png_loses_its_texts_and_heic_is_refused() {
+    fn png_loses_its_texts_and_heic_is_rejected() {
         let mut png = Png::from_bytes(Bytes::from_static(b"\x89PNG\r\n\x1a\n")).expect("a picture");
         png.chunks_mut().extend([
             PngChunk::new(

@@ -18,7 +18,7 @@ use crate::error::{Failure, Reason};
 
 /// How long a link is valid.
 pub const LINK_TTL: Duration = Duration::from_secs(60);
-/// Maximum number of unused links of one name. A further one replaces the oldest, so that nobody
+/// Maximum number of unused links of one name. A further one replaces the oldest, so that no caller
 /// can displace the links of others.
 const LINKS_PER_NAME_MAX: usize = 16;
 /// An admin's certificate can read the audit log, too.

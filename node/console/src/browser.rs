@@ -28,13 +28,13 @@ const HEADERS: [(&str, &str); 5] = [
     ("x-content-type-options", "nosniff"),
 ];
 
-/// Refuses the requests of other sites, and adds [`HEADERS`].
+/// Rejects the requests of other sites, and adds [`HEADERS`].
 pub(crate) async fn protect(
     State(console): State<Arc<Console>>,
     mut request: Request,
     next: Next,
 ) -> Response {
-    // A person acts for nobody else, so their records must not name another one.
+    // A person acts only under their own name, so their records must not name another one.
     request.headers_mut().remove(ACTOR_METADATA_KEY);
     let is_open = console.security.tls().is_none();
     let problem = problem(request.headers(), is_open, console.config.url.as_deref());
@@ -49,7 +49,7 @@ pub(crate) async fn protect(
     response
 }
 
-/// Why a request is refused. Browsers send `Origin` with each request that can change something.
+/// Why a request is rejected. Browsers send `Origin` with each request that can change something.
 /// Other clients send none, and no site can use their cookies.
 fn problem(headers: &HeaderMap, is_open: bool, url: Option<&str>) -> Option<&'static str> {
     let host = headers.get(header::HOST).map(HeaderValue::to_str);

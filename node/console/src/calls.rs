@@ -60,7 +60,7 @@ async fn answered(console: &Console, request: Request) -> Result<Vec<u8>, Status
     {
         parts.headers.entry(USER_METADATA_KEY).or_insert(user);
     }
-    // Nobody decides under another name. Only some requests have this field.
+    // A person decides under their own name. Only some requests have this field.
     let _ = request.try_set_field_by_name("moderator", Value::String(session.name.clone()));
     let admin = console.admin.clone();
     let mut response = services.call(admin, (method, &parts), &request).await?;

@@ -1,6 +1,6 @@
 //! The table of who may call which method in the console, and what they get to see.
 //!
-//! Invariant: nobody may call a method that has no row.
+//! Invariant: no role may call a method that has no row.
 
 use carillon_auth::console::ConsoleRole::{Admin, Agent, Auditor, Developer, Moderator, Viewer};
 use carillon_auth::console::{ConsoleRole, ConsoleSession};

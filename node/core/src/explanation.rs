@@ -1,4 +1,4 @@
-//! The explanation of a delivery: how far a message has come on its way to one user.
+//! The explanation of a delivery: how far a message has come towards one user.
 //!
 //! [`crate::read::explain_in_conversation`] begins it in the conversation's shard, and
 //! [`crate::read::explain_for_user`] continues it in the user's shard. Both ask the functions that
@@ -119,7 +119,7 @@ pub enum Cause {
     PushFailed = 17,
 }
 
-/// One step of a message on its way to a user.
+/// One step of the delivery of a message to a user.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct Step {
     /// What it is about.

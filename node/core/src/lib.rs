@@ -29,7 +29,7 @@
 //! - [`push`]: push targets, and the claims of their tokens.
 //! - [`notifications`]: pending notifications, and the steps that send them.
 //! - [`decision`]: what each push target gets for a pending notification.
-//! - [`explanation`]: how far a message has come on its way to a user. [`explain`] finds out, with
+//! - [`explanation`]: how far a message has come towards a user. [`explain`] finds out, with
 //!   the rules of [`apply()`].
 //! - [`annotations`]: reactions, pins and revisions.
 //! - [`delivery`]: mentions and other properties of entries that matter for their delivery.

@@ -5,7 +5,7 @@ use carillon_sdk as sdk;
 use super::lists::{Member, MemberRole};
 use crate::model::TimelineItem;
 
-/// What a user may do. The cluster still decides: a change may be on its way.
+/// What a user may do. The cluster still decides: a change may be in flight.
 #[derive(uniffi::Object)]
 pub struct Permissions(pub(super) sdk::Permissions);
 

@@ -56,7 +56,7 @@ macro_rules! messenger_changes {
             update_contact(user_id: text, nickname: text, tags: texts) => v1::UpdateContactRequest {
                 user_id: user_id.into(), nickname: Some(nickname.into()), tags: Some(v1::Tags { tags }),
             };
-            /// Blocks a user. With `shadow`, that user is not told that their messages reach nobody.
+            /// Blocks a user. With `shadow`, that user is not told that their messages are not delivered.
             block_user(user_id: text, shadow: flag) => v1::BlockUserRequest {
                 user_id: user_id.into(),
                 block_mode: i32::from(if shadow { v1::BlockMode::Shadow } else { v1::BlockMode::Reject }),

@@ -26,7 +26,7 @@ pub enum SendDenied {
     Blocked,
 }
 
-/// What a user may do in a conversation. The cluster still decides: a change may be on its way.
+/// What a user may do in a conversation. The cluster still decides: a change may be in flight.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Permissions {
     /// The role. `None` for a user who is no member.

@@ -272,7 +272,7 @@ struct Converter {
     zone: TimeZone,
     /// The time of the previous message of the chat.
     previous_ms: i64,
-    /// The names of the users who have joined the chat by themselves, by their ids.
+    /// The names of the users who have joined the chat by a link or a request, by their ids.
     joined: BTreeMap<String, String>,
 }
 

@@ -5,7 +5,7 @@ use carillon_auth::identity::NAME_BYTES_MAX;
 use carillon_config::{OidcConfig, RoleMapping};
 use serde_json::{Map, Value};
 
-use crate::oidc::Refusal;
+use crate::oidc::LoginError;
 
 pub(super) type Claims = Map<String, Value>;
 
@@ -19,8 +19,8 @@ pub(super) fn claim<'a>(claims: &'a Claims, name: &str) -> Option<&'a Value> {
 }
 
 /// The text of a claim that identifies a person.
-fn identifier(claims: &Claims, name: &str, prefix: &str) -> Result<String, Refusal> {
-    let invalid = |problem: &str| Err(Refusal::Claim(format!("the claim {name} {problem}")));
+fn identifier(claims: &Claims, name: &str, prefix: &str) -> Result<String, LoginError> {
+    let invalid = |problem: &str| Err(LoginError::Claim(format!("the claim {name} {problem}")));
     let text = match claim(claims, name) {
         Some(Value::String(text)) if !text.is_empty() => format!("{prefix}{text}"),
         Some(Value::Number(number)) => format!("{prefix}{number}"),
@@ -42,7 +42,7 @@ pub(super) fn session(
     config: &OidcConfig,
     mappings: &[RoleMapping],
     claims: &Claims,
-) -> Result<ConsoleSession, Refusal> {
+) -> Result<ConsoleSession, LoginError> {
     let name = identifier(claims, &config.name_claim, "")?;
     let values: Vec<&str> = match claim(claims, &config.roles_claim) {
         Some(Value::Array(all)) => all.iter().filter_map(Value::as_str).collect(),
@@ -52,7 +52,7 @@ pub(super) fn session(
     let held = mappings.iter().filter(|one| one.values.iter().any(is_held));
     let roles: Vec<ConsoleRole> = held.map(|one| one.role).collect();
     if roles.is_empty() {
-        return Err(Refusal::NoRole(name));
+        return Err(LoginError::NoRole(name));
     }
     let user_id = if roles.contains(&ConsoleRole::Agent) {
         identifier(claims, &config.user_claim, &config.user_prefix)?
@@ -68,7 +68,7 @@ mod tests {
 
     use super::*;
 
-    fn session_of(claims: &Value) -> Result<ConsoleSession, Refusal> {
+    fn session_of(claims: &Value) -> Result<ConsoleSession, LoginError> {
         let config = json!({
             "issuer": "https://id.example", "client_id": "console",
             "roles_claim": "realm.roles", "user_prefix": "staff:",
@@ -85,7 +85,7 @@ mod tests {
     #[test]
     fn roles_add_up_and_no_match_means_no_access() {
         let mut claims = json!({"sub": "7", "email": "ann@example.com"});
-        let no_role = Err(Refusal::NoRole("ann@example.com".to_owned()));
+        let no_role = Err(LoginError::NoRole("ann@example.com".to_owned()));
         assert_eq!(session_of(&claims), no_role);
         claims["realm"] = json!({"roles": ["admin", "sre2"]});
         assert_eq!(session_of(&claims), no_role);
@@ -96,6 +96,6 @@ mod tests {
         claims["realm.roles"] = json!("sre");
         assert_eq!(session_of(&claims).expect("a session").user_id, "");
         claims["email_verified"] = json!(false);
-        assert!(matches!(session_of(&claims), Err(Refusal::Claim(_))));
+        assert!(matches!(session_of(&claims), Err(LoginError::Claim(_))));
     }
 }

@@ -48,12 +48,12 @@ struct Begun {
 
 /// Why a login has failed.
 #[derive(Debug, PartialEq, Eq)]
-enum Refusal {
+enum LoginError {
     NotConfigured,
     /// The browser has not begun this login, or too long ago.
     Expired,
     /// The provider has not signed the person in.
-    Denied,
+    RejectedByProvider,
     /// The provider is unreachable, or its answer is invalid.
     Provider(String),
     /// A claim is missing or invalid.
@@ -62,13 +62,13 @@ enum Refusal {
     NoRole(String),
 }
 
-impl Refusal {
+impl LoginError {
     /// The reason that the page gets. It gets no details: the log has them.
     fn reason(&self) -> &'static str {
         match self {
             Self::NotConfigured => "OIDC_NOT_CONFIGURED",
             Self::Expired => "LOGIN_EXPIRED",
-            Self::Denied => "LOGIN_DENIED",
+            Self::RejectedByProvider => "LOGIN_DENIED",
             Self::Provider(_) => "PROVIDER_FAILED",
             Self::Claim(_) => "CLAIM_INVALID",
             Self::NoRole(_) => "NO_ROLE",
@@ -80,7 +80,7 @@ impl Refusal {
     }
 }
 
-impl From<anyhow::Error> for Refusal {
+impl From<anyhow::Error> for LoginError {
     fn from(error: anyhow::Error) -> Self {
         Self::Provider(format!("{error:#}"))
     }
@@ -123,11 +123,15 @@ pub(crate) async fn begin(
     headers: HeaderMap,
 ) -> Response {
     let begun = redirect(&console, &uri, &headers).await;
-    begun.unwrap_or_else(|refusal| refusal.page())
+    begun.unwrap_or_else(|error| error.page())
 }
 
-async fn redirect(console: &Console, uri: &Uri, headers: &HeaderMap) -> Result<Response, Refusal> {
-    let provider = console.provider.as_ref().ok_or(Refusal::NotConfigured)?;
+async fn redirect(
+    console: &Console,
+    uri: &Uri,
+    headers: &HeaderMap,
+) -> Result<Response, LoginError> {
+    let provider = console.provider.as_ref().ok_or(LoginError::NotConfigured)?;
     let random = || random_token().map_err(anyhow::Error::from);
     let begun = Begun {
         state: random()?,
@@ -158,18 +162,20 @@ pub(crate) async fn finish(
             set_cookie(&mut response, &cookie_name, "", 0);
             response
         }
-        Err(refusal) => {
+        Err(error) => {
             // The audit log limits how many of these lines a stranger can cause.
-            let details = match &refusal {
-                Refusal::Provider(cause) | Refusal::Claim(cause) => format!(" cause={cause}"),
-                Refusal::NoRole(name) => format!(" name={name}"),
-                Refusal::NotConfigured | Refusal::Expired | Refusal::Denied => String::new(),
+            let details = match &error {
+                LoginError::Provider(cause) | LoginError::Claim(cause) => format!(" cause={cause}"),
+                LoginError::NoRole(name) => format!(" name={name}"),
+                LoginError::NotConfigured
+                | LoginError::Expired
+                | LoginError::RejectedByProvider => String::new(),
             };
-            let arguments = format!("login=oidc error={}{details}", refusal.reason());
-            let failure = Failure::new(Reason::CredentialInvalid, refusal.reason());
+            let arguments = format!("login=oidc error={}{details}", error.reason());
+            let failure = Failure::new(Reason::CredentialInvalid, error.reason());
             let audit = console.gateway.audit();
             audit.record_failed_login(&arguments, &connection, &failure);
-            refusal.page()
+            error.page()
         }
     }
 }
@@ -179,18 +185,18 @@ async fn authenticate(
     console: &Console,
     uri: &Uri,
     headers: &HeaderMap,
-) -> Result<(ConsoleSession, String, String), Refusal> {
-    let provider = console.provider.as_ref().ok_or(Refusal::NotConfigured)?;
+) -> Result<(ConsoleSession, String, String), LoginError> {
+    let provider = console.provider.as_ref().ok_or(LoginError::NotConfigured)?;
     let keys = console.security.session_keys();
-    let state = parameter(uri, "state").ok_or(Refusal::Expired)?;
+    let state = parameter(uri, "state").ok_or(LoginError::Expired)?;
     let found = (0..LOGINS_MAX).map(login_cookie).find_map(|name| {
         let signed = cookie(headers, &name)?;
         let (begun, _) = keys.verify::<Begun>(PURPOSE, signed, now_s()).ok()?;
-        // Otherwise another site could sign this browser in as somebody else.
+        // Otherwise another site could sign this browser in as another person.
         (begun.state == state).then_some((begun, name))
     });
-    let (begun, cookie_name) = found.ok_or(Refusal::Expired)?;
-    let code = parameter(uri, "code").ok_or(Refusal::Denied)?;
+    let (begun, cookie_name) = found.ok_or(LoginError::Expired)?;
+    let code = parameter(uri, "code").ok_or(LoginError::RejectedByProvider)?;
     let claims = provider.exchange(&code, &begun).await?;
     let session = claims::session(provider.config(), &console.config.roles, &claims)?;
     Ok((session, begun.location, cookie_name))

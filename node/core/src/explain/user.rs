@@ -48,7 +48,7 @@ pub fn explain_for_user(
             steps.extend((delivery.place == InboxPlace::Expired).then(|| delivery.inbox()));
             return explanation;
         };
-        // The conversation forgets former memberships, but the inbox proves them.
+        // The conversation keeps no former memberships, but the inbox proves them.
         let outside = steps.iter_mut().find(|step| step.stage == Stage::Recipient);
         if let Some(step) = outside {
             *step = Step::yes(Stage::Recipient, format!("The recipients included {user}."));
@@ -97,7 +97,7 @@ impl Delivery<'_> {
                 Step::unknown(stage, Cause::NoRecord, text)
             }
             (_, Way::Inbox) if is_awaited => {
-                let text = format!("The message is on its way to the inbox of {user}.");
+                let text = format!("The message is in flight to the inbox of {user}.");
                 Step::new(stage, Outcome::Pending, Some(Cause::InOutbox), text)
             }
             (_, Way::Inbox) if !message.was_resized => {

@@ -48,7 +48,7 @@ impl Call {
         }
     }
 
-    /// The sentence about the silent shard of a user or a conversation.
+    /// The sentence about the unreachable shard of a user or a conversation.
     fn silence(&self, slot: Slot, id: &str) -> String {
         let location = self.location(slot);
         let state = match location.leader_node_id {

@@ -125,7 +125,7 @@ impl ConsoleServices {
         stream::open(self.web.clone(), connection, request, console)
     }
 
-    /// Records a call that the console has refused, with the targets that its request names.
+    /// Records a call that the console has rejected, with the targets that its request names.
     pub fn record_denial(
         &self,
         caller: &Caller,

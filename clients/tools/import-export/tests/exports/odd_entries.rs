@@ -48,7 +48,10 @@ fn telegram_user_who_joins_is_a_member_until_removed() {
         joins(3, "Kim"),
         removal,
     ];
-    let export = Parsed::new(telegram_group(messages).to_string(), Format::Telegram);
+    let export = Parsed::new(
+        telegram_group(messages.into()).to_string(),
+        Format::Telegram,
+    );
     assert_eq!(export.members("chat7"), ["user1", "user2"]);
 }
 
