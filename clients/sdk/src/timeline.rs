@@ -122,22 +122,6 @@ impl Timeline {
         self.upload(files, kind, caption.into()).await
     }
 
-    /// Like [`Timeline::send`], with copies of up to 100 messages of any conversation as the first
-    /// attachment. The comment may be empty.
-    ///
-    /// # Errors
-    /// `INVALID_CONTENT` without messages, or if one is unsent or has no content.
-    pub async fn forward_messages(
-        &self,
-        messages: Vec<v1::Message>,
-        comment: impl Into<NewMessage>,
-    ) -> Result<String> {
-        let mut message: NewMessage = comment.into();
-        let attachment = crate::messenger::forwarded(&messages)?;
-        message.content.attachments.insert(0, attachment);
-        self.send(message).await
-    }
-
     /// Sends an event to the other users who watch the conversation. The cluster does not store it,
     /// and passes at most 5 a second. Returns false without a connection.
     ///

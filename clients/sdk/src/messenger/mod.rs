@@ -13,9 +13,28 @@ pub use self::permissions::{MemberPermissions, MessagePermissions, Permissions, 
 use crate::chat::Chat;
 use crate::error::{Error, Result};
 use crate::model::NewMessage;
+use crate::timeline::Timeline;
 
 /// Lists show the fallback of forwarded messages as their preview.
 const FALLBACK_CHARACTERS_MAX: usize = 200;
+
+impl Timeline {
+    /// Like [`Timeline::send`], with copies of up to 100 messages of any conversation as the first
+    /// attachment. The comment may be empty.
+    ///
+    /// # Errors
+    /// `INVALID_CONTENT` without messages, or if one is unsent or has no content.
+    pub async fn forward_messages(
+        &self,
+        messages: Vec<v1::Message>,
+        comment: impl Into<NewMessage>,
+    ) -> Result<String> {
+        let mut message: NewMessage = comment.into();
+        let attachment = forwarded(&messages)?;
+        message.content.attachments.insert(0, attachment);
+        self.send(message).await
+    }
+}
 
 impl Chat {
     /// Creates a group that this user owns, and returns its id. [`Chat::call`] creates other kinds.
@@ -119,7 +138,7 @@ fn random_id() -> String {
 }
 
 /// Returns the attachment with copies of messages.
-pub(crate) fn forwarded(messages: &[v1::Message]) -> Result<v1::Attachment> {
+fn forwarded(messages: &[v1::Message]) -> Result<v1::Attachment> {
     let copy = |message: &v1::Message| {
         let content = message.content().filter(|_| message.seq > 0)?;
         Some(v1::ForwardedMessage {
