@@ -182,6 +182,7 @@ async fn console_gives_each_role_its_rights_and_works_without_a_quorum() -> Resu
     let alice = api("alice")?;
     let team = v1::CreateConversationRequest {
         conversation_id: "desk".to_owned(),
+        request_id: "desk".to_owned(),
         kind: v1::ConversationKind::SupportTeam.into(),
         ..Default::default()
     };

@@ -34,7 +34,7 @@ async fn cluster() -> Result<(Cluster, TempDir)> {
         shards: 4,
         extra_config: format!(
             "\n[media]\nstore = \"file://{}\"\nurl_ttl = \"{}s\"\nupload_bytes_max = {FILE_BYTES_MAX}\n\
-             upload_bytes_per_day = {BYTES_PER_DAY}\ntypes = [\"image/*\"]\n",
+             upload_bytes_per_day = {BYTES_PER_DAY}\ntypes = [\"image/*\", \"image/svg+xml\"]\n",
             directory.path().display(),
             URL_TTL.as_secs(),
         ),

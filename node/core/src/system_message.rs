@@ -106,6 +106,7 @@ pub fn lacks_actor(content: &[u8]) -> bool {
             MEMBERS_REMOVED,
             ROLE_CHANGED,
             MUTED,
+            UPDATED,
             DELETED,
             INVITATIONS_ENDED,
         ];

@@ -110,7 +110,14 @@ mod tests {
         for method in METHODS.values() {
             let name = method.name();
             let verbs = [
-                "Check", "Explain", "Get", "Inspect", "List", "Plan", "Search", "Sync",
+                "CheckToken",
+                "Explain",
+                "Get",
+                "Inspect",
+                "List",
+                "Plan",
+                "Search",
+                "Sync",
             ];
             let sounds_like_read = verbs.iter().any(|verb| name.starts_with(verb));
             let expected = sounds_like_read && !FOR_ADMINS.contains(&name);

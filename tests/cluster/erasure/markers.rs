@@ -47,6 +47,7 @@ const UNMARKED: &[&str] = &[
     ".page_token",
     ".request_id",
     ".sender_id",
+    ".support_team_ids",
     ".team_id",
     ".user_id",
     ".user_ids",

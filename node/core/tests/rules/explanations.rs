@@ -61,7 +61,7 @@ fn explanation_follows_a_message_from_the_outbox_to_the_read() {
     assert_eq!(of_bo(&chat), (Some(Cause::Offline), false));
     chat.choose_level("team", "bo", Some(NotificationLevel::None));
     assert_eq!(of_bo(&chat), (Some(Cause::Muted), true));
-    chat.read("bo", "team", seq, None).expect("it exists");
+    chat.read("team", "bo", seq, None).expect("it exists");
     assert_eq!(of_bo(&chat), (None, false));
 }
 

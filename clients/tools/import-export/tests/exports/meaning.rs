@@ -289,7 +289,8 @@ fn mattermost_level_of_mentions_spares_direct_messages() {
     let file = lines(&[
         json!({"type": "user", "user": {"username": "ida", "teams": [{"name": "t", "channels": channels}],
             "notify_props": {"mobile": "none", "desktop": "mention"}}}),
-        json!({"type": "direct_channel", "direct_channel": {"members": ["ida", "jon"]}}),
+        json!({"type": "direct_post", "direct_post": {"channel_members": ["ida", "jon"],
+            "user": "jon", "message": "hi", "create_at": 1}}),
     ]);
     let export = Parsed::new(file, Format::Mattermost);
     let level = |id| to_value(&export.get(id).states["ida"])["notifications"]["level"].clone();

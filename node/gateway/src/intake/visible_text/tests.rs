@@ -23,6 +23,7 @@ const REFERENCES: &[&str] = &[
     "page_token",
     "request_id",
     "sender_id",
+    "support_team_ids",
     "team_id",
     "user_id",
     "user_ids",
