@@ -1,7 +1,7 @@
 //! The `carillon.admin.v1` service. Any node answers for the whole cluster, and asks the others.
 //!
 //! [`AdminService`] answers the calls. [`GuardedAdmin`] adds access control and the audit log. The
-//! node's program serves both. Its only state is the running benchmark and the last backup status.
+//! node's program serves both. Its only state is the running benchmark and recent statuses.
 
 mod actor;
 mod audit;
@@ -90,7 +90,7 @@ use crate::errors::{
     no_such_node, status_with_reason,
 };
 pub use crate::guard::{AdminTransport, GuardedAdmin};
-use crate::observation::Round;
+use crate::observation::{RecentStatuses, Round};
 pub use crate::placement::{plan_placement, remaining_work};
 use crate::settings::cluster_settings_to_proto;
 
@@ -117,6 +117,7 @@ pub struct AdminService {
     mode: Mode,
     benchmarks: tokio::sync::Semaphore,
     checked_backups: tokio::sync::Mutex<Option<CheckedBackups>>,
+    recent_statuses: Option<RecentStatuses>,
 }
 
 impl AdminService {
@@ -135,6 +136,16 @@ impl AdminService {
             mode,
             benchmarks: tokio::sync::Semaphore::new(1),
             checked_backups: tokio::sync::Mutex::default(),
+            recent_statuses: None,
+        }
+    }
+
+    /// Lets calls share the statuses of other nodes for a second. Serve only reads with the result.
+    #[must_use]
+    pub fn for_polling(self) -> Self {
+        Self {
+            recent_statuses: Some(RecentStatuses::default()),
+            ..self
         }
     }
 

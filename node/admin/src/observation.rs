@@ -2,13 +2,15 @@
 //! up with the newest state that any answering node has applied. Otherwise a node that was offline
 //! would report outdated state, and an operator would not see their own change.
 //!
-//! Has no state.
+//! Owner of the state: [`RecentStatuses`], for the reads of consoles.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_control::map::{META_SHARD, MetaState};
 use carillon_core::ids::NodeId;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 use crate::AdminService;
 use crate::quorum::{Statuses, quorums};
@@ -16,6 +18,26 @@ use crate::quorum::{Statuses, quorums};
 /// Timeout for catching up. After it the node answers with the state that it has, because operators
 /// must also see a cluster whose nodes cannot reach each other.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time for which [`RecentStatuses`] reuses a round.
+const REUSE_FOR: Duration = Duration::from_secs(1);
+
+/// The last round, with the time of its end. It bounds the cost of callers that poll.
+#[derive(Default)]
+pub(super) struct RecentStatuses(Mutex<Option<(Instant, Statuses)>>);
+
+impl RecentStatuses {
+    /// Returns the last round, or runs a new one if that is too old.
+    async fn get(&self, round: impl Future<Output = Statuses>) -> Statuses {
+        let mut last = self.0.lock().await;
+        match &*last {
+            Some((at, statuses)) if at.elapsed() < REUSE_FOR => statuses.clone(),
+            _ => {
+                let statuses = round.await;
+                last.insert((Instant::now(), statuses)).1.clone()
+            }
+        }
+    }
+}
 
 /// How the other nodes are asked for their status.
 #[derive(Clone, Copy)]
@@ -29,9 +51,11 @@ pub(super) enum Round {
 impl AdminService {
     /// The status of each node.
     pub(super) async fn all_statuses(&self, round: Round) -> Statuses {
-        let mut statuses = match round {
-            Round::Shared => self.jobs.calls.shared_statuses().await,
-            Round::Own => self.jobs.calls.statuses().await,
+        let calls = &self.jobs.calls;
+        let mut statuses = match (round, &self.recent_statuses) {
+            (Round::Shared, Some(recent)) => recent.get(calls.shared_statuses()).await,
+            (Round::Shared, None) => calls.shared_statuses().await,
+            (Round::Own, _) => calls.statuses().await,
         };
         let (me, meta) = (self.jobs.cluster.me(), self.jobs.cluster.meta());
         if meta.map.node(me).is_some() {
@@ -120,5 +144,25 @@ impl AdminService {
         // After a timeout, the state here is the best available.
         let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, applied).await;
         true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn ten_consoles_that_poll_in_turns_cause_one_round_a_second() {
+        let (recent, mut rounds) = (RecentStatuses::default(), 0);
+        // For a minute, each console makes four calls every 2 s.
+        for _ in 0..1_200 {
+            let round = async {
+                rounds += 1;
+                Statuses::new()
+            };
+            recent.get(round).await;
+            tokio::time::advance(Duration::from_millis(50)).await;
+        }
+        assert_eq!(rounds, 60);
     }
 }

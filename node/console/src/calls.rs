@@ -62,7 +62,11 @@ async fn answered(console: &Console, request: Request) -> Result<Vec<u8>, Status
     }
     // A person decides under their own name. Only some requests have this field.
     let _ = request.try_set_field_by_name("moderator", Value::String(session.name.clone()));
-    let admin = console.admin.clone();
+    let admin = if method.is_read() {
+        console.admin.reads.clone()
+    } else {
+        console.admin.changes.clone()
+    };
     let mut response = services.call(admin, (method, &parts), &request).await?;
     redact(&session, (method, content), &request, &mut response);
     if matches!(method.name(), "GetMediaUrls" | "ReadMedia") {

@@ -47,6 +47,18 @@ const JAVASCRIPT: (HeaderName, &str) = (header::CONTENT_TYPE, "text/javascript; 
 const CSS: (HeaderName, &str) = (header::CONTENT_TYPE, "text/css; charset=utf-8");
 const JSON: (HeaderName, &str) = (header::CONTENT_TYPE, "application/json");
 
+/// The admin API behind a console.
+pub struct AdminServices {
+    /// Answers the calls with side effects, from new statuses.
+    pub changes: GuardedAdmin,
+    /// Answers the others. All open consoles share its observation of the cluster.
+    pub reads: GuardedAdmin,
+}
+
+carillon_base::shareable! {
+    AdminServices { changes, reads }
+}
+
 /// The console of one node.
 pub struct Console {
     config: ConsoleConfig,
@@ -55,7 +67,7 @@ pub struct Console {
     security: Arc<Security>,
     gateway: Arc<Gateway>,
     services: ConsoleServices,
-    admin: GuardedAdmin,
+    admin: AdminServices,
     provider: Option<Provider>,
 }
 
@@ -70,7 +82,7 @@ impl Console {
         node_id: u64,
         security: Arc<Security>,
         gateway: Arc<Gateway>,
-        admin: GuardedAdmin,
+        admin: AdminServices,
     ) -> Self {
         Self {
             config: config.console.clone(),

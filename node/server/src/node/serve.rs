@@ -11,7 +11,7 @@ use carillon_base::cork::CorkedStream;
 use carillon_base::exit::die;
 use carillon_base::limits::REQUEST_BYTES_MAX;
 use carillon_base::listen::{GuardedListener, Protocol};
-use carillon_console::Console;
+use carillon_console::{AdminServices, Console};
 use carillon_gateway::guard::{Guard, PortKind, SMALL_REQUEST_BYTES_MAX};
 use carillon_gateway::web::{self, Origins};
 use carillon_gateway::{AuthenticatedService, ErrorDetailsService, unknown_call};
@@ -220,7 +220,11 @@ pub(super) async fn serve_console(node: Arc<Node>, listener: TcpListener) {
         node.connection_metrics.of("console"),
     )
     .encrypted(security.tls(), ClientCertPolicy::Pages);
-    let admin = admin(&node, AdminTransport::Connection);
+    let polled = node.admin_service().for_polling();
+    let admin = AdminServices {
+        changes: admin(&node, AdminTransport::Connection),
+        reads: guarded_admin(&node, polled, AdminTransport::Connection),
+    };
     let node_id = node.cluster().me().0;
     let console = Console::new(config, node_id, security, node.gateway.clone(), admin);
     console.serve(listener).await;
@@ -250,7 +254,11 @@ impl Node {
 }
 
 fn admin(node: &Arc<Node>, transport: AdminTransport) -> GuardedAdmin {
-    let admin = AdminServer::new(node.admin_service());
+    guarded_admin(node, node.admin_service(), transport)
+}
+
+fn guarded_admin(node: &Node, service: AdminService, transport: AdminTransport) -> GuardedAdmin {
+    let admin = AdminServer::new(service);
     let admin = ErrorDetailsService(admin.max_decoding_message_size(REQUEST_BYTES_MAX));
     let audit = node.gateway.audit().clone();
     GuardedAdmin::new(admin, node.security.clone(), audit, transport)
