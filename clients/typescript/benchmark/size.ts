@@ -1,7 +1,9 @@
 // The size of this SDK and of others in a browser's bundle, measured in the same way.
+import { build } from "esbuild";
 import { execFileSync } from "node:child_process";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { gzippedBytes } from "../test/support/size.ts";
+import { gzipSync } from "node:zlib";
+import { bundleOptions, gzippedBytes } from "../test/support/size.ts";
 
 /** The modules of each package that an app with a conversation list needs. */
 const OTHERS = {
@@ -15,14 +17,40 @@ const LEFT_OUT = ["@matrix-org/matrix-sdk-crypto-wasm", "*/rust-crypto/index.js"
 const print = (name: string, bytes: number) =>
   console.log(`${name}: ${(bytes / 1_000).toFixed(1)} kB gzipped`);
 
+/** The components load parts with `import()`, so their bundle is split as an app's is. */
+async function printComponents() {
+  const { metafile, outputFiles } = await build({
+    ...bundleOptions(["./dist/index.js", "./dist/react/components/index.js"], "."),
+    splitting: true,
+    outdir: "split",
+    metafile: true,
+  });
+  const { outputs } = metafile;
+  const paths = Object.keys(outputs);
+  const atStart = new Set(paths.filter(path => outputs[path]!.entryPoint === "<stdin>"));
+  for (const path of atStart) {
+    for (const one of outputs[path]!.imports)
+      if (one.kind === "import-statement" && !one.external) atStart.add(one.path);
+  }
+  const bytesOf = (paths: string[]) =>
+    paths.reduce(
+      (sum, path) =>
+        sum + gzipSync(outputFiles.find(file => file.path.endsWith(path))!.contents, { level: 9 }).length,
+      0,
+    );
+  const later = paths.filter(path => !atStart.has(path));
+  const emoji = later.filter(path => outputs[path]!.entryPoint?.endsWith(".json"));
+  print("react/components adds at the start", bytesOf([...atStart]) - core);
+  print("  and on demand", bytesOf(later) - bytesOf(emoji));
+  for (const path of emoji) print(`  and ${outputs[path]!.entryPoint}`, bytesOf([path]));
+}
+
 const core = await gzippedBytes(["./dist/index.js"], ".");
 print("@carillon/client", core);
-for (const part of ["react", "react/components"]) {
-  print(
-    `@carillon/client/${part} adds`,
-    (await gzippedBytes(["./dist/index.js", `./dist/${part}/index.js`], ".")) - core,
-  );
+for (const part of ["feed", "messenger/index", "react/index"]) {
+  print(`${part} adds`, (await gzippedBytes(["./dist/index.js", `./dist/${part}.js`], ".")) - core);
 }
+await printComponents();
 
 const project = `${process.env.CARILLON_CACHE}/typescript-others`;
 mkdirSync(project, { recursive: true });

@@ -1,5 +1,6 @@
 import {
   useConversation,
+  usePermissions,
   usePresence,
   useProfile,
   useStatus,
@@ -35,7 +36,10 @@ export function Header({
   const group = useConversation(chat, otherId ? undefined : id).value;
   const [dialog, setDialog] = useState<"details" | "pins">();
   const close = () => setDialog(undefined);
-  const title = other?.name || row?.title || otherId || group?.name || id;
+  const known = other?.name || row?.title || otherId || group?.name || id;
+  // The cluster does not tell a former member the group's name.
+  const isOutside = usePermissions(chat, id).sendDenied === "not_member";
+  const title = row && isOutside && known === id ? texts.formerGroup : known;
 
   function subtitle() {
     if (status.state !== "online") return describeStatus(status, texts);
@@ -62,7 +66,9 @@ export function Header({
         </h1>
         <bdi className="carillon-ellipsis">{subtitle()}</bdi>
       </div>
-      {row && <IconButton path={ICONS.pin} label={texts.pinnedMessages} onClick={() => setDialog("pins")} />}
+      {row && !isOutside && (
+        <IconButton path={ICONS.pin} label={texts.pinnedMessages} onClick={() => setDialog("pins")} />
+      )}
       {(row || otherId) && (
         <IconButton path={ICONS.details} label={texts.details} onClick={() => setDialog("details")} />
       )}

@@ -10,7 +10,7 @@ import pytest
 
 from browser import element
 from page import SDK, png
-from servers import serve
+from servers import serve, wait_until
 
 DOCS = SDK.parents[1] / "docs"
 WEB_CHAT = SDK.parent / "web-chat"
@@ -50,15 +50,18 @@ HOOKS = """
     }
     createRoot(document.getElementById("root")!).render(<App />);
 """
-# Replaces or wraps each part. One of them fails for one message.
+# Replaces or wraps each part. One of them fails for one message. It also trusts a host, and has an event.
 PARTS = """
     import * as ui from "@carillon/client/react/components";
+    import { sendEvent } from "@carillon/client/messenger";
+    import { useEvents } from "@carillon/client/react";
     import "@carillon/client/react/styles.css";
     import { StrictMode, useState } from "react";
     import { createRoot } from "react-dom/client";
     const parts: ui.Parts = {
       Message(props) {
         if (props.item.text === "poison") throw new Error("a bug of the app");
+        if (!props.item.text) return <ui.DefaultMessage {...props} />;
         return <ui.DefaultMessage {...props}><p className="bubble">{props.item.text}</p></ui.DefaultMessage>;
       },
       MessageActions: props => (
@@ -76,13 +79,20 @@ PARTS = """
       EmojiPicker: ({ onPick }) => <button className="emoji" onClick={() => onPick(":)")}>:)</button>,
       EmptyState: ({ kind }) => <p className="empty">{kind}</p>,
     };
+    function Wave({ id }: { id: string }) {
+      const chat = ui.useChat();
+      const [last, setLast] = useState("none");
+      useEvents(chat, id, ({ type, data }) => setLast(`${type} ${data}`));
+      return <button className="wave" onClick={() => sendEvent(chat, id, "wave", 1)}>{last}</button>;
+    }
+    const { user, host = "" } = Object.fromEntries(new URLSearchParams(location.search));
     function App() {
       const [id, setId] = useState<string>();
       return (
-        <ui.ChatProvider endpoints={["http://127.0.0.1:7801"]} user="ALICE" parts={parts}>
+        <ui.ChatProvider endpoints={["http://127.0.0.1:7801"]} user={user} parts={parts} mediaHosts={[host]}>
           <main style={{ position: "fixed", inset: 0, display: "grid", gridTemplate: "100% / 20rem 1fr" }}>
             <ui.ConversationListView onSelect={setId} />
-            {id && <ui.ConversationView id={id} />}
+            {id && <ui.ConversationView id={id} renderHeader={() => <Wave id={id} />} />}
           </main>
         </ui.ChatProvider>
       );
@@ -178,10 +188,32 @@ def test_react_page_compiles_and_its_first_app_works(site, projects, alice, bob,
         page.shows("[data-delivery=sent] .carillon-text", "Lunch?", "Yes!")
 
 
-def test_parts_are_replaced_and_one_failure_leaves_the_others(site, projects, alice, bob, visit):
-    files = {"main.tsx": PARTS.replace("ALICE", alice.id)}
-    with serve(build(projects / "parts", files, site.nodes[0].web)) as url:
-        page = visit(url)
+@pytest.fixture(scope="module")
+def parts_app(site, projects) -> pathlib.Path:
+    return build(projects / "parts", {"main.tsx": PARTS}, site.nodes[0].web)
+
+
+def test_trusted_host_loads_at_once_and_event_reaches_the_other_user(parts_app, alice, bob, visit):
+    (parts_app / "view.png").write_bytes(png(240, 120))
+    with serve(parts_app) as url, serve(parts_app) as other:
+        pictures = [{"image": {"media": {"url": f"{host}view.png"}}} for host in (url, other)]
+        bob.say(f"@{alice.id}", "", attachments=pictures)
+        left, right = (visit(f"{url}?user={user.id}&host={url.split('/')[2]}") for user in (alice, bob))
+        for page in (left, right):
+            page.click(".row")
+            page.wait_for(f"{element('.carillon-picture img')}?.naturalWidth", 240)
+            page.sees(".carillon-consent", other.split("/")[2])
+        # The cluster drops an event until both have the conversation open.
+        wait_until(
+            lambda: left.click(".wave") or right.run(f"{element('.wave')}.textContent") == "wave 1",
+            "the event",
+        )
+        left.shows(".wave", "none")
+
+
+def test_parts_are_replaced_and_one_failure_leaves_the_others(parts_app, alice, bob, visit):
+    with serve(parts_app) as url:
+        page = visit(f"{url}?user={alice.id}")
         page.shows(".empty", "conversations")
         bob.say(f"@{alice.id}", "poison")
         page.shows(".avatar", "Bob")

@@ -8,6 +8,7 @@ import { transfer } from "../files.ts";
 import { randomId } from "../ids.ts";
 import { deviceOf } from "../internals.ts";
 import { enqueue } from "../store/outbox.ts";
+import { eraseVideoMetadata } from "./metadata.ts";
 import { preparePicture, probe, shrinkPicture, type FileData } from "./pictures.ts";
 
 /** The attachments of one message. */
@@ -32,12 +33,23 @@ export interface FilesOptions extends SendOptions {
   text?: string;
   /** The other parts of the message, such as a caption with styles and mentions. */
   content?: Content;
-  /** Sends all files unchanged, as attachments of the kind `file`. Pictures keep their metadata. */
+  /** Sends all files unchanged, as attachments of the kind `file`. They keep their metadata. */
   asFiles?: boolean;
 }
 
 async function readFile(file: FileSource): Promise<FileData> {
-  const bytes = "arrayBuffer" in file ? new Uint8Array(await file.arrayBuffer()) : new Uint8Array(file.bytes);
+  // A browser presents a dropped folder as a file, and fails to read it.
+  const bytes =
+    "arrayBuffer" in file
+      ? await file.arrayBuffer().then(
+          buffer => new Uint8Array(buffer),
+          () => undefined,
+        )
+      : new Uint8Array(file.bytes);
+  if (!bytes?.length) {
+    const message = `cannot send ${nameOf(file) ?? "the file"}: it is empty, a folder, or not readable; choose another file`;
+    throw new CarillonError("invalid_argument", message, "UNREADABLE_FILE");
+  }
   return { bytes, type: mimeTypeOf(file) };
 }
 
@@ -68,6 +80,7 @@ async function attach(file: FileSource, keep: (data: FileData) => string, count:
     attachment = { image: { media, width: picture.width, height: picture.height } };
     preview = picture.preview && keep(picture.preview);
   } else if (kind === "video") {
+    eraseVideoMetadata(data.bytes);
     attachment = { video: { media: { ...mediaOf(data), thumbnail }, width, height, ...(await probe(data)) } };
   } else if (kind === "audio") {
     attachment = { audio: { media: mediaOf(data), duration_ms: (await probe(data)).duration_ms } };
@@ -81,7 +94,7 @@ async function attach(file: FileSource, keep: (data: FileData) => string, count:
  * Each file becomes a picture, a video, a sound or a plain file, by its type. Resolves with the item's id.
  *
  * A picture loses its metadata, such as its place. If this platform cannot remove it, the function fails with
- * `UNSUPPORTED_PICTURE`. Videos keep theirs.
+ * `UNSUPPORTED_PICTURE`. An MP4 or QuickTime video loses its metadata, too.
  */
 export async function sendFiles(
   chat: Chat,

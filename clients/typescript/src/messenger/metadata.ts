@@ -1,5 +1,5 @@
-// Removes the metadata of pictures, such as the place and the camera, without decoding them. Each format keeps
-// only the parts that it needs to be shown, so unknown parts and trailing data go, too.
+// Removes the metadata of pictures and videos, such as the place and the camera, without decoding them. A
+// picture keeps only the parts that it needs to be shown, so unknown parts and trailing data go, too.
 type Bytes = Uint8Array<ArrayBuffer>;
 
 const ORIENTATION_TAG = 0x112;
@@ -9,6 +9,9 @@ const WEBP_CHUNKS = /^(VP8[ LX]|ALPH|ANIM|ANMF|ICCP)$/;
 const WEBP_METADATA_FLAGS = 0x0c;
 /** The segments of applications that a JPEG picture needs for its colours: APP0, APP2 and APP14. */
 const JPEG_SEGMENTS: Record<number, string> = { 0xe0: "JFIF", 0xe2: "ICC_PROFILE", 0xee: "Adobe" };
+/** The boxes with which an MP4 or QuickTime file starts, and those with user data, tags and XMP. */
+const VIDEO_STARTS = /^(ftyp|moov|mdat|wide|free|skip)$/;
+const VIDEO_METADATA = /^(udta|meta|uuid)$/;
 
 const textAt = (bytes: Bytes, at: number, length: number) =>
   String.fromCharCode(...bytes.subarray(at, at + length));
@@ -125,5 +128,31 @@ export function withoutMetadata(bytes: Bytes): { bytes: Bytes; type: string } | 
   } catch (error) {
     // A part reaches beyond the end of the file.
     if (!(error instanceof RangeError)) throw error;
+  }
+}
+
+/**
+ * Overwrites the metadata of an MP4 or QuickTime video with padding, because the file refers to its frames by
+ * their offsets. The rotation is no metadata, and stays. Other formats stay unchanged.
+ */
+export function eraseVideoMetadata(bytes: Bytes): void {
+  if (VIDEO_STARTS.test(textAt(bytes, 4, 4))) eraseBoxes(bytes, ["moov", "trak"]);
+}
+
+function eraseBoxes(bytes: Bytes, [container, ...deeper]: string[]) {
+  const view = viewOf(bytes);
+  for (let at = 0; at + 16 <= bytes.length;) {
+    // The size 1 announces one of 64 bits, and 0 means the rest.
+    const isLong = view.getUint32(at) === 1;
+    const size = isLong ? Number(view.getBigUint64(at + 8)) : view.getUint32(at) || bytes.length - at;
+    const headerBytes = isLong ? 16 : 8;
+    if (size < headerBytes) return;
+    const [name, body] = [textAt(bytes, at + 4, 4), bytes.subarray(at + headerBytes, at + size)];
+    if (name === container) eraseBoxes(body, deeper);
+    else if (VIDEO_METADATA.test(name)) {
+      bytes.set(new TextEncoder().encode("free"), at + 4);
+      body.fill(0);
+    }
+    at += size;
   }
 }

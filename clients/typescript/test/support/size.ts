@@ -1,10 +1,10 @@
-import { build } from "esbuild";
+import { build, type BuildOptions } from "esbuild";
 import { gzipSync } from "node:zlib";
 
-/** The bytes of all exports of the modules in a browser's bundle: minified and gzipped, without React. */
-export async function gzippedBytes(modules: string[], project: string, external: string[] = []) {
+/** Bundles all exports of the modules for a browser: minified, and without React. */
+export function bundleOptions(modules: string[], project: string, external: string[] = []) {
   const contents = modules.map((name, index) => `export * as module${index} from "${name}";`).join("\n");
-  const { outputFiles } = await build({
+  return {
     stdin: { contents, resolveDir: project },
     bundle: true,
     minify: true,
@@ -12,6 +12,12 @@ export async function gzippedBytes(modules: string[], project: string, external:
     external: ["react", "react-dom", ...external],
     define: { "process.env.NODE_ENV": '"production"' },
     write: false,
-  });
+    logLevel: "error",
+  } satisfies BuildOptions;
+}
+
+/** The gzipped bytes of such a bundle. */
+export async function gzippedBytes(modules: string[], project: string, external: string[] = []) {
+  const { outputFiles } = await build(bundleOptions(modules, project, external));
   return gzipSync(outputFiles[0]!.contents, { level: 9 }).length;
 }

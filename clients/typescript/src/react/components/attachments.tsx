@@ -80,7 +80,8 @@ function AttachmentView({
 }: Omit<ContentProps, "content"> & { attachment: Attachment }) {
   const { texts } = useEnvironment();
   const { file, audio, video, link, location, forwarded, fallback } = attachment;
-  const playback = { place, itemId: item.id, media: (audio ?? video)?.media };
+  const media = (audio ?? video)?.media;
+  const playback = { place, itemId: item.id, media, fallback: <Download media={media} /> };
   if (file) return <Download media={file.media} />;
   if (audio) return <Player kind="audio" {...playback} />;
   if (video)

@@ -53,7 +53,7 @@ export function FileList({ files, onChange, asFiles, onAsFiles }: FileListProps)
           </li>
         ))}
       </ul>
-      {files.some(file => file.type.startsWith("image/")) && (
+      {files.some(file => /^(image|video)\//.test(file.type)) && (
         <label className="carillon-as-files">
           <input type="checkbox" checked={asFiles} onChange={event => onAsFiles(event.target.checked)} />
           <span>{texts.sendAsFiles}</span>

@@ -11,6 +11,7 @@ import { isTouchScreen, useKept, useLibrary } from "./hooks.ts";
 import { IconButton, ICONS } from "./icons.tsx";
 import {
   hasMarks,
+  isCopiedText,
   MARKDOWN,
   prepare,
   sendersOf,
@@ -93,6 +94,8 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
   const editing = target?.action === "edit" ? target : undefined;
   const text = editing ? (revised?.target === editing ? revised.text : editing.item.text) : draft;
   useLibrary(MARKDOWN, hasMarks(text));
+  // Its sender may have edited or deleted the target since the user chose it.
+  const quoted = target && (timeline.items.find(({ seq }) => seq === target.item.seq) ?? target.item);
 
   const [caret, setCaret] = useState(0);
   const [active, setActive] = useState(0);
@@ -158,9 +161,13 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
   }
 
   function replace(from: number, to: number, part: string) {
+    const element = field.current!;
+    element.focus();
+    element.setSelectionRange(from, to);
+    // Only this old command keeps the field's undo history. A modal dialog may hold the focus.
+    if (element.matches(":focus") && document.execCommand("insertText", false, part)) return;
     nextCaret.current = from + part.length;
     change(text.slice(0, from) + part + text.slice(to), nextCaret.current);
-    field.current?.focus();
   }
 
   function mention(user: Suggestion) {
@@ -245,7 +252,9 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
             <span className="carillon-sender carillon-ellipsis">
               {editing ? texts.editing : texts.replyingTo(target.item.senderName)}
             </span>
-            <bdi className="carillon-ellipsis">{summarize(target.item.content ?? {}, texts)}</bdi>
+            <bdi className="carillon-ellipsis">
+              {quoted?.content ? summarize(quoted.content, texts) : texts.deleted}
+            </bdi>
           </div>
           <IconButton path={ICONS.close} label={texts.cancel} onClick={onTargetEnd} />
         </div>
@@ -289,9 +298,8 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
           onSelect={event => setCaret(event.currentTarget.selectionStart)}
           onKeyDown={onKeyDown}
           onPaste={event => {
-            const { files, types } = event.clipboardData;
-            // Office programs copy a picture of the text beside the text.
-            if (!files.length || types.includes("text/rtf") || !canAttach) return;
+            const { files } = event.clipboardData;
+            if (!files.length || isCopiedText(event.clipboardData) || !canAttach) return;
             event.preventDefault();
             addFiles(files);
           }}

@@ -3,7 +3,7 @@ import { EmojiPicker, type EmojiData, type EmojiPickerListComponents } from "fri
 import { useEffect, useState } from "react";
 import { useEnvironment } from "./context.tsx";
 import type { EmojiPickerProps } from "./emoji.tsx";
-import { isTouchScreen } from "./hooks.ts";
+import { isTouchScreen, useKept } from "./hooks.ts";
 
 /** As in the styles. */
 const COLUMNS = 8;
@@ -11,6 +11,11 @@ const COLUMNS = 8;
 const EMOJI_VERSION_MAX = 15;
 /** The numbers of the data's groups, in the order of `texts.emojiGroups`. */
 const GROUPS = [0, 1, 3, 4, 5, 6, 7, 8, 9];
+/** The data counts these from 1. */
+const TONES = ["light", "medium-light", "medium", "medium-dark", "dark"] as const;
+const HANDS = ["✋", "✋🏻", "✋🏼", "✋🏽", "✋🏾", "✋🏿"];
+const byTone = (value: (tone: number) => string) =>
+  Object.fromEntries(TONES.map((name, index) => [name, value(index + 1)])) as EmojiData["skinTones"];
 
 const fromOne = (index: number | undefined) => (index === undefined ? undefined : index + 1);
 /** The library counts rows and columns from 0, and ARIA from 1. */
@@ -29,6 +34,8 @@ interface Entry {
   tags?: string[];
   group: number;
   version: number;
+  /** An emoji with two people also has pairs of tones. */
+  skins?: { emoji: string; tone: number | number[] }[];
 }
 
 /** The English names are always found. The data has no Arabic ones. */
@@ -40,7 +47,7 @@ async function loadEmoji(isChinese: boolean): Promise<EmojiData["emojis"]> {
   const translations = new Map(local?.default.map(entry => [entry.emoji, entry]));
   return english!.default
     .filter(({ version, group }) => version <= EMOJI_VERSION_MAX && GROUPS.includes(group))
-    .map(({ emoji, annotation, tags = [], group, version }) => {
+    .map(({ emoji, annotation, tags = [], group, version, skins }) => {
       const translated = translations.get(emoji);
       return {
         // Keyboards omit this needless selector, and equal reactions must be equal strings.
@@ -49,6 +56,7 @@ async function loadEmoji(isChinese: boolean): Promise<EmojiData["emojis"]> {
         tags: translated ? [annotation, ...tags, ...(translated.tags ?? [])] : tags,
         category: group,
         version,
+        skins: skins && byTone(tone => skins.find(skin => skin.tone === tone)?.emoji ?? emoji),
       };
     });
 }
@@ -56,24 +64,36 @@ async function loadEmoji(isChinese: boolean): Promise<EmojiData["emojis"]> {
 export function EmojiSearch({ onPick }: EmojiPickerProps) {
   const { texts } = useEnvironment();
   const [emojis, setEmojis] = useState<EmojiData["emojis"] | Error>();
+  const [tone = 0, setTone] = useKept<number>("skin tone");
   const isChinese = texts.locale?.startsWith("zh") ?? false;
   useEffect(() => void loadEmoji(isChinese).then(setEmojis, setEmojis), [isChinese]);
   if (!Array.isArray(emojis))
     return <p className="carillon-empty">{emojis ? texts.offline : texts.loading}</p>;
 
   const categories = GROUPS.map((index, place) => ({ index, label: texts.emojiGroups[place] ?? "" }));
-  const skinTones = { light: "", "medium-light": "", medium: "", "medium-dark": "", dark: "" };
+  const skinTones = byTone(() => "");
   return (
     <EmojiPicker.Root
       columns={COLUMNS}
+      skinTone={TONES[tone - 1] ?? "none"}
       resolveEmojiData={locale => ({ locale, emojis, categories, skinTones })}
       onEmojiSelect={({ emoji }) => onPick(emoji)}
     >
-      <EmojiPicker.Search
-        placeholder={texts.searchEmoji}
-        aria-label={texts.searchEmoji}
-        autoFocus={!isTouchScreen()}
-      />
+      <div className="carillon-emoji-search">
+        <EmojiPicker.Search
+          placeholder={texts.searchEmoji}
+          aria-label={texts.searchEmoji}
+          autoFocus={!isTouchScreen()}
+        />
+        <button
+          type="button"
+          aria-label={`${texts.skinTone} ${HANDS[tone]}`}
+          title={texts.skinTone}
+          onClick={() => setTone((tone + 1) % HANDS.length)}
+        >
+          {HANDS[tone]}
+        </button>
+      </div>
       {/* The library's arrow keys move from left to right. */}
       <EmojiPicker.Viewport dir="ltr" tabIndex={0}>
         <EmojiPicker.Empty className="carillon-empty">{texts.noEmoji}</EmojiPicker.Empty>

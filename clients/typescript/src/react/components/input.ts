@@ -22,7 +22,14 @@ const PREPARE_MS_MAX = 3_000;
 export const MARKDOWN = library(() => import("./markdown.ts"));
 export const hasMarks = (text: string) => /\*\*|~~|\|\||[_`]/.test(text);
 
-/** The text in the field. It is the stored draft, also of another device, until the user types. */
+/** Office programs copy a picture of the text beside the text. A copied picture may come with its address. */
+export const isCopiedText = (data: DataTransfer) =>
+  data.types.includes("text/rtf") ||
+  (data.types.includes("text/plain") &&
+    data.types.includes("text/html") &&
+    !/<img/i.test(data.getData("text/html")));
+
+/** The text in the field. It follows the stored draft, also of another device, unless the user types here. */
 export function useDraft({ draft, setDraft }: LiveTimeline, onError: (error: Error) => void) {
   const stored = draft?.text ?? "";
   const [typed, setTyped] = useState<string>();
@@ -43,6 +50,12 @@ export function useDraft({ draft, setDraft }: LiveTimeline, onError: (error: Err
     const timer = setTimeout(save, typed ? DRAFT_DELAY_MS : 0);
     return () => clearTimeout(timer);
   }, [typed, save]);
+  // The user has gone on in another tab or on another device, and may have sent the text there.
+  useEffect(() => {
+    if (document.hasFocus() || unsaved.current !== undefined || stored === saved.current) return;
+    saved.current = undefined;
+    setTyped(undefined);
+  }, [stored]);
   useEffect(() => {
     const controller = new AbortController();
     for (const type of ["beforeunload", "visibilitychange"]) {

@@ -137,8 +137,11 @@ export function withoutMarks({ text = "", styles }: Content): { text: string; sp
 export const cut = (text: string, lengthMax: number) =>
   text.slice(0, lengthMax).replace(/[\ud800-\udbff]$/, "");
 
-/** Returns as much of another user's text as a preview or a label may have. */
-export const shorten = (text: string) => cut(text, SUMMARY_LENGTH_MAX);
+/**
+ * Returns as much of another user's text as a preview or a label may have. An override of the direction becomes
+ * a visible sign, because it could show the file name `fdp.exe` as `exe.pdf`.
+ */
+export const shorten = (text: string) => cut(text, SUMMARY_LENGTH_MAX).replace(/[\u202d\u202e]/g, "\ufffd");
 
 /** Returns the start of a content as plain text, for previews. Spoilers stay hidden. */
 export function summarize(content: Content | undefined = {}, texts: Texts): string {

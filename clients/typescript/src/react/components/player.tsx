@@ -63,9 +63,11 @@ interface PlayerProps extends Omit<Playback, "element"> {
   kind: "audio" | "video";
   poster?: string;
   style?: CSSProperties;
+  /** What to show below the player if the browser cannot play the file. */
+  fallback: ReactNode;
 }
 
-export function Player({ kind, place, itemId, media, poster, style }: PlayerProps) {
+export function Player({ kind, place, itemId, media, poster, style, fallback }: PlayerProps) {
   const { chat, texts } = useEnvironment();
   const url = useMediaUrl(chat, media?.url);
   const dock = useContext(DockContext);
@@ -94,7 +96,21 @@ export function Player({ kind, place, itemId, media, poster, style }: PlayerProp
     if (poster) element.setAttribute("poster", poster);
     renew(element, url);
   }, [element, url, label, poster]);
-  return <div ref={box} className="carillon-player" data-kind={kind} style={style} />;
+
+  const [hasFailed, setFailed] = useState(false);
+  useEffect(() => {
+    const controller = new AbortController();
+    for (const type of ["error", "loadedmetadata"]) {
+      element?.addEventListener(type, () => setFailed(element.error !== null), { signal: controller.signal });
+    }
+    return () => controller.abort();
+  }, [element]);
+  return (
+    <>
+      <div ref={box} className="carillon-player" data-kind={kind} style={style} />
+      {hasFailed && fallback}
+    </>
+  );
 }
 
 /** Shows a playing audio or video in a corner of the timeline while its message is not rendered. */

@@ -23,22 +23,35 @@ export function useFirstUnread({ items, row, readSeq, loading, hasOlder }: LiveT
 
 const hasFocus = () => !document.hidden && document.hasFocus();
 
+/** A modal dialog is the browser's own, or makes the rest of the page inert. */
+const isBehindDialog = (element: HTMLElement | null) =>
+  Boolean(
+    element?.closest("[inert]") ||
+    (document.querySelector("dialog:modal") && !element?.closest("dialog:modal")),
+  );
+
 function watchFocus(listener: () => void) {
   const controller = new AbortController();
   for (const type of ["focus", "blur", "visibilitychange"]) {
     addEventListener(type, listener, { capture: true, signal: controller.signal });
   }
-  return () => controller.abort();
+  const dialogs = new MutationObserver(listener);
+  dialogs.observe(document, { subtree: true, attributeFilter: ["inert", "open"] });
+  return () => (controller.abort(), dialogs.disconnect());
 }
 
 /**
- * The user watches an element while it is on the screen, this tab has the focus, and the user is active. An
- * idle page that read messages would cancel the notifications of the user's phone.
+ * The user watches an element while it is on the screen and behind no dialog, this tab has the focus, and the
+ * user is active. An idle page that read messages would cancel the notifications of the user's phone.
  */
 export function useAttention(element: RefObject<HTMLElement | null>) {
   const chat = useChat();
   const isActive = useView(chat.active);
-  const isFocused = useSyncExternalStore(watchFocus, hasFocus, () => false);
+  const isFocused = useSyncExternalStore(
+    watchFocus,
+    () => hasFocus() && !isBehindDialog(element.current),
+    () => false,
+  );
   const [isOnScreen, setOnScreen] = useState(false);
   useEffect(() => {
     const observer = new IntersectionObserver(entries => setOnScreen(entries.at(-1)!.isIntersecting));

@@ -42,7 +42,10 @@ export function DetailsDialog({ id, pageUrl, onSelect, onLeft, onClose }: Detail
   const may = usePermissions(chat, id);
   const named = useTitle(id);
   // The row is stored, so it names the conversation without a network, too.
-  const { title, picture } = row ?? named;
+  const { title: known, picture } = row ?? named;
+  // The cluster does not tell a former member the group's name.
+  const isOutside = may.sendDenied === "not_member";
+  const title = isOutside && known === id ? texts.formerGroup : known;
   const canReport = useStatus(chat).features.includes("moderation") && otherId !== chat.user;
   const [dialog, setDialog] = useState<"pins" | "scheduled" | "reporting">();
   const { ask, feedback } = useAction();
@@ -61,9 +64,11 @@ export function DetailsDialog({ id, pageUrl, onSelect, onLeft, onClose }: Detail
           {group.announcement}
         </p>
       )}
-      {row && <OwnState row={row} />}
+      {row && !isOutside && <OwnState row={row} />}
       <div className="carillon-section">
-        {row && <Command path={ICONS.pin} label={texts.pinnedMessages} onClick={() => setDialog("pins")} />}
+        {row && !isOutside && (
+          <Command path={ICONS.pin} label={texts.pinnedMessages} onClick={() => setDialog("pins")} />
+        )}
         <Command path={ICONS.clock} label={texts.scheduledMessages} onClick={() => setDialog("scheduled")} />
         {otherId && otherId !== chat.user && <ContactCommands userId={otherId} name={title} />}
         {canReport && (

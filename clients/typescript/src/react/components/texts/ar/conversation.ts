@@ -98,6 +98,7 @@ export const conversation: typeof english = {
   textTooLong: n => `النص طويل جدًا. عدد الأحرف الزائدة: ${n}.`,
   searchEmoji: "ابحث عن رمز بالإنجليزية",
   noEmoji: "لم يُعثر على رمز",
+  skinTone: "لون البشرة",
   emojiGroups: ["وجوه", "أشخاص", "طبيعة", "طعام", "سفر", "أنشطة", "أشياء", "رموز", "أعلام"],
   deniedNotMember: "يمكن للأعضاء فقط الكتابة هنا.",
   deniedReadOnly: "يمكن للمشرفين فقط الكتابة هنا.",

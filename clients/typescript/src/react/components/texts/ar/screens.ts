@@ -64,6 +64,7 @@ export const screens: typeof english = {
   leaveGroup: "مغادرة المجموعة",
   askLeave: name => `لن تصلك رسائل من «${name}» بعد الآن.`,
   deleteGroup: "حذف المجموعة",
+  formerGroup: "مجموعة سابقة",
   askDeleteGroup: name => `ستُحذف «${name}» لدى جميع الأعضاء، ولا يمكن التراجع.`,
   changePicture: "تغيير الصورة",
   announcement: "الإعلان",

@@ -80,6 +80,7 @@ export const conversation = {
     `The text is ${count(n, { one: "# character", other: "# characters" })} too long.`,
   searchEmoji: "Search emoji",
   noEmoji: "No emoji found",
+  skinTone: "Skin tone",
   emojiGroups: ["Smileys", "People", "Nature", "Food", "Travel", "Activities", "Objects", "Symbols", "Flags"],
   deniedNotMember: "Only members can write here.",
   deniedReadOnly: "Only admins can write here.",

@@ -11,6 +11,7 @@ export const errors = {
   fileTooLarge: "The file is too large.",
   unsupportedPicture: "This picture cannot be prepared. Choose another one, or send it as a file.",
   fileType: "Files of this type are not allowed.",
+  unreadableFile: "A file is empty or a folder, or cannot be read. Remove it, and try again.",
   signedOut: "You are signed out. Sign in again.",
   reload: "The chat has stopped. Open it again.",
   notAllowed: "You are not allowed to do this.",

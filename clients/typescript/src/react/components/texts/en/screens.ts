@@ -56,6 +56,7 @@ export const screens = {
   leaveGroup: "Leave the group",
   askLeave: (name: string) => `You will get no more messages from “${name}”.`,
   deleteGroup: "Delete the group",
+  formerGroup: "Former group",
   askDeleteGroup: (name: string) => `“${name}” ends for all members. This cannot be undone.`,
   changePicture: "Change the picture",
   announcement: "Announcement",

@@ -75,6 +75,7 @@ export const conversation: typeof english = {
   textTooLong: n => `文字超出了 ${n} 个字符。`,
   searchEmoji: "搜索表情",
   noEmoji: "没有找到表情",
+  skinTone: "肤色",
   emojiGroups: ["笑脸", "人物", "自然", "食物", "旅行", "活动", "物品", "符号", "旗帜"],
   deniedNotMember: "只有成员可以在这里发言。",
   deniedReadOnly: "只有管理员可以在这里发言。",

@@ -11,6 +11,7 @@ export const errors: typeof english = {
   fileTooLarge: "文件过大。",
   unsupportedPicture: "无法处理此图片。请换一张，或以文件形式发送。",
   fileType: "不支持此类型的文件。",
+  unreadableFile: "文件为空、是文件夹或无法读取。请移除后重试。",
   signedOut: "你已退出登录，请重新登录。",
   reload: "聊天已断开，请重新打开。",
   notAllowed: "你没有执行此操作的权限。",

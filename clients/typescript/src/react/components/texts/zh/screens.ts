@@ -53,6 +53,7 @@ export const screens: typeof english = {
   leaveGroup: "退出群组",
   askLeave: name => `你将不再收到“${name}”的消息。`,
   deleteGroup: "解散群组",
+  formerGroup: "以前的群组",
   askDeleteGroup: name => `“${name}”将对所有成员解散，且无法撤销。`,
   changePicture: "更换头像",
   announcement: "群公告",
