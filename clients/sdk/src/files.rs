@@ -13,6 +13,7 @@ use carillon_proto::v1::attachment::Kind;
 use crate::error::{Error, Result};
 use crate::model::NewFile;
 use crate::picture::Picture;
+use crate::video;
 
 /// The longest name of a saved file, without its number. File systems allow 255 bytes.
 const NAME_BYTES_MAX: usize = 240;
@@ -128,11 +129,14 @@ impl Files {
         let picture = matches!(kind, FileKind::Image).then(|| Picture::read(&file.path));
         let picture = picture.transpose()?;
         let write = || -> io::Result<u64> {
-            let mut target = File::create(copy.path())?;
+            let mut target = File::create_new(copy.path())?;
             let size_bytes = match &picture {
                 Some(picture) => io::copy(&mut &picture.bytes[..], &mut target)?,
                 None => io::copy(&mut File::open(&file.path)?, &mut target)?,
             };
+            if matches!(kind, FileKind::Video) {
+                video::erase_metadata(&mut target, size_bytes)?;
+            }
             target.sync_all()?;
             Ok(size_bytes)
         };

@@ -39,6 +39,7 @@ mod push;
 mod store;
 mod timeline;
 mod updates;
+mod video;
 mod worker;
 
 pub use carillon_client::{ChatRequest, Credentials};
