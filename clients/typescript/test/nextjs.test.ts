@@ -79,7 +79,8 @@ test("a user logs in to the built example, and reports a message", async ({ onTe
   await page.getByText("The password is wrong.").waitFor();
   await page.reload();
   await logIn(env.PASSWORD);
-  await page.locator(".acme-bubble").waitFor();
+  // An own bubble keeps the time of the default one.
+  await page.locator(".acme-bubble time").waitFor();
   // Now the server renders the provider, too.
   expect((await page.reload())!.status()).toBe(200);
 

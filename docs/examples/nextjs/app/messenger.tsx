@@ -1,14 +1,14 @@
 "use client";
 import { signOut } from "@carillon/client/messenger";
 import { ConversationListView, ConversationView, DefaultMessage, DefaultMessageActions } from "@carillon/client/react/components";
-import { MessageContent, useChat, type MessageActionsProps, type MessageProps } from "@carillon/client/react/components";
+import { BubbleContent, useChat, type MessageActionsProps, type MessageProps } from "@carillon/client/react/components";
 import { useState } from "react";
 import { logOut } from "./login";
 
 export const Message = (props: MessageProps) => (
   <DefaultMessage {...props}>
     <div className="acme-bubble" style={{ padding: 8, border: "2px solid teal", borderRadius: 4 }}>
-      <MessageContent item={props.item} />
+      <BubbleContent {...props} />
     </div>
   </DefaultMessage>
 );

@@ -2,7 +2,7 @@
 export { DefaultMessageActions, type MessageActionsProps, type MessageCommands } from "./actions.tsx";
 export { DefaultComposerButtons, type ComposerButtonsProps } from "./composer-buttons.tsx";
 export { DefaultEmojiPicker, type EmojiPickerProps } from "./emoji.tsx";
-export { DefaultMessage, MessageContent, type MessageProps } from "./message.tsx";
+export { BubbleContent, DefaultMessage, MessageContent, type MessageProps } from "./message.tsx";
 export { DefaultEmptyState, type EmptyStateProps, type Parts } from "./parts.tsx";
 export { Avatar, DefaultAvatar, type AvatarProps } from "./avatar.tsx";
 export { Composer, type ComposerHandle, type ComposerProps, type ComposerTarget } from "./composer.tsx";

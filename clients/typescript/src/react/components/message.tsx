@@ -71,7 +71,11 @@ export function DefaultMessage({ children, ...props }: MessageProps & { children
         </span>
       )}
       <div className="carillon-message-body">
-        {children ?? <Bubble {...props} />}
+        {children ?? (
+          <div className="carillon-bubble">
+            <BubbleContent {...props} />
+          </div>
+        )}
         <Reactions item={item} commands={commands} />
         <Rejection item={item} commands={commands} />
       </div>
@@ -101,11 +105,12 @@ export function MessageContent({ item }: { item: TimelineItem }) {
   );
 }
 
-function Bubble({ item, commands, first, withSender, readCount }: MessageProps) {
+/** All that the default bubble holds: the sender, a quotation, the content, the time and the delivery state. */
+export function BubbleContent({ item, commands, first, withSender, readCount }: MessageProps) {
   const { texts, formats } = useEnvironment();
   const { content, own } = item;
   return (
-    <div className="carillon-bubble">
+    <>
       <div className="carillon-bubble-content">
         <bdi
           className={withSender && !own && first ? "carillon-sender carillon-ellipsis" : "carillon-hidden"}
@@ -125,7 +130,7 @@ function Bubble({ item, commands, first, withSender, readCount }: MessageProps) 
         <time dir="auto">{formats.time(item.sentAtMs)}</time>
         {own && content && <DeliverySign item={item} readCount={readCount} />}
       </span>
-    </div>
+    </>
   );
 }
 
