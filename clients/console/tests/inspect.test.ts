@@ -20,7 +20,12 @@ const { group, send, name, connect } = people(cluster);
 
 test("a wrong webhook address is obvious, and a dead letter can be retried", async () => {
   await send("ann", "@joe", "the first event");
-  const page = await open(cluster, "/integrations");
+  const page = await open(cluster);
+  await page
+    .getByRole("article")
+    .filter({ hasText: `:${hookPort}` })
+    .getByRole("link", { name: "Integrations" })
+    .click();
   const verdict = page.locator(".answer").first();
   await expect
     .poll(() => verdict.innerText())
@@ -88,6 +93,18 @@ test("a user's page explains the badge and a ban, and lists rejections", async (
   await confirm(page);
   await button(page, "Sign out devices").click();
   expect(await confirm(page)).toBe(`carillon call SignOutUser '{"user_id":"una"}'`);
+});
+
+test("a question without a seq is about the newest entry", async () => {
+  await group("pair", "ann", ["joe"]);
+  await send("ann", "pair", "older");
+  const seq = await send("ann", "pair", "newest");
+  const page = await open(cluster, "/messages?conversation=pair&user=joe");
+  await see(page, `is entry ${seq} of pair`);
+  await see(page, `carillon explain pair ${seq} --for joe`);
+  await page.getByLabel("Conversation", { exact: true }).fill("nowhere");
+  await page.keyboard.press("Enter");
+  await see(page, "CONVERSATION_NOT_FOUND");
 });
 
 test("five causes get five different explanations", async () => {

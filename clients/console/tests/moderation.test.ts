@@ -140,6 +140,25 @@ test("a moderator slows a group down, mutes a member, and deletes a user's messa
   await see(page, "Deleted 1 message");
 });
 
+test("a moderator unmutes, names an owner, and is warned before removing the owner", async () => {
+  await group("porch", "ann", ["bob", "tom"]);
+  const mute = { member_id: "tom", mute_seconds: 3_600 };
+  await cluster.call("Moderation.ModerateGroup", { conversation_id: "porch", mute });
+  const page = await open(cluster, "/conversations/porch");
+  const press = (row: string, name: string) =>
+    page.getByRole("row", { name: row }).getByRole("button", { name }).click();
+  await press("tom member", "Unmute");
+  await confirm(page);
+  await send("tom", "porch", "thanks");
+  await press("bob member", "Make owner");
+  await confirm(page);
+  await press("bob owner", "Remove");
+  await see(page, "This user is the owner");
+  await confirm(page, "abuse");
+  await page.getByRole("row", { name: "ann owner" }).waitFor();
+  await expect(send("bob", "porch", "hello")).rejects.toThrow("CONVERSATION_NOT_FOUND");
+});
+
 test("a moderator adds, tries and deletes filters", async () => {
   const page = await open(cluster, "/filters");
   await button(page, "Add filters").click();

@@ -10,7 +10,7 @@ import type { Conversation, InspectConversationResponse, Member } from "../contr
 import { href, navigate, to, useId, useUrlQuery } from "../location.ts";
 import { Action, WithReason } from "../ui/action.tsx";
 import { Badge, Card, Command, ConversationLink, Empty, Facts, Field, Loaded } from "../ui/blocks.tsx";
-import { Page, Stat, Time, UserLink } from "../ui/blocks.tsx";
+import { Notice, Page, Stat, Time, UserLink } from "../ui/blocks.tsx";
 import { count, duration, plural, sentence, sh, time } from "../ui/format.ts";
 import { More, Table } from "../ui/table.tsx";
 
@@ -264,7 +264,14 @@ function MemberActions({ id, member }: { id: string; member: Member }) {
         command={({ period }) => command("remove") + flags({ "ban-for": period })}
         danger
       >
-        <Choice label="May join again after" name="period" options={PERIODS.slice(1)} />
+        {member.role === "MEMBER_ROLE_OWNER" && (
+          <Notice tone="warning">
+            This user is the owner. The longest-standing admin, or else member, takes over. To choose the next
+            owner, select “Make owner” first. A large group requires that.
+          </Notice>
+        )}
+        <p>The user cannot join during the ban. The owner and the admins can add the user at any time.</p>
+        <Choice label="Ban from the group for" name="period" options={PERIODS.slice(1)} />
       </Action>
     </div>
   );

@@ -123,7 +123,7 @@ export function LoadPage() {
                   name={id => <a href={href("load", undefined, { ...query, shard: id })}>shard {id}</a>}
                 />
               </Card>
-              <Card title={`Busiest senders${of}`}>
+              <Card title={`Busiest senders${of}`} about="Their shares leave out the deliveries to inboxes.">
                 {selected(shards, shards => (
                   <Shares
                     label="Sender"

@@ -21,7 +21,15 @@ function verdictOf({ cause, steps = [] }: ExplainDeliveryResponse): Tone {
 }
 
 export function MessagePage() {
-  const [{ conversation = "", user = "", seq, sender, client_message_id }] = useUrlQuery();
+  const [{ conversation = "", user = "", sender, client_message_id, ...url }] = useUrlQuery();
+  // People rarely know a seq, and mostly ask about the newest message.
+  const isNewest = !!(conversation && user && !url.seq && !sender && !client_message_id);
+  const newest = useCall(
+    "Backend.InspectConversation",
+    { conversation_id: conversation, page_size: 1 },
+    { enabled: isNewest },
+  );
+  const seq = isNewest ? newest.data?.conversation?.last_seq : url.seq;
   const message = seq ? { seq: Number(seq) } : { sender_id: sender, client_message_id };
   const enabled = !!(conversation && user && (seq || (sender && client_message_id)));
   const request = { conversation_id: conversation, user_id: user, ...message };
@@ -37,14 +45,18 @@ export function MessagePage() {
         <UrlForm submit="Explain">
           <Field label="Conversation" name="conversation" placeholder="team, or direct:alice,bob" required />
           <Field label="Recipient" name="user" placeholder="bob" required />
-          <Field label="Seq" name="seq" type="number" min={1} placeholder="42" />
+          <Field label="Seq" name="seq" type="number" min={1} placeholder="Newest" />
           <Field label="Or: sender" name="sender" />
           <Field label="Client message id" name="client_message_id" />
         </UrlForm>
       </section>
-      {!enabled && (
+      {isNewest && (
+        <Loaded query={newest}>{() => !seq && <Empty title="The conversation has no messages" />}</Loaded>
+      )}
+      {!enabled && !isNewest && (
         <Empty icon={Route} title="Name a message and its recipient">
-          Give the message's seq. If the send has failed, give its sender and the id that the sender chose.
+          Without a seq, the page explains the newest entry. If the send has failed, give its sender and the
+          id that the sender chose.
         </Empty>
       )}
       <Loaded query={query}>

@@ -26,6 +26,8 @@ import { Table } from "../ui/table.tsx";
 declare const RUNBOOKS: Record<string, string>;
 
 const LINKS_MAX = 8;
+/** The problems that the page Integrations has details and a test for. */
+const INTEGRATION_KINDS = /_(WEBHOOK|PUSH|NOTIFICATION|TOKEN)_/;
 /** Webhook failures count if they are in so many last points: one minute. */
 const RECENT_POINTS = 6;
 
@@ -108,6 +110,7 @@ function ProblemRow({ problem }: { problem: Problem }) {
   const { kind, severity, message, action, runbook = "", node_ids = [], shard_ids = [] } = problem;
   const tone =
     severity === "SEVERITY_CRITICAL" ? "critical" : severity === "SEVERITY_WARNING" ? "warning" : "info";
+  const hasTest = useMay()("Backend.ListRecentErrors") && INTEGRATION_KINDS.test(kind ?? "");
   const links = [
     ...node_ids.map(id => <NodeLink key={id} id={id} />),
     ...shard_ids.map(id => <ShardLink key={-id} id={id} />),
@@ -128,6 +131,7 @@ function ProblemRow({ problem }: { problem: Problem }) {
         <a className="button" href={href("runbooks", /(\w+)\.md$/.exec(runbook)?.[1] ?? runbook)}>
           <BookOpen /> Runbook
         </a>
+        {hasTest && <a href={href("integrations")}>Integrations</a>}
         {links.slice(0, LINKS_MAX)}
         {links.length > LINKS_MAX && (
           <span className="muted">and {count(links.length - LINKS_MAX)} more</span>
@@ -178,7 +182,7 @@ function Figures({ cluster }: { cluster: GetClusterResponse }) {
         <Stat label="Connections">
           {nodes.data && !nodes.error ? count(sum(nodes.data.nodes, node => node.sessions)) : "–"}
         </Stat>
-        <Stat label="Messages per second">{last("sends_per_s", compact)}</Stat>
+        <Stat label="Messages/s">{last("sends_per_s", compact)}</Stat>
         <Stat label="Time to store, p99">{last("ack_p99_ms", duration)}</Stat>
       </div>
     </>

@@ -242,7 +242,18 @@ export function Command({ children }: { children: string }) {
   useEffect(() => setCopied(false), [children]);
   return (
     <div className="command">
-      <code>{children}</code>
+      <code>
+        {/* A line that ends after the dashes of an option reads as another command. */}
+        {children.split(/(?<= )(--[a-z-]{1,30})/).map((part, at) =>
+          at % 2 ? (
+            <span key={at} className="unbroken">
+              {part}
+            </span>
+          ) : (
+            part
+          ),
+        )}
+      </code>
       <button
         type="button"
         aria-label={isCopied ? "Copied" : "Copy the command"}
@@ -269,6 +280,11 @@ const link = (may: boolean, href: string, text: ReactNode) => (may ? <a href={hr
 export const UserLink = ({ id = "" }) => link(useMay()("Backend.InspectUser"), to.user(id), id);
 export const ConversationLink = ({ id = "" }) =>
   link(useMay()("Backend.InspectConversation"), to.conversation(id), id);
-export const NodeLink = ({ id = 0 }) => link(useMay()("Admin.ListNodes"), to.node(id), `node ${id}`);
+export const NodeLink = ({ id = 0 }) =>
+  link(useMay()("Admin.ListNodes"), to.node(id), <span className="unbroken">node {id}</span>);
 export const ShardLink = ({ id = 0 }) =>
-  link(useMay()("Admin.ListShards"), to.shard(id), id ? `shard ${id}` : "meta group");
+  link(
+    useMay()("Admin.ListShards"),
+    to.shard(id),
+    <span className="unbroken">{id ? `shard ${id}` : "meta group"}</span>,
+  );
