@@ -75,7 +75,9 @@ spec:
                 nullable: true
                 properties:
                   apiKeys:
-                    description: 'List of API keys for your backend (TOML: name, digest of the secret, scopes).'
+                    description: |-
+                      List of API keys for your backend (TOML: name, digest of the secret, scopes). A key with
+                      console_roles signs in to the web console.
                     nullable: true
                     properties:
                       key:
@@ -579,6 +581,158 @@ spec:
                     nullable: true
                     type: integer
                 type: object
+              console:
+                description: The web console; {} turns it on. If unset, the nodes serve none.
+                nullable: true
+                properties:
+                  oidc:
+                    description: |-
+                      Identity provider at which people sign in. If unset, they need 'kubectl carillon console' or
+                      an API key with console_roles.
+                    nullable: true
+                    properties:
+                      ca:
+                        description: Certificates of private CAs (PEM) that the nodes trust for it, besides the public ones.
+                        nullable: true
+                        properties:
+                          key:
+                            description: Key within the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - key
+                        - name
+                        type: object
+                      clientId:
+                        description: ID of the console at the provider.
+                        maxLength: 255
+                        minLength: 1
+                        type: string
+                      clientSecret:
+                        description: 'Secret of the console at the provider. If unset: the console is a public client.'
+                        nullable: true
+                        properties:
+                          key:
+                            description: Key within the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          name:
+                            description: Name of the Secret.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - key
+                        - name
+                        type: object
+                      issuer:
+                        description: The iss of its tokens. The nodes find its endpoints by OpenID Connect Discovery.
+                        maxLength: 255
+                        pattern: ^https://[^\s@]+$
+                        type: string
+                      nameClaim:
+                        description: 'Claim that names a person in the audit log. If unset: email.'
+                        maxLength: 255
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      rolesClaim:
+                        description: 'Claim with the values that spec.console.roles maps. If unset: groups.'
+                        maxLength: 255
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      scopes:
+                        description: 'Scopes to ask for besides openid. If unset: profile and email.'
+                        items:
+                          maxLength: 255
+                          minLength: 1
+                          type: string
+                        maxItems: 16
+                        nullable: true
+                        type: array
+                      userClaim:
+                        description: 'Claim with the user ID of an agent. If unset: sub.'
+                        maxLength: 255
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      userPrefix:
+                        description: 'Text before the user IDs of agents: a name and a colon. If unset: none.'
+                        maxLength: 32
+                        nullable: true
+                        pattern: ^([A-Za-z0-9._-]+:)?$
+                        type: string
+                    required:
+                    - clientId
+                    - issuer
+                    type: object
+                  roles:
+                    description: Roles of the people who sign in at the identity provider. Roles add up.
+                    items:
+                      description: Gives a role to each person whose rolesClaim has one of the values.
+                      properties:
+                        role:
+                          description: |-
+                            Viewer sees the cluster, and Admin changes it. Developer inspects users and deliveries.
+                            Moderator decides reports. Agent answers customers. Auditor reads the audit log.
+                          enum:
+                          - Viewer
+                          - Admin
+                          - Developer
+                          - Moderator
+                          - Agent
+                          - Auditor
+                          type: string
+                        values:
+                          description: Values of the claim, such as names of groups.
+                          items:
+                            maxLength: 255
+                            minLength: 1
+                            type: string
+                          maxItems: 32
+                          minItems: 1
+                          type: array
+                      required:
+                      - role
+                      - values
+                      type: object
+                    maxItems: 6
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - role
+                    x-kubernetes-list-type: map
+                  sessionTtl:
+                    description: 'How long a session lasts, from 1s to 24h. If unset: the node''s default.'
+                    maxLength: 24
+                    nullable: true
+                    pattern: ^([0-9]{1,4}d|[0-9]{1,9}s|[0-9]{1,6}(m|h))([0-9]{1,9}s|[0-9]{1,6}(m|h))*$
+                    type: string
+                  url:
+                    description: |-
+                      Address of the console in browsers, such as https://console.example.com, without a path.
+                      Required for oidc, and behind a proxy that changes the header Host.
+                    maxLength: 255
+                    nullable: true
+                    pattern: ^https://[a-z0-9.-]+(:[0-9]{1,5})?$
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: 'spec.console.oidc needs spec.console.url: the identity provider sends people back to this address'
+                  rule: '!has(self.oidc) || has(self.url)'
+                - message: 'spec.console.roles must be set together with spec.console.oidc: a person without a role has no access'
+                  rule: has(self.oidc) == (has(self.roles) && size(self.roles) > 0)
+                - message: spec.console.url must omit the default port (443), as browsers do
+                  rule: '!has(self.url) || !self.url.endsWith('':443'')'
+                - message: spec.console.sessionTtl must be from 1s to 24h
+                  rule: '!has(self.sessionTtl) || (((self.sessionTtl.contains(''d'') ? int(self.sessionTtl.find(''^[0-9]+'')) * 86400 : 0) + (self.sessionTtl.endsWith(''d'') ? 0 : duration(self.sessionTtl.find(''[^d]*$'')).getSeconds())) >= 1 && ((self.sessionTtl.contains(''d'') ? int(self.sessionTtl.find(''^[0-9]+'')) * 86400 : 0) + (self.sessionTtl.endsWith(''d'') ? 0 : duration(self.sessionTtl.find(''[^d]*$'')).getSeconds())) <= 86400)'
               deletionPolicy:
                 default: Retain
                 description: |-
@@ -825,7 +979,7 @@ spec:
                     default: true
                     description: |-
                       Creates a NetworkPolicy. Nodes can reach each other, and only the operator reaches the admin
-                      port. The client port and the metrics are open to all.
+                      port. The client port, the metrics, and the ports of spec.web and spec.console are open to all.
                     type: boolean
                 type: object
               nodePool:
@@ -1182,8 +1336,8 @@ spec:
                   rule: '!has(self.labels) || self.labels.all(key, !key.startsWith(''carillon.dev/'') && !key.startsWith(''app.kubernetes.io/''))'
                 - message: 'spec.podTemplate must not have a container named node: that is the node''s'
                   rule: (!has(self.sidecars) || self.sidecars.all(one, one.name != 'node')) && (!has(self.initContainers) || self.initContainers.all(one, one.name != 'node'))
-                - message: 'spec.podTemplate.volumes must not use the names of the node''s volumes: data, warm, config, zones, tls, client-tls, auth, webhooks, push, media-store, cold-store and backup-store'
-                  rule: '!has(self.volumes) || self.volumes.all(one, !(one.name in ["data", "warm", "config", "zones", "tls", "client-tls", "auth", "webhooks", "push", "media-store", "cold-store", "backup-store"]))'
+                - message: 'spec.podTemplate.volumes must not use the names of the node''s volumes: data, warm, config, zones, tls, client-tls, auth, webhooks, push, console, media-store, cold-store and backup-store'
+                  rule: '!has(self.volumes) || self.volumes.all(one, !(one.name in ["data", "warm", "config", "zones", "tls", "client-tls", "auth", "webhooks", "push", "console", "media-store", "cold-store", "backup-store"]))'
                 - message: 'spec.podTemplate.volumeMounts must not be in /etc/carillon or /var/lib/carillon: these have the node''s files'
                   rule: '!has(self.volumeMounts) || self.volumeMounts.all(one, !one.mountPath.startsWith(''/etc/carillon'') && !one.mountPath.startsWith(''/var/lib/carillon''))'
                 - message: 'spec.podTemplate.env must not set CARILLON_NODE__ variables or CARILLON_DEV: use spec.config'
@@ -2328,6 +2482,12 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              consoleUrl:
+                description: |-
+                  Address of the web console: spec.console.url, or else that of its Service. Unset without
+                  spec.console.
+                nullable: true
+                type: string
               currentImage:
                 description: Image of that release, as the nodes run it.
                 nullable: true

@@ -28,6 +28,389 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// The cause of the outcome of a step.
+type DeliveryCause int32
+
+const (
+	// Nothing is in the way.
+	DeliveryCause_DELIVERY_CAUSE_UNSPECIFIED DeliveryCause = 0
+	// A shard has no leader, or does not answer.
+	DeliveryCause_DELIVERY_CAUSE_SHARD_UNAVAILABLE DeliveryCause = 1
+	// The conversation has no such message.
+	DeliveryCause_DELIVERY_CAUSE_NOT_STORED DeliveryCause = 2
+	// The conversation rejects messages of this sender.
+	DeliveryCause_DELIVERY_CAUSE_REJECTED DeliveryCause = 3
+	// The records have expired, or cannot be read from the cold tier.
+	DeliveryCause_DELIVERY_CAUSE_NO_RECORD DeliveryCause = 4
+	// The message is deleted or has expired.
+	DeliveryCause_DELIVERY_CAUSE_DELETED DeliveryCause = 5
+	// The user has hidden the message.
+	DeliveryCause_DELIVERY_CAUSE_HIDDEN DeliveryCause = 6
+	// A block is between the user and the sender.
+	DeliveryCause_DELIVERY_CAUSE_BLOCKED DeliveryCause = 7
+	// The user is no member and no follower.
+	DeliveryCause_DELIVERY_CAUSE_NOT_A_MEMBER DeliveryCause = 8
+	// The user has joined after the message.
+	DeliveryCause_DELIVERY_CAUSE_JOINED_LATER DeliveryCause = 9
+	// The message is in no inbox: devices read it from the conversation.
+	DeliveryCause_DELIVERY_CAUSE_TIMELINE_ONLY DeliveryCause = 10
+	// The delivery to the inbox is under way.
+	DeliveryCause_DELIVERY_CAUSE_IN_OUTBOX DeliveryCause = 11
+	// The user or the sender is banned or deleted.
+	DeliveryCause_DELIVERY_CAUSE_RESTRICTED DeliveryCause = 12
+	// The device is offline, or the user has none.
+	DeliveryCause_DELIVERY_CAUSE_OFFLINE DeliveryCause = 13
+	// The device is online, but its cursor is before the message.
+	DeliveryCause_DELIVERY_CAUSE_NOT_ACKNOWLEDGED DeliveryCause = 14
+	// The user's level of notifications, or the archive, excludes the message.
+	DeliveryCause_DELIVERY_CAUSE_MUTED DeliveryCause = 15
+	// The user has no push target.
+	DeliveryCause_DELIVERY_CAUSE_NO_PUSH_TARGET DeliveryCause = 16
+	// The provider has not accepted the last notification.
+	DeliveryCause_DELIVERY_CAUSE_PUSH_FAILED DeliveryCause = 17
+)
+
+// Enum value maps for DeliveryCause.
+var (
+	DeliveryCause_name = map[int32]string{
+		0:  "DELIVERY_CAUSE_UNSPECIFIED",
+		1:  "DELIVERY_CAUSE_SHARD_UNAVAILABLE",
+		2:  "DELIVERY_CAUSE_NOT_STORED",
+		3:  "DELIVERY_CAUSE_REJECTED",
+		4:  "DELIVERY_CAUSE_NO_RECORD",
+		5:  "DELIVERY_CAUSE_DELETED",
+		6:  "DELIVERY_CAUSE_HIDDEN",
+		7:  "DELIVERY_CAUSE_BLOCKED",
+		8:  "DELIVERY_CAUSE_NOT_A_MEMBER",
+		9:  "DELIVERY_CAUSE_JOINED_LATER",
+		10: "DELIVERY_CAUSE_TIMELINE_ONLY",
+		11: "DELIVERY_CAUSE_IN_OUTBOX",
+		12: "DELIVERY_CAUSE_RESTRICTED",
+		13: "DELIVERY_CAUSE_OFFLINE",
+		14: "DELIVERY_CAUSE_NOT_ACKNOWLEDGED",
+		15: "DELIVERY_CAUSE_MUTED",
+		16: "DELIVERY_CAUSE_NO_PUSH_TARGET",
+		17: "DELIVERY_CAUSE_PUSH_FAILED",
+	}
+	DeliveryCause_value = map[string]int32{
+		"DELIVERY_CAUSE_UNSPECIFIED":       0,
+		"DELIVERY_CAUSE_SHARD_UNAVAILABLE": 1,
+		"DELIVERY_CAUSE_NOT_STORED":        2,
+		"DELIVERY_CAUSE_REJECTED":          3,
+		"DELIVERY_CAUSE_NO_RECORD":         4,
+		"DELIVERY_CAUSE_DELETED":           5,
+		"DELIVERY_CAUSE_HIDDEN":            6,
+		"DELIVERY_CAUSE_BLOCKED":           7,
+		"DELIVERY_CAUSE_NOT_A_MEMBER":      8,
+		"DELIVERY_CAUSE_JOINED_LATER":      9,
+		"DELIVERY_CAUSE_TIMELINE_ONLY":     10,
+		"DELIVERY_CAUSE_IN_OUTBOX":         11,
+		"DELIVERY_CAUSE_RESTRICTED":        12,
+		"DELIVERY_CAUSE_OFFLINE":           13,
+		"DELIVERY_CAUSE_NOT_ACKNOWLEDGED":  14,
+		"DELIVERY_CAUSE_MUTED":             15,
+		"DELIVERY_CAUSE_NO_PUSH_TARGET":    16,
+		"DELIVERY_CAUSE_PUSH_FAILED":       17,
+	}
+)
+
+func (x DeliveryCause) Enum() *DeliveryCause {
+	p := new(DeliveryCause)
+	*p = x
+	return p
+}
+
+func (x DeliveryCause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (DeliveryCause) Descriptor() protoreflect.EnumDescriptor {
+	return file_carillon_v1_backend_proto_enumTypes[0].Descriptor()
+}
+
+func (DeliveryCause) Type() protoreflect.EnumType {
+	return &file_carillon_v1_backend_proto_enumTypes[0]
+}
+
+func (x DeliveryCause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use DeliveryCause.Descriptor instead.
+func (DeliveryCause) EnumDescriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{0}
+}
+
+type DeliveryStep_Stage int32
+
+const (
+	DeliveryStep_STAGE_UNSPECIFIED DeliveryStep_Stage = 0
+	// The conversation stores the message.
+	DeliveryStep_STORED DeliveryStep_Stage = 1
+	// The user is among its recipients.
+	DeliveryStep_RECIPIENT DeliveryStep_Stage = 2
+	// It reaches the user's inbox.
+	DeliveryStep_INBOX DeliveryStep_Stage = 3
+	// A device acknowledges it. Each device has a step.
+	DeliveryStep_DEVICE DeliveryStep_Stage = 4
+	// It notifies. The rules have a step, and so has each push target.
+	DeliveryStep_NOTIFIED DeliveryStep_Stage = 5
+	// The user reads it.
+	DeliveryStep_READ DeliveryStep_Stage = 6
+)
+
+// Enum value maps for DeliveryStep_Stage.
+var (
+	DeliveryStep_Stage_name = map[int32]string{
+		0: "STAGE_UNSPECIFIED",
+		1: "STORED",
+		2: "RECIPIENT",
+		3: "INBOX",
+		4: "DEVICE",
+		5: "NOTIFIED",
+		6: "READ",
+	}
+	DeliveryStep_Stage_value = map[string]int32{
+		"STAGE_UNSPECIFIED": 0,
+		"STORED":            1,
+		"RECIPIENT":         2,
+		"INBOX":             3,
+		"DEVICE":            4,
+		"NOTIFIED":          5,
+		"READ":              6,
+	}
+)
+
+func (x DeliveryStep_Stage) Enum() *DeliveryStep_Stage {
+	p := new(DeliveryStep_Stage)
+	*p = x
+	return p
+}
+
+func (x DeliveryStep_Stage) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (DeliveryStep_Stage) Descriptor() protoreflect.EnumDescriptor {
+	return file_carillon_v1_backend_proto_enumTypes[1].Descriptor()
+}
+
+func (DeliveryStep_Stage) Type() protoreflect.EnumType {
+	return &file_carillon_v1_backend_proto_enumTypes[1]
+}
+
+func (x DeliveryStep_Stage) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use DeliveryStep_Stage.Descriptor instead.
+func (DeliveryStep_Stage) EnumDescriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{19, 0}
+}
+
+type DeliveryStep_Outcome int32
+
+const (
+	DeliveryStep_OUTCOME_UNSPECIFIED DeliveryStep_Outcome = 0
+	// It has happened.
+	DeliveryStep_YES DeliveryStep_Outcome = 1
+	// It has not happened, and will not.
+	DeliveryStep_NO DeliveryStep_Outcome = 2
+	// It has not happened yet.
+	DeliveryStep_PENDING DeliveryStep_Outcome = 3
+	// The records have expired, or their shard does not answer.
+	DeliveryStep_UNKNOWN DeliveryStep_Outcome = 4
+	// This message does not take the step.
+	DeliveryStep_SKIPPED DeliveryStep_Outcome = 5
+)
+
+// Enum value maps for DeliveryStep_Outcome.
+var (
+	DeliveryStep_Outcome_name = map[int32]string{
+		0: "OUTCOME_UNSPECIFIED",
+		1: "YES",
+		2: "NO",
+		3: "PENDING",
+		4: "UNKNOWN",
+		5: "SKIPPED",
+	}
+	DeliveryStep_Outcome_value = map[string]int32{
+		"OUTCOME_UNSPECIFIED": 0,
+		"YES":                 1,
+		"NO":                  2,
+		"PENDING":             3,
+		"UNKNOWN":             4,
+		"SKIPPED":             5,
+	}
+)
+
+func (x DeliveryStep_Outcome) Enum() *DeliveryStep_Outcome {
+	p := new(DeliveryStep_Outcome)
+	*p = x
+	return p
+}
+
+func (x DeliveryStep_Outcome) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (DeliveryStep_Outcome) Descriptor() protoreflect.EnumDescriptor {
+	return file_carillon_v1_backend_proto_enumTypes[2].Descriptor()
+}
+
+func (DeliveryStep_Outcome) Type() protoreflect.EnumType {
+	return &file_carillon_v1_backend_proto_enumTypes[2]
+}
+
+func (x DeliveryStep_Outcome) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use DeliveryStep_Outcome.Descriptor instead.
+func (DeliveryStep_Outcome) EnumDescriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{19, 1}
+}
+
+type WebhookResult_Outcome int32
+
+const (
+	// Never sent.
+	WebhookResult_OUTCOME_UNSPECIFIED WebhookResult_Outcome = 0
+	// The status is from 200 to 299.
+	WebhookResult_ACCEPTED WebhookResult_Outcome = 1
+	// The host name has no address.
+	WebhookResult_DNS_FAILED WebhookResult_Outcome = 2
+	// Nothing listens at the port.
+	WebhookResult_CONNECTION_REFUSED WebhookResult_Outcome = 3
+	// The handshake has failed, for example because of the certificate.
+	WebhookResult_TLS_FAILED WebhookResult_Outcome = 4
+	// No response came in time.
+	WebhookResult_TIMED_OUT WebhookResult_Outcome = 5
+	// The response has another status, such as 404.
+	WebhookResult_ERROR_STATUS WebhookResult_Outcome = 6
+	// Any other failure; see `message`.
+	WebhookResult_FAILED WebhookResult_Outcome = 7
+)
+
+// Enum value maps for WebhookResult_Outcome.
+var (
+	WebhookResult_Outcome_name = map[int32]string{
+		0: "OUTCOME_UNSPECIFIED",
+		1: "ACCEPTED",
+		2: "DNS_FAILED",
+		3: "CONNECTION_REFUSED",
+		4: "TLS_FAILED",
+		5: "TIMED_OUT",
+		6: "ERROR_STATUS",
+		7: "FAILED",
+	}
+	WebhookResult_Outcome_value = map[string]int32{
+		"OUTCOME_UNSPECIFIED": 0,
+		"ACCEPTED":            1,
+		"DNS_FAILED":          2,
+		"CONNECTION_REFUSED":  3,
+		"TLS_FAILED":          4,
+		"TIMED_OUT":           5,
+		"ERROR_STATUS":        6,
+		"FAILED":              7,
+	}
+)
+
+func (x WebhookResult_Outcome) Enum() *WebhookResult_Outcome {
+	p := new(WebhookResult_Outcome)
+	*p = x
+	return p
+}
+
+func (x WebhookResult_Outcome) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (WebhookResult_Outcome) Descriptor() protoreflect.EnumDescriptor {
+	return file_carillon_v1_backend_proto_enumTypes[3].Descriptor()
+}
+
+func (WebhookResult_Outcome) Type() protoreflect.EnumType {
+	return &file_carillon_v1_backend_proto_enumTypes[3]
+}
+
+func (x WebhookResult_Outcome) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use WebhookResult_Outcome.Descriptor instead.
+func (WebhookResult_Outcome) EnumDescriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{51, 0}
+}
+
+type RecentError_Kind int32
+
+const (
+	// In a request: all kinds.
+	RecentError_KIND_UNSPECIFIED RecentError_Kind = 0
+	// A call has failed.
+	RecentError_CALL RecentError_Kind = 1
+	// A message was rejected, on a stream or in SendMessage.
+	RecentError_SEND RecentError_Kind = 2
+	// A stream or one of its frames was rejected, or an error has ended the stream.
+	RecentError_STREAM RecentError_Kind = 3
+	// A token or an API key was missing or rejected.
+	RecentError_CREDENTIAL RecentError_Kind = 4
+	// A request to the application backend has failed.
+	RecentError_WEBHOOK RecentError_Kind = 5
+	// A notification was sent, has failed, or was not sent.
+	RecentError_PUSH RecentError_Kind = 6
+)
+
+// Enum value maps for RecentError_Kind.
+var (
+	RecentError_Kind_name = map[int32]string{
+		0: "KIND_UNSPECIFIED",
+		1: "CALL",
+		2: "SEND",
+		3: "STREAM",
+		4: "CREDENTIAL",
+		5: "WEBHOOK",
+		6: "PUSH",
+	}
+	RecentError_Kind_value = map[string]int32{
+		"KIND_UNSPECIFIED": 0,
+		"CALL":             1,
+		"SEND":             2,
+		"STREAM":           3,
+		"CREDENTIAL":       4,
+		"WEBHOOK":          5,
+		"PUSH":             6,
+	}
+)
+
+func (x RecentError_Kind) Enum() *RecentError_Kind {
+	p := new(RecentError_Kind)
+	*p = x
+	return p
+}
+
+func (x RecentError_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (RecentError_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_carillon_v1_backend_proto_enumTypes[4].Descriptor()
+}
+
+func (RecentError_Kind) Type() protoreflect.EnumType {
+	return &file_carillon_v1_backend_proto_enumTypes[4]
+}
+
+func (x RecentError_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use RecentError_Kind.Descriptor instead.
+func (RecentError_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{54, 0}
+}
+
 // A user as the application backend sees them.
 type User struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -555,6 +938,935 @@ func (x *GetUsersResponse) GetUsers() []*User {
 	return nil
 }
 
+// Where the data of a user or a conversation is.
+type ShardLocation struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The slot of the id.
+	Slot uint32 `protobuf:"varint,1,opt,name=slot,proto3" json:"slot,omitempty"`
+	// The shard that has the slot.
+	ShardId uint32 `protobuf:"varint,2,opt,name=shard_id,json=shardId,proto3" json:"shard_id,omitempty"`
+	// The shard's leader; 0: the answering node knows none.
+	LeaderNodeId  uint64 `protobuf:"varint,3,opt,name=leader_node_id,json=leaderNodeId,proto3" json:"leader_node_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardLocation) Reset() {
+	*x = ShardLocation{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardLocation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardLocation) ProtoMessage() {}
+
+func (x *ShardLocation) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardLocation.ProtoReflect.Descriptor instead.
+func (*ShardLocation) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ShardLocation) GetSlot() uint32 {
+	if x != nil {
+		return x.Slot
+	}
+	return 0
+}
+
+func (x *ShardLocation) GetShardId() uint32 {
+	if x != nil {
+		return x.ShardId
+	}
+	return 0
+}
+
+func (x *ShardLocation) GetLeaderNodeId() uint64 {
+	if x != nil {
+		return x.LeaderNodeId
+	}
+	return 0
+}
+
+type InspectUserRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The user (INVALID_ARGUMENT, reason INVALID_ID).
+	UserId        string `protobuf:"bytes,1,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InspectUserRequest) Reset() {
+	*x = InspectUserRequest{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InspectUserRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InspectUserRequest) ProtoMessage() {}
+
+func (x *InspectUserRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InspectUserRequest.ProtoReflect.Descriptor instead.
+func (*InspectUserRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *InspectUserRequest) GetUserId() string {
+	if x != nil {
+		return x.UserId
+	}
+	return ""
+}
+
+type InspectUserResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The profile, the restriction and the revocation of tokens.
+	User *User `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
+	// One sentence that says whether the user can connect, and why not.
+	Summary string `protobuf:"bytes,2,opt,name=summary,proto3" json:"summary,omitempty"`
+	// The user's shard.
+	Location *ShardLocation `protobuf:"bytes,3,opt,name=location,proto3" json:"location,omitempty"`
+	// The presence, also if the user hides it.
+	Presence *Presence `protobuf:"bytes,4,opt,name=presence,proto3" json:"presence,omitempty"`
+	// The user's own settings.
+	Settings *UserSettings `protobuf:"bytes,5,opt,name=settings,proto3" json:"settings,omitempty"`
+	// The devices, sorted by device id.
+	Devices []*InspectedDevice `protobuf:"bytes,6,rep,name=devices,proto3" json:"devices,omitempty"`
+	// The last entry of the inbox; 0: it is empty.
+	InboxHead uint64 `protobuf:"varint,7,opt,name=inbox_head,json=inboxHead,proto3" json:"inbox_head,omitempty"`
+	// The inbox entries through this one have expired; 0: none.
+	InboxExpiredThrough uint64 `protobuf:"varint,8,opt,name=inbox_expired_through,json=inboxExpiredThrough,proto3" json:"inbox_expired_through,omitempty"`
+	// As in ListConversationsResponse.
+	Badge uint64 `protobuf:"varint,9,opt,name=badge,proto3" json:"badge,omitempty"`
+	// As in ListConversationsResponse.
+	UnreadTotal uint64 `protobuf:"varint,10,opt,name=unread_total,json=unreadTotal,proto3" json:"unread_total,omitempty"`
+	// The conversations that are unread or marked as unread: the 100 that add most to the badge.
+	BadgeRows []*BadgeRow `protobuf:"bytes,11,rep,name=badge_rows,json=badgeRows,proto3" json:"badge_rows,omitempty"`
+	// The number of further such conversations.
+	OmittedBadgeRows uint32 `protobuf:"varint,12,opt,name=omitted_badge_rows,json=omittedBadgeRows,proto3" json:"omitted_badge_rows,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *InspectUserResponse) Reset() {
+	*x = InspectUserResponse{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InspectUserResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InspectUserResponse) ProtoMessage() {}
+
+func (x *InspectUserResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InspectUserResponse.ProtoReflect.Descriptor instead.
+func (*InspectUserResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *InspectUserResponse) GetUser() *User {
+	if x != nil {
+		return x.User
+	}
+	return nil
+}
+
+func (x *InspectUserResponse) GetSummary() string {
+	if x != nil {
+		return x.Summary
+	}
+	return ""
+}
+
+func (x *InspectUserResponse) GetLocation() *ShardLocation {
+	if x != nil {
+		return x.Location
+	}
+	return nil
+}
+
+func (x *InspectUserResponse) GetPresence() *Presence {
+	if x != nil {
+		return x.Presence
+	}
+	return nil
+}
+
+func (x *InspectUserResponse) GetSettings() *UserSettings {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *InspectUserResponse) GetDevices() []*InspectedDevice {
+	if x != nil {
+		return x.Devices
+	}
+	return nil
+}
+
+func (x *InspectUserResponse) GetInboxHead() uint64 {
+	if x != nil {
+		return x.InboxHead
+	}
+	return 0
+}
+
+func (x *InspectUserResponse) GetInboxExpiredThrough() uint64 {
+	if x != nil {
+		return x.InboxExpiredThrough
+	}
+	return 0
+}
+
+func (x *InspectUserResponse) GetBadge() uint64 {
+	if x != nil {
+		return x.Badge
+	}
+	return 0
+}
+
+func (x *InspectUserResponse) GetUnreadTotal() uint64 {
+	if x != nil {
+		return x.UnreadTotal
+	}
+	return 0
+}
+
+func (x *InspectUserResponse) GetBadgeRows() []*BadgeRow {
+	if x != nil {
+		return x.BadgeRows
+	}
+	return nil
+}
+
+func (x *InspectUserResponse) GetOmittedBadgeRows() uint32 {
+	if x != nil {
+		return x.OmittedBadgeRows
+	}
+	return 0
+}
+
+// A device with its place in the inbox.
+type InspectedDevice struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The device, with its push target and the provider's last answer.
+	Device *Device `protobuf:"bytes,1,opt,name=device,proto3" json:"device,omitempty"`
+	// The last inbox entry that the device has acknowledged; 0: none.
+	Cursor uint64 `protobuf:"varint,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	// The node of its stream; 0: it is offline.
+	NodeId        uint64 `protobuf:"varint,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InspectedDevice) Reset() {
+	*x = InspectedDevice{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InspectedDevice) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InspectedDevice) ProtoMessage() {}
+
+func (x *InspectedDevice) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InspectedDevice.ProtoReflect.Descriptor instead.
+func (*InspectedDevice) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *InspectedDevice) GetDevice() *Device {
+	if x != nil {
+		return x.Device
+	}
+	return nil
+}
+
+func (x *InspectedDevice) GetCursor() uint64 {
+	if x != nil {
+		return x.Cursor
+	}
+	return 0
+}
+
+func (x *InspectedDevice) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+// What one conversation adds to a user's badge.
+type BadgeRow struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The conversation.
+	ConversationId string `protobuf:"bytes,1,opt,name=conversation_id,json=conversationId,proto3" json:"conversation_id,omitempty"`
+	// The number that it adds.
+	Badge uint32 `protobuf:"varint,2,opt,name=badge,proto3" json:"badge,omitempty"`
+	// As in ConversationState.
+	Unread uint32 `protobuf:"varint,3,opt,name=unread,proto3" json:"unread,omitempty"`
+	// As in ConversationState.
+	Mentions uint32 `protobuf:"varint,4,opt,name=mentions,proto3" json:"mentions,omitempty"`
+	// The level that applies now: the user's choice, or else the settings and the default.
+	Level NotificationLevel `protobuf:"varint,5,opt,name=level,proto3,enum=carillon.v1.NotificationLevel" json:"level,omitempty"`
+	// As in ConversationState.
+	Archived bool `protobuf:"varint,6,opt,name=archived,proto3" json:"archived,omitempty"`
+	// As in ConversationState.
+	MarkedUnread bool `protobuf:"varint,7,opt,name=marked_unread,json=markedUnread,proto3" json:"marked_unread,omitempty"`
+	// The user's read position.
+	ReadSeq       uint64 `protobuf:"varint,8,opt,name=read_seq,json=readSeq,proto3" json:"read_seq,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BadgeRow) Reset() {
+	*x = BadgeRow{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BadgeRow) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BadgeRow) ProtoMessage() {}
+
+func (x *BadgeRow) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BadgeRow.ProtoReflect.Descriptor instead.
+func (*BadgeRow) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *BadgeRow) GetConversationId() string {
+	if x != nil {
+		return x.ConversationId
+	}
+	return ""
+}
+
+func (x *BadgeRow) GetBadge() uint32 {
+	if x != nil {
+		return x.Badge
+	}
+	return 0
+}
+
+func (x *BadgeRow) GetUnread() uint32 {
+	if x != nil {
+		return x.Unread
+	}
+	return 0
+}
+
+func (x *BadgeRow) GetMentions() uint32 {
+	if x != nil {
+		return x.Mentions
+	}
+	return 0
+}
+
+func (x *BadgeRow) GetLevel() NotificationLevel {
+	if x != nil {
+		return x.Level
+	}
+	return NotificationLevel_NOTIFICATION_LEVEL_UNSPECIFIED
+}
+
+func (x *BadgeRow) GetArchived() bool {
+	if x != nil {
+		return x.Archived
+	}
+	return false
+}
+
+func (x *BadgeRow) GetMarkedUnread() bool {
+	if x != nil {
+		return x.MarkedUnread
+	}
+	return false
+}
+
+func (x *BadgeRow) GetReadSeq() uint64 {
+	if x != nil {
+		return x.ReadSeq
+	}
+	return 0
+}
+
+type InspectConversationRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The conversation (NOT_FOUND, reason CONVERSATION_NOT_FOUND). A direct one has both users:
+	// direct:alice,bob.
+	ConversationId string `protobuf:"bytes,1,opt,name=conversation_id,json=conversationId,proto3" json:"conversation_id,omitempty"`
+	// Maximum members per page; 0 means 50, more than 500 mean 500.
+	PageSize uint32 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// `next_page_token` of the previous page; empty for the first page (INVALID_ARGUMENT, reason
+	// INVALID_PAGE_TOKEN).
+	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InspectConversationRequest) Reset() {
+	*x = InspectConversationRequest{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InspectConversationRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InspectConversationRequest) ProtoMessage() {}
+
+func (x *InspectConversationRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InspectConversationRequest.ProtoReflect.Descriptor instead.
+func (*InspectConversationRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *InspectConversationRequest) GetConversationId() string {
+	if x != nil {
+		return x.ConversationId
+	}
+	return ""
+}
+
+func (x *InspectConversationRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *InspectConversationRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+type InspectConversationResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The kind, the settings and the head, without `announcement`, `attributes` and `invite_code`.
+	Conversation *Conversation `protobuf:"bytes,1,opt,name=conversation,proto3" json:"conversation,omitempty"`
+	// The conversation's shard.
+	Location *ShardLocation `protobuf:"bytes,2,opt,name=location,proto3" json:"location,omitempty"`
+	// When the last entry was stored, milliseconds since the Unix epoch.
+	LastEntryAtMs int64 `protobuf:"varint,3,opt,name=last_entry_at_ms,json=lastEntryAtMs,proto3" json:"last_entry_at_ms,omitempty"`
+	// The number of entries whose delivery to the inboxes is not confirmed yet.
+	OutboxLag uint64 `protobuf:"varint,4,opt,name=outbox_lag,json=outboxLag,proto3" json:"outbox_lag,omitempty"`
+	// The last entry that is in the cold tier; 0: all entries are on the nodes.
+	OffloadedThroughSeq uint64 `protobuf:"varint,5,opt,name=offloaded_through_seq,json=offloadedThroughSeq,proto3" json:"offloaded_through_seq,omitempty"`
+	// A page of the members, sorted by user id.
+	Members []*InspectedMember `protobuf:"bytes,6,rep,name=members,proto3" json:"members,omitempty"`
+	// Token of the next page; empty on the last page.
+	NextPageToken string `protobuf:"bytes,7,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *InspectConversationResponse) Reset() {
+	*x = InspectConversationResponse{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InspectConversationResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InspectConversationResponse) ProtoMessage() {}
+
+func (x *InspectConversationResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InspectConversationResponse.ProtoReflect.Descriptor instead.
+func (*InspectConversationResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *InspectConversationResponse) GetConversation() *Conversation {
+	if x != nil {
+		return x.Conversation
+	}
+	return nil
+}
+
+func (x *InspectConversationResponse) GetLocation() *ShardLocation {
+	if x != nil {
+		return x.Location
+	}
+	return nil
+}
+
+func (x *InspectConversationResponse) GetLastEntryAtMs() int64 {
+	if x != nil {
+		return x.LastEntryAtMs
+	}
+	return 0
+}
+
+func (x *InspectConversationResponse) GetOutboxLag() uint64 {
+	if x != nil {
+		return x.OutboxLag
+	}
+	return 0
+}
+
+func (x *InspectConversationResponse) GetOffloadedThroughSeq() uint64 {
+	if x != nil {
+		return x.OffloadedThroughSeq
+	}
+	return 0
+}
+
+func (x *InspectConversationResponse) GetMembers() []*InspectedMember {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+func (x *InspectConversationResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+// A member with the positions that the conversation stores.
+type InspectedMember struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The member.
+	Member *Member `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
+	// The read position that the other members see; 0: none.
+	ReadSeq uint64 `protobuf:"varint,2,opt,name=read_seq,json=readSeq,proto3" json:"read_seq,omitempty"`
+	// The member has hidden all entries through this one.
+	HiddenThroughSeq uint64 `protobuf:"varint,3,opt,name=hidden_through_seq,json=hiddenThroughSeq,proto3" json:"hidden_through_seq,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *InspectedMember) Reset() {
+	*x = InspectedMember{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *InspectedMember) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*InspectedMember) ProtoMessage() {}
+
+func (x *InspectedMember) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use InspectedMember.ProtoReflect.Descriptor instead.
+func (*InspectedMember) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *InspectedMember) GetMember() *Member {
+	if x != nil {
+		return x.Member
+	}
+	return nil
+}
+
+func (x *InspectedMember) GetReadSeq() uint64 {
+	if x != nil {
+		return x.ReadSeq
+	}
+	return 0
+}
+
+func (x *InspectedMember) GetHiddenThroughSeq() uint64 {
+	if x != nil {
+		return x.HiddenThroughSeq
+	}
+	return 0
+}
+
+type ExplainDeliveryRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The conversation (INVALID_ARGUMENT, reason INVALID_ID). A direct one has both users:
+	// direct:alice,bob.
+	ConversationId string `protobuf:"bytes,1,opt,name=conversation_id,json=conversationId,proto3" json:"conversation_id,omitempty"`
+	// The recipient.
+	UserId string `protobuf:"bytes,2,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
+	// The position of the message. Give either this, or the next two fields (INVALID_ARGUMENT, reason
+	// INVALID_REQUEST).
+	Seq uint64 `protobuf:"varint,3,opt,name=seq,proto3" json:"seq,omitempty"`
+	// The sender of the message.
+	SenderId string `protobuf:"bytes,4,opt,name=sender_id,json=senderId,proto3" json:"sender_id,omitempty"`
+	// The id that the sender gave to the message.
+	ClientMessageId string `protobuf:"bytes,5,opt,name=client_message_id,json=clientMessageId,proto3" json:"client_message_id,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *ExplainDeliveryRequest) Reset() {
+	*x = ExplainDeliveryRequest{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExplainDeliveryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExplainDeliveryRequest) ProtoMessage() {}
+
+func (x *ExplainDeliveryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExplainDeliveryRequest.ProtoReflect.Descriptor instead.
+func (*ExplainDeliveryRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *ExplainDeliveryRequest) GetConversationId() string {
+	if x != nil {
+		return x.ConversationId
+	}
+	return ""
+}
+
+func (x *ExplainDeliveryRequest) GetUserId() string {
+	if x != nil {
+		return x.UserId
+	}
+	return ""
+}
+
+func (x *ExplainDeliveryRequest) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *ExplainDeliveryRequest) GetSenderId() string {
+	if x != nil {
+		return x.SenderId
+	}
+	return ""
+}
+
+func (x *ExplainDeliveryRequest) GetClientMessageId() string {
+	if x != nil {
+		return x.ClientMessageId
+	}
+	return ""
+}
+
+type ExplainDeliveryResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The answer in one sentence.
+	Summary string `protobuf:"bytes,1,opt,name=summary,proto3" json:"summary,omitempty"`
+	// The answer for programs: the cause of the step that `summary` is about.
+	Cause DeliveryCause `protobuf:"varint,2,opt,name=cause,proto3,enum=carillon.v1.DeliveryCause" json:"cause,omitempty"`
+	// The steps, in the order of the message's way. They end where the message has stopped.
+	Steps []*DeliveryStep `protobuf:"bytes,3,rep,name=steps,proto3" json:"steps,omitempty"`
+	// The position of the message; 0: it was not found.
+	Seq uint64 `protobuf:"varint,4,opt,name=seq,proto3" json:"seq,omitempty"`
+	// The shard of the conversation.
+	ConversationLocation *ShardLocation `protobuf:"bytes,5,opt,name=conversation_location,json=conversationLocation,proto3" json:"conversation_location,omitempty"`
+	// The shard of the recipient.
+	UserLocation  *ShardLocation `protobuf:"bytes,6,opt,name=user_location,json=userLocation,proto3" json:"user_location,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExplainDeliveryResponse) Reset() {
+	*x = ExplainDeliveryResponse{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExplainDeliveryResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExplainDeliveryResponse) ProtoMessage() {}
+
+func (x *ExplainDeliveryResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExplainDeliveryResponse.ProtoReflect.Descriptor instead.
+func (*ExplainDeliveryResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *ExplainDeliveryResponse) GetSummary() string {
+	if x != nil {
+		return x.Summary
+	}
+	return ""
+}
+
+func (x *ExplainDeliveryResponse) GetCause() DeliveryCause {
+	if x != nil {
+		return x.Cause
+	}
+	return DeliveryCause_DELIVERY_CAUSE_UNSPECIFIED
+}
+
+func (x *ExplainDeliveryResponse) GetSteps() []*DeliveryStep {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+func (x *ExplainDeliveryResponse) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *ExplainDeliveryResponse) GetConversationLocation() *ShardLocation {
+	if x != nil {
+		return x.ConversationLocation
+	}
+	return nil
+}
+
+func (x *ExplainDeliveryResponse) GetUserLocation() *ShardLocation {
+	if x != nil {
+		return x.UserLocation
+	}
+	return nil
+}
+
+// One step of the delivery of a message to a user.
+type DeliveryStep struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What the step is about.
+	Stage DeliveryStep_Stage `protobuf:"varint,1,opt,name=stage,proto3,enum=carillon.v1.DeliveryStep_Stage" json:"stage,omitempty"`
+	// Whether it has happened.
+	Outcome DeliveryStep_Outcome `protobuf:"varint,2,opt,name=outcome,proto3,enum=carillon.v1.DeliveryStep_Outcome" json:"outcome,omitempty"`
+	// Why.
+	Cause DeliveryCause `protobuf:"varint,3,opt,name=cause,proto3,enum=carillon.v1.DeliveryCause" json:"cause,omitempty"`
+	// The outcome and its cause in plain words. The wording may change.
+	Text string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
+	// The step follows from today's settings, which may have been different when the message was sent.
+	// False: it is a stored fact.
+	FromCurrentSettings bool `protobuf:"varint,5,opt,name=from_current_settings,json=fromCurrentSettings,proto3" json:"from_current_settings,omitempty"`
+	// The device, if the step is about one.
+	DeviceId string `protobuf:"bytes,6,opt,name=device_id,json=deviceId,proto3" json:"device_id,omitempty"`
+	// The time that belongs to the text, milliseconds since the Unix epoch; 0: none. It is when the
+	// message was stored or deleted, a device was last online, or a provider answered.
+	AtMs          int64 `protobuf:"varint,7,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeliveryStep) Reset() {
+	*x = DeliveryStep{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeliveryStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeliveryStep) ProtoMessage() {}
+
+func (x *DeliveryStep) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeliveryStep.ProtoReflect.Descriptor instead.
+func (*DeliveryStep) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *DeliveryStep) GetStage() DeliveryStep_Stage {
+	if x != nil {
+		return x.Stage
+	}
+	return DeliveryStep_STAGE_UNSPECIFIED
+}
+
+func (x *DeliveryStep) GetOutcome() DeliveryStep_Outcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return DeliveryStep_OUTCOME_UNSPECIFIED
+}
+
+func (x *DeliveryStep) GetCause() DeliveryCause {
+	if x != nil {
+		return x.Cause
+	}
+	return DeliveryCause_DELIVERY_CAUSE_UNSPECIFIED
+}
+
+func (x *DeliveryStep) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *DeliveryStep) GetFromCurrentSettings() bool {
+	if x != nil {
+		return x.FromCurrentSettings
+	}
+	return false
+}
+
+func (x *DeliveryStep) GetDeviceId() string {
+	if x != nil {
+		return x.DeviceId
+	}
+	return ""
+}
+
+func (x *DeliveryStep) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
 type SearchUsersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Prefixes of words, which must all match the user's name, id or attributes. Only the first 256
@@ -573,7 +1885,7 @@ type SearchUsersRequest struct {
 
 func (x *SearchUsersRequest) Reset() {
 	*x = SearchUsersRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[9]
+	mi := &file_carillon_v1_backend_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -585,7 +1897,7 @@ func (x *SearchUsersRequest) String() string {
 func (*SearchUsersRequest) ProtoMessage() {}
 
 func (x *SearchUsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[9]
+	mi := &file_carillon_v1_backend_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -598,7 +1910,7 @@ func (x *SearchUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchUsersRequest.ProtoReflect.Descriptor instead.
 func (*SearchUsersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{9}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SearchUsersRequest) GetQuery() string {
@@ -634,7 +1946,7 @@ type SearchUsersResponse struct {
 
 func (x *SearchUsersResponse) Reset() {
 	*x = SearchUsersResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[10]
+	mi := &file_carillon_v1_backend_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -646,7 +1958,7 @@ func (x *SearchUsersResponse) String() string {
 func (*SearchUsersResponse) ProtoMessage() {}
 
 func (x *SearchUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[10]
+	mi := &file_carillon_v1_backend_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -659,7 +1971,7 @@ func (x *SearchUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchUsersResponse.ProtoReflect.Descriptor instead.
 func (*SearchUsersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{10}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SearchUsersResponse) GetUsers() []*User {
@@ -690,7 +2002,7 @@ type SearchGroupsRequest struct {
 
 func (x *SearchGroupsRequest) Reset() {
 	*x = SearchGroupsRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[11]
+	mi := &file_carillon_v1_backend_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -702,7 +2014,7 @@ func (x *SearchGroupsRequest) String() string {
 func (*SearchGroupsRequest) ProtoMessage() {}
 
 func (x *SearchGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[11]
+	mi := &file_carillon_v1_backend_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -715,7 +2027,7 @@ func (x *SearchGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchGroupsRequest.ProtoReflect.Descriptor instead.
 func (*SearchGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{11}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SearchGroupsRequest) GetQuery() string {
@@ -751,7 +2063,7 @@ type SearchGroupsResponse struct {
 
 func (x *SearchGroupsResponse) Reset() {
 	*x = SearchGroupsResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[12]
+	mi := &file_carillon_v1_backend_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -763,7 +2075,7 @@ func (x *SearchGroupsResponse) String() string {
 func (*SearchGroupsResponse) ProtoMessage() {}
 
 func (x *SearchGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[12]
+	mi := &file_carillon_v1_backend_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -776,7 +2088,7 @@ func (x *SearchGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchGroupsResponse.ProtoReflect.Descriptor instead.
 func (*SearchGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{12}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SearchGroupsResponse) GetGroups() []*Conversation {
@@ -809,7 +2121,7 @@ type BanUserRequest struct {
 
 func (x *BanUserRequest) Reset() {
 	*x = BanUserRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[13]
+	mi := &file_carillon_v1_backend_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -821,7 +2133,7 @@ func (x *BanUserRequest) String() string {
 func (*BanUserRequest) ProtoMessage() {}
 
 func (x *BanUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[13]
+	mi := &file_carillon_v1_backend_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -834,7 +2146,7 @@ func (x *BanUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BanUserRequest.ProtoReflect.Descriptor instead.
 func (*BanUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{13}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *BanUserRequest) GetUserId() string {
@@ -868,7 +2180,7 @@ type BanUserResponse struct {
 
 func (x *BanUserResponse) Reset() {
 	*x = BanUserResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[14]
+	mi := &file_carillon_v1_backend_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -880,7 +2192,7 @@ func (x *BanUserResponse) String() string {
 func (*BanUserResponse) ProtoMessage() {}
 
 func (x *BanUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[14]
+	mi := &file_carillon_v1_backend_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -893,7 +2205,7 @@ func (x *BanUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BanUserResponse.ProtoReflect.Descriptor instead.
 func (*BanUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{14}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *BanUserResponse) GetUser() *User {
@@ -913,7 +2225,7 @@ type ReactivateUserRequest struct {
 
 func (x *ReactivateUserRequest) Reset() {
 	*x = ReactivateUserRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[15]
+	mi := &file_carillon_v1_backend_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -925,7 +2237,7 @@ func (x *ReactivateUserRequest) String() string {
 func (*ReactivateUserRequest) ProtoMessage() {}
 
 func (x *ReactivateUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[15]
+	mi := &file_carillon_v1_backend_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -938,7 +2250,7 @@ func (x *ReactivateUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReactivateUserRequest.ProtoReflect.Descriptor instead.
 func (*ReactivateUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{15}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ReactivateUserRequest) GetUserId() string {
@@ -958,7 +2270,7 @@ type ReactivateUserResponse struct {
 
 func (x *ReactivateUserResponse) Reset() {
 	*x = ReactivateUserResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[16]
+	mi := &file_carillon_v1_backend_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -970,7 +2282,7 @@ func (x *ReactivateUserResponse) String() string {
 func (*ReactivateUserResponse) ProtoMessage() {}
 
 func (x *ReactivateUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[16]
+	mi := &file_carillon_v1_backend_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -983,7 +2295,7 @@ func (x *ReactivateUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReactivateUserResponse.ProtoReflect.Descriptor instead.
 func (*ReactivateUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{16}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ReactivateUserResponse) GetUser() *User {
@@ -1003,7 +2315,7 @@ type DeleteUserRequest struct {
 
 func (x *DeleteUserRequest) Reset() {
 	*x = DeleteUserRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[17]
+	mi := &file_carillon_v1_backend_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1015,7 +2327,7 @@ func (x *DeleteUserRequest) String() string {
 func (*DeleteUserRequest) ProtoMessage() {}
 
 func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[17]
+	mi := &file_carillon_v1_backend_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1028,7 +2340,7 @@ func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{17}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DeleteUserRequest) GetUserId() string {
@@ -1048,7 +2360,7 @@ type DeleteUserResponse struct {
 
 func (x *DeleteUserResponse) Reset() {
 	*x = DeleteUserResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[18]
+	mi := &file_carillon_v1_backend_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1060,7 +2372,7 @@ func (x *DeleteUserResponse) String() string {
 func (*DeleteUserResponse) ProtoMessage() {}
 
 func (x *DeleteUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[18]
+	mi := &file_carillon_v1_backend_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1073,7 +2385,7 @@ func (x *DeleteUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserResponse.ProtoReflect.Descriptor instead.
 func (*DeleteUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{18}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DeleteUserResponse) GetUser() *User {
@@ -1093,7 +2405,7 @@ type SignOutUserRequest struct {
 
 func (x *SignOutUserRequest) Reset() {
 	*x = SignOutUserRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[19]
+	mi := &file_carillon_v1_backend_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1105,7 +2417,7 @@ func (x *SignOutUserRequest) String() string {
 func (*SignOutUserRequest) ProtoMessage() {}
 
 func (x *SignOutUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[19]
+	mi := &file_carillon_v1_backend_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1118,7 +2430,7 @@ func (x *SignOutUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignOutUserRequest.ProtoReflect.Descriptor instead.
 func (*SignOutUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{19}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SignOutUserRequest) GetUserId() string {
@@ -1136,7 +2448,7 @@ type SignOutUserResponse struct {
 
 func (x *SignOutUserResponse) Reset() {
 	*x = SignOutUserResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[20]
+	mi := &file_carillon_v1_backend_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1148,7 +2460,7 @@ func (x *SignOutUserResponse) String() string {
 func (*SignOutUserResponse) ProtoMessage() {}
 
 func (x *SignOutUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[20]
+	mi := &file_carillon_v1_backend_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1161,7 +2473,7 @@ func (x *SignOutUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignOutUserResponse.ProtoReflect.Descriptor instead.
 func (*SignOutUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{20}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{31}
 }
 
 type RevokeTokensRequest struct {
@@ -1179,7 +2491,7 @@ type RevokeTokensRequest struct {
 
 func (x *RevokeTokensRequest) Reset() {
 	*x = RevokeTokensRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[21]
+	mi := &file_carillon_v1_backend_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1191,7 +2503,7 @@ func (x *RevokeTokensRequest) String() string {
 func (*RevokeTokensRequest) ProtoMessage() {}
 
 func (x *RevokeTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[21]
+	mi := &file_carillon_v1_backend_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1204,7 +2516,7 @@ func (x *RevokeTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokensRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokensRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{21}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RevokeTokensRequest) GetUserId() string {
@@ -1231,7 +2543,7 @@ type RevokeTokensResponse struct {
 
 func (x *RevokeTokensResponse) Reset() {
 	*x = RevokeTokensResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[22]
+	mi := &file_carillon_v1_backend_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1243,7 +2555,7 @@ func (x *RevokeTokensResponse) String() string {
 func (*RevokeTokensResponse) ProtoMessage() {}
 
 func (x *RevokeTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[22]
+	mi := &file_carillon_v1_backend_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1256,7 +2568,7 @@ func (x *RevokeTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokensResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokensResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{22}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RevokeTokensResponse) GetUser() *User {
@@ -1287,7 +2599,7 @@ type ImportMessagesRequest struct {
 
 func (x *ImportMessagesRequest) Reset() {
 	*x = ImportMessagesRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[23]
+	mi := &file_carillon_v1_backend_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1299,7 +2611,7 @@ func (x *ImportMessagesRequest) String() string {
 func (*ImportMessagesRequest) ProtoMessage() {}
 
 func (x *ImportMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[23]
+	mi := &file_carillon_v1_backend_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1312,7 +2624,7 @@ func (x *ImportMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportMessagesRequest.ProtoReflect.Descriptor instead.
 func (*ImportMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{23}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ImportMessagesRequest) GetConversationId() string {
@@ -1364,7 +2676,7 @@ type ImportedMessage struct {
 
 func (x *ImportedMessage) Reset() {
 	*x = ImportedMessage{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[24]
+	mi := &file_carillon_v1_backend_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1376,7 +2688,7 @@ func (x *ImportedMessage) String() string {
 func (*ImportedMessage) ProtoMessage() {}
 
 func (x *ImportedMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[24]
+	mi := &file_carillon_v1_backend_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1389,7 +2701,7 @@ func (x *ImportedMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportedMessage.ProtoReflect.Descriptor instead.
 func (*ImportedMessage) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{24}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ImportedMessage) GetSenderId() string {
@@ -1458,7 +2770,7 @@ type ImportMessagesResponse struct {
 
 func (x *ImportMessagesResponse) Reset() {
 	*x = ImportMessagesResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[25]
+	mi := &file_carillon_v1_backend_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1470,7 +2782,7 @@ func (x *ImportMessagesResponse) String() string {
 func (*ImportMessagesResponse) ProtoMessage() {}
 
 func (x *ImportMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[25]
+	mi := &file_carillon_v1_backend_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1483,7 +2795,7 @@ func (x *ImportMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportMessagesResponse.ProtoReflect.Descriptor instead.
 func (*ImportMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{25}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ImportMessagesResponse) GetLastSeq() uint64 {
@@ -1506,7 +2818,7 @@ type ImportAnnotationsRequest struct {
 
 func (x *ImportAnnotationsRequest) Reset() {
 	*x = ImportAnnotationsRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[26]
+	mi := &file_carillon_v1_backend_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1518,7 +2830,7 @@ func (x *ImportAnnotationsRequest) String() string {
 func (*ImportAnnotationsRequest) ProtoMessage() {}
 
 func (x *ImportAnnotationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[26]
+	mi := &file_carillon_v1_backend_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1531,7 +2843,7 @@ func (x *ImportAnnotationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportAnnotationsRequest.ProtoReflect.Descriptor instead.
 func (*ImportAnnotationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{26}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ImportAnnotationsRequest) GetConversationId() string {
@@ -1565,7 +2877,7 @@ type ImportedAnnotation struct {
 
 func (x *ImportedAnnotation) Reset() {
 	*x = ImportedAnnotation{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[27]
+	mi := &file_carillon_v1_backend_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1577,7 +2889,7 @@ func (x *ImportedAnnotation) String() string {
 func (*ImportedAnnotation) ProtoMessage() {}
 
 func (x *ImportedAnnotation) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[27]
+	mi := &file_carillon_v1_backend_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1590,7 +2902,7 @@ func (x *ImportedAnnotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportedAnnotation.ProtoReflect.Descriptor instead.
 func (*ImportedAnnotation) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{27}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ImportedAnnotation) GetSeq() uint64 {
@@ -1632,7 +2944,7 @@ type ImportAnnotationsResponse struct {
 
 func (x *ImportAnnotationsResponse) Reset() {
 	*x = ImportAnnotationsResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[28]
+	mi := &file_carillon_v1_backend_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1644,7 +2956,7 @@ func (x *ImportAnnotationsResponse) String() string {
 func (*ImportAnnotationsResponse) ProtoMessage() {}
 
 func (x *ImportAnnotationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[28]
+	mi := &file_carillon_v1_backend_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1657,7 +2969,7 @@ func (x *ImportAnnotationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportAnnotationsResponse.ProtoReflect.Descriptor instead.
 func (*ImportAnnotationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{28}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ImportAnnotationsResponse) GetRejected() []*RejectedAnnotation {
@@ -1679,7 +2991,7 @@ type RejectedAnnotation struct {
 
 func (x *RejectedAnnotation) Reset() {
 	*x = RejectedAnnotation{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[29]
+	mi := &file_carillon_v1_backend_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1691,7 +3003,7 @@ func (x *RejectedAnnotation) String() string {
 func (*RejectedAnnotation) ProtoMessage() {}
 
 func (x *RejectedAnnotation) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[29]
+	mi := &file_carillon_v1_backend_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1704,7 +3016,7 @@ func (x *RejectedAnnotation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectedAnnotation.ProtoReflect.Descriptor instead.
 func (*RejectedAnnotation) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{29}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RejectedAnnotation) GetIndex() uint32 {
@@ -1734,7 +3046,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[30]
+	mi := &file_carillon_v1_backend_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1746,7 +3058,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[30]
+	mi := &file_carillon_v1_backend_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1759,7 +3071,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{30}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ListDeadLettersRequest) GetPageSize() uint32 {
@@ -1788,7 +3100,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[31]
+	mi := &file_carillon_v1_backend_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1800,7 +3112,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[31]
+	mi := &file_carillon_v1_backend_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1813,7 +3125,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{31}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ListDeadLettersResponse) GetEvents() []*DeadLetter {
@@ -1847,7 +3159,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[32]
+	mi := &file_carillon_v1_backend_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1859,7 +3171,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[32]
+	mi := &file_carillon_v1_backend_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1872,7 +3184,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{32}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DeadLetter) GetEvent() *WebhookEvent {
@@ -1907,7 +3219,7 @@ type DeleteDeadLettersRequest struct {
 
 func (x *DeleteDeadLettersRequest) Reset() {
 	*x = DeleteDeadLettersRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[33]
+	mi := &file_carillon_v1_backend_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1919,7 +3231,7 @@ func (x *DeleteDeadLettersRequest) String() string {
 func (*DeleteDeadLettersRequest) ProtoMessage() {}
 
 func (x *DeleteDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[33]
+	mi := &file_carillon_v1_backend_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1932,7 +3244,7 @@ func (x *DeleteDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*DeleteDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{33}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *DeleteDeadLettersRequest) GetIds() []string {
@@ -1950,7 +3262,7 @@ type DeleteDeadLettersResponse struct {
 
 func (x *DeleteDeadLettersResponse) Reset() {
 	*x = DeleteDeadLettersResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[34]
+	mi := &file_carillon_v1_backend_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1962,7 +3274,7 @@ func (x *DeleteDeadLettersResponse) String() string {
 func (*DeleteDeadLettersResponse) ProtoMessage() {}
 
 func (x *DeleteDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[34]
+	mi := &file_carillon_v1_backend_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1975,7 +3287,779 @@ func (x *DeleteDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*DeleteDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{34}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{45}
+}
+
+type RetryDeadLettersRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in DeleteDeadLettersRequest.
+	Ids           []string `protobuf:"bytes,1,rep,name=ids,proto3" json:"ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetryDeadLettersRequest) Reset() {
+	*x = RetryDeadLettersRequest{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetryDeadLettersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetryDeadLettersRequest) ProtoMessage() {}
+
+func (x *RetryDeadLettersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetryDeadLettersRequest.ProtoReflect.Descriptor instead.
+func (*RetryDeadLettersRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *RetryDeadLettersRequest) GetIds() []string {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+type RetryDeadLettersResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In the order of the request, without the ids that turned out to be no dead letters.
+	Events        []*RetriedDeadLetter `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetryDeadLettersResponse) Reset() {
+	*x = RetryDeadLettersResponse{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetryDeadLettersResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetryDeadLettersResponse) ProtoMessage() {}
+
+func (x *RetryDeadLettersResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetryDeadLettersResponse.ProtoReflect.Descriptor instead.
+func (*RetryDeadLettersResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *RetryDeadLettersResponse) GetEvents() []*RetriedDeadLetter {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
+type RetriedDeadLetter struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The id of the event.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The result. Unless it is ACCEPTED, the event stays a dead letter. Absent: the event was not
+	// posted, because the call's deadline was near; repeat the call.
+	Result        *WebhookResult `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetriedDeadLetter) Reset() {
+	*x = RetriedDeadLetter{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetriedDeadLetter) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetriedDeadLetter) ProtoMessage() {}
+
+func (x *RetriedDeadLetter) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetriedDeadLetter.ProtoReflect.Descriptor instead.
+func (*RetriedDeadLetter) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *RetriedDeadLetter) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *RetriedDeadLetter) GetResult() *WebhookResult {
+	if x != nil {
+		return x.Result
+	}
+	return nil
+}
+
+type TestWebhookRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TestWebhookRequest) Reset() {
+	*x = TestWebhookRequest{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TestWebhookRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TestWebhookRequest) ProtoMessage() {}
+
+func (x *TestWebhookRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TestWebhookRequest.ProtoReflect.Descriptor instead.
+func (*TestWebhookRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{49}
+}
+
+type TestWebhookResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The result.
+	Result *WebhookResult `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`
+	// The node that has sent the request.
+	NodeId        uint64 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TestWebhookResponse) Reset() {
+	*x = TestWebhookResponse{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TestWebhookResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TestWebhookResponse) ProtoMessage() {}
+
+func (x *TestWebhookResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TestWebhookResponse.ProtoReflect.Descriptor instead.
+func (*TestWebhookResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *TestWebhookResponse) GetResult() *WebhookResult {
+	if x != nil {
+		return x.Result
+	}
+	return nil
+}
+
+func (x *TestWebhookResponse) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+// The result of one request to the application backend.
+type WebhookResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What has happened.
+	Outcome WebhookResult_Outcome `protobuf:"varint,1,opt,name=outcome,proto3,enum=carillon.v1.WebhookResult_Outcome" json:"outcome,omitempty"`
+	// The URL without its user, password and query. Parts of the path that may be secrets are `***`.
+	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	// The HTTP status; 0: there was no response.
+	Status uint32 `protobuf:"varint,3,opt,name=status,proto3" json:"status,omitempty"`
+	// How long the request took, milliseconds.
+	DurationMs uint32 `protobuf:"varint,4,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
+	// The cause, and what to do. The text is for people, and may change.
+	Message       string `protobuf:"bytes,5,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WebhookResult) Reset() {
+	*x = WebhookResult{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WebhookResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WebhookResult) ProtoMessage() {}
+
+func (x *WebhookResult) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WebhookResult.ProtoReflect.Descriptor instead.
+func (*WebhookResult) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *WebhookResult) GetOutcome() WebhookResult_Outcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return WebhookResult_OUTCOME_UNSPECIFIED
+}
+
+func (x *WebhookResult) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *WebhookResult) GetStatus() uint32 {
+	if x != nil {
+		return x.Status
+	}
+	return 0
+}
+
+func (x *WebhookResult) GetDurationMs() uint32 {
+	if x != nil {
+		return x.DurationMs
+	}
+	return 0
+}
+
+func (x *WebhookResult) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+type ListRecentErrorsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Only those of this user (INVALID_ARGUMENT, reason INVALID_ID); empty: of all.
+	UserId string `protobuf:"bytes,1,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
+	// Only those in this conversation (INVALID_ARGUMENT, reason INVALID_ID); empty: in all.
+	ConversationId string `protobuf:"bytes,2,opt,name=conversation_id,json=conversationId,proto3" json:"conversation_id,omitempty"`
+	// Only those of this kind (INVALID_ARGUMENT, reason INVALID_REQUEST); unspecified: of all.
+	Kind RecentError_Kind `protobuf:"varint,3,opt,name=kind,proto3,enum=carillon.v1.RecentError_Kind" json:"kind,omitempty"`
+	// Maximum number of entries; 0 means 50, and more than 500 mean 500.
+	PageSize      uint32 `protobuf:"varint,4,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListRecentErrorsRequest) Reset() {
+	*x = ListRecentErrorsRequest{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[52]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRecentErrorsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRecentErrorsRequest) ProtoMessage() {}
+
+func (x *ListRecentErrorsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[52]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRecentErrorsRequest.ProtoReflect.Descriptor instead.
+func (*ListRecentErrorsRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{52}
+}
+
+func (x *ListRecentErrorsRequest) GetUserId() string {
+	if x != nil {
+		return x.UserId
+	}
+	return ""
+}
+
+func (x *ListRecentErrorsRequest) GetConversationId() string {
+	if x != nil {
+		return x.ConversationId
+	}
+	return ""
+}
+
+func (x *ListRecentErrorsRequest) GetKind() RecentError_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return RecentError_KIND_UNSPECIFIED
+}
+
+func (x *ListRecentErrorsRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+type ListRecentErrorsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Newest first.
+	Errors []*RecentError `protobuf:"bytes,1,rep,name=errors,proto3" json:"errors,omitempty"`
+	// The nodes that did not answer. Their entries are missing.
+	UnreachableNodeIds []uint64 `protobuf:"varint,2,rep,packed,name=unreachable_node_ids,json=unreachableNodeIds,proto3" json:"unreachable_node_ids,omitempty"`
+	// Older entries match, too. Narrow the request to see them.
+	HasMore       bool `protobuf:"varint,3,opt,name=has_more,json=hasMore,proto3" json:"has_more,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListRecentErrorsResponse) Reset() {
+	*x = ListRecentErrorsResponse{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListRecentErrorsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListRecentErrorsResponse) ProtoMessage() {}
+
+func (x *ListRecentErrorsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListRecentErrorsResponse.ProtoReflect.Descriptor instead.
+func (*ListRecentErrorsResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *ListRecentErrorsResponse) GetErrors() []*RecentError {
+	if x != nil {
+		return x.Errors
+	}
+	return nil
+}
+
+func (x *ListRecentErrorsResponse) GetUnreachableNodeIds() []uint64 {
+	if x != nil {
+		return x.UnreachableNodeIds
+	}
+	return nil
+}
+
+func (x *ListRecentErrorsResponse) GetHasMore() bool {
+	if x != nil {
+		return x.HasMore
+	}
+	return false
+}
+
+// A rejection, a failed webhook request, or a decision about a notification.
+type RecentError struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What it is about.
+	Kind RecentError_Kind `protobuf:"varint,1,opt,name=kind,proto3,enum=carillon.v1.RecentError_Kind" json:"kind,omitempty"`
+	// When it last occurred, milliseconds since the Unix epoch.
+	OccurredAtMs int64 `protobuf:"varint,2,opt,name=occurred_at_ms,json=occurredAtMs,proto3" json:"occurred_at_ms,omitempty"`
+	// The node that has recorded it.
+	NodeId uint64 `protobuf:"varint,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The user; empty if there is none, or if the caller was not authenticated.
+	UserId string `protobuf:"bytes,4,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
+	// The user's device; may be empty.
+	DeviceId string `protobuf:"bytes,5,opt,name=device_id,json=deviceId,proto3" json:"device_id,omitempty"`
+	// The conversation; may be empty.
+	ConversationId string `protobuf:"bytes,6,opt,name=conversation_id,json=conversationId,proto3" json:"conversation_id,omitempty"`
+	// The method, the frame, the address of the webhook, or the transport of the notification; may be
+	// empty.
+	Operation string `protobuf:"bytes,7,opt,name=operation,proto3" json:"operation,omitempty"`
+	// The reason of the error, such as NOT_A_MEMBER. For WEBHOOK: a name of WebhookResult.Outcome. For
+	// PUSH: the provider's answer or the decision, as in docs/backend/recent-errors.md.
+	Reason string `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
+	// An explanation that quotes nothing from a request. The text is for people, and may change.
+	Message string `protobuf:"bytes,9,opt,name=message,proto3" json:"message,omitempty"`
+	// For SEND: the sender's id of the message; may be empty.
+	ClientMessageId string `protobuf:"bytes,10,opt,name=client_message_id,json=clientMessageId,proto3" json:"client_message_id,omitempty"`
+	// For PUSH: the seq of the message; 0: not known.
+	Seq uint64 `protobuf:"varint,11,opt,name=seq,proto3" json:"seq,omitempty"`
+	// How often the same has occurred; at least 1.
+	Count         uint32 `protobuf:"varint,12,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecentError) Reset() {
+	*x = RecentError{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecentError) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecentError) ProtoMessage() {}
+
+func (x *RecentError) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecentError.ProtoReflect.Descriptor instead.
+func (*RecentError) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *RecentError) GetKind() RecentError_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return RecentError_KIND_UNSPECIFIED
+}
+
+func (x *RecentError) GetOccurredAtMs() int64 {
+	if x != nil {
+		return x.OccurredAtMs
+	}
+	return 0
+}
+
+func (x *RecentError) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *RecentError) GetUserId() string {
+	if x != nil {
+		return x.UserId
+	}
+	return ""
+}
+
+func (x *RecentError) GetDeviceId() string {
+	if x != nil {
+		return x.DeviceId
+	}
+	return ""
+}
+
+func (x *RecentError) GetConversationId() string {
+	if x != nil {
+		return x.ConversationId
+	}
+	return ""
+}
+
+func (x *RecentError) GetOperation() string {
+	if x != nil {
+		return x.Operation
+	}
+	return ""
+}
+
+func (x *RecentError) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *RecentError) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *RecentError) GetClientMessageId() string {
+	if x != nil {
+		return x.ClientMessageId
+	}
+	return ""
+}
+
+func (x *RecentError) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *RecentError) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+type CheckTokenRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The token, without `Bearer` (INVALID_ARGUMENT, reason INVALID_REQUEST if it is empty).
+	Token         string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckTokenRequest) Reset() {
+	*x = CheckTokenRequest{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckTokenRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckTokenRequest) ProtoMessage() {}
+
+func (x *CheckTokenRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckTokenRequest.ProtoReflect.Descriptor instead.
+func (*CheckTokenRequest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *CheckTokenRequest) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+type CheckTokenResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The node accepts the token now.
+	Accepted bool `protobuf:"varint,1,opt,name=accepted,proto3" json:"accepted,omitempty"`
+	// The checks in their order. The list ends with the first one that fails.
+	Checks []*TokenCheck `protobuf:"bytes,2,rep,name=checks,proto3" json:"checks,omitempty"`
+	// The token's user, if the token is valid apart from revocations and bans.
+	UserId        string `protobuf:"bytes,3,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckTokenResponse) Reset() {
+	*x = CheckTokenResponse{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckTokenResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckTokenResponse) ProtoMessage() {}
+
+func (x *CheckTokenResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckTokenResponse.ProtoReflect.Descriptor instead.
+func (*CheckTokenResponse) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *CheckTokenResponse) GetAccepted() bool {
+	if x != nil {
+		return x.Accepted
+	}
+	return false
+}
+
+func (x *CheckTokenResponse) GetChecks() []*TokenCheck {
+	if x != nil {
+		return x.Checks
+	}
+	return nil
+}
+
+func (x *CheckTokenResponse) GetUserId() string {
+	if x != nil {
+		return x.UserId
+	}
+	return ""
+}
+
+// One check of a token.
+type TokenCheck struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// `format`, `key`, `signature`, `claims`, `issuer`, `audience`, `user`, `expiry`, `start`, `prefix`,
+	// `id`, `revocation` or `ban`. Development mode checks no tokens, and has only `development`.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The token has passed it.
+	Passed bool `protobuf:"varint,2,opt,name=passed,proto3" json:"passed,omitempty"`
+	// What the node has found, and what it expects. The text is for people, and may change.
+	Message       string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TokenCheck) Reset() {
+	*x = TokenCheck{}
+	mi := &file_carillon_v1_backend_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TokenCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TokenCheck) ProtoMessage() {}
+
+func (x *TokenCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_backend_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TokenCheck.ProtoReflect.Descriptor instead.
+func (*TokenCheck) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *TokenCheck) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *TokenCheck) GetPassed() bool {
+	if x != nil {
+		return x.Passed
+	}
+	return false
+}
+
+func (x *TokenCheck) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
 }
 
 type SendNotificationRequest struct {
@@ -1999,7 +4083,7 @@ type SendNotificationRequest struct {
 
 func (x *SendNotificationRequest) Reset() {
 	*x = SendNotificationRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[35]
+	mi := &file_carillon_v1_backend_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2011,7 +4095,7 @@ func (x *SendNotificationRequest) String() string {
 func (*SendNotificationRequest) ProtoMessage() {}
 
 func (x *SendNotificationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[35]
+	mi := &file_carillon_v1_backend_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2024,7 +4108,7 @@ func (x *SendNotificationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendNotificationRequest.ProtoReflect.Descriptor instead.
 func (*SendNotificationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{35}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SendNotificationRequest) GetUserIds() []string {
@@ -2070,7 +4154,7 @@ type SendNotificationResponse struct {
 
 func (x *SendNotificationResponse) Reset() {
 	*x = SendNotificationResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[36]
+	mi := &file_carillon_v1_backend_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2082,7 +4166,7 @@ func (x *SendNotificationResponse) String() string {
 func (*SendNotificationResponse) ProtoMessage() {}
 
 func (x *SendNotificationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[36]
+	mi := &file_carillon_v1_backend_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2095,7 +4179,7 @@ func (x *SendNotificationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendNotificationResponse.ProtoReflect.Descriptor instead.
 func (*SendNotificationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{36}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{59}
 }
 
 type TestPushTargetsRequest struct {
@@ -2108,7 +4192,7 @@ type TestPushTargetsRequest struct {
 
 func (x *TestPushTargetsRequest) Reset() {
 	*x = TestPushTargetsRequest{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[37]
+	mi := &file_carillon_v1_backend_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2120,7 +4204,7 @@ func (x *TestPushTargetsRequest) String() string {
 func (*TestPushTargetsRequest) ProtoMessage() {}
 
 func (x *TestPushTargetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[37]
+	mi := &file_carillon_v1_backend_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2133,7 +4217,7 @@ func (x *TestPushTargetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestPushTargetsRequest.ProtoReflect.Descriptor instead.
 func (*TestPushTargetsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{37}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *TestPushTargetsRequest) GetUserId() string {
@@ -2154,7 +4238,7 @@ type TestPushTargetsResponse struct {
 
 func (x *TestPushTargetsResponse) Reset() {
 	*x = TestPushTargetsResponse{}
-	mi := &file_carillon_v1_backend_proto_msgTypes[38]
+	mi := &file_carillon_v1_backend_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2166,7 +4250,7 @@ func (x *TestPushTargetsResponse) String() string {
 func (*TestPushTargetsResponse) ProtoMessage() {}
 
 func (x *TestPushTargetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_backend_proto_msgTypes[38]
+	mi := &file_carillon_v1_backend_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2179,7 +4263,7 @@ func (x *TestPushTargetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestPushTargetsResponse.ProtoReflect.Descriptor instead.
 func (*TestPushTargetsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{38}
+	return file_carillon_v1_backend_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *TestPushTargetsResponse) GetDevices() []*Device {
@@ -2222,7 +4306,98 @@ const file_carillon_v1_backend_proto_rawDesc = "" +
 	"\x0fGetUsersRequest\x12\x19\n" +
 	"\buser_ids\x18\x01 \x03(\tR\auserIds\";\n" +
 	"\x10GetUsersResponse\x12'\n" +
-	"\x05users\x18\x01 \x03(\v2\x11.carillon.v1.UserR\x05users\"f\n" +
+	"\x05users\x18\x01 \x03(\v2\x11.carillon.v1.UserR\x05users\"d\n" +
+	"\rShardLocation\x12\x12\n" +
+	"\x04slot\x18\x01 \x01(\rR\x04slot\x12\x19\n" +
+	"\bshard_id\x18\x02 \x01(\rR\ashardId\x12$\n" +
+	"\x0eleader_node_id\x18\x03 \x01(\x04R\fleaderNodeId\"-\n" +
+	"\x12InspectUserRequest\x12\x17\n" +
+	"\auser_id\x18\x01 \x01(\tR\x06userId\"\xa0\x04\n" +
+	"\x13InspectUserResponse\x12%\n" +
+	"\x04user\x18\x01 \x01(\v2\x11.carillon.v1.UserR\x04user\x12\x18\n" +
+	"\asummary\x18\x02 \x01(\tR\asummary\x126\n" +
+	"\blocation\x18\x03 \x01(\v2\x1a.carillon.v1.ShardLocationR\blocation\x121\n" +
+	"\bpresence\x18\x04 \x01(\v2\x15.carillon.v1.PresenceR\bpresence\x125\n" +
+	"\bsettings\x18\x05 \x01(\v2\x19.carillon.v1.UserSettingsR\bsettings\x126\n" +
+	"\adevices\x18\x06 \x03(\v2\x1c.carillon.v1.InspectedDeviceR\adevices\x12\x1d\n" +
+	"\n" +
+	"inbox_head\x18\a \x01(\x04R\tinboxHead\x122\n" +
+	"\x15inbox_expired_through\x18\b \x01(\x04R\x13inboxExpiredThrough\x12\x14\n" +
+	"\x05badge\x18\t \x01(\x04R\x05badge\x12!\n" +
+	"\funread_total\x18\n" +
+	" \x01(\x04R\vunreadTotal\x124\n" +
+	"\n" +
+	"badge_rows\x18\v \x03(\v2\x15.carillon.v1.BadgeRowR\tbadgeRows\x12,\n" +
+	"\x12omitted_badge_rows\x18\f \x01(\rR\x10omittedBadgeRows\"o\n" +
+	"\x0fInspectedDevice\x12+\n" +
+	"\x06device\x18\x01 \x01(\v2\x13.carillon.v1.DeviceR\x06device\x12\x16\n" +
+	"\x06cursor\x18\x02 \x01(\x04R\x06cursor\x12\x17\n" +
+	"\anode_id\x18\x03 \x01(\x04R\x06nodeId\"\x8f\x02\n" +
+	"\bBadgeRow\x12'\n" +
+	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x12\x14\n" +
+	"\x05badge\x18\x02 \x01(\rR\x05badge\x12\x16\n" +
+	"\x06unread\x18\x03 \x01(\rR\x06unread\x12\x1a\n" +
+	"\bmentions\x18\x04 \x01(\rR\bmentions\x124\n" +
+	"\x05level\x18\x05 \x01(\x0e2\x1e.carillon.v1.NotificationLevelR\x05level\x12\x1a\n" +
+	"\barchived\x18\x06 \x01(\bR\barchived\x12#\n" +
+	"\rmarked_unread\x18\a \x01(\bR\fmarkedUnread\x12\x19\n" +
+	"\bread_seq\x18\b \x01(\x04R\areadSeq\"\x81\x01\n" +
+	"\x1aInspectConversationRequest\x12'\n" +
+	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x12\x1b\n" +
+	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\"\xf0\x02\n" +
+	"\x1bInspectConversationResponse\x12=\n" +
+	"\fconversation\x18\x01 \x01(\v2\x19.carillon.v1.ConversationR\fconversation\x126\n" +
+	"\blocation\x18\x02 \x01(\v2\x1a.carillon.v1.ShardLocationR\blocation\x12'\n" +
+	"\x10last_entry_at_ms\x18\x03 \x01(\x03R\rlastEntryAtMs\x12\x1d\n" +
+	"\n" +
+	"outbox_lag\x18\x04 \x01(\x04R\toutboxLag\x122\n" +
+	"\x15offloaded_through_seq\x18\x05 \x01(\x04R\x13offloadedThroughSeq\x126\n" +
+	"\amembers\x18\x06 \x03(\v2\x1c.carillon.v1.InspectedMemberR\amembers\x12&\n" +
+	"\x0fnext_page_token\x18\a \x01(\tR\rnextPageToken\"\x87\x01\n" +
+	"\x0fInspectedMember\x12+\n" +
+	"\x06member\x18\x01 \x01(\v2\x13.carillon.v1.MemberR\x06member\x12\x19\n" +
+	"\bread_seq\x18\x02 \x01(\x04R\areadSeq\x12,\n" +
+	"\x12hidden_through_seq\x18\x03 \x01(\x04R\x10hiddenThroughSeq\"\xb5\x01\n" +
+	"\x16ExplainDeliveryRequest\x12'\n" +
+	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x12\x17\n" +
+	"\auser_id\x18\x02 \x01(\tR\x06userId\x12\x10\n" +
+	"\x03seq\x18\x03 \x01(\x04R\x03seq\x12\x1b\n" +
+	"\tsender_id\x18\x04 \x01(\tR\bsenderId\x12*\n" +
+	"\x11client_message_id\x18\x05 \x01(\tR\x0fclientMessageId\"\xba\x02\n" +
+	"\x17ExplainDeliveryResponse\x12\x18\n" +
+	"\asummary\x18\x01 \x01(\tR\asummary\x120\n" +
+	"\x05cause\x18\x02 \x01(\x0e2\x1a.carillon.v1.DeliveryCauseR\x05cause\x12/\n" +
+	"\x05steps\x18\x03 \x03(\v2\x19.carillon.v1.DeliveryStepR\x05steps\x12\x10\n" +
+	"\x03seq\x18\x04 \x01(\x04R\x03seq\x12O\n" +
+	"\x15conversation_location\x18\x05 \x01(\v2\x1a.carillon.v1.ShardLocationR\x14conversationLocation\x12?\n" +
+	"\ruser_location\x18\x06 \x01(\v2\x1a.carillon.v1.ShardLocationR\fuserLocation\"\xf4\x03\n" +
+	"\fDeliveryStep\x125\n" +
+	"\x05stage\x18\x01 \x01(\x0e2\x1f.carillon.v1.DeliveryStep.StageR\x05stage\x12;\n" +
+	"\aoutcome\x18\x02 \x01(\x0e2!.carillon.v1.DeliveryStep.OutcomeR\aoutcome\x120\n" +
+	"\x05cause\x18\x03 \x01(\x0e2\x1a.carillon.v1.DeliveryCauseR\x05cause\x12\x12\n" +
+	"\x04text\x18\x04 \x01(\tR\x04text\x122\n" +
+	"\x15from_current_settings\x18\x05 \x01(\bR\x13fromCurrentSettings\x12\x1b\n" +
+	"\tdevice_id\x18\x06 \x01(\tR\bdeviceId\x12\x13\n" +
+	"\x05at_ms\x18\a \x01(\x03R\x04atMs\"h\n" +
+	"\x05Stage\x12\x15\n" +
+	"\x11STAGE_UNSPECIFIED\x10\x00\x12\n" +
+	"\n" +
+	"\x06STORED\x10\x01\x12\r\n" +
+	"\tRECIPIENT\x10\x02\x12\t\n" +
+	"\x05INBOX\x10\x03\x12\n" +
+	"\n" +
+	"\x06DEVICE\x10\x04\x12\f\n" +
+	"\bNOTIFIED\x10\x05\x12\b\n" +
+	"\x04READ\x10\x06\"Z\n" +
+	"\aOutcome\x12\x17\n" +
+	"\x13OUTCOME_UNSPECIFIED\x10\x00\x12\a\n" +
+	"\x03YES\x10\x01\x12\x06\n" +
+	"\x02NO\x10\x02\x12\v\n" +
+	"\aPENDING\x10\x03\x12\v\n" +
+	"\aUNKNOWN\x10\x04\x12\v\n" +
+	"\aSKIPPED\x10\x05\"f\n" +
 	"\x12SearchUsersRequest\x12\x14\n" +
 	"\x05query\x18\x01 \x01(\tR\x05query\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
@@ -2306,7 +4481,81 @@ const file_carillon_v1_backend_proto_rawDesc = "" +
 	"\x0erejected_at_ms\x18\x03 \x01(\x03R\frejectedAtMs\",\n" +
 	"\x18DeleteDeadLettersRequest\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\tR\x03ids\"\x1b\n" +
-	"\x19DeleteDeadLettersResponse\"\x9b\x01\n" +
+	"\x19DeleteDeadLettersResponse\"+\n" +
+	"\x17RetryDeadLettersRequest\x12\x10\n" +
+	"\x03ids\x18\x01 \x03(\tR\x03ids\"R\n" +
+	"\x18RetryDeadLettersResponse\x126\n" +
+	"\x06events\x18\x01 \x03(\v2\x1e.carillon.v1.RetriedDeadLetterR\x06events\"W\n" +
+	"\x11RetriedDeadLetter\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x122\n" +
+	"\x06result\x18\x02 \x01(\v2\x1a.carillon.v1.WebhookResultR\x06result\"\x14\n" +
+	"\x12TestWebhookRequest\"b\n" +
+	"\x13TestWebhookResponse\x122\n" +
+	"\x06result\x18\x01 \x01(\v2\x1a.carillon.v1.WebhookResultR\x06result\x12\x17\n" +
+	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\"\xd2\x02\n" +
+	"\rWebhookResult\x12<\n" +
+	"\aoutcome\x18\x01 \x01(\x0e2\".carillon.v1.WebhookResult.OutcomeR\aoutcome\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x16\n" +
+	"\x06status\x18\x03 \x01(\rR\x06status\x12\x1f\n" +
+	"\vduration_ms\x18\x04 \x01(\rR\n" +
+	"durationMs\x12\x18\n" +
+	"\amessage\x18\x05 \x01(\tR\amessage\"\x95\x01\n" +
+	"\aOutcome\x12\x17\n" +
+	"\x13OUTCOME_UNSPECIFIED\x10\x00\x12\f\n" +
+	"\bACCEPTED\x10\x01\x12\x0e\n" +
+	"\n" +
+	"DNS_FAILED\x10\x02\x12\x16\n" +
+	"\x12CONNECTION_REFUSED\x10\x03\x12\x0e\n" +
+	"\n" +
+	"TLS_FAILED\x10\x04\x12\r\n" +
+	"\tTIMED_OUT\x10\x05\x12\x10\n" +
+	"\fERROR_STATUS\x10\x06\x12\n" +
+	"\n" +
+	"\x06FAILED\x10\a\"\xab\x01\n" +
+	"\x17ListRecentErrorsRequest\x12\x17\n" +
+	"\auser_id\x18\x01 \x01(\tR\x06userId\x12'\n" +
+	"\x0fconversation_id\x18\x02 \x01(\tR\x0econversationId\x121\n" +
+	"\x04kind\x18\x03 \x01(\x0e2\x1d.carillon.v1.RecentError.KindR\x04kind\x12\x1b\n" +
+	"\tpage_size\x18\x04 \x01(\rR\bpageSize\"\x99\x01\n" +
+	"\x18ListRecentErrorsResponse\x120\n" +
+	"\x06errors\x18\x01 \x03(\v2\x18.carillon.v1.RecentErrorR\x06errors\x120\n" +
+	"\x14unreachable_node_ids\x18\x02 \x03(\x04R\x12unreachableNodeIds\x12\x19\n" +
+	"\bhas_more\x18\x03 \x01(\bR\ahasMore\"\xe7\x03\n" +
+	"\vRecentError\x121\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x1d.carillon.v1.RecentError.KindR\x04kind\x12$\n" +
+	"\x0eoccurred_at_ms\x18\x02 \x01(\x03R\foccurredAtMs\x12\x17\n" +
+	"\anode_id\x18\x03 \x01(\x04R\x06nodeId\x12\x17\n" +
+	"\auser_id\x18\x04 \x01(\tR\x06userId\x12\x1b\n" +
+	"\tdevice_id\x18\x05 \x01(\tR\bdeviceId\x12'\n" +
+	"\x0fconversation_id\x18\x06 \x01(\tR\x0econversationId\x12\x1c\n" +
+	"\toperation\x18\a \x01(\tR\toperation\x12\x16\n" +
+	"\x06reason\x18\b \x01(\tR\x06reason\x12\x18\n" +
+	"\amessage\x18\t \x01(\tR\amessage\x12*\n" +
+	"\x11client_message_id\x18\n" +
+	" \x01(\tR\x0fclientMessageId\x12\x10\n" +
+	"\x03seq\x18\v \x01(\x04R\x03seq\x12\x14\n" +
+	"\x05count\x18\f \x01(\rR\x05count\"c\n" +
+	"\x04Kind\x12\x14\n" +
+	"\x10KIND_UNSPECIFIED\x10\x00\x12\b\n" +
+	"\x04CALL\x10\x01\x12\b\n" +
+	"\x04SEND\x10\x02\x12\n" +
+	"\n" +
+	"\x06STREAM\x10\x03\x12\x0e\n" +
+	"\n" +
+	"CREDENTIAL\x10\x04\x12\v\n" +
+	"\aWEBHOOK\x10\x05\x12\b\n" +
+	"\x04PUSH\x10\x06\")\n" +
+	"\x11CheckTokenRequest\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\tR\x05token\"z\n" +
+	"\x12CheckTokenResponse\x12\x1a\n" +
+	"\baccepted\x18\x01 \x01(\bR\baccepted\x12/\n" +
+	"\x06checks\x18\x02 \x03(\v2\x17.carillon.v1.TokenCheckR\x06checks\x12\x17\n" +
+	"\auser_id\x18\x03 \x01(\tR\x06userId\"R\n" +
+	"\n" +
+	"TokenCheck\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06passed\x18\x02 \x01(\bR\x06passed\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\"\x9b\x01\n" +
 	"\x17SendNotificationRequest\x12\x19\n" +
 	"\buser_ids\x18\x01 \x03(\tR\auserIds\x12'\n" +
 	"\x0fnotification_id\x18\x02 \x01(\tR\x0enotificationId\x12\x14\n" +
@@ -2317,10 +4566,33 @@ const file_carillon_v1_backend_proto_rawDesc = "" +
 	"\x16TestPushTargetsRequest\x12\x17\n" +
 	"\auser_id\x18\x01 \x01(\tR\x06userId\"H\n" +
 	"\x17TestPushTargetsResponse\x12-\n" +
-	"\adevices\x18\x01 \x03(\v2\x13.carillon.v1.DeviceR\adevices2\x86\v\n" +
+	"\adevices\x18\x01 \x03(\v2\x13.carillon.v1.DeviceR\adevices*\xc1\x04\n" +
+	"\rDeliveryCause\x12\x1e\n" +
+	"\x1aDELIVERY_CAUSE_UNSPECIFIED\x10\x00\x12$\n" +
+	" DELIVERY_CAUSE_SHARD_UNAVAILABLE\x10\x01\x12\x1d\n" +
+	"\x19DELIVERY_CAUSE_NOT_STORED\x10\x02\x12\x1b\n" +
+	"\x17DELIVERY_CAUSE_REJECTED\x10\x03\x12\x1c\n" +
+	"\x18DELIVERY_CAUSE_NO_RECORD\x10\x04\x12\x1a\n" +
+	"\x16DELIVERY_CAUSE_DELETED\x10\x05\x12\x19\n" +
+	"\x15DELIVERY_CAUSE_HIDDEN\x10\x06\x12\x1a\n" +
+	"\x16DELIVERY_CAUSE_BLOCKED\x10\a\x12\x1f\n" +
+	"\x1bDELIVERY_CAUSE_NOT_A_MEMBER\x10\b\x12\x1f\n" +
+	"\x1bDELIVERY_CAUSE_JOINED_LATER\x10\t\x12 \n" +
+	"\x1cDELIVERY_CAUSE_TIMELINE_ONLY\x10\n" +
+	"\x12\x1c\n" +
+	"\x18DELIVERY_CAUSE_IN_OUTBOX\x10\v\x12\x1d\n" +
+	"\x19DELIVERY_CAUSE_RESTRICTED\x10\f\x12\x1a\n" +
+	"\x16DELIVERY_CAUSE_OFFLINE\x10\r\x12#\n" +
+	"\x1fDELIVERY_CAUSE_NOT_ACKNOWLEDGED\x10\x0e\x12\x18\n" +
+	"\x14DELIVERY_CAUSE_MUTED\x10\x0f\x12!\n" +
+	"\x1dDELIVERY_CAUSE_NO_PUSH_TARGET\x10\x10\x12\x1e\n" +
+	"\x1aDELIVERY_CAUSE_PUSH_FAILED\x10\x112\x9c\x10\n" +
 	"\aBackend\x12P\n" +
 	"\vUpdateUsers\x12\x1f.carillon.v1.UpdateUsersRequest\x1a .carillon.v1.UpdateUsersResponse\x12L\n" +
 	"\bGetUsers\x12\x1c.carillon.v1.GetUsersRequest\x1a\x1d.carillon.v1.GetUsersResponse\"\x03\x90\x02\x01\x12U\n" +
+	"\vInspectUser\x12\x1f.carillon.v1.InspectUserRequest\x1a .carillon.v1.InspectUserResponse\"\x03\x90\x02\x01\x12m\n" +
+	"\x13InspectConversation\x12'.carillon.v1.InspectConversationRequest\x1a(.carillon.v1.InspectConversationResponse\"\x03\x90\x02\x01\x12a\n" +
+	"\x0fExplainDelivery\x12#.carillon.v1.ExplainDeliveryRequest\x1a$.carillon.v1.ExplainDeliveryResponse\"\x03\x90\x02\x01\x12U\n" +
 	"\vSearchUsers\x12\x1f.carillon.v1.SearchUsersRequest\x1a .carillon.v1.SearchUsersResponse\"\x03\x90\x02\x01\x12X\n" +
 	"\fSearchGroups\x12 .carillon.v1.SearchGroupsRequest\x1a!.carillon.v1.SearchGroupsResponse\"\x03\x90\x02\x01\x12N\n" +
 	"\x0eSearchMessages\x12\x1a.carillon.v1.SearchRequest\x1a\x1b.carillon.v1.SearchResponse\"\x03\x90\x02\x01\x12D\n" +
@@ -2334,6 +4606,11 @@ const file_carillon_v1_backend_proto_rawDesc = "" +
 	"\x11ImportAnnotations\x12%.carillon.v1.ImportAnnotationsRequest\x1a&.carillon.v1.ImportAnnotationsResponse\x12a\n" +
 	"\x0fListDeadLetters\x12#.carillon.v1.ListDeadLettersRequest\x1a$.carillon.v1.ListDeadLettersResponse\"\x03\x90\x02\x01\x12b\n" +
 	"\x11DeleteDeadLetters\x12%.carillon.v1.DeleteDeadLettersRequest\x1a&.carillon.v1.DeleteDeadLettersResponse\x12_\n" +
+	"\x10RetryDeadLetters\x12$.carillon.v1.RetryDeadLettersRequest\x1a%.carillon.v1.RetryDeadLettersResponse\x12P\n" +
+	"\vTestWebhook\x12\x1f.carillon.v1.TestWebhookRequest\x1a .carillon.v1.TestWebhookResponse\x12d\n" +
+	"\x10ListRecentErrors\x12$.carillon.v1.ListRecentErrorsRequest\x1a%.carillon.v1.ListRecentErrorsResponse\"\x03\x90\x02\x01\x12R\n" +
+	"\n" +
+	"CheckToken\x12\x1e.carillon.v1.CheckTokenRequest\x1a\x1f.carillon.v1.CheckTokenResponse\"\x03\x90\x02\x01\x12_\n" +
 	"\x10SendNotification\x12$.carillon.v1.SendNotificationRequest\x1a%.carillon.v1.SendNotificationResponse\x12\\\n" +
 	"\x0fTestPushTargets\x12#.carillon.v1.TestPushTargetsRequest\x1a$.carillon.v1.TestPushTargetsResponseb\x06proto3"
 
@@ -2349,117 +4626,191 @@ func file_carillon_v1_backend_proto_rawDescGZIP() []byte {
 	return file_carillon_v1_backend_proto_rawDescData
 }
 
-var file_carillon_v1_backend_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_carillon_v1_backend_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_carillon_v1_backend_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
 var file_carillon_v1_backend_proto_goTypes = []any{
-	(*User)(nil),                      // 0: carillon.v1.User
-	(*Ban)(nil),                       // 1: carillon.v1.Ban
-	(*UpdateUsersRequest)(nil),        // 2: carillon.v1.UpdateUsersRequest
-	(*UserUpdate)(nil),                // 3: carillon.v1.UserUpdate
-	(*LockedFields)(nil),              // 4: carillon.v1.LockedFields
-	(*UserTags)(nil),                  // 5: carillon.v1.UserTags
-	(*UpdateUsersResponse)(nil),       // 6: carillon.v1.UpdateUsersResponse
-	(*GetUsersRequest)(nil),           // 7: carillon.v1.GetUsersRequest
-	(*GetUsersResponse)(nil),          // 8: carillon.v1.GetUsersResponse
-	(*SearchUsersRequest)(nil),        // 9: carillon.v1.SearchUsersRequest
-	(*SearchUsersResponse)(nil),       // 10: carillon.v1.SearchUsersResponse
-	(*SearchGroupsRequest)(nil),       // 11: carillon.v1.SearchGroupsRequest
-	(*SearchGroupsResponse)(nil),      // 12: carillon.v1.SearchGroupsResponse
-	(*BanUserRequest)(nil),            // 13: carillon.v1.BanUserRequest
-	(*BanUserResponse)(nil),           // 14: carillon.v1.BanUserResponse
-	(*ReactivateUserRequest)(nil),     // 15: carillon.v1.ReactivateUserRequest
-	(*ReactivateUserResponse)(nil),    // 16: carillon.v1.ReactivateUserResponse
-	(*DeleteUserRequest)(nil),         // 17: carillon.v1.DeleteUserRequest
-	(*DeleteUserResponse)(nil),        // 18: carillon.v1.DeleteUserResponse
-	(*SignOutUserRequest)(nil),        // 19: carillon.v1.SignOutUserRequest
-	(*SignOutUserResponse)(nil),       // 20: carillon.v1.SignOutUserResponse
-	(*RevokeTokensRequest)(nil),       // 21: carillon.v1.RevokeTokensRequest
-	(*RevokeTokensResponse)(nil),      // 22: carillon.v1.RevokeTokensResponse
-	(*ImportMessagesRequest)(nil),     // 23: carillon.v1.ImportMessagesRequest
-	(*ImportedMessage)(nil),           // 24: carillon.v1.ImportedMessage
-	(*ImportMessagesResponse)(nil),    // 25: carillon.v1.ImportMessagesResponse
-	(*ImportAnnotationsRequest)(nil),  // 26: carillon.v1.ImportAnnotationsRequest
-	(*ImportedAnnotation)(nil),        // 27: carillon.v1.ImportedAnnotation
-	(*ImportAnnotationsResponse)(nil), // 28: carillon.v1.ImportAnnotationsResponse
-	(*RejectedAnnotation)(nil),        // 29: carillon.v1.RejectedAnnotation
-	(*ListDeadLettersRequest)(nil),    // 30: carillon.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),   // 31: carillon.v1.ListDeadLettersResponse
-	(*DeadLetter)(nil),                // 32: carillon.v1.DeadLetter
-	(*DeleteDeadLettersRequest)(nil),  // 33: carillon.v1.DeleteDeadLettersRequest
-	(*DeleteDeadLettersResponse)(nil), // 34: carillon.v1.DeleteDeadLettersResponse
-	(*SendNotificationRequest)(nil),   // 35: carillon.v1.SendNotificationRequest
-	(*SendNotificationResponse)(nil),  // 36: carillon.v1.SendNotificationResponse
-	(*TestPushTargetsRequest)(nil),    // 37: carillon.v1.TestPushTargetsRequest
-	(*TestPushTargetsResponse)(nil),   // 38: carillon.v1.TestPushTargetsResponse
-	(*Profile)(nil),                   // 39: carillon.v1.Profile
-	(*ProfileUpdate)(nil),             // 40: carillon.v1.ProfileUpdate
-	(*Conversation)(nil),              // 41: carillon.v1.Conversation
-	(*Content)(nil),                   // 42: carillon.v1.Content
-	(*Edit)(nil),                      // 43: carillon.v1.Edit
-	(*WebhookEvent)(nil),              // 44: carillon.v1.WebhookEvent
-	(*Device)(nil),                    // 45: carillon.v1.Device
-	(*SearchRequest)(nil),             // 46: carillon.v1.SearchRequest
-	(*SearchResponse)(nil),            // 47: carillon.v1.SearchResponse
+	(DeliveryCause)(0),                  // 0: carillon.v1.DeliveryCause
+	(DeliveryStep_Stage)(0),             // 1: carillon.v1.DeliveryStep.Stage
+	(DeliveryStep_Outcome)(0),           // 2: carillon.v1.DeliveryStep.Outcome
+	(WebhookResult_Outcome)(0),          // 3: carillon.v1.WebhookResult.Outcome
+	(RecentError_Kind)(0),               // 4: carillon.v1.RecentError.Kind
+	(*User)(nil),                        // 5: carillon.v1.User
+	(*Ban)(nil),                         // 6: carillon.v1.Ban
+	(*UpdateUsersRequest)(nil),          // 7: carillon.v1.UpdateUsersRequest
+	(*UserUpdate)(nil),                  // 8: carillon.v1.UserUpdate
+	(*LockedFields)(nil),                // 9: carillon.v1.LockedFields
+	(*UserTags)(nil),                    // 10: carillon.v1.UserTags
+	(*UpdateUsersResponse)(nil),         // 11: carillon.v1.UpdateUsersResponse
+	(*GetUsersRequest)(nil),             // 12: carillon.v1.GetUsersRequest
+	(*GetUsersResponse)(nil),            // 13: carillon.v1.GetUsersResponse
+	(*ShardLocation)(nil),               // 14: carillon.v1.ShardLocation
+	(*InspectUserRequest)(nil),          // 15: carillon.v1.InspectUserRequest
+	(*InspectUserResponse)(nil),         // 16: carillon.v1.InspectUserResponse
+	(*InspectedDevice)(nil),             // 17: carillon.v1.InspectedDevice
+	(*BadgeRow)(nil),                    // 18: carillon.v1.BadgeRow
+	(*InspectConversationRequest)(nil),  // 19: carillon.v1.InspectConversationRequest
+	(*InspectConversationResponse)(nil), // 20: carillon.v1.InspectConversationResponse
+	(*InspectedMember)(nil),             // 21: carillon.v1.InspectedMember
+	(*ExplainDeliveryRequest)(nil),      // 22: carillon.v1.ExplainDeliveryRequest
+	(*ExplainDeliveryResponse)(nil),     // 23: carillon.v1.ExplainDeliveryResponse
+	(*DeliveryStep)(nil),                // 24: carillon.v1.DeliveryStep
+	(*SearchUsersRequest)(nil),          // 25: carillon.v1.SearchUsersRequest
+	(*SearchUsersResponse)(nil),         // 26: carillon.v1.SearchUsersResponse
+	(*SearchGroupsRequest)(nil),         // 27: carillon.v1.SearchGroupsRequest
+	(*SearchGroupsResponse)(nil),        // 28: carillon.v1.SearchGroupsResponse
+	(*BanUserRequest)(nil),              // 29: carillon.v1.BanUserRequest
+	(*BanUserResponse)(nil),             // 30: carillon.v1.BanUserResponse
+	(*ReactivateUserRequest)(nil),       // 31: carillon.v1.ReactivateUserRequest
+	(*ReactivateUserResponse)(nil),      // 32: carillon.v1.ReactivateUserResponse
+	(*DeleteUserRequest)(nil),           // 33: carillon.v1.DeleteUserRequest
+	(*DeleteUserResponse)(nil),          // 34: carillon.v1.DeleteUserResponse
+	(*SignOutUserRequest)(nil),          // 35: carillon.v1.SignOutUserRequest
+	(*SignOutUserResponse)(nil),         // 36: carillon.v1.SignOutUserResponse
+	(*RevokeTokensRequest)(nil),         // 37: carillon.v1.RevokeTokensRequest
+	(*RevokeTokensResponse)(nil),        // 38: carillon.v1.RevokeTokensResponse
+	(*ImportMessagesRequest)(nil),       // 39: carillon.v1.ImportMessagesRequest
+	(*ImportedMessage)(nil),             // 40: carillon.v1.ImportedMessage
+	(*ImportMessagesResponse)(nil),      // 41: carillon.v1.ImportMessagesResponse
+	(*ImportAnnotationsRequest)(nil),    // 42: carillon.v1.ImportAnnotationsRequest
+	(*ImportedAnnotation)(nil),          // 43: carillon.v1.ImportedAnnotation
+	(*ImportAnnotationsResponse)(nil),   // 44: carillon.v1.ImportAnnotationsResponse
+	(*RejectedAnnotation)(nil),          // 45: carillon.v1.RejectedAnnotation
+	(*ListDeadLettersRequest)(nil),      // 46: carillon.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),     // 47: carillon.v1.ListDeadLettersResponse
+	(*DeadLetter)(nil),                  // 48: carillon.v1.DeadLetter
+	(*DeleteDeadLettersRequest)(nil),    // 49: carillon.v1.DeleteDeadLettersRequest
+	(*DeleteDeadLettersResponse)(nil),   // 50: carillon.v1.DeleteDeadLettersResponse
+	(*RetryDeadLettersRequest)(nil),     // 51: carillon.v1.RetryDeadLettersRequest
+	(*RetryDeadLettersResponse)(nil),    // 52: carillon.v1.RetryDeadLettersResponse
+	(*RetriedDeadLetter)(nil),           // 53: carillon.v1.RetriedDeadLetter
+	(*TestWebhookRequest)(nil),          // 54: carillon.v1.TestWebhookRequest
+	(*TestWebhookResponse)(nil),         // 55: carillon.v1.TestWebhookResponse
+	(*WebhookResult)(nil),               // 56: carillon.v1.WebhookResult
+	(*ListRecentErrorsRequest)(nil),     // 57: carillon.v1.ListRecentErrorsRequest
+	(*ListRecentErrorsResponse)(nil),    // 58: carillon.v1.ListRecentErrorsResponse
+	(*RecentError)(nil),                 // 59: carillon.v1.RecentError
+	(*CheckTokenRequest)(nil),           // 60: carillon.v1.CheckTokenRequest
+	(*CheckTokenResponse)(nil),          // 61: carillon.v1.CheckTokenResponse
+	(*TokenCheck)(nil),                  // 62: carillon.v1.TokenCheck
+	(*SendNotificationRequest)(nil),     // 63: carillon.v1.SendNotificationRequest
+	(*SendNotificationResponse)(nil),    // 64: carillon.v1.SendNotificationResponse
+	(*TestPushTargetsRequest)(nil),      // 65: carillon.v1.TestPushTargetsRequest
+	(*TestPushTargetsResponse)(nil),     // 66: carillon.v1.TestPushTargetsResponse
+	(*Profile)(nil),                     // 67: carillon.v1.Profile
+	(*ProfileUpdate)(nil),               // 68: carillon.v1.ProfileUpdate
+	(*Presence)(nil),                    // 69: carillon.v1.Presence
+	(*UserSettings)(nil),                // 70: carillon.v1.UserSettings
+	(*Device)(nil),                      // 71: carillon.v1.Device
+	(NotificationLevel)(0),              // 72: carillon.v1.NotificationLevel
+	(*Conversation)(nil),                // 73: carillon.v1.Conversation
+	(*Member)(nil),                      // 74: carillon.v1.Member
+	(*Content)(nil),                     // 75: carillon.v1.Content
+	(*Edit)(nil),                        // 76: carillon.v1.Edit
+	(*WebhookEvent)(nil),                // 77: carillon.v1.WebhookEvent
+	(*SearchRequest)(nil),               // 78: carillon.v1.SearchRequest
+	(*SearchResponse)(nil),              // 79: carillon.v1.SearchResponse
 }
 var file_carillon_v1_backend_proto_depIdxs = []int32{
-	39, // 0: carillon.v1.User.profile:type_name -> carillon.v1.Profile
-	1,  // 1: carillon.v1.User.ban:type_name -> carillon.v1.Ban
-	3,  // 2: carillon.v1.UpdateUsersRequest.users:type_name -> carillon.v1.UserUpdate
-	40, // 3: carillon.v1.UserUpdate.update:type_name -> carillon.v1.ProfileUpdate
-	5,  // 4: carillon.v1.UserUpdate.tags:type_name -> carillon.v1.UserTags
-	4,  // 5: carillon.v1.UserUpdate.locked_fields:type_name -> carillon.v1.LockedFields
-	0,  // 6: carillon.v1.UpdateUsersResponse.users:type_name -> carillon.v1.User
-	0,  // 7: carillon.v1.GetUsersResponse.users:type_name -> carillon.v1.User
-	0,  // 8: carillon.v1.SearchUsersResponse.users:type_name -> carillon.v1.User
-	41, // 9: carillon.v1.SearchGroupsResponse.groups:type_name -> carillon.v1.Conversation
-	0,  // 10: carillon.v1.BanUserResponse.user:type_name -> carillon.v1.User
-	0,  // 11: carillon.v1.ReactivateUserResponse.user:type_name -> carillon.v1.User
-	0,  // 12: carillon.v1.DeleteUserResponse.user:type_name -> carillon.v1.User
-	0,  // 13: carillon.v1.RevokeTokensResponse.user:type_name -> carillon.v1.User
-	24, // 14: carillon.v1.ImportMessagesRequest.messages:type_name -> carillon.v1.ImportedMessage
-	42, // 15: carillon.v1.ImportedMessage.content:type_name -> carillon.v1.Content
-	43, // 16: carillon.v1.ImportedMessage.edits:type_name -> carillon.v1.Edit
-	27, // 17: carillon.v1.ImportAnnotationsRequest.annotations:type_name -> carillon.v1.ImportedAnnotation
-	29, // 18: carillon.v1.ImportAnnotationsResponse.rejected:type_name -> carillon.v1.RejectedAnnotation
-	32, // 19: carillon.v1.ListDeadLettersResponse.events:type_name -> carillon.v1.DeadLetter
-	44, // 20: carillon.v1.DeadLetter.event:type_name -> carillon.v1.WebhookEvent
-	45, // 21: carillon.v1.TestPushTargetsResponse.devices:type_name -> carillon.v1.Device
-	2,  // 22: carillon.v1.Backend.UpdateUsers:input_type -> carillon.v1.UpdateUsersRequest
-	7,  // 23: carillon.v1.Backend.GetUsers:input_type -> carillon.v1.GetUsersRequest
-	9,  // 24: carillon.v1.Backend.SearchUsers:input_type -> carillon.v1.SearchUsersRequest
-	11, // 25: carillon.v1.Backend.SearchGroups:input_type -> carillon.v1.SearchGroupsRequest
-	46, // 26: carillon.v1.Backend.SearchMessages:input_type -> carillon.v1.SearchRequest
-	13, // 27: carillon.v1.Backend.BanUser:input_type -> carillon.v1.BanUserRequest
-	15, // 28: carillon.v1.Backend.ReactivateUser:input_type -> carillon.v1.ReactivateUserRequest
-	17, // 29: carillon.v1.Backend.DeleteUser:input_type -> carillon.v1.DeleteUserRequest
-	19, // 30: carillon.v1.Backend.SignOutUser:input_type -> carillon.v1.SignOutUserRequest
-	21, // 31: carillon.v1.Backend.RevokeTokens:input_type -> carillon.v1.RevokeTokensRequest
-	23, // 32: carillon.v1.Backend.ImportMessages:input_type -> carillon.v1.ImportMessagesRequest
-	26, // 33: carillon.v1.Backend.ImportAnnotations:input_type -> carillon.v1.ImportAnnotationsRequest
-	30, // 34: carillon.v1.Backend.ListDeadLetters:input_type -> carillon.v1.ListDeadLettersRequest
-	33, // 35: carillon.v1.Backend.DeleteDeadLetters:input_type -> carillon.v1.DeleteDeadLettersRequest
-	35, // 36: carillon.v1.Backend.SendNotification:input_type -> carillon.v1.SendNotificationRequest
-	37, // 37: carillon.v1.Backend.TestPushTargets:input_type -> carillon.v1.TestPushTargetsRequest
-	6,  // 38: carillon.v1.Backend.UpdateUsers:output_type -> carillon.v1.UpdateUsersResponse
-	8,  // 39: carillon.v1.Backend.GetUsers:output_type -> carillon.v1.GetUsersResponse
-	10, // 40: carillon.v1.Backend.SearchUsers:output_type -> carillon.v1.SearchUsersResponse
-	12, // 41: carillon.v1.Backend.SearchGroups:output_type -> carillon.v1.SearchGroupsResponse
-	47, // 42: carillon.v1.Backend.SearchMessages:output_type -> carillon.v1.SearchResponse
-	14, // 43: carillon.v1.Backend.BanUser:output_type -> carillon.v1.BanUserResponse
-	16, // 44: carillon.v1.Backend.ReactivateUser:output_type -> carillon.v1.ReactivateUserResponse
-	18, // 45: carillon.v1.Backend.DeleteUser:output_type -> carillon.v1.DeleteUserResponse
-	20, // 46: carillon.v1.Backend.SignOutUser:output_type -> carillon.v1.SignOutUserResponse
-	22, // 47: carillon.v1.Backend.RevokeTokens:output_type -> carillon.v1.RevokeTokensResponse
-	25, // 48: carillon.v1.Backend.ImportMessages:output_type -> carillon.v1.ImportMessagesResponse
-	28, // 49: carillon.v1.Backend.ImportAnnotations:output_type -> carillon.v1.ImportAnnotationsResponse
-	31, // 50: carillon.v1.Backend.ListDeadLetters:output_type -> carillon.v1.ListDeadLettersResponse
-	34, // 51: carillon.v1.Backend.DeleteDeadLetters:output_type -> carillon.v1.DeleteDeadLettersResponse
-	36, // 52: carillon.v1.Backend.SendNotification:output_type -> carillon.v1.SendNotificationResponse
-	38, // 53: carillon.v1.Backend.TestPushTargets:output_type -> carillon.v1.TestPushTargetsResponse
-	38, // [38:54] is the sub-list for method output_type
-	22, // [22:38] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	67, // 0: carillon.v1.User.profile:type_name -> carillon.v1.Profile
+	6,  // 1: carillon.v1.User.ban:type_name -> carillon.v1.Ban
+	8,  // 2: carillon.v1.UpdateUsersRequest.users:type_name -> carillon.v1.UserUpdate
+	68, // 3: carillon.v1.UserUpdate.update:type_name -> carillon.v1.ProfileUpdate
+	10, // 4: carillon.v1.UserUpdate.tags:type_name -> carillon.v1.UserTags
+	9,  // 5: carillon.v1.UserUpdate.locked_fields:type_name -> carillon.v1.LockedFields
+	5,  // 6: carillon.v1.UpdateUsersResponse.users:type_name -> carillon.v1.User
+	5,  // 7: carillon.v1.GetUsersResponse.users:type_name -> carillon.v1.User
+	5,  // 8: carillon.v1.InspectUserResponse.user:type_name -> carillon.v1.User
+	14, // 9: carillon.v1.InspectUserResponse.location:type_name -> carillon.v1.ShardLocation
+	69, // 10: carillon.v1.InspectUserResponse.presence:type_name -> carillon.v1.Presence
+	70, // 11: carillon.v1.InspectUserResponse.settings:type_name -> carillon.v1.UserSettings
+	17, // 12: carillon.v1.InspectUserResponse.devices:type_name -> carillon.v1.InspectedDevice
+	18, // 13: carillon.v1.InspectUserResponse.badge_rows:type_name -> carillon.v1.BadgeRow
+	71, // 14: carillon.v1.InspectedDevice.device:type_name -> carillon.v1.Device
+	72, // 15: carillon.v1.BadgeRow.level:type_name -> carillon.v1.NotificationLevel
+	73, // 16: carillon.v1.InspectConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	14, // 17: carillon.v1.InspectConversationResponse.location:type_name -> carillon.v1.ShardLocation
+	21, // 18: carillon.v1.InspectConversationResponse.members:type_name -> carillon.v1.InspectedMember
+	74, // 19: carillon.v1.InspectedMember.member:type_name -> carillon.v1.Member
+	0,  // 20: carillon.v1.ExplainDeliveryResponse.cause:type_name -> carillon.v1.DeliveryCause
+	24, // 21: carillon.v1.ExplainDeliveryResponse.steps:type_name -> carillon.v1.DeliveryStep
+	14, // 22: carillon.v1.ExplainDeliveryResponse.conversation_location:type_name -> carillon.v1.ShardLocation
+	14, // 23: carillon.v1.ExplainDeliveryResponse.user_location:type_name -> carillon.v1.ShardLocation
+	1,  // 24: carillon.v1.DeliveryStep.stage:type_name -> carillon.v1.DeliveryStep.Stage
+	2,  // 25: carillon.v1.DeliveryStep.outcome:type_name -> carillon.v1.DeliveryStep.Outcome
+	0,  // 26: carillon.v1.DeliveryStep.cause:type_name -> carillon.v1.DeliveryCause
+	5,  // 27: carillon.v1.SearchUsersResponse.users:type_name -> carillon.v1.User
+	73, // 28: carillon.v1.SearchGroupsResponse.groups:type_name -> carillon.v1.Conversation
+	5,  // 29: carillon.v1.BanUserResponse.user:type_name -> carillon.v1.User
+	5,  // 30: carillon.v1.ReactivateUserResponse.user:type_name -> carillon.v1.User
+	5,  // 31: carillon.v1.DeleteUserResponse.user:type_name -> carillon.v1.User
+	5,  // 32: carillon.v1.RevokeTokensResponse.user:type_name -> carillon.v1.User
+	40, // 33: carillon.v1.ImportMessagesRequest.messages:type_name -> carillon.v1.ImportedMessage
+	75, // 34: carillon.v1.ImportedMessage.content:type_name -> carillon.v1.Content
+	76, // 35: carillon.v1.ImportedMessage.edits:type_name -> carillon.v1.Edit
+	43, // 36: carillon.v1.ImportAnnotationsRequest.annotations:type_name -> carillon.v1.ImportedAnnotation
+	45, // 37: carillon.v1.ImportAnnotationsResponse.rejected:type_name -> carillon.v1.RejectedAnnotation
+	48, // 38: carillon.v1.ListDeadLettersResponse.events:type_name -> carillon.v1.DeadLetter
+	77, // 39: carillon.v1.DeadLetter.event:type_name -> carillon.v1.WebhookEvent
+	53, // 40: carillon.v1.RetryDeadLettersResponse.events:type_name -> carillon.v1.RetriedDeadLetter
+	56, // 41: carillon.v1.RetriedDeadLetter.result:type_name -> carillon.v1.WebhookResult
+	56, // 42: carillon.v1.TestWebhookResponse.result:type_name -> carillon.v1.WebhookResult
+	3,  // 43: carillon.v1.WebhookResult.outcome:type_name -> carillon.v1.WebhookResult.Outcome
+	4,  // 44: carillon.v1.ListRecentErrorsRequest.kind:type_name -> carillon.v1.RecentError.Kind
+	59, // 45: carillon.v1.ListRecentErrorsResponse.errors:type_name -> carillon.v1.RecentError
+	4,  // 46: carillon.v1.RecentError.kind:type_name -> carillon.v1.RecentError.Kind
+	62, // 47: carillon.v1.CheckTokenResponse.checks:type_name -> carillon.v1.TokenCheck
+	71, // 48: carillon.v1.TestPushTargetsResponse.devices:type_name -> carillon.v1.Device
+	7,  // 49: carillon.v1.Backend.UpdateUsers:input_type -> carillon.v1.UpdateUsersRequest
+	12, // 50: carillon.v1.Backend.GetUsers:input_type -> carillon.v1.GetUsersRequest
+	15, // 51: carillon.v1.Backend.InspectUser:input_type -> carillon.v1.InspectUserRequest
+	19, // 52: carillon.v1.Backend.InspectConversation:input_type -> carillon.v1.InspectConversationRequest
+	22, // 53: carillon.v1.Backend.ExplainDelivery:input_type -> carillon.v1.ExplainDeliveryRequest
+	25, // 54: carillon.v1.Backend.SearchUsers:input_type -> carillon.v1.SearchUsersRequest
+	27, // 55: carillon.v1.Backend.SearchGroups:input_type -> carillon.v1.SearchGroupsRequest
+	78, // 56: carillon.v1.Backend.SearchMessages:input_type -> carillon.v1.SearchRequest
+	29, // 57: carillon.v1.Backend.BanUser:input_type -> carillon.v1.BanUserRequest
+	31, // 58: carillon.v1.Backend.ReactivateUser:input_type -> carillon.v1.ReactivateUserRequest
+	33, // 59: carillon.v1.Backend.DeleteUser:input_type -> carillon.v1.DeleteUserRequest
+	35, // 60: carillon.v1.Backend.SignOutUser:input_type -> carillon.v1.SignOutUserRequest
+	37, // 61: carillon.v1.Backend.RevokeTokens:input_type -> carillon.v1.RevokeTokensRequest
+	39, // 62: carillon.v1.Backend.ImportMessages:input_type -> carillon.v1.ImportMessagesRequest
+	42, // 63: carillon.v1.Backend.ImportAnnotations:input_type -> carillon.v1.ImportAnnotationsRequest
+	46, // 64: carillon.v1.Backend.ListDeadLetters:input_type -> carillon.v1.ListDeadLettersRequest
+	49, // 65: carillon.v1.Backend.DeleteDeadLetters:input_type -> carillon.v1.DeleteDeadLettersRequest
+	51, // 66: carillon.v1.Backend.RetryDeadLetters:input_type -> carillon.v1.RetryDeadLettersRequest
+	54, // 67: carillon.v1.Backend.TestWebhook:input_type -> carillon.v1.TestWebhookRequest
+	57, // 68: carillon.v1.Backend.ListRecentErrors:input_type -> carillon.v1.ListRecentErrorsRequest
+	60, // 69: carillon.v1.Backend.CheckToken:input_type -> carillon.v1.CheckTokenRequest
+	63, // 70: carillon.v1.Backend.SendNotification:input_type -> carillon.v1.SendNotificationRequest
+	65, // 71: carillon.v1.Backend.TestPushTargets:input_type -> carillon.v1.TestPushTargetsRequest
+	11, // 72: carillon.v1.Backend.UpdateUsers:output_type -> carillon.v1.UpdateUsersResponse
+	13, // 73: carillon.v1.Backend.GetUsers:output_type -> carillon.v1.GetUsersResponse
+	16, // 74: carillon.v1.Backend.InspectUser:output_type -> carillon.v1.InspectUserResponse
+	20, // 75: carillon.v1.Backend.InspectConversation:output_type -> carillon.v1.InspectConversationResponse
+	23, // 76: carillon.v1.Backend.ExplainDelivery:output_type -> carillon.v1.ExplainDeliveryResponse
+	26, // 77: carillon.v1.Backend.SearchUsers:output_type -> carillon.v1.SearchUsersResponse
+	28, // 78: carillon.v1.Backend.SearchGroups:output_type -> carillon.v1.SearchGroupsResponse
+	79, // 79: carillon.v1.Backend.SearchMessages:output_type -> carillon.v1.SearchResponse
+	30, // 80: carillon.v1.Backend.BanUser:output_type -> carillon.v1.BanUserResponse
+	32, // 81: carillon.v1.Backend.ReactivateUser:output_type -> carillon.v1.ReactivateUserResponse
+	34, // 82: carillon.v1.Backend.DeleteUser:output_type -> carillon.v1.DeleteUserResponse
+	36, // 83: carillon.v1.Backend.SignOutUser:output_type -> carillon.v1.SignOutUserResponse
+	38, // 84: carillon.v1.Backend.RevokeTokens:output_type -> carillon.v1.RevokeTokensResponse
+	41, // 85: carillon.v1.Backend.ImportMessages:output_type -> carillon.v1.ImportMessagesResponse
+	44, // 86: carillon.v1.Backend.ImportAnnotations:output_type -> carillon.v1.ImportAnnotationsResponse
+	47, // 87: carillon.v1.Backend.ListDeadLetters:output_type -> carillon.v1.ListDeadLettersResponse
+	50, // 88: carillon.v1.Backend.DeleteDeadLetters:output_type -> carillon.v1.DeleteDeadLettersResponse
+	52, // 89: carillon.v1.Backend.RetryDeadLetters:output_type -> carillon.v1.RetryDeadLettersResponse
+	55, // 90: carillon.v1.Backend.TestWebhook:output_type -> carillon.v1.TestWebhookResponse
+	58, // 91: carillon.v1.Backend.ListRecentErrors:output_type -> carillon.v1.ListRecentErrorsResponse
+	61, // 92: carillon.v1.Backend.CheckToken:output_type -> carillon.v1.CheckTokenResponse
+	64, // 93: carillon.v1.Backend.SendNotification:output_type -> carillon.v1.SendNotificationResponse
+	66, // 94: carillon.v1.Backend.TestPushTargets:output_type -> carillon.v1.TestPushTargetsResponse
+	72, // [72:95] is the sub-list for method output_type
+	49, // [49:72] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_backend_proto_init() }
@@ -2472,19 +4823,20 @@ func file_carillon_v1_backend_proto_init() {
 		(*User_Ban)(nil),
 		(*User_DeletedAtMs)(nil),
 	}
-	file_carillon_v1_backend_proto_msgTypes[27].OneofWrappers = []any{}
+	file_carillon_v1_backend_proto_msgTypes[38].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_backend_proto_rawDesc), len(file_carillon_v1_backend_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   39,
+			NumEnums:      5,
+			NumMessages:   62,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_carillon_v1_backend_proto_goTypes,
 		DependencyIndexes: file_carillon_v1_backend_proto_depIdxs,
+		EnumInfos:         file_carillon_v1_backend_proto_enumTypes,
 		MessageInfos:      file_carillon_v1_backend_proto_msgTypes,
 	}.Build()
 	File_carillon_v1_backend_proto = out.File

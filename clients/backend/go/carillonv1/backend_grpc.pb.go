@@ -26,22 +26,29 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Backend_UpdateUsers_FullMethodName       = "/carillon.v1.Backend/UpdateUsers"
-	Backend_GetUsers_FullMethodName          = "/carillon.v1.Backend/GetUsers"
-	Backend_SearchUsers_FullMethodName       = "/carillon.v1.Backend/SearchUsers"
-	Backend_SearchGroups_FullMethodName      = "/carillon.v1.Backend/SearchGroups"
-	Backend_SearchMessages_FullMethodName    = "/carillon.v1.Backend/SearchMessages"
-	Backend_BanUser_FullMethodName           = "/carillon.v1.Backend/BanUser"
-	Backend_ReactivateUser_FullMethodName    = "/carillon.v1.Backend/ReactivateUser"
-	Backend_DeleteUser_FullMethodName        = "/carillon.v1.Backend/DeleteUser"
-	Backend_SignOutUser_FullMethodName       = "/carillon.v1.Backend/SignOutUser"
-	Backend_RevokeTokens_FullMethodName      = "/carillon.v1.Backend/RevokeTokens"
-	Backend_ImportMessages_FullMethodName    = "/carillon.v1.Backend/ImportMessages"
-	Backend_ImportAnnotations_FullMethodName = "/carillon.v1.Backend/ImportAnnotations"
-	Backend_ListDeadLetters_FullMethodName   = "/carillon.v1.Backend/ListDeadLetters"
-	Backend_DeleteDeadLetters_FullMethodName = "/carillon.v1.Backend/DeleteDeadLetters"
-	Backend_SendNotification_FullMethodName  = "/carillon.v1.Backend/SendNotification"
-	Backend_TestPushTargets_FullMethodName   = "/carillon.v1.Backend/TestPushTargets"
+	Backend_UpdateUsers_FullMethodName         = "/carillon.v1.Backend/UpdateUsers"
+	Backend_GetUsers_FullMethodName            = "/carillon.v1.Backend/GetUsers"
+	Backend_InspectUser_FullMethodName         = "/carillon.v1.Backend/InspectUser"
+	Backend_InspectConversation_FullMethodName = "/carillon.v1.Backend/InspectConversation"
+	Backend_ExplainDelivery_FullMethodName     = "/carillon.v1.Backend/ExplainDelivery"
+	Backend_SearchUsers_FullMethodName         = "/carillon.v1.Backend/SearchUsers"
+	Backend_SearchGroups_FullMethodName        = "/carillon.v1.Backend/SearchGroups"
+	Backend_SearchMessages_FullMethodName      = "/carillon.v1.Backend/SearchMessages"
+	Backend_BanUser_FullMethodName             = "/carillon.v1.Backend/BanUser"
+	Backend_ReactivateUser_FullMethodName      = "/carillon.v1.Backend/ReactivateUser"
+	Backend_DeleteUser_FullMethodName          = "/carillon.v1.Backend/DeleteUser"
+	Backend_SignOutUser_FullMethodName         = "/carillon.v1.Backend/SignOutUser"
+	Backend_RevokeTokens_FullMethodName        = "/carillon.v1.Backend/RevokeTokens"
+	Backend_ImportMessages_FullMethodName      = "/carillon.v1.Backend/ImportMessages"
+	Backend_ImportAnnotations_FullMethodName   = "/carillon.v1.Backend/ImportAnnotations"
+	Backend_ListDeadLetters_FullMethodName     = "/carillon.v1.Backend/ListDeadLetters"
+	Backend_DeleteDeadLetters_FullMethodName   = "/carillon.v1.Backend/DeleteDeadLetters"
+	Backend_RetryDeadLetters_FullMethodName    = "/carillon.v1.Backend/RetryDeadLetters"
+	Backend_TestWebhook_FullMethodName         = "/carillon.v1.Backend/TestWebhook"
+	Backend_ListRecentErrors_FullMethodName    = "/carillon.v1.Backend/ListRecentErrors"
+	Backend_CheckToken_FullMethodName          = "/carillon.v1.Backend/CheckToken"
+	Backend_SendNotification_FullMethodName    = "/carillon.v1.Backend/SendNotification"
+	Backend_TestPushTargets_FullMethodName     = "/carillon.v1.Backend/TestPushTargets"
 )
 
 // BackendClient is the client API for Backend service.
@@ -53,6 +60,18 @@ type BackendClient interface {
 	UpdateUsers(ctx context.Context, in *UpdateUsersRequest, opts ...grpc.CallOption) (*UpdateUsersResponse, error)
 	// Returns users with their profile, restriction and tags.
 	GetUsers(ctx context.Context, in *GetUsersRequest, opts ...grpc.CallOption) (*GetUsersResponse, error)
+	// Shows why a user cannot connect, and what makes up the badge. Like the next two calls, it moves
+	// no read position and no presence, and returns no content, draft or push token. Command:
+	// `carillon user inspect USER`.
+	InspectUser(ctx context.Context, in *InspectUserRequest, opts ...grpc.CallOption) (*InspectUserResponse, error)
+	// Shows the settings, the members and the progress of any conversation. The API key also needs
+	// the scope `chat.read`. Command: `carillon conversation inspect CONVERSATION`.
+	InspectConversation(ctx context.Context, in *InspectConversationRequest, opts ...grpc.CallOption) (*InspectConversationResponse, error)
+	// Explains how far a message has come towards one user (docs/backend/debugging.md). A shard
+	// without a leader is a step of the explanation, and no error. The API key also needs the scope
+	// `chat.read`. Command: `carillon explain CONVERSATION SEQ --for USER`, or with
+	// `--sender USER --client-message-id ID` in place of SEQ.
+	ExplainDelivery(ctx context.Context, in *ExplainDeliveryRequest, opts ...grpc.CallOption) (*ExplainDeliveryResponse, error)
 	// Searches users by name, id and attributes. An empty query lists all users with a stored
 	// profile, restriction or tags.
 	SearchUsers(ctx context.Context, in *SearchUsersRequest, opts ...grpc.CallOption) (*SearchUsersResponse, error)
@@ -93,6 +112,22 @@ type BackendClient interface {
 	ListDeadLetters(ctx context.Context, in *ListDeadLettersRequest, opts ...grpc.CallOption) (*ListDeadLettersResponse, error)
 	// Deletes handled events from that list.
 	DeleteDeadLetters(ctx context.Context, in *DeleteDeadLettersRequest, opts ...grpc.CallOption) (*DeleteDeadLettersResponse, error)
+	// Posts dead letters again as ListDeadLetters shows them, one by one, and deletes those that the
+	// application backend accepts. They arrive after later events. A repeated call may post an event
+	// twice. Needs `[webhooks]` (FAILED_PRECONDITION, reason WEBHOOK_NOT_CONFIGURED). Command:
+	// `carillon webhooks dead-letters retry`.
+	RetryDeadLetters(ctx context.Context, in *RetryDeadLettersRequest, opts ...grpc.CallOption) (*RetryDeadLettersResponse, error)
+	// Posts one signed event of the kind `test` to `webhooks.url`, from the node that answers, and
+	// returns the result. Needs `[webhooks]`, as RetryDeadLetters does. Command: `carillon webhooks test`.
+	TestWebhook(ctx context.Context, in *TestWebhookRequest, opts ...grpc.CallOption) (*TestWebhookResponse, error)
+	// Lists recent rejections, failed webhook requests and decisions about notifications, from all
+	// reachable nodes. Each node has in memory its last 10,000 about notifications and 10,000 others, and
+	// at most 100 of one user and kind. They have no content and no credentials. Command:
+	// `carillon errors`.
+	ListRecentErrors(ctx context.Context, in *ListRecentErrorsRequest, opts ...grpc.CallOption) (*ListRecentErrorsResponse, error)
+	// Explains step by step why the answering node accepts or rejects a user's token. The token is not
+	// logged or stored. Command: `carillon token check`.
+	CheckToken(ctx context.Context, in *CheckTokenRequest, opts ...grpc.CallOption) (*CheckTokenResponse, error)
 	// Sends a notification of the kind CUSTOM to the push targets of users. The response comes once
 	// it is stored. A repeated call may notify again, with the same `notification_id`. Needs the
 	// feature `push` (FAILED_PRECONDITION, reason PUSH_NOT_CONFIGURED).
@@ -125,6 +160,36 @@ func (c *backendClient) GetUsers(ctx context.Context, in *GetUsersRequest, opts 
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetUsersResponse)
 	err := c.cc.Invoke(ctx, Backend_GetUsers_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *backendClient) InspectUser(ctx context.Context, in *InspectUserRequest, opts ...grpc.CallOption) (*InspectUserResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(InspectUserResponse)
+	err := c.cc.Invoke(ctx, Backend_InspectUser_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *backendClient) InspectConversation(ctx context.Context, in *InspectConversationRequest, opts ...grpc.CallOption) (*InspectConversationResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(InspectConversationResponse)
+	err := c.cc.Invoke(ctx, Backend_InspectConversation_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *backendClient) ExplainDelivery(ctx context.Context, in *ExplainDeliveryRequest, opts ...grpc.CallOption) (*ExplainDeliveryResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ExplainDeliveryResponse)
+	err := c.cc.Invoke(ctx, Backend_ExplainDelivery_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -251,6 +316,46 @@ func (c *backendClient) DeleteDeadLetters(ctx context.Context, in *DeleteDeadLet
 	return out, nil
 }
 
+func (c *backendClient) RetryDeadLetters(ctx context.Context, in *RetryDeadLettersRequest, opts ...grpc.CallOption) (*RetryDeadLettersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RetryDeadLettersResponse)
+	err := c.cc.Invoke(ctx, Backend_RetryDeadLetters_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *backendClient) TestWebhook(ctx context.Context, in *TestWebhookRequest, opts ...grpc.CallOption) (*TestWebhookResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TestWebhookResponse)
+	err := c.cc.Invoke(ctx, Backend_TestWebhook_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *backendClient) ListRecentErrors(ctx context.Context, in *ListRecentErrorsRequest, opts ...grpc.CallOption) (*ListRecentErrorsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListRecentErrorsResponse)
+	err := c.cc.Invoke(ctx, Backend_ListRecentErrors_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *backendClient) CheckToken(ctx context.Context, in *CheckTokenRequest, opts ...grpc.CallOption) (*CheckTokenResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckTokenResponse)
+	err := c.cc.Invoke(ctx, Backend_CheckToken_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *backendClient) SendNotification(ctx context.Context, in *SendNotificationRequest, opts ...grpc.CallOption) (*SendNotificationResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SendNotificationResponse)
@@ -280,6 +385,18 @@ type BackendServer interface {
 	UpdateUsers(context.Context, *UpdateUsersRequest) (*UpdateUsersResponse, error)
 	// Returns users with their profile, restriction and tags.
 	GetUsers(context.Context, *GetUsersRequest) (*GetUsersResponse, error)
+	// Shows why a user cannot connect, and what makes up the badge. Like the next two calls, it moves
+	// no read position and no presence, and returns no content, draft or push token. Command:
+	// `carillon user inspect USER`.
+	InspectUser(context.Context, *InspectUserRequest) (*InspectUserResponse, error)
+	// Shows the settings, the members and the progress of any conversation. The API key also needs
+	// the scope `chat.read`. Command: `carillon conversation inspect CONVERSATION`.
+	InspectConversation(context.Context, *InspectConversationRequest) (*InspectConversationResponse, error)
+	// Explains how far a message has come towards one user (docs/backend/debugging.md). A shard
+	// without a leader is a step of the explanation, and no error. The API key also needs the scope
+	// `chat.read`. Command: `carillon explain CONVERSATION SEQ --for USER`, or with
+	// `--sender USER --client-message-id ID` in place of SEQ.
+	ExplainDelivery(context.Context, *ExplainDeliveryRequest) (*ExplainDeliveryResponse, error)
 	// Searches users by name, id and attributes. An empty query lists all users with a stored
 	// profile, restriction or tags.
 	SearchUsers(context.Context, *SearchUsersRequest) (*SearchUsersResponse, error)
@@ -320,6 +437,22 @@ type BackendServer interface {
 	ListDeadLetters(context.Context, *ListDeadLettersRequest) (*ListDeadLettersResponse, error)
 	// Deletes handled events from that list.
 	DeleteDeadLetters(context.Context, *DeleteDeadLettersRequest) (*DeleteDeadLettersResponse, error)
+	// Posts dead letters again as ListDeadLetters shows them, one by one, and deletes those that the
+	// application backend accepts. They arrive after later events. A repeated call may post an event
+	// twice. Needs `[webhooks]` (FAILED_PRECONDITION, reason WEBHOOK_NOT_CONFIGURED). Command:
+	// `carillon webhooks dead-letters retry`.
+	RetryDeadLetters(context.Context, *RetryDeadLettersRequest) (*RetryDeadLettersResponse, error)
+	// Posts one signed event of the kind `test` to `webhooks.url`, from the node that answers, and
+	// returns the result. Needs `[webhooks]`, as RetryDeadLetters does. Command: `carillon webhooks test`.
+	TestWebhook(context.Context, *TestWebhookRequest) (*TestWebhookResponse, error)
+	// Lists recent rejections, failed webhook requests and decisions about notifications, from all
+	// reachable nodes. Each node has in memory its last 10,000 about notifications and 10,000 others, and
+	// at most 100 of one user and kind. They have no content and no credentials. Command:
+	// `carillon errors`.
+	ListRecentErrors(context.Context, *ListRecentErrorsRequest) (*ListRecentErrorsResponse, error)
+	// Explains step by step why the answering node accepts or rejects a user's token. The token is not
+	// logged or stored. Command: `carillon token check`.
+	CheckToken(context.Context, *CheckTokenRequest) (*CheckTokenResponse, error)
 	// Sends a notification of the kind CUSTOM to the push targets of users. The response comes once
 	// it is stored. A repeated call may notify again, with the same `notification_id`. Needs the
 	// feature `push` (FAILED_PRECONDITION, reason PUSH_NOT_CONFIGURED).
@@ -343,6 +476,15 @@ func (UnimplementedBackendServer) UpdateUsers(context.Context, *UpdateUsersReque
 }
 func (UnimplementedBackendServer) GetUsers(context.Context, *GetUsersRequest) (*GetUsersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetUsers not implemented")
+}
+func (UnimplementedBackendServer) InspectUser(context.Context, *InspectUserRequest) (*InspectUserResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method InspectUser not implemented")
+}
+func (UnimplementedBackendServer) InspectConversation(context.Context, *InspectConversationRequest) (*InspectConversationResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method InspectConversation not implemented")
+}
+func (UnimplementedBackendServer) ExplainDelivery(context.Context, *ExplainDeliveryRequest) (*ExplainDeliveryResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ExplainDelivery not implemented")
 }
 func (UnimplementedBackendServer) SearchUsers(context.Context, *SearchUsersRequest) (*SearchUsersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SearchUsers not implemented")
@@ -379,6 +521,18 @@ func (UnimplementedBackendServer) ListDeadLetters(context.Context, *ListDeadLett
 }
 func (UnimplementedBackendServer) DeleteDeadLetters(context.Context, *DeleteDeadLettersRequest) (*DeleteDeadLettersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteDeadLetters not implemented")
+}
+func (UnimplementedBackendServer) RetryDeadLetters(context.Context, *RetryDeadLettersRequest) (*RetryDeadLettersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RetryDeadLetters not implemented")
+}
+func (UnimplementedBackendServer) TestWebhook(context.Context, *TestWebhookRequest) (*TestWebhookResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method TestWebhook not implemented")
+}
+func (UnimplementedBackendServer) ListRecentErrors(context.Context, *ListRecentErrorsRequest) (*ListRecentErrorsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListRecentErrors not implemented")
+}
+func (UnimplementedBackendServer) CheckToken(context.Context, *CheckTokenRequest) (*CheckTokenResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckToken not implemented")
 }
 func (UnimplementedBackendServer) SendNotification(context.Context, *SendNotificationRequest) (*SendNotificationResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SendNotification not implemented")
@@ -439,6 +593,60 @@ func _Backend_GetUsers_Handler(srv interface{}, ctx context.Context, dec func(in
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(BackendServer).GetUsers(ctx, req.(*GetUsersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Backend_InspectUser_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(InspectUserRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackendServer).InspectUser(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backend_InspectUser_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackendServer).InspectUser(ctx, req.(*InspectUserRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Backend_InspectConversation_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(InspectConversationRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackendServer).InspectConversation(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backend_InspectConversation_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackendServer).InspectConversation(ctx, req.(*InspectConversationRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Backend_ExplainDelivery_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ExplainDeliveryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackendServer).ExplainDelivery(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backend_ExplainDelivery_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackendServer).ExplainDelivery(ctx, req.(*ExplainDeliveryRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -659,6 +867,78 @@ func _Backend_DeleteDeadLetters_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Backend_RetryDeadLetters_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RetryDeadLettersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackendServer).RetryDeadLetters(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backend_RetryDeadLetters_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackendServer).RetryDeadLetters(ctx, req.(*RetryDeadLettersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Backend_TestWebhook_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TestWebhookRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackendServer).TestWebhook(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backend_TestWebhook_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackendServer).TestWebhook(ctx, req.(*TestWebhookRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Backend_ListRecentErrors_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListRecentErrorsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackendServer).ListRecentErrors(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backend_ListRecentErrors_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackendServer).ListRecentErrors(ctx, req.(*ListRecentErrorsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Backend_CheckToken_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckTokenRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackendServer).CheckToken(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backend_CheckToken_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackendServer).CheckToken(ctx, req.(*CheckTokenRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Backend_SendNotification_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SendNotificationRequest)
 	if err := dec(in); err != nil {
@@ -711,6 +991,18 @@ var Backend_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Backend_GetUsers_Handler,
 		},
 		{
+			MethodName: "InspectUser",
+			Handler:    _Backend_InspectUser_Handler,
+		},
+		{
+			MethodName: "InspectConversation",
+			Handler:    _Backend_InspectConversation_Handler,
+		},
+		{
+			MethodName: "ExplainDelivery",
+			Handler:    _Backend_ExplainDelivery_Handler,
+		},
+		{
 			MethodName: "SearchUsers",
 			Handler:    _Backend_SearchUsers_Handler,
 		},
@@ -757,6 +1049,22 @@ var Backend_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteDeadLetters",
 			Handler:    _Backend_DeleteDeadLetters_Handler,
+		},
+		{
+			MethodName: "RetryDeadLetters",
+			Handler:    _Backend_RetryDeadLetters_Handler,
+		},
+		{
+			MethodName: "TestWebhook",
+			Handler:    _Backend_TestWebhook_Handler,
+		},
+		{
+			MethodName: "ListRecentErrors",
+			Handler:    _Backend_ListRecentErrors_Handler,
+		},
+		{
+			MethodName: "CheckToken",
+			Handler:    _Backend_CheckToken_Handler,
 		},
 		{
 			MethodName: "SendNotification",

@@ -1318,7 +1318,7 @@ func (x Resync_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Resync_Reason.Descriptor instead.
 func (Resync_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{77, 0}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{79, 0}
 }
 
 type Disconnect_Reason int32
@@ -1393,7 +1393,7 @@ func (x Disconnect_Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Disconnect_Reason.Descriptor instead.
 func (Disconnect_Reason) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{78, 0}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{80, 0}
 }
 
 type PushResult_Outcome int32
@@ -1452,7 +1452,7 @@ func (x PushResult_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PushResult_Outcome.Descriptor instead.
 func (PushResult_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{180, 0}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{182, 0}
 }
 
 type Notification_Kind int32
@@ -1519,7 +1519,7 @@ func (x Notification_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Notification_Kind.Descriptor instead.
 func (Notification_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{182, 0}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{184, 0}
 }
 
 // The content of a message: a text, attachments, or both. At most 65,536 bytes encoded
@@ -5627,6 +5627,7 @@ type WebhookEvent struct {
 	//	*WebhookEvent_MessageAnnotated
 	//	*WebhookEvent_NotificationCreated
 	//	*WebhookEvent_ReportCreated
+	//	*WebhookEvent_Test
 	Event isWebhookEvent_Event `protobuf_oneof:"event"`
 	// The history generation, as in Welcome. After a change, earlier events may be undone, and their
 	// positions and revisions may be used again.
@@ -5742,6 +5743,15 @@ func (x *WebhookEvent) GetReportCreated() *ReportCreated {
 	return nil
 }
 
+func (x *WebhookEvent) GetTest() *WebhookTest {
+	if x != nil {
+		if x, ok := x.Event.(*WebhookEvent_Test); ok {
+			return x.Test
+		}
+	}
+	return nil
+}
+
 func (x *WebhookEvent) GetHistoryGeneration() string {
 	if x != nil {
 		return x.HistoryGeneration
@@ -5789,6 +5799,11 @@ type WebhookEvent_ReportCreated struct {
 	ReportCreated *ReportCreated `protobuf:"bytes,10,opt,name=report_created,json=reportCreated,proto3,oneof"`
 }
 
+type WebhookEvent_Test struct {
+	// An event from TestWebhook. Answer with a status from 200 to 299, and do nothing else.
+	Test *WebhookTest `protobuf:"bytes,11,opt,name=test,proto3,oneof"`
+}
+
 func (*WebhookEvent_MessageCreated) isWebhookEvent_Event() {}
 
 func (*WebhookEvent_MessageMissed) isWebhookEvent_Event() {}
@@ -5802,6 +5817,45 @@ func (*WebhookEvent_MessageAnnotated) isWebhookEvent_Event() {}
 func (*WebhookEvent_NotificationCreated) isWebhookEvent_Event() {}
 
 func (*WebhookEvent_ReportCreated) isWebhookEvent_Event() {}
+
+func (*WebhookEvent_Test) isWebhookEvent_Event() {}
+
+// A test of the webhook's address and secret.
+type WebhookTest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WebhookTest) Reset() {
+	*x = WebhookTest{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WebhookTest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WebhookTest) ProtoMessage() {}
+
+func (x *WebhookTest) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WebhookTest.ProtoReflect.Descriptor instead.
+func (*WebhookTest) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{48}
+}
 
 // A reaction or a pin that a user added or deleted.
 type AnnotationChange struct {
@@ -5826,7 +5880,7 @@ type AnnotationChange struct {
 
 func (x *AnnotationChange) Reset() {
 	*x = AnnotationChange{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[48]
+	mi := &file_carillon_v1_chat_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5838,7 +5892,7 @@ func (x *AnnotationChange) String() string {
 func (*AnnotationChange) ProtoMessage() {}
 
 func (x *AnnotationChange) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[48]
+	mi := &file_carillon_v1_chat_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5851,7 +5905,7 @@ func (x *AnnotationChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnnotationChange.ProtoReflect.Descriptor instead.
 func (*AnnotationChange) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{48}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AnnotationChange) GetUserId() string {
@@ -5957,7 +6011,7 @@ type ReadPosition struct {
 
 func (x *ReadPosition) Reset() {
 	*x = ReadPosition{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[49]
+	mi := &file_carillon_v1_chat_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5969,7 +6023,7 @@ func (x *ReadPosition) String() string {
 func (*ReadPosition) ProtoMessage() {}
 
 func (x *ReadPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[49]
+	mi := &file_carillon_v1_chat_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5982,7 +6036,7 @@ func (x *ReadPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadPosition.ProtoReflect.Descriptor instead.
 func (*ReadPosition) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{49}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ReadPosition) GetUserId() string {
@@ -6033,7 +6087,7 @@ type DevicePresence struct {
 
 func (x *DevicePresence) Reset() {
 	*x = DevicePresence{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[50]
+	mi := &file_carillon_v1_chat_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6045,7 +6099,7 @@ func (x *DevicePresence) String() string {
 func (*DevicePresence) ProtoMessage() {}
 
 func (x *DevicePresence) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[50]
+	mi := &file_carillon_v1_chat_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6058,7 +6112,7 @@ func (x *DevicePresence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DevicePresence.ProtoReflect.Descriptor instead.
 func (*DevicePresence) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{50}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DevicePresence) GetUserId() string {
@@ -6126,7 +6180,7 @@ type MissedMessage struct {
 
 func (x *MissedMessage) Reset() {
 	*x = MissedMessage{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[51]
+	mi := &file_carillon_v1_chat_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6138,7 +6192,7 @@ func (x *MissedMessage) String() string {
 func (*MissedMessage) ProtoMessage() {}
 
 func (x *MissedMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[51]
+	mi := &file_carillon_v1_chat_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6151,7 +6205,7 @@ func (x *MissedMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedMessage.ProtoReflect.Descriptor instead.
 func (*MissedMessage) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{51}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *MissedMessage) GetUserId() string {
@@ -6221,7 +6275,7 @@ type ReviewRequest struct {
 
 func (x *ReviewRequest) Reset() {
 	*x = ReviewRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[52]
+	mi := &file_carillon_v1_chat_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6233,7 +6287,7 @@ func (x *ReviewRequest) String() string {
 func (*ReviewRequest) ProtoMessage() {}
 
 func (x *ReviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[52]
+	mi := &file_carillon_v1_chat_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6246,7 +6300,7 @@ func (x *ReviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewRequest.ProtoReflect.Descriptor instead.
 func (*ReviewRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{52}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ReviewRequest) GetConversationId() string {
@@ -6312,7 +6366,7 @@ type ReviewText struct {
 
 func (x *ReviewText) Reset() {
 	*x = ReviewText{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[53]
+	mi := &file_carillon_v1_chat_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6324,7 +6378,7 @@ func (x *ReviewText) String() string {
 func (*ReviewText) ProtoMessage() {}
 
 func (x *ReviewText) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[53]
+	mi := &file_carillon_v1_chat_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6337,7 +6391,7 @@ func (x *ReviewText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewText.ProtoReflect.Descriptor instead.
 func (*ReviewText) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{53}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ReviewText) GetField() string {
@@ -6369,7 +6423,7 @@ type ReviewResponse struct {
 
 func (x *ReviewResponse) Reset() {
 	*x = ReviewResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[54]
+	mi := &file_carillon_v1_chat_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6381,7 +6435,7 @@ func (x *ReviewResponse) String() string {
 func (*ReviewResponse) ProtoMessage() {}
 
 func (x *ReviewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[54]
+	mi := &file_carillon_v1_chat_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6394,7 +6448,7 @@ func (x *ReviewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewResponse.ProtoReflect.Descriptor instead.
 func (*ReviewResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{54}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ReviewResponse) GetRejectionReason() string {
@@ -6438,7 +6492,7 @@ type ClientFrame struct {
 
 func (x *ClientFrame) Reset() {
 	*x = ClientFrame{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[55]
+	mi := &file_carillon_v1_chat_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6450,7 +6504,7 @@ func (x *ClientFrame) String() string {
 func (*ClientFrame) ProtoMessage() {}
 
 func (x *ClientFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[55]
+	mi := &file_carillon_v1_chat_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6463,7 +6517,7 @@ func (x *ClientFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientFrame.ProtoReflect.Descriptor instead.
 func (*ClientFrame) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{55}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ClientFrame) GetRequestId() uint64 {
@@ -6650,14 +6704,18 @@ type Watch struct {
 	// users watch it. Needs the feature `live_messages`.
 	LiveMessages bool `protobuf:"varint,3,opt,name=live_messages,json=liveMessages,proto3" json:"live_messages,omitempty"`
 	// The stream gets FeedChanged frames. Needs the feature `feeds`.
-	Feed          bool `protobuf:"varint,4,opt,name=feed,proto3" json:"feed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Feed bool `protobuf:"varint,4,opt,name=feed,proto3" json:"feed,omitempty"`
+	// At most 10 teams of which the user is a member (INVALID_ARGUMENT, reason TOO_LARGE, limit
+	// watched_teams_max). The stream gets SupportQueueChanged frames for them. In JSON:
+	// `{"watch": {"support_team_ids": ["billing"]}}`. Needs the feature `support_queue`.
+	SupportTeamIds []string `protobuf:"bytes,5,rep,name=support_team_ids,json=supportTeamIds,proto3" json:"support_team_ids,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Watch) Reset() {
 	*x = Watch{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[56]
+	mi := &file_carillon_v1_chat_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6669,7 +6727,7 @@ func (x *Watch) String() string {
 func (*Watch) ProtoMessage() {}
 
 func (x *Watch) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[56]
+	mi := &file_carillon_v1_chat_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6682,7 +6740,7 @@ func (x *Watch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Watch.ProtoReflect.Descriptor instead.
 func (*Watch) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{56}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Watch) GetConversationIds() []string {
@@ -6711,6 +6769,13 @@ func (x *Watch) GetFeed() bool {
 		return x.Feed
 	}
 	return false
+}
+
+func (x *Watch) GetSupportTeamIds() []string {
+	if x != nil {
+		return x.SupportTeamIds
+	}
+	return nil
 }
 
 type Hello struct {
@@ -6749,7 +6814,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[57]
+	mi := &file_carillon_v1_chat_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6761,7 +6826,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[57]
+	mi := &file_carillon_v1_chat_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6774,7 +6839,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{57}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Hello) GetUserId() string {
@@ -6856,7 +6921,7 @@ type Expiry struct {
 
 func (x *Expiry) Reset() {
 	*x = Expiry{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[58]
+	mi := &file_carillon_v1_chat_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6868,7 +6933,7 @@ func (x *Expiry) String() string {
 func (*Expiry) ProtoMessage() {}
 
 func (x *Expiry) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[58]
+	mi := &file_carillon_v1_chat_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6881,7 +6946,7 @@ func (x *Expiry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expiry.ProtoReflect.Descriptor instead.
 func (*Expiry) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{58}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Expiry) GetAfterSeconds() uint32 {
@@ -6909,7 +6974,7 @@ type CursorAck struct {
 
 func (x *CursorAck) Reset() {
 	*x = CursorAck{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[59]
+	mi := &file_carillon_v1_chat_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6921,7 +6986,7 @@ func (x *CursorAck) String() string {
 func (*CursorAck) ProtoMessage() {}
 
 func (x *CursorAck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[59]
+	mi := &file_carillon_v1_chat_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6934,7 +6999,7 @@ func (x *CursorAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorAck.ProtoReflect.Descriptor instead.
 func (*CursorAck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{59}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CursorAck) GetInboxSeq() uint64 {
@@ -6960,7 +7025,7 @@ type MarkReadAck struct {
 
 func (x *MarkReadAck) Reset() {
 	*x = MarkReadAck{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[60]
+	mi := &file_carillon_v1_chat_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6972,7 +7037,7 @@ func (x *MarkReadAck) String() string {
 func (*MarkReadAck) ProtoMessage() {}
 
 func (x *MarkReadAck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[60]
+	mi := &file_carillon_v1_chat_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6985,7 +7050,7 @@ func (x *MarkReadAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkReadAck.ProtoReflect.Descriptor instead.
 func (*MarkReadAck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{60}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *MarkReadAck) GetRequestId() uint64 {
@@ -7019,7 +7084,7 @@ type Heartbeat struct {
 
 func (x *Heartbeat) Reset() {
 	*x = Heartbeat{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[61]
+	mi := &file_carillon_v1_chat_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7031,7 +7096,7 @@ func (x *Heartbeat) String() string {
 func (*Heartbeat) ProtoMessage() {}
 
 func (x *Heartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[61]
+	mi := &file_carillon_v1_chat_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7044,7 +7109,7 @@ func (x *Heartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Heartbeat.ProtoReflect.Descriptor instead.
 func (*Heartbeat) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{61}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Heartbeat) GetNonce() uint64 {
@@ -7076,6 +7141,7 @@ type ServerFrame struct {
 	//	*ServerFrame_LiveMessage
 	//	*ServerFrame_MarkReadAck
 	//	*ServerFrame_FeedChanged
+	//	*ServerFrame_SupportQueueChanged
 	Frame         isServerFrame_Frame `protobuf_oneof:"frame"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7083,7 +7149,7 @@ type ServerFrame struct {
 
 func (x *ServerFrame) Reset() {
 	*x = ServerFrame{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[62]
+	mi := &file_carillon_v1_chat_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7095,7 +7161,7 @@ func (x *ServerFrame) String() string {
 func (*ServerFrame) ProtoMessage() {}
 
 func (x *ServerFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[62]
+	mi := &file_carillon_v1_chat_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7108,7 +7174,7 @@ func (x *ServerFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerFrame.ProtoReflect.Descriptor instead.
 func (*ServerFrame) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{62}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ServerFrame) GetFrame() isServerFrame_Frame {
@@ -7271,6 +7337,15 @@ func (x *ServerFrame) GetFeedChanged() *FeedChanged {
 	return nil
 }
 
+func (x *ServerFrame) GetSupportQueueChanged() *SupportQueueChanged {
+	if x != nil {
+		if x, ok := x.Frame.(*ServerFrame_SupportQueueChanged); ok {
+			return x.SupportQueueChanged
+		}
+	}
+	return nil
+}
+
 type isServerFrame_Frame interface {
 	isServerFrame_Frame()
 }
@@ -7364,6 +7439,11 @@ type ServerFrame_FeedChanged struct {
 	FeedChanged *FeedChanged `protobuf:"bytes,17,opt,name=feed_changed,json=feedChanged,proto3,oneof"`
 }
 
+type ServerFrame_SupportQueueChanged struct {
+	// The support conversations of a team may have changed. See `Watch.support_team_ids`.
+	SupportQueueChanged *SupportQueueChanged `protobuf:"bytes,18,opt,name=support_queue_changed,json=supportQueueChanged,proto3,oneof"`
+}
+
 func (*ServerFrame_Welcome) isServerFrame_Frame() {}
 
 func (*ServerFrame_SendAck) isServerFrame_Frame() {}
@@ -7398,6 +7478,8 @@ func (*ServerFrame_MarkReadAck) isServerFrame_Frame() {}
 
 func (*ServerFrame_FeedChanged) isServerFrame_Frame() {}
 
+func (*ServerFrame_SupportQueueChanged) isServerFrame_Frame() {}
+
 // Tells a stream that watches its feed to read again, with ListFeed, the part that it shows. The
 // first frame comes soon after the watch begins, and then at most one a second.
 //
@@ -7413,7 +7495,7 @@ type FeedChanged struct {
 
 func (x *FeedChanged) Reset() {
 	*x = FeedChanged{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[63]
+	mi := &file_carillon_v1_chat_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7425,7 +7507,7 @@ func (x *FeedChanged) String() string {
 func (*FeedChanged) ProtoMessage() {}
 
 func (x *FeedChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[63]
+	mi := &file_carillon_v1_chat_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7438,7 +7520,58 @@ func (x *FeedChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedChanged.ProtoReflect.Descriptor instead.
 func (*FeedChanged) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{63}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{64}
+}
+
+// Tells a stream that watches a team to call ListSupportConversations again. The first frame comes
+// soon after the watch begins, and then at most one a second for each team.
+//
+// A frame follows when a conversation of the team gets a message, is assigned or is closed. It also
+// comes when such a change may have been missed. None follows a rating. A user who is not a member gets
+// no frames, and must send `Watch` again after joining the team.
+type SupportQueueChanged struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The team.
+	TeamId        string `protobuf:"bytes,1,opt,name=team_id,json=teamId,proto3" json:"team_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SupportQueueChanged) Reset() {
+	*x = SupportQueueChanged{}
+	mi := &file_carillon_v1_chat_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SupportQueueChanged) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SupportQueueChanged) ProtoMessage() {}
+
+func (x *SupportQueueChanged) ProtoReflect() protoreflect.Message {
+	mi := &file_carillon_v1_chat_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SupportQueueChanged.ProtoReflect.Descriptor instead.
+func (*SupportQueueChanged) Descriptor() ([]byte, []int) {
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{65}
+}
+
+func (x *SupportQueueChanged) GetTeamId() string {
+	if x != nil {
+		return x.TeamId
+	}
+	return ""
 }
 
 type WatchAck struct {
@@ -7456,7 +7589,7 @@ type WatchAck struct {
 
 func (x *WatchAck) Reset() {
 	*x = WatchAck{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[64]
+	mi := &file_carillon_v1_chat_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7468,7 +7601,7 @@ func (x *WatchAck) String() string {
 func (*WatchAck) ProtoMessage() {}
 
 func (x *WatchAck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[64]
+	mi := &file_carillon_v1_chat_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7481,7 +7614,7 @@ func (x *WatchAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchAck.ProtoReflect.Descriptor instead.
 func (*WatchAck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{64}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *WatchAck) GetRequestId() uint64 {
@@ -7525,7 +7658,7 @@ type MessagesUpdated struct {
 
 func (x *MessagesUpdated) Reset() {
 	*x = MessagesUpdated{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[65]
+	mi := &file_carillon_v1_chat_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7537,7 +7670,7 @@ func (x *MessagesUpdated) String() string {
 func (*MessagesUpdated) ProtoMessage() {}
 
 func (x *MessagesUpdated) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[65]
+	mi := &file_carillon_v1_chat_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7550,7 +7683,7 @@ func (x *MessagesUpdated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessagesUpdated.ProtoReflect.Descriptor instead.
 func (*MessagesUpdated) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{65}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *MessagesUpdated) GetConversationId() string {
@@ -7594,7 +7727,7 @@ type RoomMessagesSkipped struct {
 
 func (x *RoomMessagesSkipped) Reset() {
 	*x = RoomMessagesSkipped{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[66]
+	mi := &file_carillon_v1_chat_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7606,7 +7739,7 @@ func (x *RoomMessagesSkipped) String() string {
 func (*RoomMessagesSkipped) ProtoMessage() {}
 
 func (x *RoomMessagesSkipped) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[66]
+	mi := &file_carillon_v1_chat_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7619,7 +7752,7 @@ func (x *RoomMessagesSkipped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoomMessagesSkipped.ProtoReflect.Descriptor instead.
 func (*RoomMessagesSkipped) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{66}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RoomMessagesSkipped) GetConversationId() string {
@@ -7651,7 +7784,7 @@ type TimelineHead struct {
 
 func (x *TimelineHead) Reset() {
 	*x = TimelineHead{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[67]
+	mi := &file_carillon_v1_chat_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7663,7 +7796,7 @@ func (x *TimelineHead) String() string {
 func (*TimelineHead) ProtoMessage() {}
 
 func (x *TimelineHead) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[67]
+	mi := &file_carillon_v1_chat_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7676,7 +7809,7 @@ func (x *TimelineHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimelineHead.ProtoReflect.Descriptor instead.
 func (*TimelineHead) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{67}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *TimelineHead) GetConversationId() string {
@@ -7714,7 +7847,7 @@ type EphemeralEvent struct {
 
 func (x *EphemeralEvent) Reset() {
 	*x = EphemeralEvent{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[68]
+	mi := &file_carillon_v1_chat_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7726,7 +7859,7 @@ func (x *EphemeralEvent) String() string {
 func (*EphemeralEvent) ProtoMessage() {}
 
 func (x *EphemeralEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[68]
+	mi := &file_carillon_v1_chat_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7739,7 +7872,7 @@ func (x *EphemeralEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EphemeralEvent.ProtoReflect.Descriptor instead.
 func (*EphemeralEvent) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{68}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *EphemeralEvent) GetConversationId() string {
@@ -7843,7 +7976,7 @@ type Typing struct {
 
 func (x *Typing) Reset() {
 	*x = Typing{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[69]
+	mi := &file_carillon_v1_chat_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7855,7 +7988,7 @@ func (x *Typing) String() string {
 func (*Typing) ProtoMessage() {}
 
 func (x *Typing) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[69]
+	mi := &file_carillon_v1_chat_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7868,7 +8001,7 @@ func (x *Typing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Typing.ProtoReflect.Descriptor instead.
 func (*Typing) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{69}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Typing) GetStopped() bool {
@@ -7909,7 +8042,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[70]
+	mi := &file_carillon_v1_chat_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7921,7 +8054,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[70]
+	mi := &file_carillon_v1_chat_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7934,7 +8067,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{70}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Welcome) GetSessionId() string {
@@ -8017,7 +8150,7 @@ type NodeAddress struct {
 
 func (x *NodeAddress) Reset() {
 	*x = NodeAddress{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[71]
+	mi := &file_carillon_v1_chat_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8029,7 +8162,7 @@ func (x *NodeAddress) String() string {
 func (*NodeAddress) ProtoMessage() {}
 
 func (x *NodeAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[71]
+	mi := &file_carillon_v1_chat_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8042,7 +8175,7 @@ func (x *NodeAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeAddress.ProtoReflect.Descriptor instead.
 func (*NodeAddress) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{71}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *NodeAddress) GetClientAddress() string {
@@ -8085,7 +8218,7 @@ type RoundTrips struct {
 
 func (x *RoundTrips) Reset() {
 	*x = RoundTrips{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[72]
+	mi := &file_carillon_v1_chat_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8097,7 +8230,7 @@ func (x *RoundTrips) String() string {
 func (*RoundTrips) ProtoMessage() {}
 
 func (x *RoundTrips) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[72]
+	mi := &file_carillon_v1_chat_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8110,7 +8243,7 @@ func (x *RoundTrips) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundTrips.ProtoReflect.Descriptor instead.
 func (*RoundTrips) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{72}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *RoundTrips) GetZones() []*RoundTrip {
@@ -8133,7 +8266,7 @@ type RoundTrip struct {
 
 func (x *RoundTrip) Reset() {
 	*x = RoundTrip{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[73]
+	mi := &file_carillon_v1_chat_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8145,7 +8278,7 @@ func (x *RoundTrip) String() string {
 func (*RoundTrip) ProtoMessage() {}
 
 func (x *RoundTrip) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[73]
+	mi := &file_carillon_v1_chat_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8158,7 +8291,7 @@ func (x *RoundTrip) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoundTrip.ProtoReflect.Descriptor instead.
 func (*RoundTrip) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{73}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *RoundTrip) GetZone() string {
@@ -8199,7 +8332,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[74]
+	mi := &file_carillon_v1_chat_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8211,7 +8344,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[74]
+	mi := &file_carillon_v1_chat_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8224,7 +8357,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{74}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Limits) GetSendsInFlightMax() uint32 {
@@ -8299,7 +8432,7 @@ type SendAck struct {
 
 func (x *SendAck) Reset() {
 	*x = SendAck{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[75]
+	mi := &file_carillon_v1_chat_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8311,7 +8444,7 @@ func (x *SendAck) String() string {
 func (*SendAck) ProtoMessage() {}
 
 func (x *SendAck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[75]
+	mi := &file_carillon_v1_chat_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8324,7 +8457,7 @@ func (x *SendAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendAck.ProtoReflect.Descriptor instead.
 func (*SendAck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{75}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *SendAck) GetRequestId() uint64 {
@@ -8370,7 +8503,7 @@ type HeartbeatAck struct {
 
 func (x *HeartbeatAck) Reset() {
 	*x = HeartbeatAck{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[76]
+	mi := &file_carillon_v1_chat_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8382,7 +8515,7 @@ func (x *HeartbeatAck) String() string {
 func (*HeartbeatAck) ProtoMessage() {}
 
 func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[76]
+	mi := &file_carillon_v1_chat_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8395,7 +8528,7 @@ func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatAck.ProtoReflect.Descriptor instead.
 func (*HeartbeatAck) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{76}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *HeartbeatAck) GetNonce() uint64 {
@@ -8433,7 +8566,7 @@ type Resync struct {
 
 func (x *Resync) Reset() {
 	*x = Resync{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[77]
+	mi := &file_carillon_v1_chat_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8445,7 +8578,7 @@ func (x *Resync) String() string {
 func (*Resync) ProtoMessage() {}
 
 func (x *Resync) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[77]
+	mi := &file_carillon_v1_chat_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8458,7 +8591,7 @@ func (x *Resync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resync.ProtoReflect.Descriptor instead.
 func (*Resync) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{77}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Resync) GetAfterInboxSeq() uint64 {
@@ -8499,7 +8632,7 @@ type Disconnect struct {
 
 func (x *Disconnect) Reset() {
 	*x = Disconnect{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[78]
+	mi := &file_carillon_v1_chat_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8511,7 +8644,7 @@ func (x *Disconnect) String() string {
 func (*Disconnect) ProtoMessage() {}
 
 func (x *Disconnect) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[78]
+	mi := &file_carillon_v1_chat_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8524,7 +8657,7 @@ func (x *Disconnect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disconnect.ProtoReflect.Descriptor instead.
 func (*Disconnect) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{78}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Disconnect) GetReason() Disconnect_Reason {
@@ -8576,7 +8709,7 @@ type RequestError struct {
 
 func (x *RequestError) Reset() {
 	*x = RequestError{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[79]
+	mi := &file_carillon_v1_chat_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8588,7 +8721,7 @@ func (x *RequestError) String() string {
 func (*RequestError) ProtoMessage() {}
 
 func (x *RequestError) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[79]
+	mi := &file_carillon_v1_chat_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8601,7 +8734,7 @@ func (x *RequestError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestError.ProtoReflect.Descriptor instead.
 func (*RequestError) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{79}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *RequestError) GetRequestId() uint64 {
@@ -8667,7 +8800,7 @@ type SendMessageRequest struct {
 
 func (x *SendMessageRequest) Reset() {
 	*x = SendMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[80]
+	mi := &file_carillon_v1_chat_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8679,7 +8812,7 @@ func (x *SendMessageRequest) String() string {
 func (*SendMessageRequest) ProtoMessage() {}
 
 func (x *SendMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[80]
+	mi := &file_carillon_v1_chat_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8692,7 +8825,7 @@ func (x *SendMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendMessageRequest.ProtoReflect.Descriptor instead.
 func (*SendMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{80}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SendMessageRequest) GetConversationId() string {
@@ -8744,7 +8877,7 @@ type SendMessageResponse struct {
 
 func (x *SendMessageResponse) Reset() {
 	*x = SendMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[81]
+	mi := &file_carillon_v1_chat_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8756,7 +8889,7 @@ func (x *SendMessageResponse) String() string {
 func (*SendMessageResponse) ProtoMessage() {}
 
 func (x *SendMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[81]
+	mi := &file_carillon_v1_chat_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8769,7 +8902,7 @@ func (x *SendMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendMessageResponse.ProtoReflect.Descriptor instead.
 func (*SendMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{81}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SendMessageResponse) GetSeq() uint64 {
@@ -8812,7 +8945,7 @@ type EditMessageRequest struct {
 
 func (x *EditMessageRequest) Reset() {
 	*x = EditMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[82]
+	mi := &file_carillon_v1_chat_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8824,7 +8957,7 @@ func (x *EditMessageRequest) String() string {
 func (*EditMessageRequest) ProtoMessage() {}
 
 func (x *EditMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[82]
+	mi := &file_carillon_v1_chat_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8837,7 +8970,7 @@ func (x *EditMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditMessageRequest.ProtoReflect.Descriptor instead.
 func (*EditMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{82}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *EditMessageRequest) GetConversationId() string {
@@ -8871,7 +9004,7 @@ type EditMessageResponse struct {
 
 func (x *EditMessageResponse) Reset() {
 	*x = EditMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[83]
+	mi := &file_carillon_v1_chat_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8883,7 +9016,7 @@ func (x *EditMessageResponse) String() string {
 func (*EditMessageResponse) ProtoMessage() {}
 
 func (x *EditMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[83]
+	mi := &file_carillon_v1_chat_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8896,7 +9029,7 @@ func (x *EditMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditMessageResponse.ProtoReflect.Descriptor instead.
 func (*EditMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{83}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *EditMessageResponse) GetRevision() uint64 {
@@ -8920,7 +9053,7 @@ type DeleteMessageRequest struct {
 
 func (x *DeleteMessageRequest) Reset() {
 	*x = DeleteMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[84]
+	mi := &file_carillon_v1_chat_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8932,7 +9065,7 @@ func (x *DeleteMessageRequest) String() string {
 func (*DeleteMessageRequest) ProtoMessage() {}
 
 func (x *DeleteMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[84]
+	mi := &file_carillon_v1_chat_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8945,7 +9078,7 @@ func (x *DeleteMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMessageRequest.ProtoReflect.Descriptor instead.
 func (*DeleteMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{84}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *DeleteMessageRequest) GetConversationId() string {
@@ -8972,7 +9105,7 @@ type DeleteMessageResponse struct {
 
 func (x *DeleteMessageResponse) Reset() {
 	*x = DeleteMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[85]
+	mi := &file_carillon_v1_chat_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8984,7 +9117,7 @@ func (x *DeleteMessageResponse) String() string {
 func (*DeleteMessageResponse) ProtoMessage() {}
 
 func (x *DeleteMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[85]
+	mi := &file_carillon_v1_chat_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8997,7 +9130,7 @@ func (x *DeleteMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMessageResponse.ProtoReflect.Descriptor instead.
 func (*DeleteMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{85}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *DeleteMessageResponse) GetRevision() uint64 {
@@ -9019,7 +9152,7 @@ type ListEditsRequest struct {
 
 func (x *ListEditsRequest) Reset() {
 	*x = ListEditsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[86]
+	mi := &file_carillon_v1_chat_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9031,7 +9164,7 @@ func (x *ListEditsRequest) String() string {
 func (*ListEditsRequest) ProtoMessage() {}
 
 func (x *ListEditsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[86]
+	mi := &file_carillon_v1_chat_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9044,7 +9177,7 @@ func (x *ListEditsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEditsRequest.ProtoReflect.Descriptor instead.
 func (*ListEditsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{86}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ListEditsRequest) GetConversationId() string {
@@ -9071,7 +9204,7 @@ type ListEditsResponse struct {
 
 func (x *ListEditsResponse) Reset() {
 	*x = ListEditsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[87]
+	mi := &file_carillon_v1_chat_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9083,7 +9216,7 @@ func (x *ListEditsResponse) String() string {
 func (*ListEditsResponse) ProtoMessage() {}
 
 func (x *ListEditsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[87]
+	mi := &file_carillon_v1_chat_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9096,7 +9229,7 @@ func (x *ListEditsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListEditsResponse.ProtoReflect.Descriptor instead.
 func (*ListEditsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{87}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ListEditsResponse) GetEdits() []*Edit {
@@ -9119,7 +9252,7 @@ type Edit struct {
 
 func (x *Edit) Reset() {
 	*x = Edit{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[88]
+	mi := &file_carillon_v1_chat_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9131,7 +9264,7 @@ func (x *Edit) String() string {
 func (*Edit) ProtoMessage() {}
 
 func (x *Edit) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[88]
+	mi := &file_carillon_v1_chat_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9144,7 +9277,7 @@ func (x *Edit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Edit.ProtoReflect.Descriptor instead.
 func (*Edit) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{88}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Edit) GetContent() *Content {
@@ -9181,7 +9314,7 @@ type AddReactionRequest struct {
 
 func (x *AddReactionRequest) Reset() {
 	*x = AddReactionRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[89]
+	mi := &file_carillon_v1_chat_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9193,7 +9326,7 @@ func (x *AddReactionRequest) String() string {
 func (*AddReactionRequest) ProtoMessage() {}
 
 func (x *AddReactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[89]
+	mi := &file_carillon_v1_chat_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9206,7 +9339,7 @@ func (x *AddReactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReactionRequest.ProtoReflect.Descriptor instead.
 func (*AddReactionRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{89}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *AddReactionRequest) GetConversationId() string {
@@ -9240,7 +9373,7 @@ type AddReactionResponse struct {
 
 func (x *AddReactionResponse) Reset() {
 	*x = AddReactionResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[90]
+	mi := &file_carillon_v1_chat_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9252,7 +9385,7 @@ func (x *AddReactionResponse) String() string {
 func (*AddReactionResponse) ProtoMessage() {}
 
 func (x *AddReactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[90]
+	mi := &file_carillon_v1_chat_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9265,7 +9398,7 @@ func (x *AddReactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddReactionResponse.ProtoReflect.Descriptor instead.
 func (*AddReactionResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{90}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *AddReactionResponse) GetRevision() uint64 {
@@ -9292,7 +9425,7 @@ type DeleteReactionRequest struct {
 
 func (x *DeleteReactionRequest) Reset() {
 	*x = DeleteReactionRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[91]
+	mi := &file_carillon_v1_chat_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9304,7 +9437,7 @@ func (x *DeleteReactionRequest) String() string {
 func (*DeleteReactionRequest) ProtoMessage() {}
 
 func (x *DeleteReactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[91]
+	mi := &file_carillon_v1_chat_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9317,7 +9450,7 @@ func (x *DeleteReactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReactionRequest.ProtoReflect.Descriptor instead.
 func (*DeleteReactionRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{91}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *DeleteReactionRequest) GetConversationId() string {
@@ -9358,7 +9491,7 @@ type DeleteReactionResponse struct {
 
 func (x *DeleteReactionResponse) Reset() {
 	*x = DeleteReactionResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[92]
+	mi := &file_carillon_v1_chat_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9370,7 +9503,7 @@ func (x *DeleteReactionResponse) String() string {
 func (*DeleteReactionResponse) ProtoMessage() {}
 
 func (x *DeleteReactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[92]
+	mi := &file_carillon_v1_chat_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9383,7 +9516,7 @@ func (x *DeleteReactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteReactionResponse.ProtoReflect.Descriptor instead.
 func (*DeleteReactionResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{92}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *DeleteReactionResponse) GetRevision() uint64 {
@@ -9412,7 +9545,7 @@ type ListReactionsRequest struct {
 
 func (x *ListReactionsRequest) Reset() {
 	*x = ListReactionsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[93]
+	mi := &file_carillon_v1_chat_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9424,7 +9557,7 @@ func (x *ListReactionsRequest) String() string {
 func (*ListReactionsRequest) ProtoMessage() {}
 
 func (x *ListReactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[93]
+	mi := &file_carillon_v1_chat_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9437,7 +9570,7 @@ func (x *ListReactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReactionsRequest.ProtoReflect.Descriptor instead.
 func (*ListReactionsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{93}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ListReactionsRequest) GetConversationId() string {
@@ -9487,7 +9620,7 @@ type ListReactionsResponse struct {
 
 func (x *ListReactionsResponse) Reset() {
 	*x = ListReactionsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[94]
+	mi := &file_carillon_v1_chat_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9499,7 +9632,7 @@ func (x *ListReactionsResponse) String() string {
 func (*ListReactionsResponse) ProtoMessage() {}
 
 func (x *ListReactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[94]
+	mi := &file_carillon_v1_chat_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9512,7 +9645,7 @@ func (x *ListReactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReactionsResponse.ProtoReflect.Descriptor instead.
 func (*ListReactionsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{94}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ListReactionsResponse) GetUsers() []*ReactionUser {
@@ -9542,7 +9675,7 @@ type ReactionUser struct {
 
 func (x *ReactionUser) Reset() {
 	*x = ReactionUser{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[95]
+	mi := &file_carillon_v1_chat_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9554,7 +9687,7 @@ func (x *ReactionUser) String() string {
 func (*ReactionUser) ProtoMessage() {}
 
 func (x *ReactionUser) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[95]
+	mi := &file_carillon_v1_chat_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9567,7 +9700,7 @@ func (x *ReactionUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReactionUser.ProtoReflect.Descriptor instead.
 func (*ReactionUser) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{95}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ReactionUser) GetUserId() string {
@@ -9600,7 +9733,7 @@ type PinMessageRequest struct {
 
 func (x *PinMessageRequest) Reset() {
 	*x = PinMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[96]
+	mi := &file_carillon_v1_chat_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9612,7 +9745,7 @@ func (x *PinMessageRequest) String() string {
 func (*PinMessageRequest) ProtoMessage() {}
 
 func (x *PinMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[96]
+	mi := &file_carillon_v1_chat_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9625,7 +9758,7 @@ func (x *PinMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinMessageRequest.ProtoReflect.Descriptor instead.
 func (*PinMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{96}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *PinMessageRequest) GetConversationId() string {
@@ -9652,7 +9785,7 @@ type PinMessageResponse struct {
 
 func (x *PinMessageResponse) Reset() {
 	*x = PinMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[97]
+	mi := &file_carillon_v1_chat_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9664,7 +9797,7 @@ func (x *PinMessageResponse) String() string {
 func (*PinMessageResponse) ProtoMessage() {}
 
 func (x *PinMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[97]
+	mi := &file_carillon_v1_chat_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9677,7 +9810,7 @@ func (x *PinMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinMessageResponse.ProtoReflect.Descriptor instead.
 func (*PinMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{97}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *PinMessageResponse) GetRevision() uint64 {
@@ -9699,7 +9832,7 @@ type UnpinMessageRequest struct {
 
 func (x *UnpinMessageRequest) Reset() {
 	*x = UnpinMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[98]
+	mi := &file_carillon_v1_chat_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9711,7 +9844,7 @@ func (x *UnpinMessageRequest) String() string {
 func (*UnpinMessageRequest) ProtoMessage() {}
 
 func (x *UnpinMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[98]
+	mi := &file_carillon_v1_chat_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9724,7 +9857,7 @@ func (x *UnpinMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinMessageRequest.ProtoReflect.Descriptor instead.
 func (*UnpinMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{98}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *UnpinMessageRequest) GetConversationId() string {
@@ -9751,7 +9884,7 @@ type UnpinMessageResponse struct {
 
 func (x *UnpinMessageResponse) Reset() {
 	*x = UnpinMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[99]
+	mi := &file_carillon_v1_chat_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9763,7 +9896,7 @@ func (x *UnpinMessageResponse) String() string {
 func (*UnpinMessageResponse) ProtoMessage() {}
 
 func (x *UnpinMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[99]
+	mi := &file_carillon_v1_chat_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9776,7 +9909,7 @@ func (x *UnpinMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnpinMessageResponse.ProtoReflect.Descriptor instead.
 func (*UnpinMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{99}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *UnpinMessageResponse) GetRevision() uint64 {
@@ -9801,7 +9934,7 @@ type ListPinsRequest struct {
 
 func (x *ListPinsRequest) Reset() {
 	*x = ListPinsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[100]
+	mi := &file_carillon_v1_chat_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9813,7 +9946,7 @@ func (x *ListPinsRequest) String() string {
 func (*ListPinsRequest) ProtoMessage() {}
 
 func (x *ListPinsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[100]
+	mi := &file_carillon_v1_chat_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9826,7 +9959,7 @@ func (x *ListPinsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPinsRequest.ProtoReflect.Descriptor instead.
 func (*ListPinsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{100}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ListPinsRequest) GetConversationId() string {
@@ -9862,7 +9995,7 @@ type ListPinsResponse struct {
 
 func (x *ListPinsResponse) Reset() {
 	*x = ListPinsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[101]
+	mi := &file_carillon_v1_chat_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9874,7 +10007,7 @@ func (x *ListPinsResponse) String() string {
 func (*ListPinsResponse) ProtoMessage() {}
 
 func (x *ListPinsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[101]
+	mi := &file_carillon_v1_chat_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9887,7 +10020,7 @@ func (x *ListPinsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPinsResponse.ProtoReflect.Descriptor instead.
 func (*ListPinsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{101}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ListPinsResponse) GetPins() []*Pin {
@@ -9918,7 +10051,7 @@ type Pin struct {
 
 func (x *Pin) Reset() {
 	*x = Pin{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[102]
+	mi := &file_carillon_v1_chat_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9930,7 +10063,7 @@ func (x *Pin) String() string {
 func (*Pin) ProtoMessage() {}
 
 func (x *Pin) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[102]
+	mi := &file_carillon_v1_chat_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9943,7 +10076,7 @@ func (x *Pin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pin.ProtoReflect.Descriptor instead.
 func (*Pin) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{102}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Pin) GetMessage() *Message {
@@ -9984,7 +10117,7 @@ type HideMessagesRequest struct {
 
 func (x *HideMessagesRequest) Reset() {
 	*x = HideMessagesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[103]
+	mi := &file_carillon_v1_chat_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9996,7 +10129,7 @@ func (x *HideMessagesRequest) String() string {
 func (*HideMessagesRequest) ProtoMessage() {}
 
 func (x *HideMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[103]
+	mi := &file_carillon_v1_chat_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10009,7 +10142,7 @@ func (x *HideMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideMessagesRequest.ProtoReflect.Descriptor instead.
 func (*HideMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{103}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *HideMessagesRequest) GetConversationId() string {
@@ -10043,7 +10176,7 @@ type HideMessagesResponse struct {
 
 func (x *HideMessagesResponse) Reset() {
 	*x = HideMessagesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[104]
+	mi := &file_carillon_v1_chat_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10055,7 +10188,7 @@ func (x *HideMessagesResponse) String() string {
 func (*HideMessagesResponse) ProtoMessage() {}
 
 func (x *HideMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[104]
+	mi := &file_carillon_v1_chat_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10068,7 +10201,7 @@ func (x *HideMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideMessagesResponse.ProtoReflect.Descriptor instead.
 func (*HideMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{104}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *HideMessagesResponse) GetState() *ConversationState {
@@ -10088,7 +10221,7 @@ type HideConversationRequest struct {
 
 func (x *HideConversationRequest) Reset() {
 	*x = HideConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[105]
+	mi := &file_carillon_v1_chat_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10100,7 +10233,7 @@ func (x *HideConversationRequest) String() string {
 func (*HideConversationRequest) ProtoMessage() {}
 
 func (x *HideConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[105]
+	mi := &file_carillon_v1_chat_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10113,7 +10246,7 @@ func (x *HideConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideConversationRequest.ProtoReflect.Descriptor instead.
 func (*HideConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{105}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *HideConversationRequest) GetConversationId() string {
@@ -10133,7 +10266,7 @@ type HideConversationResponse struct {
 
 func (x *HideConversationResponse) Reset() {
 	*x = HideConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[106]
+	mi := &file_carillon_v1_chat_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10145,7 +10278,7 @@ func (x *HideConversationResponse) String() string {
 func (*HideConversationResponse) ProtoMessage() {}
 
 func (x *HideConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[106]
+	mi := &file_carillon_v1_chat_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10158,7 +10291,7 @@ func (x *HideConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HideConversationResponse.ProtoReflect.Descriptor instead.
 func (*HideConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{106}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *HideConversationResponse) GetState() *ConversationState {
@@ -10185,7 +10318,7 @@ type ListReceiptsRequest struct {
 
 func (x *ListReceiptsRequest) Reset() {
 	*x = ListReceiptsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[107]
+	mi := &file_carillon_v1_chat_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10197,7 +10330,7 @@ func (x *ListReceiptsRequest) String() string {
 func (*ListReceiptsRequest) ProtoMessage() {}
 
 func (x *ListReceiptsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[107]
+	mi := &file_carillon_v1_chat_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10210,7 +10343,7 @@ func (x *ListReceiptsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReceiptsRequest.ProtoReflect.Descriptor instead.
 func (*ListReceiptsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{107}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ListReceiptsRequest) GetConversationId() string {
@@ -10257,7 +10390,7 @@ type ListReceiptsResponse struct {
 
 func (x *ListReceiptsResponse) Reset() {
 	*x = ListReceiptsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[108]
+	mi := &file_carillon_v1_chat_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10269,7 +10402,7 @@ func (x *ListReceiptsResponse) String() string {
 func (*ListReceiptsResponse) ProtoMessage() {}
 
 func (x *ListReceiptsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[108]
+	mi := &file_carillon_v1_chat_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10282,7 +10415,7 @@ func (x *ListReceiptsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReceiptsResponse.ProtoReflect.Descriptor instead.
 func (*ListReceiptsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{108}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ListReceiptsResponse) GetReceipts() []*Receipt {
@@ -10330,7 +10463,7 @@ type Receipt struct {
 
 func (x *Receipt) Reset() {
 	*x = Receipt{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[109]
+	mi := &file_carillon_v1_chat_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10342,7 +10475,7 @@ func (x *Receipt) String() string {
 func (*Receipt) ProtoMessage() {}
 
 func (x *Receipt) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[109]
+	mi := &file_carillon_v1_chat_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10355,7 +10488,7 @@ func (x *Receipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Receipt.ProtoReflect.Descriptor instead.
 func (*Receipt) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{109}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *Receipt) GetUserId() string {
@@ -10412,7 +10545,7 @@ type ListMessagesRequest struct {
 
 func (x *ListMessagesRequest) Reset() {
 	*x = ListMessagesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[110]
+	mi := &file_carillon_v1_chat_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10424,7 +10557,7 @@ func (x *ListMessagesRequest) String() string {
 func (*ListMessagesRequest) ProtoMessage() {}
 
 func (x *ListMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[110]
+	mi := &file_carillon_v1_chat_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10437,7 +10570,7 @@ func (x *ListMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMessagesRequest.ProtoReflect.Descriptor instead.
 func (*ListMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{110}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ListMessagesRequest) GetConversationId() string {
@@ -10578,7 +10711,7 @@ type Seqs struct {
 
 func (x *Seqs) Reset() {
 	*x = Seqs{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[111]
+	mi := &file_carillon_v1_chat_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10590,7 +10723,7 @@ func (x *Seqs) String() string {
 func (*Seqs) ProtoMessage() {}
 
 func (x *Seqs) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[111]
+	mi := &file_carillon_v1_chat_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10603,7 +10736,7 @@ func (x *Seqs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seqs.ProtoReflect.Descriptor instead.
 func (*Seqs) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{111}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Seqs) GetSeqs() []uint64 {
@@ -10644,7 +10777,7 @@ type ListMessagesResponse struct {
 
 func (x *ListMessagesResponse) Reset() {
 	*x = ListMessagesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[112]
+	mi := &file_carillon_v1_chat_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10656,7 +10789,7 @@ func (x *ListMessagesResponse) String() string {
 func (*ListMessagesResponse) ProtoMessage() {}
 
 func (x *ListMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[112]
+	mi := &file_carillon_v1_chat_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10669,7 +10802,7 @@ func (x *ListMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMessagesResponse.ProtoReflect.Descriptor instead.
 func (*ListMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{112}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ListMessagesResponse) GetMessages() []*Message {
@@ -10763,7 +10896,7 @@ type SyncRequest struct {
 
 func (x *SyncRequest) Reset() {
 	*x = SyncRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[113]
+	mi := &file_carillon_v1_chat_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10775,7 +10908,7 @@ func (x *SyncRequest) String() string {
 func (*SyncRequest) ProtoMessage() {}
 
 func (x *SyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[113]
+	mi := &file_carillon_v1_chat_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10788,7 +10921,7 @@ func (x *SyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncRequest.ProtoReflect.Descriptor instead.
 func (*SyncRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{113}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *SyncRequest) GetInboxCursor() uint64 {
@@ -10849,7 +10982,7 @@ type SyncResponse struct {
 
 func (x *SyncResponse) Reset() {
 	*x = SyncResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[114]
+	mi := &file_carillon_v1_chat_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10861,7 +10994,7 @@ func (x *SyncResponse) String() string {
 func (*SyncResponse) ProtoMessage() {}
 
 func (x *SyncResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[114]
+	mi := &file_carillon_v1_chat_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10874,7 +11007,7 @@ func (x *SyncResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncResponse.ProtoReflect.Descriptor instead.
 func (*SyncResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{114}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *SyncResponse) GetEntries() []*InboxEntry {
@@ -10939,7 +11072,7 @@ type ListConversationsRequest struct {
 
 func (x *ListConversationsRequest) Reset() {
 	*x = ListConversationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[115]
+	mi := &file_carillon_v1_chat_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10951,7 +11084,7 @@ func (x *ListConversationsRequest) String() string {
 func (*ListConversationsRequest) ProtoMessage() {}
 
 func (x *ListConversationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[115]
+	mi := &file_carillon_v1_chat_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10964,7 +11097,7 @@ func (x *ListConversationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConversationsRequest.ProtoReflect.Descriptor instead.
 func (*ListConversationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{115}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ListConversationsRequest) GetPageSize() uint32 {
@@ -11060,7 +11193,7 @@ type ConversationSummary struct {
 
 func (x *ConversationSummary) Reset() {
 	*x = ConversationSummary{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[116]
+	mi := &file_carillon_v1_chat_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11072,7 +11205,7 @@ func (x *ConversationSummary) String() string {
 func (*ConversationSummary) ProtoMessage() {}
 
 func (x *ConversationSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[116]
+	mi := &file_carillon_v1_chat_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11085,7 +11218,7 @@ func (x *ConversationSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationSummary.ProtoReflect.Descriptor instead.
 func (*ConversationSummary) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{116}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ConversationSummary) GetConversationId() string {
@@ -11183,7 +11316,7 @@ type ListConversationsResponse struct {
 
 func (x *ListConversationsResponse) Reset() {
 	*x = ListConversationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[117]
+	mi := &file_carillon_v1_chat_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11195,7 +11328,7 @@ func (x *ListConversationsResponse) String() string {
 func (*ListConversationsResponse) ProtoMessage() {}
 
 func (x *ListConversationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[117]
+	mi := &file_carillon_v1_chat_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11208,7 +11341,7 @@ func (x *ListConversationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConversationsResponse.ProtoReflect.Descriptor instead.
 func (*ListConversationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{117}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ListConversationsResponse) GetConversations() []*ConversationSummary {
@@ -11277,7 +11410,7 @@ type SearchConversationsRequest struct {
 
 func (x *SearchConversationsRequest) Reset() {
 	*x = SearchConversationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[118]
+	mi := &file_carillon_v1_chat_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11289,7 +11422,7 @@ func (x *SearchConversationsRequest) String() string {
 func (*SearchConversationsRequest) ProtoMessage() {}
 
 func (x *SearchConversationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[118]
+	mi := &file_carillon_v1_chat_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11302,7 +11435,7 @@ func (x *SearchConversationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchConversationsRequest.ProtoReflect.Descriptor instead.
 func (*SearchConversationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{118}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *SearchConversationsRequest) GetQuery() string {
@@ -11338,7 +11471,7 @@ type SearchConversationsResponse struct {
 
 func (x *SearchConversationsResponse) Reset() {
 	*x = SearchConversationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[119]
+	mi := &file_carillon_v1_chat_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11350,7 +11483,7 @@ func (x *SearchConversationsResponse) String() string {
 func (*SearchConversationsResponse) ProtoMessage() {}
 
 func (x *SearchConversationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[119]
+	mi := &file_carillon_v1_chat_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11363,7 +11496,7 @@ func (x *SearchConversationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchConversationsResponse.ProtoReflect.Descriptor instead.
 func (*SearchConversationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{119}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *SearchConversationsResponse) GetConversations() []*ConversationMatch {
@@ -11398,7 +11531,7 @@ type SearchPublicGroupsRequest struct {
 
 func (x *SearchPublicGroupsRequest) Reset() {
 	*x = SearchPublicGroupsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[120]
+	mi := &file_carillon_v1_chat_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11410,7 +11543,7 @@ func (x *SearchPublicGroupsRequest) String() string {
 func (*SearchPublicGroupsRequest) ProtoMessage() {}
 
 func (x *SearchPublicGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[120]
+	mi := &file_carillon_v1_chat_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11423,7 +11556,7 @@ func (x *SearchPublicGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchPublicGroupsRequest.ProtoReflect.Descriptor instead.
 func (*SearchPublicGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{120}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *SearchPublicGroupsRequest) GetQuery() string {
@@ -11460,7 +11593,7 @@ type SearchPublicGroupsResponse struct {
 
 func (x *SearchPublicGroupsResponse) Reset() {
 	*x = SearchPublicGroupsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[121]
+	mi := &file_carillon_v1_chat_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11472,7 +11605,7 @@ func (x *SearchPublicGroupsResponse) String() string {
 func (*SearchPublicGroupsResponse) ProtoMessage() {}
 
 func (x *SearchPublicGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[121]
+	mi := &file_carillon_v1_chat_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11485,7 +11618,7 @@ func (x *SearchPublicGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchPublicGroupsResponse.ProtoReflect.Descriptor instead.
 func (*SearchPublicGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{121}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *SearchPublicGroupsResponse) GetGroups() []*Conversation {
@@ -11515,7 +11648,7 @@ type ConversationMatch struct {
 
 func (x *ConversationMatch) Reset() {
 	*x = ConversationMatch{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[122]
+	mi := &file_carillon_v1_chat_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11527,7 +11660,7 @@ func (x *ConversationMatch) String() string {
 func (*ConversationMatch) ProtoMessage() {}
 
 func (x *ConversationMatch) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[122]
+	mi := &file_carillon_v1_chat_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11540,7 +11673,7 @@ func (x *ConversationMatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationMatch.ProtoReflect.Descriptor instead.
 func (*ConversationMatch) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{122}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *ConversationMatch) GetConversation() *Conversation {
@@ -11595,7 +11728,7 @@ type SearchRequest struct {
 
 func (x *SearchRequest) Reset() {
 	*x = SearchRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[123]
+	mi := &file_carillon_v1_chat_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11607,7 +11740,7 @@ func (x *SearchRequest) String() string {
 func (*SearchRequest) ProtoMessage() {}
 
 func (x *SearchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[123]
+	mi := &file_carillon_v1_chat_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11620,7 +11753,7 @@ func (x *SearchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchRequest.ProtoReflect.Descriptor instead.
 func (*SearchRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{123}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *SearchRequest) GetQuery() string {
@@ -11702,7 +11835,7 @@ type SearchFilter struct {
 
 func (x *SearchFilter) Reset() {
 	*x = SearchFilter{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[124]
+	mi := &file_carillon_v1_chat_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11714,7 +11847,7 @@ func (x *SearchFilter) String() string {
 func (*SearchFilter) ProtoMessage() {}
 
 func (x *SearchFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[124]
+	mi := &file_carillon_v1_chat_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11727,7 +11860,7 @@ func (x *SearchFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchFilter.ProtoReflect.Descriptor instead.
 func (*SearchFilter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{124}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *SearchFilter) GetKind() isSearchFilter_Kind {
@@ -11865,7 +11998,7 @@ type SearchFilters struct {
 
 func (x *SearchFilters) Reset() {
 	*x = SearchFilters{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[125]
+	mi := &file_carillon_v1_chat_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11877,7 +12010,7 @@ func (x *SearchFilters) String() string {
 func (*SearchFilters) ProtoMessage() {}
 
 func (x *SearchFilters) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[125]
+	mi := &file_carillon_v1_chat_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11890,7 +12023,7 @@ func (x *SearchFilters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchFilters.ProtoReflect.Descriptor instead.
 func (*SearchFilters) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{125}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *SearchFilters) GetFilters() []*SearchFilter {
@@ -11929,7 +12062,7 @@ type AttributeFilter struct {
 
 func (x *AttributeFilter) Reset() {
 	*x = AttributeFilter{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[126]
+	mi := &file_carillon_v1_chat_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11941,7 +12074,7 @@ func (x *AttributeFilter) String() string {
 func (*AttributeFilter) ProtoMessage() {}
 
 func (x *AttributeFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[126]
+	mi := &file_carillon_v1_chat_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11954,7 +12087,7 @@ func (x *AttributeFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttributeFilter.ProtoReflect.Descriptor instead.
 func (*AttributeFilter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{126}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *AttributeFilter) GetName() string {
@@ -12073,7 +12206,7 @@ type AttributeRange struct {
 
 func (x *AttributeRange) Reset() {
 	*x = AttributeRange{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[127]
+	mi := &file_carillon_v1_chat_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12085,7 +12218,7 @@ func (x *AttributeRange) String() string {
 func (*AttributeRange) ProtoMessage() {}
 
 func (x *AttributeRange) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[127]
+	mi := &file_carillon_v1_chat_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12098,7 +12231,7 @@ func (x *AttributeRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttributeRange.ProtoReflect.Descriptor instead.
 func (*AttributeRange) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{127}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *AttributeRange) GetGt() string {
@@ -12142,7 +12275,7 @@ type SentFilter struct {
 
 func (x *SentFilter) Reset() {
 	*x = SentFilter{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[128]
+	mi := &file_carillon_v1_chat_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12154,7 +12287,7 @@ func (x *SentFilter) String() string {
 func (*SentFilter) ProtoMessage() {}
 
 func (x *SentFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[128]
+	mi := &file_carillon_v1_chat_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12167,7 +12300,7 @@ func (x *SentFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SentFilter.ProtoReflect.Descriptor instead.
 func (*SentFilter) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{128}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *SentFilter) GetStartMs() int64 {
@@ -12202,7 +12335,7 @@ type SearchResponse struct {
 
 func (x *SearchResponse) Reset() {
 	*x = SearchResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[129]
+	mi := &file_carillon_v1_chat_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12214,7 +12347,7 @@ func (x *SearchResponse) String() string {
 func (*SearchResponse) ProtoMessage() {}
 
 func (x *SearchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[129]
+	mi := &file_carillon_v1_chat_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12227,7 +12360,7 @@ func (x *SearchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchResponse.ProtoReflect.Descriptor instead.
 func (*SearchResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{129}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *SearchResponse) GetHits() []*SearchHit {
@@ -12283,7 +12416,7 @@ type SearchHit struct {
 
 func (x *SearchHit) Reset() {
 	*x = SearchHit{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[130]
+	mi := &file_carillon_v1_chat_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12295,7 +12428,7 @@ func (x *SearchHit) String() string {
 func (*SearchHit) ProtoMessage() {}
 
 func (x *SearchHit) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[130]
+	mi := &file_carillon_v1_chat_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12308,7 +12441,7 @@ func (x *SearchHit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchHit.ProtoReflect.Descriptor instead.
 func (*SearchHit) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{130}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *SearchHit) GetMessage() *Message {
@@ -12352,7 +12485,7 @@ type TextRange struct {
 
 func (x *TextRange) Reset() {
 	*x = TextRange{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[131]
+	mi := &file_carillon_v1_chat_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12364,7 +12497,7 @@ func (x *TextRange) String() string {
 func (*TextRange) ProtoMessage() {}
 
 func (x *TextRange) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[131]
+	mi := &file_carillon_v1_chat_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12377,7 +12510,7 @@ func (x *TextRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TextRange.ProtoReflect.Descriptor instead.
 func (*TextRange) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{131}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *TextRange) GetStart() uint32 {
@@ -12406,7 +12539,7 @@ type ConversationHits struct {
 
 func (x *ConversationHits) Reset() {
 	*x = ConversationHits{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[132]
+	mi := &file_carillon_v1_chat_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12418,7 +12551,7 @@ func (x *ConversationHits) String() string {
 func (*ConversationHits) ProtoMessage() {}
 
 func (x *ConversationHits) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[132]
+	mi := &file_carillon_v1_chat_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12431,7 +12564,7 @@ func (x *ConversationHits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConversationHits.ProtoReflect.Descriptor instead.
 func (*ConversationHits) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{132}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *ConversationHits) GetConversationId() string {
@@ -12464,7 +12597,7 @@ type MarkReadRequest struct {
 
 func (x *MarkReadRequest) Reset() {
 	*x = MarkReadRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[133]
+	mi := &file_carillon_v1_chat_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12476,7 +12609,7 @@ func (x *MarkReadRequest) String() string {
 func (*MarkReadRequest) ProtoMessage() {}
 
 func (x *MarkReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[133]
+	mi := &file_carillon_v1_chat_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12489,7 +12622,7 @@ func (x *MarkReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkReadRequest.ProtoReflect.Descriptor instead.
 func (*MarkReadRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{133}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *MarkReadRequest) GetConversationId() string {
@@ -12526,7 +12659,7 @@ type MarkReadResponse struct {
 
 func (x *MarkReadResponse) Reset() {
 	*x = MarkReadResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[134]
+	mi := &file_carillon_v1_chat_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12538,7 +12671,7 @@ func (x *MarkReadResponse) String() string {
 func (*MarkReadResponse) ProtoMessage() {}
 
 func (x *MarkReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[134]
+	mi := &file_carillon_v1_chat_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12551,7 +12684,7 @@ func (x *MarkReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkReadResponse.ProtoReflect.Descriptor instead.
 func (*MarkReadResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{134}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *MarkReadResponse) GetReadSeq() uint64 {
@@ -12589,7 +12722,7 @@ type UpdateConversationStateRequest struct {
 
 func (x *UpdateConversationStateRequest) Reset() {
 	*x = UpdateConversationStateRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[135]
+	mi := &file_carillon_v1_chat_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12601,7 +12734,7 @@ func (x *UpdateConversationStateRequest) String() string {
 func (*UpdateConversationStateRequest) ProtoMessage() {}
 
 func (x *UpdateConversationStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[135]
+	mi := &file_carillon_v1_chat_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12614,7 +12747,7 @@ func (x *UpdateConversationStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationStateRequest.ProtoReflect.Descriptor instead.
 func (*UpdateConversationStateRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{135}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *UpdateConversationStateRequest) GetConversationId() string {
@@ -12669,7 +12802,7 @@ type UpdateConversationStateResponse struct {
 
 func (x *UpdateConversationStateResponse) Reset() {
 	*x = UpdateConversationStateResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[136]
+	mi := &file_carillon_v1_chat_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12681,7 +12814,7 @@ func (x *UpdateConversationStateResponse) String() string {
 func (*UpdateConversationStateResponse) ProtoMessage() {}
 
 func (x *UpdateConversationStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[136]
+	mi := &file_carillon_v1_chat_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12694,7 +12827,7 @@ func (x *UpdateConversationStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationStateResponse.ProtoReflect.Descriptor instead.
 func (*UpdateConversationStateResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{136}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *UpdateConversationStateResponse) GetState() *ConversationState {
@@ -12732,7 +12865,7 @@ type CreateConversationRequest struct {
 
 func (x *CreateConversationRequest) Reset() {
 	*x = CreateConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[137]
+	mi := &file_carillon_v1_chat_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12744,7 +12877,7 @@ func (x *CreateConversationRequest) String() string {
 func (*CreateConversationRequest) ProtoMessage() {}
 
 func (x *CreateConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[137]
+	mi := &file_carillon_v1_chat_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12757,7 +12890,7 @@ func (x *CreateConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConversationRequest.ProtoReflect.Descriptor instead.
 func (*CreateConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{137}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *CreateConversationRequest) GetConversationId() string {
@@ -12814,7 +12947,7 @@ type CreateConversationResponse struct {
 
 func (x *CreateConversationResponse) Reset() {
 	*x = CreateConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[138]
+	mi := &file_carillon_v1_chat_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12826,7 +12959,7 @@ func (x *CreateConversationResponse) String() string {
 func (*CreateConversationResponse) ProtoMessage() {}
 
 func (x *CreateConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[138]
+	mi := &file_carillon_v1_chat_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12839,7 +12972,7 @@ func (x *CreateConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConversationResponse.ProtoReflect.Descriptor instead.
 func (*CreateConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{138}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *CreateConversationResponse) GetConversation() *Conversation {
@@ -12866,7 +12999,7 @@ type GetConversationRequest struct {
 
 func (x *GetConversationRequest) Reset() {
 	*x = GetConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[139]
+	mi := &file_carillon_v1_chat_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12878,7 +13011,7 @@ func (x *GetConversationRequest) String() string {
 func (*GetConversationRequest) ProtoMessage() {}
 
 func (x *GetConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[139]
+	mi := &file_carillon_v1_chat_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12891,7 +13024,7 @@ func (x *GetConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConversationRequest.ProtoReflect.Descriptor instead.
 func (*GetConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{139}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *GetConversationRequest) GetConversationId() string {
@@ -12904,14 +13037,16 @@ func (x *GetConversationRequest) GetConversationId() string {
 type GetConversationResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The conversation.
-	Conversation  *Conversation `protobuf:"bytes,1,opt,name=conversation,proto3" json:"conversation,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Conversation *Conversation `protobuf:"bytes,1,opt,name=conversation,proto3" json:"conversation,omitempty"`
+	// How long a sender may edit and delete a message, milliseconds (`clients.message_change_window`).
+	MessageChangeWindowMs *uint64 `protobuf:"varint,2,opt,name=message_change_window_ms,json=messageChangeWindowMs,proto3,oneof" json:"message_change_window_ms,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *GetConversationResponse) Reset() {
 	*x = GetConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[140]
+	mi := &file_carillon_v1_chat_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12923,7 +13058,7 @@ func (x *GetConversationResponse) String() string {
 func (*GetConversationResponse) ProtoMessage() {}
 
 func (x *GetConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[140]
+	mi := &file_carillon_v1_chat_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12936,7 +13071,7 @@ func (x *GetConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConversationResponse.ProtoReflect.Descriptor instead.
 func (*GetConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{140}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *GetConversationResponse) GetConversation() *Conversation {
@@ -12944,6 +13079,13 @@ func (x *GetConversationResponse) GetConversation() *Conversation {
 		return x.Conversation
 	}
 	return nil
+}
+
+func (x *GetConversationResponse) GetMessageChangeWindowMs() uint64 {
+	if x != nil && x.MessageChangeWindowMs != nil {
+		return *x.MessageChangeWindowMs
+	}
+	return 0
 }
 
 type UpdateConversationRequest struct {
@@ -12959,7 +13101,7 @@ type UpdateConversationRequest struct {
 
 func (x *UpdateConversationRequest) Reset() {
 	*x = UpdateConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[141]
+	mi := &file_carillon_v1_chat_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12971,7 +13113,7 @@ func (x *UpdateConversationRequest) String() string {
 func (*UpdateConversationRequest) ProtoMessage() {}
 
 func (x *UpdateConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[141]
+	mi := &file_carillon_v1_chat_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12984,7 +13126,7 @@ func (x *UpdateConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationRequest.ProtoReflect.Descriptor instead.
 func (*UpdateConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{141}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *UpdateConversationRequest) GetConversationId() string {
@@ -13011,7 +13153,7 @@ type UpdateConversationResponse struct {
 
 func (x *UpdateConversationResponse) Reset() {
 	*x = UpdateConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[142]
+	mi := &file_carillon_v1_chat_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13023,7 +13165,7 @@ func (x *UpdateConversationResponse) String() string {
 func (*UpdateConversationResponse) ProtoMessage() {}
 
 func (x *UpdateConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[142]
+	mi := &file_carillon_v1_chat_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13036,7 +13178,7 @@ func (x *UpdateConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateConversationResponse.ProtoReflect.Descriptor instead.
 func (*UpdateConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{142}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *UpdateConversationResponse) GetConversation() *Conversation {
@@ -13057,7 +13199,7 @@ type DeleteConversationRequest struct {
 
 func (x *DeleteConversationRequest) Reset() {
 	*x = DeleteConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[143]
+	mi := &file_carillon_v1_chat_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13069,7 +13211,7 @@ func (x *DeleteConversationRequest) String() string {
 func (*DeleteConversationRequest) ProtoMessage() {}
 
 func (x *DeleteConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[143]
+	mi := &file_carillon_v1_chat_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13082,7 +13224,7 @@ func (x *DeleteConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteConversationRequest.ProtoReflect.Descriptor instead.
 func (*DeleteConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{143}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *DeleteConversationRequest) GetConversationId() string {
@@ -13102,7 +13244,7 @@ type DeleteConversationResponse struct {
 
 func (x *DeleteConversationResponse) Reset() {
 	*x = DeleteConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[144]
+	mi := &file_carillon_v1_chat_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13114,7 +13256,7 @@ func (x *DeleteConversationResponse) String() string {
 func (*DeleteConversationResponse) ProtoMessage() {}
 
 func (x *DeleteConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[144]
+	mi := &file_carillon_v1_chat_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13127,7 +13269,7 @@ func (x *DeleteConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteConversationResponse.ProtoReflect.Descriptor instead.
 func (*DeleteConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{144}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *DeleteConversationResponse) GetLastSeq() uint64 {
@@ -13157,7 +13299,7 @@ type UpdateMemberRequest struct {
 
 func (x *UpdateMemberRequest) Reset() {
 	*x = UpdateMemberRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[145]
+	mi := &file_carillon_v1_chat_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13169,7 +13311,7 @@ func (x *UpdateMemberRequest) String() string {
 func (*UpdateMemberRequest) ProtoMessage() {}
 
 func (x *UpdateMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[145]
+	mi := &file_carillon_v1_chat_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13182,7 +13324,7 @@ func (x *UpdateMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateMemberRequest.ProtoReflect.Descriptor instead.
 func (*UpdateMemberRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{145}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *UpdateMemberRequest) GetConversationId() string {
@@ -13256,7 +13398,7 @@ type UpdateMemberResponse struct {
 
 func (x *UpdateMemberResponse) Reset() {
 	*x = UpdateMemberResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[146]
+	mi := &file_carillon_v1_chat_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13268,7 +13410,7 @@ func (x *UpdateMemberResponse) String() string {
 func (*UpdateMemberResponse) ProtoMessage() {}
 
 func (x *UpdateMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[146]
+	mi := &file_carillon_v1_chat_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13281,7 +13423,7 @@ func (x *UpdateMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateMemberResponse.ProtoReflect.Descriptor instead.
 func (*UpdateMemberResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{146}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *UpdateMemberResponse) GetConversation() *Conversation {
@@ -13309,7 +13451,7 @@ type AddMembersRequest struct {
 
 func (x *AddMembersRequest) Reset() {
 	*x = AddMembersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[147]
+	mi := &file_carillon_v1_chat_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13321,7 +13463,7 @@ func (x *AddMembersRequest) String() string {
 func (*AddMembersRequest) ProtoMessage() {}
 
 func (x *AddMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[147]
+	mi := &file_carillon_v1_chat_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13334,7 +13476,7 @@ func (x *AddMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMembersRequest.ProtoReflect.Descriptor instead.
 func (*AddMembersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{147}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *AddMembersRequest) GetConversationId() string {
@@ -13365,7 +13507,7 @@ type AddMembersResponse struct {
 
 func (x *AddMembersResponse) Reset() {
 	*x = AddMembersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[148]
+	mi := &file_carillon_v1_chat_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13377,7 +13519,7 @@ func (x *AddMembersResponse) String() string {
 func (*AddMembersResponse) ProtoMessage() {}
 
 func (x *AddMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[148]
+	mi := &file_carillon_v1_chat_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13390,7 +13532,7 @@ func (x *AddMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMembersResponse.ProtoReflect.Descriptor instead.
 func (*AddMembersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{148}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *AddMembersResponse) GetAddedIds() []string {
@@ -13434,7 +13576,7 @@ type RemoveMembersRequest struct {
 
 func (x *RemoveMembersRequest) Reset() {
 	*x = RemoveMembersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[149]
+	mi := &file_carillon_v1_chat_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13446,7 +13588,7 @@ func (x *RemoveMembersRequest) String() string {
 func (*RemoveMembersRequest) ProtoMessage() {}
 
 func (x *RemoveMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[149]
+	mi := &file_carillon_v1_chat_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13459,7 +13601,7 @@ func (x *RemoveMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMembersRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMembersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{149}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *RemoveMembersRequest) GetConversationId() string {
@@ -13495,7 +13637,7 @@ type RemoveMembersResponse struct {
 
 func (x *RemoveMembersResponse) Reset() {
 	*x = RemoveMembersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[150]
+	mi := &file_carillon_v1_chat_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13507,7 +13649,7 @@ func (x *RemoveMembersResponse) String() string {
 func (*RemoveMembersResponse) ProtoMessage() {}
 
 func (x *RemoveMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[150]
+	mi := &file_carillon_v1_chat_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13520,7 +13662,7 @@ func (x *RemoveMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMembersResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMembersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{150}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *RemoveMembersResponse) GetRemovedIds() []string {
@@ -13558,7 +13700,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[151]
+	mi := &file_carillon_v1_chat_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13570,7 +13712,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[151]
+	mi := &file_carillon_v1_chat_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13583,7 +13725,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{151}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *ListMembersRequest) GetConversationId() string {
@@ -13629,7 +13771,7 @@ type ListMembersResponse struct {
 
 func (x *ListMembersResponse) Reset() {
 	*x = ListMembersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[152]
+	mi := &file_carillon_v1_chat_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13641,7 +13783,7 @@ func (x *ListMembersResponse) String() string {
 func (*ListMembersResponse) ProtoMessage() {}
 
 func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[152]
+	mi := &file_carillon_v1_chat_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13654,7 +13796,7 @@ func (x *ListMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersResponse.ProtoReflect.Descriptor instead.
 func (*ListMembersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{152}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *ListMembersResponse) GetMembers() []*Member {
@@ -13693,7 +13835,7 @@ type AddContactRequest struct {
 
 func (x *AddContactRequest) Reset() {
 	*x = AddContactRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[153]
+	mi := &file_carillon_v1_chat_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13705,7 +13847,7 @@ func (x *AddContactRequest) String() string {
 func (*AddContactRequest) ProtoMessage() {}
 
 func (x *AddContactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[153]
+	mi := &file_carillon_v1_chat_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13718,7 +13860,7 @@ func (x *AddContactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddContactRequest.ProtoReflect.Descriptor instead.
 func (*AddContactRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{153}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *AddContactRequest) GetUserId() string {
@@ -13747,7 +13889,7 @@ type AddContactResponse struct {
 
 func (x *AddContactResponse) Reset() {
 	*x = AddContactResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[154]
+	mi := &file_carillon_v1_chat_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13759,7 +13901,7 @@ func (x *AddContactResponse) String() string {
 func (*AddContactResponse) ProtoMessage() {}
 
 func (x *AddContactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[154]
+	mi := &file_carillon_v1_chat_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13772,7 +13914,7 @@ func (x *AddContactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddContactResponse.ProtoReflect.Descriptor instead.
 func (*AddContactResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{154}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *AddContactResponse) GetContact() *Contact {
@@ -13799,7 +13941,7 @@ type DeleteContactRequest struct {
 
 func (x *DeleteContactRequest) Reset() {
 	*x = DeleteContactRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[155]
+	mi := &file_carillon_v1_chat_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13811,7 +13953,7 @@ func (x *DeleteContactRequest) String() string {
 func (*DeleteContactRequest) ProtoMessage() {}
 
 func (x *DeleteContactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[155]
+	mi := &file_carillon_v1_chat_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13824,7 +13966,7 @@ func (x *DeleteContactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteContactRequest.ProtoReflect.Descriptor instead.
 func (*DeleteContactRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{155}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *DeleteContactRequest) GetUserId() string {
@@ -13844,7 +13986,7 @@ type DeleteContactResponse struct {
 
 func (x *DeleteContactResponse) Reset() {
 	*x = DeleteContactResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[156]
+	mi := &file_carillon_v1_chat_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13856,7 +13998,7 @@ func (x *DeleteContactResponse) String() string {
 func (*DeleteContactResponse) ProtoMessage() {}
 
 func (x *DeleteContactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[156]
+	mi := &file_carillon_v1_chat_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13869,7 +14011,7 @@ func (x *DeleteContactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteContactResponse.ProtoReflect.Descriptor instead.
 func (*DeleteContactResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{156}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *DeleteContactResponse) GetContact() *Contact {
@@ -13894,7 +14036,7 @@ type UpdateContactRequest struct {
 
 func (x *UpdateContactRequest) Reset() {
 	*x = UpdateContactRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[157]
+	mi := &file_carillon_v1_chat_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13906,7 +14048,7 @@ func (x *UpdateContactRequest) String() string {
 func (*UpdateContactRequest) ProtoMessage() {}
 
 func (x *UpdateContactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[157]
+	mi := &file_carillon_v1_chat_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13919,7 +14061,7 @@ func (x *UpdateContactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateContactRequest.ProtoReflect.Descriptor instead.
 func (*UpdateContactRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{157}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *UpdateContactRequest) GetUserId() string {
@@ -13955,7 +14097,7 @@ type Tags struct {
 
 func (x *Tags) Reset() {
 	*x = Tags{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[158]
+	mi := &file_carillon_v1_chat_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13967,7 +14109,7 @@ func (x *Tags) String() string {
 func (*Tags) ProtoMessage() {}
 
 func (x *Tags) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[158]
+	mi := &file_carillon_v1_chat_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13980,7 +14122,7 @@ func (x *Tags) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tags.ProtoReflect.Descriptor instead.
 func (*Tags) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{158}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *Tags) GetTags() []string {
@@ -14000,7 +14142,7 @@ type UpdateContactResponse struct {
 
 func (x *UpdateContactResponse) Reset() {
 	*x = UpdateContactResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[159]
+	mi := &file_carillon_v1_chat_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14012,7 +14154,7 @@ func (x *UpdateContactResponse) String() string {
 func (*UpdateContactResponse) ProtoMessage() {}
 
 func (x *UpdateContactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[159]
+	mi := &file_carillon_v1_chat_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14025,7 +14167,7 @@ func (x *UpdateContactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateContactResponse.ProtoReflect.Descriptor instead.
 func (*UpdateContactResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{159}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *UpdateContactResponse) GetContact() *Contact {
@@ -14048,7 +14190,7 @@ type BlockUserRequest struct {
 
 func (x *BlockUserRequest) Reset() {
 	*x = BlockUserRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[160]
+	mi := &file_carillon_v1_chat_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14060,7 +14202,7 @@ func (x *BlockUserRequest) String() string {
 func (*BlockUserRequest) ProtoMessage() {}
 
 func (x *BlockUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[160]
+	mi := &file_carillon_v1_chat_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14073,7 +14215,7 @@ func (x *BlockUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockUserRequest.ProtoReflect.Descriptor instead.
 func (*BlockUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{160}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *BlockUserRequest) GetUserId() string {
@@ -14100,7 +14242,7 @@ type BlockUserResponse struct {
 
 func (x *BlockUserResponse) Reset() {
 	*x = BlockUserResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[161]
+	mi := &file_carillon_v1_chat_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14112,7 +14254,7 @@ func (x *BlockUserResponse) String() string {
 func (*BlockUserResponse) ProtoMessage() {}
 
 func (x *BlockUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[161]
+	mi := &file_carillon_v1_chat_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14125,7 +14267,7 @@ func (x *BlockUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockUserResponse.ProtoReflect.Descriptor instead.
 func (*BlockUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{161}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *BlockUserResponse) GetContact() *Contact {
@@ -14145,7 +14287,7 @@ type UnblockUserRequest struct {
 
 func (x *UnblockUserRequest) Reset() {
 	*x = UnblockUserRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[162]
+	mi := &file_carillon_v1_chat_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14157,7 +14299,7 @@ func (x *UnblockUserRequest) String() string {
 func (*UnblockUserRequest) ProtoMessage() {}
 
 func (x *UnblockUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[162]
+	mi := &file_carillon_v1_chat_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14170,7 +14312,7 @@ func (x *UnblockUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockUserRequest.ProtoReflect.Descriptor instead.
 func (*UnblockUserRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{162}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *UnblockUserRequest) GetUserId() string {
@@ -14190,7 +14332,7 @@ type UnblockUserResponse struct {
 
 func (x *UnblockUserResponse) Reset() {
 	*x = UnblockUserResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[163]
+	mi := &file_carillon_v1_chat_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14202,7 +14344,7 @@ func (x *UnblockUserResponse) String() string {
 func (*UnblockUserResponse) ProtoMessage() {}
 
 func (x *UnblockUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[163]
+	mi := &file_carillon_v1_chat_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14215,7 +14357,7 @@ func (x *UnblockUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnblockUserResponse.ProtoReflect.Descriptor instead.
 func (*UnblockUserResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{163}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *UnblockUserResponse) GetContact() *Contact {
@@ -14238,7 +14380,7 @@ type UnverifiedText struct {
 
 func (x *UnverifiedText) Reset() {
 	*x = UnverifiedText{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[164]
+	mi := &file_carillon_v1_chat_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14250,7 +14392,7 @@ func (x *UnverifiedText) String() string {
 func (*UnverifiedText) ProtoMessage() {}
 
 func (x *UnverifiedText) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[164]
+	mi := &file_carillon_v1_chat_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14263,7 +14405,7 @@ func (x *UnverifiedText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnverifiedText.ProtoReflect.Descriptor instead.
 func (*UnverifiedText) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{164}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *UnverifiedText) GetSeq() uint64 {
@@ -14309,7 +14451,7 @@ type CreateReportRequest struct {
 
 func (x *CreateReportRequest) Reset() {
 	*x = CreateReportRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[165]
+	mi := &file_carillon_v1_chat_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14321,7 +14463,7 @@ func (x *CreateReportRequest) String() string {
 func (*CreateReportRequest) ProtoMessage() {}
 
 func (x *CreateReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[165]
+	mi := &file_carillon_v1_chat_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14334,7 +14476,7 @@ func (x *CreateReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateReportRequest.ProtoReflect.Descriptor instead.
 func (*CreateReportRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{165}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *CreateReportRequest) GetRequestId() string {
@@ -14394,7 +14536,7 @@ type CreateReportResponse struct {
 
 func (x *CreateReportResponse) Reset() {
 	*x = CreateReportResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[166]
+	mi := &file_carillon_v1_chat_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14406,7 +14548,7 @@ func (x *CreateReportResponse) String() string {
 func (*CreateReportResponse) ProtoMessage() {}
 
 func (x *CreateReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[166]
+	mi := &file_carillon_v1_chat_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14419,7 +14561,7 @@ func (x *CreateReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateReportResponse.ProtoReflect.Descriptor instead.
 func (*CreateReportResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{166}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{168}
 }
 
 // A new report in the moderators' queue. carillon.v1.Moderation.ListReports returns its copies.
@@ -14443,7 +14585,7 @@ type ReportCreated struct {
 
 func (x *ReportCreated) Reset() {
 	*x = ReportCreated{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[167]
+	mi := &file_carillon_v1_chat_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14455,7 +14597,7 @@ func (x *ReportCreated) String() string {
 func (*ReportCreated) ProtoMessage() {}
 
 func (x *ReportCreated) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[167]
+	mi := &file_carillon_v1_chat_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14468,7 +14610,7 @@ func (x *ReportCreated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportCreated.ProtoReflect.Descriptor instead.
 func (*ReportCreated) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{167}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *ReportCreated) GetReportId() string {
@@ -14528,7 +14670,7 @@ type ListContactsRequest struct {
 
 func (x *ListContactsRequest) Reset() {
 	*x = ListContactsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[168]
+	mi := &file_carillon_v1_chat_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14540,7 +14682,7 @@ func (x *ListContactsRequest) String() string {
 func (*ListContactsRequest) ProtoMessage() {}
 
 func (x *ListContactsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[168]
+	mi := &file_carillon_v1_chat_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14553,7 +14695,7 @@ func (x *ListContactsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListContactsRequest.ProtoReflect.Descriptor instead.
 func (*ListContactsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{168}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *ListContactsRequest) GetFilter() ContactFilter {
@@ -14589,7 +14731,7 @@ type ListContactsResponse struct {
 
 func (x *ListContactsResponse) Reset() {
 	*x = ListContactsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[169]
+	mi := &file_carillon_v1_chat_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14601,7 +14743,7 @@ func (x *ListContactsResponse) String() string {
 func (*ListContactsResponse) ProtoMessage() {}
 
 func (x *ListContactsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[169]
+	mi := &file_carillon_v1_chat_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14614,7 +14756,7 @@ func (x *ListContactsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListContactsResponse.ProtoReflect.Descriptor instead.
 func (*ListContactsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{169}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *ListContactsResponse) GetContacts() []*Contact {
@@ -14639,7 +14781,7 @@ type ListDevicesRequest struct {
 
 func (x *ListDevicesRequest) Reset() {
 	*x = ListDevicesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[170]
+	mi := &file_carillon_v1_chat_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14651,7 +14793,7 @@ func (x *ListDevicesRequest) String() string {
 func (*ListDevicesRequest) ProtoMessage() {}
 
 func (x *ListDevicesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[170]
+	mi := &file_carillon_v1_chat_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14664,7 +14806,7 @@ func (x *ListDevicesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDevicesRequest.ProtoReflect.Descriptor instead.
 func (*ListDevicesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{170}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{172}
 }
 
 type ListDevicesResponse struct {
@@ -14677,7 +14819,7 @@ type ListDevicesResponse struct {
 
 func (x *ListDevicesResponse) Reset() {
 	*x = ListDevicesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[171]
+	mi := &file_carillon_v1_chat_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14689,7 +14831,7 @@ func (x *ListDevicesResponse) String() string {
 func (*ListDevicesResponse) ProtoMessage() {}
 
 func (x *ListDevicesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[171]
+	mi := &file_carillon_v1_chat_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14702,7 +14844,7 @@ func (x *ListDevicesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDevicesResponse.ProtoReflect.Descriptor instead.
 func (*ListDevicesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{171}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *ListDevicesResponse) GetDevices() []*Device {
@@ -14736,7 +14878,7 @@ type Device struct {
 
 func (x *Device) Reset() {
 	*x = Device{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[172]
+	mi := &file_carillon_v1_chat_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14748,7 +14890,7 @@ func (x *Device) String() string {
 func (*Device) ProtoMessage() {}
 
 func (x *Device) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[172]
+	mi := &file_carillon_v1_chat_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14761,7 +14903,7 @@ func (x *Device) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Device.ProtoReflect.Descriptor instead.
 func (*Device) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{172}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *Device) GetDeviceId() string {
@@ -14823,7 +14965,7 @@ type DeleteDeviceRequest struct {
 
 func (x *DeleteDeviceRequest) Reset() {
 	*x = DeleteDeviceRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[173]
+	mi := &file_carillon_v1_chat_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14835,7 +14977,7 @@ func (x *DeleteDeviceRequest) String() string {
 func (*DeleteDeviceRequest) ProtoMessage() {}
 
 func (x *DeleteDeviceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[173]
+	mi := &file_carillon_v1_chat_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14848,7 +14990,7 @@ func (x *DeleteDeviceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeviceRequest.ProtoReflect.Descriptor instead.
 func (*DeleteDeviceRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{173}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *DeleteDeviceRequest) GetDeviceId() string {
@@ -14866,7 +15008,7 @@ type DeleteDeviceResponse struct {
 
 func (x *DeleteDeviceResponse) Reset() {
 	*x = DeleteDeviceResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[174]
+	mi := &file_carillon_v1_chat_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14878,7 +15020,7 @@ func (x *DeleteDeviceResponse) String() string {
 func (*DeleteDeviceResponse) ProtoMessage() {}
 
 func (x *DeleteDeviceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[174]
+	mi := &file_carillon_v1_chat_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14891,7 +15033,7 @@ func (x *DeleteDeviceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeviceResponse.ProtoReflect.Descriptor instead.
 func (*DeleteDeviceResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{174}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{176}
 }
 
 // Without a `transport`, the request deletes the target and needs only `device_id`. An invalid field
@@ -14922,7 +15064,7 @@ type SetPushTargetRequest struct {
 
 func (x *SetPushTargetRequest) Reset() {
 	*x = SetPushTargetRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[175]
+	mi := &file_carillon_v1_chat_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14934,7 +15076,7 @@ func (x *SetPushTargetRequest) String() string {
 func (*SetPushTargetRequest) ProtoMessage() {}
 
 func (x *SetPushTargetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[175]
+	mi := &file_carillon_v1_chat_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14947,7 +15089,7 @@ func (x *SetPushTargetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPushTargetRequest.ProtoReflect.Descriptor instead.
 func (*SetPushTargetRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{175}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *SetPushTargetRequest) GetDeviceId() string {
@@ -15067,7 +15209,7 @@ type Apns struct {
 
 func (x *Apns) Reset() {
 	*x = Apns{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[176]
+	mi := &file_carillon_v1_chat_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15079,7 +15221,7 @@ func (x *Apns) String() string {
 func (*Apns) ProtoMessage() {}
 
 func (x *Apns) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[176]
+	mi := &file_carillon_v1_chat_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15092,7 +15234,7 @@ func (x *Apns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Apns.ProtoReflect.Descriptor instead.
 func (*Apns) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{176}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *Apns) GetToken() string {
@@ -15125,7 +15267,7 @@ type Fcm struct {
 
 func (x *Fcm) Reset() {
 	*x = Fcm{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[177]
+	mi := &file_carillon_v1_chat_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15137,7 +15279,7 @@ func (x *Fcm) String() string {
 func (*Fcm) ProtoMessage() {}
 
 func (x *Fcm) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[177]
+	mi := &file_carillon_v1_chat_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15150,7 +15292,7 @@ func (x *Fcm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fcm.ProtoReflect.Descriptor instead.
 func (*Fcm) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{177}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *Fcm) GetAddress() isFcm_Address {
@@ -15204,7 +15346,7 @@ type SetPushTargetResponse struct {
 
 func (x *SetPushTargetResponse) Reset() {
 	*x = SetPushTargetResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[178]
+	mi := &file_carillon_v1_chat_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15216,7 +15358,7 @@ func (x *SetPushTargetResponse) String() string {
 func (*SetPushTargetResponse) ProtoMessage() {}
 
 func (x *SetPushTargetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[178]
+	mi := &file_carillon_v1_chat_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15229,7 +15371,7 @@ func (x *SetPushTargetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPushTargetResponse.ProtoReflect.Descriptor instead.
 func (*SetPushTargetResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{178}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{180}
 }
 
 // The push target of a device. No call returns its token, URL or keys.
@@ -15249,7 +15391,7 @@ type PushTarget struct {
 
 func (x *PushTarget) Reset() {
 	*x = PushTarget{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[179]
+	mi := &file_carillon_v1_chat_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15261,7 +15403,7 @@ func (x *PushTarget) String() string {
 func (*PushTarget) ProtoMessage() {}
 
 func (x *PushTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[179]
+	mi := &file_carillon_v1_chat_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15274,7 +15416,7 @@ func (x *PushTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushTarget.ProtoReflect.Descriptor instead.
 func (*PushTarget) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{179}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *PushTarget) GetTransport() PushTransport {
@@ -15322,7 +15464,7 @@ type PushResult struct {
 
 func (x *PushResult) Reset() {
 	*x = PushResult{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[180]
+	mi := &file_carillon_v1_chat_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15334,7 +15476,7 @@ func (x *PushResult) String() string {
 func (*PushResult) ProtoMessage() {}
 
 func (x *PushResult) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[180]
+	mi := &file_carillon_v1_chat_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15347,7 +15489,7 @@ func (x *PushResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushResult.ProtoReflect.Descriptor instead.
 func (*PushResult) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{180}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *PushResult) GetOutcome() PushResult_Outcome {
@@ -15390,7 +15532,7 @@ type Activity struct {
 
 func (x *Activity) Reset() {
 	*x = Activity{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[181]
+	mi := &file_carillon_v1_chat_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15402,7 +15544,7 @@ func (x *Activity) String() string {
 func (*Activity) ProtoMessage() {}
 
 func (x *Activity) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[181]
+	mi := &file_carillon_v1_chat_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15415,7 +15557,7 @@ func (x *Activity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activity.ProtoReflect.Descriptor instead.
 func (*Activity) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{181}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *Activity) GetActive() bool {
@@ -15466,7 +15608,7 @@ type Notification struct {
 
 func (x *Notification) Reset() {
 	*x = Notification{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[182]
+	mi := &file_carillon_v1_chat_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15478,7 +15620,7 @@ func (x *Notification) String() string {
 func (*Notification) ProtoMessage() {}
 
 func (x *Notification) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[182]
+	mi := &file_carillon_v1_chat_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15491,7 +15633,7 @@ func (x *Notification) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notification.ProtoReflect.Descriptor instead.
 func (*Notification) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{182}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *Notification) GetKind() Notification_Kind {
@@ -15620,7 +15762,7 @@ type NotificationCreated struct {
 
 func (x *NotificationCreated) Reset() {
 	*x = NotificationCreated{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[183]
+	mi := &file_carillon_v1_chat_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15632,7 +15774,7 @@ func (x *NotificationCreated) String() string {
 func (*NotificationCreated) ProtoMessage() {}
 
 func (x *NotificationCreated) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[183]
+	mi := &file_carillon_v1_chat_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15645,7 +15787,7 @@ func (x *NotificationCreated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NotificationCreated.ProtoReflect.Descriptor instead.
 func (*NotificationCreated) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{183}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *NotificationCreated) GetUserId() string {
@@ -15700,7 +15842,7 @@ type GetPresenceRequest struct {
 
 func (x *GetPresenceRequest) Reset() {
 	*x = GetPresenceRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[184]
+	mi := &file_carillon_v1_chat_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15712,7 +15854,7 @@ func (x *GetPresenceRequest) String() string {
 func (*GetPresenceRequest) ProtoMessage() {}
 
 func (x *GetPresenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[184]
+	mi := &file_carillon_v1_chat_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15725,7 +15867,7 @@ func (x *GetPresenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPresenceRequest.ProtoReflect.Descriptor instead.
 func (*GetPresenceRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{184}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *GetPresenceRequest) GetUserIds() []string {
@@ -15745,7 +15887,7 @@ type GetPresenceResponse struct {
 
 func (x *GetPresenceResponse) Reset() {
 	*x = GetPresenceResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[185]
+	mi := &file_carillon_v1_chat_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15757,7 +15899,7 @@ func (x *GetPresenceResponse) String() string {
 func (*GetPresenceResponse) ProtoMessage() {}
 
 func (x *GetPresenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[185]
+	mi := &file_carillon_v1_chat_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15770,7 +15912,7 @@ func (x *GetPresenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPresenceResponse.ProtoReflect.Descriptor instead.
 func (*GetPresenceResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{185}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *GetPresenceResponse) GetPresences() []*Presence {
@@ -15800,7 +15942,7 @@ type Presence struct {
 
 func (x *Presence) Reset() {
 	*x = Presence{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[186]
+	mi := &file_carillon_v1_chat_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15812,7 +15954,7 @@ func (x *Presence) String() string {
 func (*Presence) ProtoMessage() {}
 
 func (x *Presence) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[186]
+	mi := &file_carillon_v1_chat_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15825,7 +15967,7 @@ func (x *Presence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Presence.ProtoReflect.Descriptor instead.
 func (*Presence) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{186}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *Presence) GetUserId() string {
@@ -15873,7 +16015,7 @@ type UpdateProfileRequest struct {
 
 func (x *UpdateProfileRequest) Reset() {
 	*x = UpdateProfileRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[187]
+	mi := &file_carillon_v1_chat_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15885,7 +16027,7 @@ func (x *UpdateProfileRequest) String() string {
 func (*UpdateProfileRequest) ProtoMessage() {}
 
 func (x *UpdateProfileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[187]
+	mi := &file_carillon_v1_chat_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15898,7 +16040,7 @@ func (x *UpdateProfileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateProfileRequest.ProtoReflect.Descriptor instead.
 func (*UpdateProfileRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{187}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{189}
 }
 
 func (x *UpdateProfileRequest) GetUpdate() *ProfileUpdate {
@@ -15918,7 +16060,7 @@ type UpdateProfileResponse struct {
 
 func (x *UpdateProfileResponse) Reset() {
 	*x = UpdateProfileResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[188]
+	mi := &file_carillon_v1_chat_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15930,7 +16072,7 @@ func (x *UpdateProfileResponse) String() string {
 func (*UpdateProfileResponse) ProtoMessage() {}
 
 func (x *UpdateProfileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[188]
+	mi := &file_carillon_v1_chat_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15943,7 +16085,7 @@ func (x *UpdateProfileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateProfileResponse.ProtoReflect.Descriptor instead.
 func (*UpdateProfileResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{188}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *UpdateProfileResponse) GetProfile() *Profile {
@@ -15963,7 +16105,7 @@ type GetProfilesRequest struct {
 
 func (x *GetProfilesRequest) Reset() {
 	*x = GetProfilesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[189]
+	mi := &file_carillon_v1_chat_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15975,7 +16117,7 @@ func (x *GetProfilesRequest) String() string {
 func (*GetProfilesRequest) ProtoMessage() {}
 
 func (x *GetProfilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[189]
+	mi := &file_carillon_v1_chat_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15988,7 +16130,7 @@ func (x *GetProfilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfilesRequest.ProtoReflect.Descriptor instead.
 func (*GetProfilesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{189}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{191}
 }
 
 func (x *GetProfilesRequest) GetUserIds() []string {
@@ -16008,7 +16150,7 @@ type GetProfilesResponse struct {
 
 func (x *GetProfilesResponse) Reset() {
 	*x = GetProfilesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[190]
+	mi := &file_carillon_v1_chat_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16020,7 +16162,7 @@ func (x *GetProfilesResponse) String() string {
 func (*GetProfilesResponse) ProtoMessage() {}
 
 func (x *GetProfilesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[190]
+	mi := &file_carillon_v1_chat_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16033,7 +16175,7 @@ func (x *GetProfilesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfilesResponse.ProtoReflect.Descriptor instead.
 func (*GetProfilesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{190}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *GetProfilesResponse) GetProfiles() []*Profile {
@@ -16062,7 +16204,7 @@ type SearchProfilesRequest struct {
 
 func (x *SearchProfilesRequest) Reset() {
 	*x = SearchProfilesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[191]
+	mi := &file_carillon_v1_chat_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16074,7 +16216,7 @@ func (x *SearchProfilesRequest) String() string {
 func (*SearchProfilesRequest) ProtoMessage() {}
 
 func (x *SearchProfilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[191]
+	mi := &file_carillon_v1_chat_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16087,7 +16229,7 @@ func (x *SearchProfilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchProfilesRequest.ProtoReflect.Descriptor instead.
 func (*SearchProfilesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{191}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *SearchProfilesRequest) GetQuery() string {
@@ -16124,7 +16266,7 @@ type SearchProfilesResponse struct {
 
 func (x *SearchProfilesResponse) Reset() {
 	*x = SearchProfilesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[192]
+	mi := &file_carillon_v1_chat_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16136,7 +16278,7 @@ func (x *SearchProfilesResponse) String() string {
 func (*SearchProfilesResponse) ProtoMessage() {}
 
 func (x *SearchProfilesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[192]
+	mi := &file_carillon_v1_chat_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16149,7 +16291,7 @@ func (x *SearchProfilesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchProfilesResponse.ProtoReflect.Descriptor instead.
 func (*SearchProfilesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{192}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *SearchProfilesResponse) GetProfiles() []*Profile {
@@ -16189,7 +16331,7 @@ type Profile struct {
 
 func (x *Profile) Reset() {
 	*x = Profile{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[193]
+	mi := &file_carillon_v1_chat_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16201,7 +16343,7 @@ func (x *Profile) String() string {
 func (*Profile) ProtoMessage() {}
 
 func (x *Profile) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[193]
+	mi := &file_carillon_v1_chat_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16214,7 +16356,7 @@ func (x *Profile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Profile.ProtoReflect.Descriptor instead.
 func (*Profile) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{193}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *Profile) GetUserId() string {
@@ -16286,7 +16428,7 @@ type ProfileUpdate struct {
 
 func (x *ProfileUpdate) Reset() {
 	*x = ProfileUpdate{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[194]
+	mi := &file_carillon_v1_chat_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16298,7 +16440,7 @@ func (x *ProfileUpdate) String() string {
 func (*ProfileUpdate) ProtoMessage() {}
 
 func (x *ProfileUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[194]
+	mi := &file_carillon_v1_chat_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16311,7 +16453,7 @@ func (x *ProfileUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileUpdate.ProtoReflect.Descriptor instead.
 func (*ProfileUpdate) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{194}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *ProfileUpdate) GetName() string {
@@ -16355,7 +16497,7 @@ type UserStatus struct {
 
 func (x *UserStatus) Reset() {
 	*x = UserStatus{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[195]
+	mi := &file_carillon_v1_chat_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16367,7 +16509,7 @@ func (x *UserStatus) String() string {
 func (*UserStatus) ProtoMessage() {}
 
 func (x *UserStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[195]
+	mi := &file_carillon_v1_chat_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16380,7 +16522,7 @@ func (x *UserStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserStatus.ProtoReflect.Descriptor instead.
 func (*UserStatus) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{195}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{197}
 }
 
 func (x *UserStatus) GetText() string {
@@ -16411,7 +16553,7 @@ type QuietHours struct {
 
 func (x *QuietHours) Reset() {
 	*x = QuietHours{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[196]
+	mi := &file_carillon_v1_chat_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16423,7 +16565,7 @@ func (x *QuietHours) String() string {
 func (*QuietHours) ProtoMessage() {}
 
 func (x *QuietHours) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[196]
+	mi := &file_carillon_v1_chat_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16436,7 +16578,7 @@ func (x *QuietHours) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuietHours.ProtoReflect.Descriptor instead.
 func (*QuietHours) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{196}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *QuietHours) GetFromMinute() uint32 {
@@ -16483,7 +16625,7 @@ type UserSettings struct {
 
 func (x *UserSettings) Reset() {
 	*x = UserSettings{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[197]
+	mi := &file_carillon_v1_chat_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16495,7 +16637,7 @@ func (x *UserSettings) String() string {
 func (*UserSettings) ProtoMessage() {}
 
 func (x *UserSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[197]
+	mi := &file_carillon_v1_chat_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16508,7 +16650,7 @@ func (x *UserSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UserSettings.ProtoReflect.Descriptor instead.
 func (*UserSettings) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{197}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *UserSettings) GetCanMessage() Who {
@@ -16575,7 +16717,7 @@ type GetSettingsRequest struct {
 
 func (x *GetSettingsRequest) Reset() {
 	*x = GetSettingsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[198]
+	mi := &file_carillon_v1_chat_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16587,7 +16729,7 @@ func (x *GetSettingsRequest) String() string {
 func (*GetSettingsRequest) ProtoMessage() {}
 
 func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[198]
+	mi := &file_carillon_v1_chat_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16600,7 +16742,7 @@ func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSettingsRequest.ProtoReflect.Descriptor instead.
 func (*GetSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{198}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{200}
 }
 
 type GetSettingsResponse struct {
@@ -16613,7 +16755,7 @@ type GetSettingsResponse struct {
 
 func (x *GetSettingsResponse) Reset() {
 	*x = GetSettingsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[199]
+	mi := &file_carillon_v1_chat_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16625,7 +16767,7 @@ func (x *GetSettingsResponse) String() string {
 func (*GetSettingsResponse) ProtoMessage() {}
 
 func (x *GetSettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[199]
+	mi := &file_carillon_v1_chat_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16638,7 +16780,7 @@ func (x *GetSettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSettingsResponse.ProtoReflect.Descriptor instead.
 func (*GetSettingsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{199}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *GetSettingsResponse) GetSettings() *UserSettings {
@@ -16658,7 +16800,7 @@ type UpdateSettingsRequest struct {
 
 func (x *UpdateSettingsRequest) Reset() {
 	*x = UpdateSettingsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[200]
+	mi := &file_carillon_v1_chat_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16670,7 +16812,7 @@ func (x *UpdateSettingsRequest) String() string {
 func (*UpdateSettingsRequest) ProtoMessage() {}
 
 func (x *UpdateSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[200]
+	mi := &file_carillon_v1_chat_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16683,7 +16825,7 @@ func (x *UpdateSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSettingsRequest.ProtoReflect.Descriptor instead.
 func (*UpdateSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{200}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *UpdateSettingsRequest) GetUpdate() *UserSettings {
@@ -16703,7 +16845,7 @@ type UpdateSettingsResponse struct {
 
 func (x *UpdateSettingsResponse) Reset() {
 	*x = UpdateSettingsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[201]
+	mi := &file_carillon_v1_chat_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16715,7 +16857,7 @@ func (x *UpdateSettingsResponse) String() string {
 func (*UpdateSettingsResponse) ProtoMessage() {}
 
 func (x *UpdateSettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[201]
+	mi := &file_carillon_v1_chat_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16728,7 +16870,7 @@ func (x *UpdateSettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateSettingsResponse.ProtoReflect.Descriptor instead.
 func (*UpdateSettingsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{201}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{203}
 }
 
 func (x *UpdateSettingsResponse) GetSettings() *UserSettings {
@@ -16758,7 +16900,7 @@ type JoinConversationRequest struct {
 
 func (x *JoinConversationRequest) Reset() {
 	*x = JoinConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[202]
+	mi := &file_carillon_v1_chat_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16770,7 +16912,7 @@ func (x *JoinConversationRequest) String() string {
 func (*JoinConversationRequest) ProtoMessage() {}
 
 func (x *JoinConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[202]
+	mi := &file_carillon_v1_chat_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16783,7 +16925,7 @@ func (x *JoinConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinConversationRequest.ProtoReflect.Descriptor instead.
 func (*JoinConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{202}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{204}
 }
 
 func (x *JoinConversationRequest) GetConversationId() string {
@@ -16819,7 +16961,7 @@ type JoinConversationResponse struct {
 
 func (x *JoinConversationResponse) Reset() {
 	*x = JoinConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[203]
+	mi := &file_carillon_v1_chat_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16831,7 +16973,7 @@ func (x *JoinConversationResponse) String() string {
 func (*JoinConversationResponse) ProtoMessage() {}
 
 func (x *JoinConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[203]
+	mi := &file_carillon_v1_chat_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16844,7 +16986,7 @@ func (x *JoinConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinConversationResponse.ProtoReflect.Descriptor instead.
 func (*JoinConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{203}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{205}
 }
 
 func (x *JoinConversationResponse) GetConversation() *Conversation {
@@ -16870,7 +17012,7 @@ type ListJoinRequestsRequest struct {
 
 func (x *ListJoinRequestsRequest) Reset() {
 	*x = ListJoinRequestsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[204]
+	mi := &file_carillon_v1_chat_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16882,7 +17024,7 @@ func (x *ListJoinRequestsRequest) String() string {
 func (*ListJoinRequestsRequest) ProtoMessage() {}
 
 func (x *ListJoinRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[204]
+	mi := &file_carillon_v1_chat_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16895,7 +17037,7 @@ func (x *ListJoinRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJoinRequestsRequest.ProtoReflect.Descriptor instead.
 func (*ListJoinRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{204}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{206}
 }
 
 func (x *ListJoinRequestsRequest) GetConversationId() string {
@@ -16931,7 +17073,7 @@ type ListJoinRequestsResponse struct {
 
 func (x *ListJoinRequestsResponse) Reset() {
 	*x = ListJoinRequestsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[205]
+	mi := &file_carillon_v1_chat_proto_msgTypes[207]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -16943,7 +17085,7 @@ func (x *ListJoinRequestsResponse) String() string {
 func (*ListJoinRequestsResponse) ProtoMessage() {}
 
 func (x *ListJoinRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[205]
+	mi := &file_carillon_v1_chat_proto_msgTypes[207]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -16956,7 +17098,7 @@ func (x *ListJoinRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListJoinRequestsResponse.ProtoReflect.Descriptor instead.
 func (*ListJoinRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{205}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{207}
 }
 
 func (x *ListJoinRequestsResponse) GetRequests() []*JoinRequest {
@@ -16988,7 +17130,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[206]
+	mi := &file_carillon_v1_chat_proto_msgTypes[208]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17000,7 +17142,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[206]
+	mi := &file_carillon_v1_chat_proto_msgTypes[208]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17013,7 +17155,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{206}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{208}
 }
 
 func (x *JoinRequest) GetUserId() string {
@@ -17051,7 +17193,7 @@ type RejectJoinRequestsRequest struct {
 
 func (x *RejectJoinRequestsRequest) Reset() {
 	*x = RejectJoinRequestsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[207]
+	mi := &file_carillon_v1_chat_proto_msgTypes[209]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17063,7 +17205,7 @@ func (x *RejectJoinRequestsRequest) String() string {
 func (*RejectJoinRequestsRequest) ProtoMessage() {}
 
 func (x *RejectJoinRequestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[207]
+	mi := &file_carillon_v1_chat_proto_msgTypes[209]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17076,7 +17218,7 @@ func (x *RejectJoinRequestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectJoinRequestsRequest.ProtoReflect.Descriptor instead.
 func (*RejectJoinRequestsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{207}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{209}
 }
 
 func (x *RejectJoinRequestsRequest) GetConversationId() string {
@@ -17103,7 +17245,7 @@ type RejectJoinRequestsResponse struct {
 
 func (x *RejectJoinRequestsResponse) Reset() {
 	*x = RejectJoinRequestsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[208]
+	mi := &file_carillon_v1_chat_proto_msgTypes[210]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17115,7 +17257,7 @@ func (x *RejectJoinRequestsResponse) String() string {
 func (*RejectJoinRequestsResponse) ProtoMessage() {}
 
 func (x *RejectJoinRequestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[208]
+	mi := &file_carillon_v1_chat_proto_msgTypes[210]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17128,7 +17270,7 @@ func (x *RejectJoinRequestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectJoinRequestsResponse.ProtoReflect.Descriptor instead.
 func (*RejectJoinRequestsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{208}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{210}
 }
 
 func (x *RejectJoinRequestsResponse) GetRejectedIds() []string {
@@ -17153,7 +17295,7 @@ type ListInvitationsRequest struct {
 
 func (x *ListInvitationsRequest) Reset() {
 	*x = ListInvitationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[209]
+	mi := &file_carillon_v1_chat_proto_msgTypes[211]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17165,7 +17307,7 @@ func (x *ListInvitationsRequest) String() string {
 func (*ListInvitationsRequest) ProtoMessage() {}
 
 func (x *ListInvitationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[209]
+	mi := &file_carillon_v1_chat_proto_msgTypes[211]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17178,7 +17320,7 @@ func (x *ListInvitationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInvitationsRequest.ProtoReflect.Descriptor instead.
 func (*ListInvitationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{209}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{211}
 }
 
 func (x *ListInvitationsRequest) GetConversationId() string {
@@ -17214,7 +17356,7 @@ type ListInvitationsResponse struct {
 
 func (x *ListInvitationsResponse) Reset() {
 	*x = ListInvitationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[210]
+	mi := &file_carillon_v1_chat_proto_msgTypes[212]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17226,7 +17368,7 @@ func (x *ListInvitationsResponse) String() string {
 func (*ListInvitationsResponse) ProtoMessage() {}
 
 func (x *ListInvitationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[210]
+	mi := &file_carillon_v1_chat_proto_msgTypes[212]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17239,7 +17381,7 @@ func (x *ListInvitationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListInvitationsResponse.ProtoReflect.Descriptor instead.
 func (*ListInvitationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{210}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{212}
 }
 
 func (x *ListInvitationsResponse) GetInvitations() []*Invitation {
@@ -17271,7 +17413,7 @@ type Invitation struct {
 
 func (x *Invitation) Reset() {
 	*x = Invitation{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[211]
+	mi := &file_carillon_v1_chat_proto_msgTypes[213]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17283,7 +17425,7 @@ func (x *Invitation) String() string {
 func (*Invitation) ProtoMessage() {}
 
 func (x *Invitation) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[211]
+	mi := &file_carillon_v1_chat_proto_msgTypes[213]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17296,7 +17438,7 @@ func (x *Invitation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Invitation.ProtoReflect.Descriptor instead.
 func (*Invitation) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{211}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{213}
 }
 
 func (x *Invitation) GetUserId() string {
@@ -17330,7 +17472,7 @@ type CreateInviteCodeRequest struct {
 
 func (x *CreateInviteCodeRequest) Reset() {
 	*x = CreateInviteCodeRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[212]
+	mi := &file_carillon_v1_chat_proto_msgTypes[214]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17342,7 +17484,7 @@ func (x *CreateInviteCodeRequest) String() string {
 func (*CreateInviteCodeRequest) ProtoMessage() {}
 
 func (x *CreateInviteCodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[212]
+	mi := &file_carillon_v1_chat_proto_msgTypes[214]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17355,7 +17497,7 @@ func (x *CreateInviteCodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateInviteCodeRequest.ProtoReflect.Descriptor instead.
 func (*CreateInviteCodeRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{212}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{214}
 }
 
 func (x *CreateInviteCodeRequest) GetConversationId() string {
@@ -17375,7 +17517,7 @@ type CreateInviteCodeResponse struct {
 
 func (x *CreateInviteCodeResponse) Reset() {
 	*x = CreateInviteCodeResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[213]
+	mi := &file_carillon_v1_chat_proto_msgTypes[215]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17387,7 +17529,7 @@ func (x *CreateInviteCodeResponse) String() string {
 func (*CreateInviteCodeResponse) ProtoMessage() {}
 
 func (x *CreateInviteCodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[213]
+	mi := &file_carillon_v1_chat_proto_msgTypes[215]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17400,7 +17542,7 @@ func (x *CreateInviteCodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateInviteCodeResponse.ProtoReflect.Descriptor instead.
 func (*CreateInviteCodeResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{213}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{215}
 }
 
 func (x *CreateInviteCodeResponse) GetInviteCode() string {
@@ -17420,7 +17562,7 @@ type DeleteInviteCodeRequest struct {
 
 func (x *DeleteInviteCodeRequest) Reset() {
 	*x = DeleteInviteCodeRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[214]
+	mi := &file_carillon_v1_chat_proto_msgTypes[216]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17432,7 +17574,7 @@ func (x *DeleteInviteCodeRequest) String() string {
 func (*DeleteInviteCodeRequest) ProtoMessage() {}
 
 func (x *DeleteInviteCodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[214]
+	mi := &file_carillon_v1_chat_proto_msgTypes[216]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17445,7 +17587,7 @@ func (x *DeleteInviteCodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInviteCodeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteInviteCodeRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{214}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{216}
 }
 
 func (x *DeleteInviteCodeRequest) GetConversationId() string {
@@ -17463,7 +17605,7 @@ type DeleteInviteCodeResponse struct {
 
 func (x *DeleteInviteCodeResponse) Reset() {
 	*x = DeleteInviteCodeResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[215]
+	mi := &file_carillon_v1_chat_proto_msgTypes[217]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17475,7 +17617,7 @@ func (x *DeleteInviteCodeResponse) String() string {
 func (*DeleteInviteCodeResponse) ProtoMessage() {}
 
 func (x *DeleteInviteCodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[215]
+	mi := &file_carillon_v1_chat_proto_msgTypes[217]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17488,7 +17630,7 @@ func (x *DeleteInviteCodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInviteCodeResponse.ProtoReflect.Descriptor instead.
 func (*DeleteInviteCodeResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{215}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{217}
 }
 
 type AssignSupportConversationRequest struct {
@@ -17505,7 +17647,7 @@ type AssignSupportConversationRequest struct {
 
 func (x *AssignSupportConversationRequest) Reset() {
 	*x = AssignSupportConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[216]
+	mi := &file_carillon_v1_chat_proto_msgTypes[218]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17517,7 +17659,7 @@ func (x *AssignSupportConversationRequest) String() string {
 func (*AssignSupportConversationRequest) ProtoMessage() {}
 
 func (x *AssignSupportConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[216]
+	mi := &file_carillon_v1_chat_proto_msgTypes[218]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17530,7 +17672,7 @@ func (x *AssignSupportConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignSupportConversationRequest.ProtoReflect.Descriptor instead.
 func (*AssignSupportConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{216}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{218}
 }
 
 func (x *AssignSupportConversationRequest) GetConversationId() string {
@@ -17557,7 +17699,7 @@ type AssignSupportConversationResponse struct {
 
 func (x *AssignSupportConversationResponse) Reset() {
 	*x = AssignSupportConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[217]
+	mi := &file_carillon_v1_chat_proto_msgTypes[219]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17569,7 +17711,7 @@ func (x *AssignSupportConversationResponse) String() string {
 func (*AssignSupportConversationResponse) ProtoMessage() {}
 
 func (x *AssignSupportConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[217]
+	mi := &file_carillon_v1_chat_proto_msgTypes[219]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17582,7 +17724,7 @@ func (x *AssignSupportConversationResponse) ProtoReflect() protoreflect.Message 
 
 // Deprecated: Use AssignSupportConversationResponse.ProtoReflect.Descriptor instead.
 func (*AssignSupportConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{217}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{219}
 }
 
 func (x *AssignSupportConversationResponse) GetSupport() *SupportStatus {
@@ -17602,7 +17744,7 @@ type CloseSupportConversationRequest struct {
 
 func (x *CloseSupportConversationRequest) Reset() {
 	*x = CloseSupportConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[218]
+	mi := &file_carillon_v1_chat_proto_msgTypes[220]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17614,7 +17756,7 @@ func (x *CloseSupportConversationRequest) String() string {
 func (*CloseSupportConversationRequest) ProtoMessage() {}
 
 func (x *CloseSupportConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[218]
+	mi := &file_carillon_v1_chat_proto_msgTypes[220]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17627,7 +17769,7 @@ func (x *CloseSupportConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSupportConversationRequest.ProtoReflect.Descriptor instead.
 func (*CloseSupportConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{218}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{220}
 }
 
 func (x *CloseSupportConversationRequest) GetConversationId() string {
@@ -17647,7 +17789,7 @@ type CloseSupportConversationResponse struct {
 
 func (x *CloseSupportConversationResponse) Reset() {
 	*x = CloseSupportConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[219]
+	mi := &file_carillon_v1_chat_proto_msgTypes[221]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17659,7 +17801,7 @@ func (x *CloseSupportConversationResponse) String() string {
 func (*CloseSupportConversationResponse) ProtoMessage() {}
 
 func (x *CloseSupportConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[219]
+	mi := &file_carillon_v1_chat_proto_msgTypes[221]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17672,7 +17814,7 @@ func (x *CloseSupportConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseSupportConversationResponse.ProtoReflect.Descriptor instead.
 func (*CloseSupportConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{219}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{221}
 }
 
 func (x *CloseSupportConversationResponse) GetSupport() *SupportStatus {
@@ -17698,7 +17840,7 @@ type RateSupportConversationRequest struct {
 
 func (x *RateSupportConversationRequest) Reset() {
 	*x = RateSupportConversationRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[220]
+	mi := &file_carillon_v1_chat_proto_msgTypes[222]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17710,7 +17852,7 @@ func (x *RateSupportConversationRequest) String() string {
 func (*RateSupportConversationRequest) ProtoMessage() {}
 
 func (x *RateSupportConversationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[220]
+	mi := &file_carillon_v1_chat_proto_msgTypes[222]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17723,7 +17865,7 @@ func (x *RateSupportConversationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RateSupportConversationRequest.ProtoReflect.Descriptor instead.
 func (*RateSupportConversationRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{220}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{222}
 }
 
 func (x *RateSupportConversationRequest) GetConversationId() string {
@@ -17757,7 +17899,7 @@ type RateSupportConversationResponse struct {
 
 func (x *RateSupportConversationResponse) Reset() {
 	*x = RateSupportConversationResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[221]
+	mi := &file_carillon_v1_chat_proto_msgTypes[223]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17769,7 +17911,7 @@ func (x *RateSupportConversationResponse) String() string {
 func (*RateSupportConversationResponse) ProtoMessage() {}
 
 func (x *RateSupportConversationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[221]
+	mi := &file_carillon_v1_chat_proto_msgTypes[223]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17782,7 +17924,7 @@ func (x *RateSupportConversationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RateSupportConversationResponse.ProtoReflect.Descriptor instead.
 func (*RateSupportConversationResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{221}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{223}
 }
 
 func (x *RateSupportConversationResponse) GetSupport() *SupportStatus {
@@ -17809,7 +17951,7 @@ type ListSupportConversationsRequest struct {
 
 func (x *ListSupportConversationsRequest) Reset() {
 	*x = ListSupportConversationsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[222]
+	mi := &file_carillon_v1_chat_proto_msgTypes[224]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17821,7 +17963,7 @@ func (x *ListSupportConversationsRequest) String() string {
 func (*ListSupportConversationsRequest) ProtoMessage() {}
 
 func (x *ListSupportConversationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[222]
+	mi := &file_carillon_v1_chat_proto_msgTypes[224]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17834,7 +17976,7 @@ func (x *ListSupportConversationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSupportConversationsRequest.ProtoReflect.Descriptor instead.
 func (*ListSupportConversationsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{222}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{224}
 }
 
 func (x *ListSupportConversationsRequest) GetTeamId() string {
@@ -17877,7 +18019,7 @@ type ListSupportConversationsResponse struct {
 
 func (x *ListSupportConversationsResponse) Reset() {
 	*x = ListSupportConversationsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[223]
+	mi := &file_carillon_v1_chat_proto_msgTypes[225]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17889,7 +18031,7 @@ func (x *ListSupportConversationsResponse) String() string {
 func (*ListSupportConversationsResponse) ProtoMessage() {}
 
 func (x *ListSupportConversationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[223]
+	mi := &file_carillon_v1_chat_proto_msgTypes[225]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17902,7 +18044,7 @@ func (x *ListSupportConversationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSupportConversationsResponse.ProtoReflect.Descriptor instead.
 func (*ListSupportConversationsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{223}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{225}
 }
 
 func (x *ListSupportConversationsResponse) GetConversations() []*SupportConversation {
@@ -17934,7 +18076,7 @@ type SupportConversation struct {
 
 func (x *SupportConversation) Reset() {
 	*x = SupportConversation{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[224]
+	mi := &file_carillon_v1_chat_proto_msgTypes[226]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -17946,7 +18088,7 @@ func (x *SupportConversation) String() string {
 func (*SupportConversation) ProtoMessage() {}
 
 func (x *SupportConversation) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[224]
+	mi := &file_carillon_v1_chat_proto_msgTypes[226]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -17959,7 +18101,7 @@ func (x *SupportConversation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupportConversation.ProtoReflect.Descriptor instead.
 func (*SupportConversation) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{224}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{226}
 }
 
 func (x *SupportConversation) GetCustomerId() string {
@@ -17999,7 +18141,7 @@ type ListFeedRequest struct {
 
 func (x *ListFeedRequest) Reset() {
 	*x = ListFeedRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[225]
+	mi := &file_carillon_v1_chat_proto_msgTypes[227]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18011,7 +18153,7 @@ func (x *ListFeedRequest) String() string {
 func (*ListFeedRequest) ProtoMessage() {}
 
 func (x *ListFeedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[225]
+	mi := &file_carillon_v1_chat_proto_msgTypes[227]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18024,7 +18166,7 @@ func (x *ListFeedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFeedRequest.ProtoReflect.Descriptor instead.
 func (*ListFeedRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{225}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{227}
 }
 
 func (x *ListFeedRequest) GetPageSize() uint32 {
@@ -18068,7 +18210,7 @@ type ListFeedResponse struct {
 
 func (x *ListFeedResponse) Reset() {
 	*x = ListFeedResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[226]
+	mi := &file_carillon_v1_chat_proto_msgTypes[228]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18080,7 +18222,7 @@ func (x *ListFeedResponse) String() string {
 func (*ListFeedResponse) ProtoMessage() {}
 
 func (x *ListFeedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[226]
+	mi := &file_carillon_v1_chat_proto_msgTypes[228]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18093,7 +18235,7 @@ func (x *ListFeedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFeedResponse.ProtoReflect.Descriptor instead.
 func (*ListFeedResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{226}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{228}
 }
 
 func (x *ListFeedResponse) GetMessages() []*Message {
@@ -18135,7 +18277,7 @@ type Author struct {
 
 func (x *Author) Reset() {
 	*x = Author{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[227]
+	mi := &file_carillon_v1_chat_proto_msgTypes[229]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18147,7 +18289,7 @@ func (x *Author) String() string {
 func (*Author) ProtoMessage() {}
 
 func (x *Author) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[227]
+	mi := &file_carillon_v1_chat_proto_msgTypes[229]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18160,7 +18302,7 @@ func (x *Author) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Author.ProtoReflect.Descriptor instead.
 func (*Author) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{227}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{229}
 }
 
 func (x *Author) GetUserId() string {
@@ -18230,7 +18372,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[228]
+	mi := &file_carillon_v1_chat_proto_msgTypes[230]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18242,7 +18384,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[228]
+	mi := &file_carillon_v1_chat_proto_msgTypes[230]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18255,7 +18397,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{228}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{230}
 }
 
 func (x *FollowRequest) GetUserId() string {
@@ -18275,7 +18417,7 @@ type FollowResponse struct {
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[229]
+	mi := &file_carillon_v1_chat_proto_msgTypes[231]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18287,7 +18429,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[229]
+	mi := &file_carillon_v1_chat_proto_msgTypes[231]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18300,7 +18442,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{229}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{231}
 }
 
 func (x *FollowResponse) GetAuthor() *Author {
@@ -18320,7 +18462,7 @@ type UnfollowRequest struct {
 
 func (x *UnfollowRequest) Reset() {
 	*x = UnfollowRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[230]
+	mi := &file_carillon_v1_chat_proto_msgTypes[232]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18332,7 +18474,7 @@ func (x *UnfollowRequest) String() string {
 func (*UnfollowRequest) ProtoMessage() {}
 
 func (x *UnfollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[230]
+	mi := &file_carillon_v1_chat_proto_msgTypes[232]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18345,7 +18487,7 @@ func (x *UnfollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfollowRequest.ProtoReflect.Descriptor instead.
 func (*UnfollowRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{230}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{232}
 }
 
 func (x *UnfollowRequest) GetUserId() string {
@@ -18365,7 +18507,7 @@ type UnfollowResponse struct {
 
 func (x *UnfollowResponse) Reset() {
 	*x = UnfollowResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[231]
+	mi := &file_carillon_v1_chat_proto_msgTypes[233]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18377,7 +18519,7 @@ func (x *UnfollowResponse) String() string {
 func (*UnfollowResponse) ProtoMessage() {}
 
 func (x *UnfollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[231]
+	mi := &file_carillon_v1_chat_proto_msgTypes[233]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18390,7 +18532,7 @@ func (x *UnfollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnfollowResponse.ProtoReflect.Descriptor instead.
 func (*UnfollowResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{231}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{233}
 }
 
 func (x *UnfollowResponse) GetAuthor() *Author {
@@ -18411,7 +18553,7 @@ type AddFollowersRequest struct {
 
 func (x *AddFollowersRequest) Reset() {
 	*x = AddFollowersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[232]
+	mi := &file_carillon_v1_chat_proto_msgTypes[234]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18423,7 +18565,7 @@ func (x *AddFollowersRequest) String() string {
 func (*AddFollowersRequest) ProtoMessage() {}
 
 func (x *AddFollowersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[232]
+	mi := &file_carillon_v1_chat_proto_msgTypes[234]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18436,7 +18578,7 @@ func (x *AddFollowersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddFollowersRequest.ProtoReflect.Descriptor instead.
 func (*AddFollowersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{232}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{234}
 }
 
 func (x *AddFollowersRequest) GetUserIds() []string {
@@ -18456,7 +18598,7 @@ type AddFollowersResponse struct {
 
 func (x *AddFollowersResponse) Reset() {
 	*x = AddFollowersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[233]
+	mi := &file_carillon_v1_chat_proto_msgTypes[235]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18468,7 +18610,7 @@ func (x *AddFollowersResponse) String() string {
 func (*AddFollowersResponse) ProtoMessage() {}
 
 func (x *AddFollowersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[233]
+	mi := &file_carillon_v1_chat_proto_msgTypes[235]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18481,7 +18623,7 @@ func (x *AddFollowersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddFollowersResponse.ProtoReflect.Descriptor instead.
 func (*AddFollowersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{233}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{235}
 }
 
 func (x *AddFollowersResponse) GetAddedIds() []string {
@@ -18502,7 +18644,7 @@ type RemoveFollowersRequest struct {
 
 func (x *RemoveFollowersRequest) Reset() {
 	*x = RemoveFollowersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[234]
+	mi := &file_carillon_v1_chat_proto_msgTypes[236]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18514,7 +18656,7 @@ func (x *RemoveFollowersRequest) String() string {
 func (*RemoveFollowersRequest) ProtoMessage() {}
 
 func (x *RemoveFollowersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[234]
+	mi := &file_carillon_v1_chat_proto_msgTypes[236]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18527,7 +18669,7 @@ func (x *RemoveFollowersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFollowersRequest.ProtoReflect.Descriptor instead.
 func (*RemoveFollowersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{234}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{236}
 }
 
 func (x *RemoveFollowersRequest) GetUserIds() []string {
@@ -18547,7 +18689,7 @@ type RemoveFollowersResponse struct {
 
 func (x *RemoveFollowersResponse) Reset() {
 	*x = RemoveFollowersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[235]
+	mi := &file_carillon_v1_chat_proto_msgTypes[237]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18559,7 +18701,7 @@ func (x *RemoveFollowersResponse) String() string {
 func (*RemoveFollowersResponse) ProtoMessage() {}
 
 func (x *RemoveFollowersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[235]
+	mi := &file_carillon_v1_chat_proto_msgTypes[237]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18572,7 +18714,7 @@ func (x *RemoveFollowersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveFollowersResponse.ProtoReflect.Descriptor instead.
 func (*RemoveFollowersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{235}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{237}
 }
 
 func (x *RemoveFollowersResponse) GetRemovedIds() []string {
@@ -18597,7 +18739,7 @@ type ListFollowersRequest struct {
 
 func (x *ListFollowersRequest) Reset() {
 	*x = ListFollowersRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[236]
+	mi := &file_carillon_v1_chat_proto_msgTypes[238]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18609,7 +18751,7 @@ func (x *ListFollowersRequest) String() string {
 func (*ListFollowersRequest) ProtoMessage() {}
 
 func (x *ListFollowersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[236]
+	mi := &file_carillon_v1_chat_proto_msgTypes[238]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18622,7 +18764,7 @@ func (x *ListFollowersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFollowersRequest.ProtoReflect.Descriptor instead.
 func (*ListFollowersRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{236}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{238}
 }
 
 func (x *ListFollowersRequest) GetRequests() bool {
@@ -18659,7 +18801,7 @@ type ListFollowersResponse struct {
 
 func (x *ListFollowersResponse) Reset() {
 	*x = ListFollowersResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[237]
+	mi := &file_carillon_v1_chat_proto_msgTypes[239]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18671,7 +18813,7 @@ func (x *ListFollowersResponse) String() string {
 func (*ListFollowersResponse) ProtoMessage() {}
 
 func (x *ListFollowersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[237]
+	mi := &file_carillon_v1_chat_proto_msgTypes[239]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18684,7 +18826,7 @@ func (x *ListFollowersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFollowersResponse.ProtoReflect.Descriptor instead.
 func (*ListFollowersResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{237}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{239}
 }
 
 func (x *ListFollowersResponse) GetUserIds() []string {
@@ -18716,7 +18858,7 @@ type ListFollowingRequest struct {
 
 func (x *ListFollowingRequest) Reset() {
 	*x = ListFollowingRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[238]
+	mi := &file_carillon_v1_chat_proto_msgTypes[240]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18728,7 +18870,7 @@ func (x *ListFollowingRequest) String() string {
 func (*ListFollowingRequest) ProtoMessage() {}
 
 func (x *ListFollowingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[238]
+	mi := &file_carillon_v1_chat_proto_msgTypes[240]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18741,7 +18883,7 @@ func (x *ListFollowingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFollowingRequest.ProtoReflect.Descriptor instead.
 func (*ListFollowingRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{238}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{240}
 }
 
 func (x *ListFollowingRequest) GetRequests() bool {
@@ -18777,7 +18919,7 @@ type ListFollowingResponse struct {
 
 func (x *ListFollowingResponse) Reset() {
 	*x = ListFollowingResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[239]
+	mi := &file_carillon_v1_chat_proto_msgTypes[241]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18789,7 +18931,7 @@ func (x *ListFollowingResponse) String() string {
 func (*ListFollowingResponse) ProtoMessage() {}
 
 func (x *ListFollowingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[239]
+	mi := &file_carillon_v1_chat_proto_msgTypes[241]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18802,7 +18944,7 @@ func (x *ListFollowingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFollowingResponse.ProtoReflect.Descriptor instead.
 func (*ListFollowingResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{239}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{241}
 }
 
 func (x *ListFollowingResponse) GetUserIds() []string {
@@ -18829,7 +18971,7 @@ type GetAuthorRequest struct {
 
 func (x *GetAuthorRequest) Reset() {
 	*x = GetAuthorRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[240]
+	mi := &file_carillon_v1_chat_proto_msgTypes[242]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18841,7 +18983,7 @@ func (x *GetAuthorRequest) String() string {
 func (*GetAuthorRequest) ProtoMessage() {}
 
 func (x *GetAuthorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[240]
+	mi := &file_carillon_v1_chat_proto_msgTypes[242]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18854,7 +18996,7 @@ func (x *GetAuthorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAuthorRequest.ProtoReflect.Descriptor instead.
 func (*GetAuthorRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{240}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{242}
 }
 
 func (x *GetAuthorRequest) GetUserId() string {
@@ -18874,7 +19016,7 @@ type GetAuthorResponse struct {
 
 func (x *GetAuthorResponse) Reset() {
 	*x = GetAuthorResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[241]
+	mi := &file_carillon_v1_chat_proto_msgTypes[243]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18886,7 +19028,7 @@ func (x *GetAuthorResponse) String() string {
 func (*GetAuthorResponse) ProtoMessage() {}
 
 func (x *GetAuthorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[241]
+	mi := &file_carillon_v1_chat_proto_msgTypes[243]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18899,7 +19041,7 @@ func (x *GetAuthorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAuthorResponse.ProtoReflect.Descriptor instead.
 func (*GetAuthorResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{241}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{243}
 }
 
 func (x *GetAuthorResponse) GetAuthor() *Author {
@@ -18930,7 +19072,7 @@ type ScheduleMessageRequest struct {
 
 func (x *ScheduleMessageRequest) Reset() {
 	*x = ScheduleMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[242]
+	mi := &file_carillon_v1_chat_proto_msgTypes[244]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -18942,7 +19084,7 @@ func (x *ScheduleMessageRequest) String() string {
 func (*ScheduleMessageRequest) ProtoMessage() {}
 
 func (x *ScheduleMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[242]
+	mi := &file_carillon_v1_chat_proto_msgTypes[244]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -18955,7 +19097,7 @@ func (x *ScheduleMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleMessageRequest.ProtoReflect.Descriptor instead.
 func (*ScheduleMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{242}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{244}
 }
 
 func (x *ScheduleMessageRequest) GetConversationId() string {
@@ -19001,7 +19143,7 @@ type ScheduleMessageResponse struct {
 
 func (x *ScheduleMessageResponse) Reset() {
 	*x = ScheduleMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[243]
+	mi := &file_carillon_v1_chat_proto_msgTypes[245]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19013,7 +19155,7 @@ func (x *ScheduleMessageResponse) String() string {
 func (*ScheduleMessageResponse) ProtoMessage() {}
 
 func (x *ScheduleMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[243]
+	mi := &file_carillon_v1_chat_proto_msgTypes[245]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19026,7 +19168,7 @@ func (x *ScheduleMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleMessageResponse.ProtoReflect.Descriptor instead.
 func (*ScheduleMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{243}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{245}
 }
 
 type ListScheduledMessagesRequest struct {
@@ -19042,7 +19184,7 @@ type ListScheduledMessagesRequest struct {
 
 func (x *ListScheduledMessagesRequest) Reset() {
 	*x = ListScheduledMessagesRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[244]
+	mi := &file_carillon_v1_chat_proto_msgTypes[246]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19054,7 +19196,7 @@ func (x *ListScheduledMessagesRequest) String() string {
 func (*ListScheduledMessagesRequest) ProtoMessage() {}
 
 func (x *ListScheduledMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[244]
+	mi := &file_carillon_v1_chat_proto_msgTypes[246]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19067,7 +19209,7 @@ func (x *ListScheduledMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListScheduledMessagesRequest.ProtoReflect.Descriptor instead.
 func (*ListScheduledMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{244}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{246}
 }
 
 func (x *ListScheduledMessagesRequest) GetPageSize() uint32 {
@@ -19096,7 +19238,7 @@ type ListScheduledMessagesResponse struct {
 
 func (x *ListScheduledMessagesResponse) Reset() {
 	*x = ListScheduledMessagesResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[245]
+	mi := &file_carillon_v1_chat_proto_msgTypes[247]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19108,7 +19250,7 @@ func (x *ListScheduledMessagesResponse) String() string {
 func (*ListScheduledMessagesResponse) ProtoMessage() {}
 
 func (x *ListScheduledMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[245]
+	mi := &file_carillon_v1_chat_proto_msgTypes[247]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19121,7 +19263,7 @@ func (x *ListScheduledMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListScheduledMessagesResponse.ProtoReflect.Descriptor instead.
 func (*ListScheduledMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{245}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{247}
 }
 
 func (x *ListScheduledMessagesResponse) GetMessages() []*ScheduledMessage {
@@ -19159,7 +19301,7 @@ type ScheduledMessage struct {
 
 func (x *ScheduledMessage) Reset() {
 	*x = ScheduledMessage{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[246]
+	mi := &file_carillon_v1_chat_proto_msgTypes[248]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19171,7 +19313,7 @@ func (x *ScheduledMessage) String() string {
 func (*ScheduledMessage) ProtoMessage() {}
 
 func (x *ScheduledMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[246]
+	mi := &file_carillon_v1_chat_proto_msgTypes[248]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19184,7 +19326,7 @@ func (x *ScheduledMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduledMessage.ProtoReflect.Descriptor instead.
 func (*ScheduledMessage) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{246}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{248}
 }
 
 func (x *ScheduledMessage) GetConversationId() string {
@@ -19239,7 +19381,7 @@ type CancelScheduledMessageRequest struct {
 
 func (x *CancelScheduledMessageRequest) Reset() {
 	*x = CancelScheduledMessageRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[247]
+	mi := &file_carillon_v1_chat_proto_msgTypes[249]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19251,7 +19393,7 @@ func (x *CancelScheduledMessageRequest) String() string {
 func (*CancelScheduledMessageRequest) ProtoMessage() {}
 
 func (x *CancelScheduledMessageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[247]
+	mi := &file_carillon_v1_chat_proto_msgTypes[249]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19264,7 +19406,7 @@ func (x *CancelScheduledMessageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelScheduledMessageRequest.ProtoReflect.Descriptor instead.
 func (*CancelScheduledMessageRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{247}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{249}
 }
 
 func (x *CancelScheduledMessageRequest) GetClientMessageId() string {
@@ -19282,7 +19424,7 @@ type CancelScheduledMessageResponse struct {
 
 func (x *CancelScheduledMessageResponse) Reset() {
 	*x = CancelScheduledMessageResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[248]
+	mi := &file_carillon_v1_chat_proto_msgTypes[250]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19294,7 +19436,7 @@ func (x *CancelScheduledMessageResponse) String() string {
 func (*CancelScheduledMessageResponse) ProtoMessage() {}
 
 func (x *CancelScheduledMessageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[248]
+	mi := &file_carillon_v1_chat_proto_msgTypes[250]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19307,7 +19449,7 @@ func (x *CancelScheduledMessageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelScheduledMessageResponse.ProtoReflect.Descriptor instead.
 func (*CancelScheduledMessageResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{248}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{250}
 }
 
 type CreateUploadRequest struct {
@@ -19326,7 +19468,7 @@ type CreateUploadRequest struct {
 
 func (x *CreateUploadRequest) Reset() {
 	*x = CreateUploadRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[249]
+	mi := &file_carillon_v1_chat_proto_msgTypes[251]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19338,7 +19480,7 @@ func (x *CreateUploadRequest) String() string {
 func (*CreateUploadRequest) ProtoMessage() {}
 
 func (x *CreateUploadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[249]
+	mi := &file_carillon_v1_chat_proto_msgTypes[251]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19351,7 +19493,7 @@ func (x *CreateUploadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateUploadRequest.ProtoReflect.Descriptor instead.
 func (*CreateUploadRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{249}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{251}
 }
 
 func (x *CreateUploadRequest) GetMimeType() string {
@@ -19387,7 +19529,7 @@ type CreateUploadResponse struct {
 
 func (x *CreateUploadResponse) Reset() {
 	*x = CreateUploadResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[250]
+	mi := &file_carillon_v1_chat_proto_msgTypes[252]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19399,7 +19541,7 @@ func (x *CreateUploadResponse) String() string {
 func (*CreateUploadResponse) ProtoMessage() {}
 
 func (x *CreateUploadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[250]
+	mi := &file_carillon_v1_chat_proto_msgTypes[252]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19412,7 +19554,7 @@ func (x *CreateUploadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateUploadResponse.ProtoReflect.Descriptor instead.
 func (*CreateUploadResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{250}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{252}
 }
 
 func (x *CreateUploadResponse) GetUrl() string {
@@ -19461,7 +19603,7 @@ type GetMediaUrlsRequest struct {
 
 func (x *GetMediaUrlsRequest) Reset() {
 	*x = GetMediaUrlsRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[251]
+	mi := &file_carillon_v1_chat_proto_msgTypes[253]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19473,7 +19615,7 @@ func (x *GetMediaUrlsRequest) String() string {
 func (*GetMediaUrlsRequest) ProtoMessage() {}
 
 func (x *GetMediaUrlsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[251]
+	mi := &file_carillon_v1_chat_proto_msgTypes[253]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19486,7 +19628,7 @@ func (x *GetMediaUrlsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMediaUrlsRequest.ProtoReflect.Descriptor instead.
 func (*GetMediaUrlsRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{251}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{253}
 }
 
 func (x *GetMediaUrlsRequest) GetUrls() []string {
@@ -19509,7 +19651,7 @@ type GetMediaUrlsResponse struct {
 
 func (x *GetMediaUrlsResponse) Reset() {
 	*x = GetMediaUrlsResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[252]
+	mi := &file_carillon_v1_chat_proto_msgTypes[254]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19521,7 +19663,7 @@ func (x *GetMediaUrlsResponse) String() string {
 func (*GetMediaUrlsResponse) ProtoMessage() {}
 
 func (x *GetMediaUrlsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[252]
+	mi := &file_carillon_v1_chat_proto_msgTypes[254]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19534,7 +19676,7 @@ func (x *GetMediaUrlsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMediaUrlsResponse.ProtoReflect.Descriptor instead.
 func (*GetMediaUrlsResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{252}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{254}
 }
 
 func (x *GetMediaUrlsResponse) GetUrls() []string {
@@ -19559,7 +19701,7 @@ type GetServerInfoRequest struct {
 
 func (x *GetServerInfoRequest) Reset() {
 	*x = GetServerInfoRequest{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[253]
+	mi := &file_carillon_v1_chat_proto_msgTypes[255]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19571,7 +19713,7 @@ func (x *GetServerInfoRequest) String() string {
 func (*GetServerInfoRequest) ProtoMessage() {}
 
 func (x *GetServerInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[253]
+	mi := &file_carillon_v1_chat_proto_msgTypes[255]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19584,7 +19726,7 @@ func (x *GetServerInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServerInfoRequest.ProtoReflect.Descriptor instead.
 func (*GetServerInfoRequest) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{253}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{255}
 }
 
 type GetServerInfoResponse struct {
@@ -19605,7 +19747,7 @@ type GetServerInfoResponse struct {
 
 func (x *GetServerInfoResponse) Reset() {
 	*x = GetServerInfoResponse{}
-	mi := &file_carillon_v1_chat_proto_msgTypes[254]
+	mi := &file_carillon_v1_chat_proto_msgTypes[256]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -19617,7 +19759,7 @@ func (x *GetServerInfoResponse) String() string {
 func (*GetServerInfoResponse) ProtoMessage() {}
 
 func (x *GetServerInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_carillon_v1_chat_proto_msgTypes[254]
+	mi := &file_carillon_v1_chat_proto_msgTypes[256]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -19630,7 +19772,7 @@ func (x *GetServerInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServerInfoResponse.ProtoReflect.Descriptor instead.
 func (*GetServerInfoResponse) Descriptor() ([]byte, []int) {
-	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{254}
+	return file_carillon_v1_chat_proto_rawDescGZIP(), []int{256}
 }
 
 func (x *GetServerInfoResponse) GetVersion() string {
@@ -20001,7 +20143,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"joined_seq\x18\x03 \x01(\x04R\tjoinedSeq\x12$\n" +
 	"\x0emuted_until_ms\x18\x04 \x01(\x03R\fmutedUntilMs\"A\n" +
 	"\fWebhookBatch\x121\n" +
-	"\x06events\x18\x01 \x03(\v2\x19.carillon.v1.WebhookEventR\x06events\"\xd0\x04\n" +
+	"\x06events\x18\x01 \x03(\v2\x19.carillon.v1.WebhookEventR\x06events\"\x80\x05\n" +
 	"\fWebhookEvent\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12?\n" +
 	"\x0fmessage_created\x18\x02 \x01(\v2\x14.carillon.v1.MessageH\x00R\x0emessageCreated\x12C\n" +
@@ -20011,9 +20153,11 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x11message_annotated\x18\x06 \x01(\v2\x1d.carillon.v1.AnnotationChangeH\x00R\x10messageAnnotated\x12U\n" +
 	"\x14notification_created\x18\b \x01(\v2 .carillon.v1.NotificationCreatedH\x00R\x13notificationCreated\x12C\n" +
 	"\x0ereport_created\x18\n" +
-	" \x01(\v2\x1a.carillon.v1.ReportCreatedH\x00R\rreportCreated\x12-\n" +
+	" \x01(\v2\x1a.carillon.v1.ReportCreatedH\x00R\rreportCreated\x12.\n" +
+	"\x04test\x18\v \x01(\v2\x18.carillon.v1.WebhookTestH\x00R\x04test\x12-\n" +
 	"\x12history_generation\x18\a \x01(\tR\x11historyGenerationB\a\n" +
-	"\x05event\"\xfc\x01\n" +
+	"\x05event\"\r\n" +
+	"\vWebhookTest\"\xfc\x01\n" +
 	"\x10AnnotationChange\x12\x17\n" +
 	"\auser_id\x18\x01 \x01(\tR\x06userId\x12'\n" +
 	"\x0fconversation_id\x18\x02 \x01(\tR\x0econversationId\x12\x10\n" +
@@ -20073,12 +20217,13 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	" \x01(\v2\x17.carillon.v1.RoundTripsH\x00R\n" +
 	"roundTrips\x12;\n" +
 	"\tmark_read\x18\v \x01(\v2\x1c.carillon.v1.MarkReadRequestH\x00R\bmarkReadB\a\n" +
-	"\x05frame\"\x86\x01\n" +
+	"\x05frame\"\xb0\x01\n" +
 	"\x05Watch\x12)\n" +
 	"\x10conversation_ids\x18\x01 \x03(\tR\x0fconversationIds\x12\x19\n" +
 	"\buser_ids\x18\x02 \x03(\tR\auserIds\x12#\n" +
 	"\rlive_messages\x18\x03 \x01(\bR\fliveMessages\x12\x12\n" +
-	"\x04feed\x18\x04 \x01(\bR\x04feed\"\xa1\x02\n" +
+	"\x04feed\x18\x04 \x01(\bR\x04feed\x12(\n" +
+	"\x10support_team_ids\x18\x05 \x03(\tR\x0esupportTeamIds\"\xa1\x02\n" +
 	"\x05Hello\x12\x17\n" +
 	"\auser_id\x18\x01 \x01(\tR\x06userId\x12\x1b\n" +
 	"\tdevice_id\x18\x02 \x01(\tR\bdeviceId\x12\x1a\n" +
@@ -20101,7 +20246,7 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\bread_seq\x18\x02 \x01(\x04R\areadSeq\x12\x16\n" +
 	"\x06unread\x18\x03 \x01(\rR\x06unread\"!\n" +
 	"\tHeartbeat\x12\x14\n" +
-	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\"\xab\b\n" +
+	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\"\x83\t\n" +
 	"\vServerFrame\x120\n" +
 	"\awelcome\x18\x01 \x01(\v2\x14.carillon.v1.WelcomeH\x00R\awelcome\x121\n" +
 	"\bsend_ack\x18\x02 \x01(\v2\x14.carillon.v1.SendAckH\x00R\asendAck\x12:\n" +
@@ -20123,9 +20268,12 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\x10messages_updated\x18\x0e \x01(\v2\x1c.carillon.v1.MessagesUpdatedH\x00R\x0fmessagesUpdated\x129\n" +
 	"\flive_message\x18\x0f \x01(\v2\x14.carillon.v1.MessageH\x00R\vliveMessage\x12>\n" +
 	"\rmark_read_ack\x18\x10 \x01(\v2\x18.carillon.v1.MarkReadAckH\x00R\vmarkReadAck\x12=\n" +
-	"\ffeed_changed\x18\x11 \x01(\v2\x18.carillon.v1.FeedChangedH\x00R\vfeedChangedB\a\n" +
+	"\ffeed_changed\x18\x11 \x01(\v2\x18.carillon.v1.FeedChangedH\x00R\vfeedChanged\x12V\n" +
+	"\x15support_queue_changed\x18\x12 \x01(\v2 .carillon.v1.SupportQueueChangedH\x00R\x13supportQueueChangedB\a\n" +
 	"\x05frame\"\r\n" +
-	"\vFeedChanged\"\x8e\x01\n" +
+	"\vFeedChanged\".\n" +
+	"\x13SupportQueueChanged\x12\x17\n" +
+	"\ateam_id\x18\x01 \x01(\tR\x06teamId\"\x8e\x01\n" +
 	"\bWatchAck\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\x04R\trequestId\x12?\n" +
@@ -20530,9 +20678,11 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\vinvited_ids\x18\x02 \x03(\tR\n" +
 	"invitedIds\"A\n" +
 	"\x16GetConversationRequest\x12'\n" +
-	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\"X\n" +
+	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\"\xb3\x01\n" +
 	"\x17GetConversationResponse\x12=\n" +
-	"\fconversation\x18\x01 \x01(\v2\x19.carillon.v1.ConversationR\fconversation\"}\n" +
+	"\fconversation\x18\x01 \x01(\v2\x19.carillon.v1.ConversationR\fconversation\x12<\n" +
+	"\x18message_change_window_ms\x18\x02 \x01(\x04H\x00R\x15messageChangeWindowMs\x88\x01\x01B\x1b\n" +
+	"\x19_message_change_window_ms\"}\n" +
 	"\x19UpdateConversationRequest\x12'\n" +
 	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x127\n" +
 	"\x06update\x18\x02 \x01(\v2\x1f.carillon.v1.ConversationUpdateR\x06update\"[\n" +
@@ -21199,7 +21349,7 @@ func file_carillon_v1_chat_proto_rawDescGZIP() []byte {
 }
 
 var file_carillon_v1_chat_proto_enumTypes = make([]protoimpl.EnumInfo, 24)
-var file_carillon_v1_chat_proto_msgTypes = make([]protoimpl.MessageInfo, 262)
+var file_carillon_v1_chat_proto_msgTypes = make([]protoimpl.MessageInfo, 264)
 var file_carillon_v1_chat_proto_goTypes = []any{
 	(ConversationKind)(0),                     // 0: carillon.v1.ConversationKind
 	(SupportState)(0),                         // 1: carillon.v1.SupportState
@@ -21273,225 +21423,227 @@ var file_carillon_v1_chat_proto_goTypes = []any{
 	(*Member)(nil),                            // 69: carillon.v1.Member
 	(*WebhookBatch)(nil),                      // 70: carillon.v1.WebhookBatch
 	(*WebhookEvent)(nil),                      // 71: carillon.v1.WebhookEvent
-	(*AnnotationChange)(nil),                  // 72: carillon.v1.AnnotationChange
-	(*ReadPosition)(nil),                      // 73: carillon.v1.ReadPosition
-	(*DevicePresence)(nil),                    // 74: carillon.v1.DevicePresence
-	(*MissedMessage)(nil),                     // 75: carillon.v1.MissedMessage
-	(*ReviewRequest)(nil),                     // 76: carillon.v1.ReviewRequest
-	(*ReviewText)(nil),                        // 77: carillon.v1.ReviewText
-	(*ReviewResponse)(nil),                    // 78: carillon.v1.ReviewResponse
-	(*ClientFrame)(nil),                       // 79: carillon.v1.ClientFrame
-	(*Watch)(nil),                             // 80: carillon.v1.Watch
-	(*Hello)(nil),                             // 81: carillon.v1.Hello
-	(*Expiry)(nil),                            // 82: carillon.v1.Expiry
-	(*CursorAck)(nil),                         // 83: carillon.v1.CursorAck
-	(*MarkReadAck)(nil),                       // 84: carillon.v1.MarkReadAck
-	(*Heartbeat)(nil),                         // 85: carillon.v1.Heartbeat
-	(*ServerFrame)(nil),                       // 86: carillon.v1.ServerFrame
-	(*FeedChanged)(nil),                       // 87: carillon.v1.FeedChanged
-	(*WatchAck)(nil),                          // 88: carillon.v1.WatchAck
-	(*MessagesUpdated)(nil),                   // 89: carillon.v1.MessagesUpdated
-	(*RoomMessagesSkipped)(nil),               // 90: carillon.v1.RoomMessagesSkipped
-	(*TimelineHead)(nil),                      // 91: carillon.v1.TimelineHead
-	(*EphemeralEvent)(nil),                    // 92: carillon.v1.EphemeralEvent
-	(*Typing)(nil),                            // 93: carillon.v1.Typing
-	(*Welcome)(nil),                           // 94: carillon.v1.Welcome
-	(*NodeAddress)(nil),                       // 95: carillon.v1.NodeAddress
-	(*RoundTrips)(nil),                        // 96: carillon.v1.RoundTrips
-	(*RoundTrip)(nil),                         // 97: carillon.v1.RoundTrip
-	(*Limits)(nil),                            // 98: carillon.v1.Limits
-	(*SendAck)(nil),                           // 99: carillon.v1.SendAck
-	(*HeartbeatAck)(nil),                      // 100: carillon.v1.HeartbeatAck
-	(*Resync)(nil),                            // 101: carillon.v1.Resync
-	(*Disconnect)(nil),                        // 102: carillon.v1.Disconnect
-	(*RequestError)(nil),                      // 103: carillon.v1.RequestError
-	(*SendMessageRequest)(nil),                // 104: carillon.v1.SendMessageRequest
-	(*SendMessageResponse)(nil),               // 105: carillon.v1.SendMessageResponse
-	(*EditMessageRequest)(nil),                // 106: carillon.v1.EditMessageRequest
-	(*EditMessageResponse)(nil),               // 107: carillon.v1.EditMessageResponse
-	(*DeleteMessageRequest)(nil),              // 108: carillon.v1.DeleteMessageRequest
-	(*DeleteMessageResponse)(nil),             // 109: carillon.v1.DeleteMessageResponse
-	(*ListEditsRequest)(nil),                  // 110: carillon.v1.ListEditsRequest
-	(*ListEditsResponse)(nil),                 // 111: carillon.v1.ListEditsResponse
-	(*Edit)(nil),                              // 112: carillon.v1.Edit
-	(*AddReactionRequest)(nil),                // 113: carillon.v1.AddReactionRequest
-	(*AddReactionResponse)(nil),               // 114: carillon.v1.AddReactionResponse
-	(*DeleteReactionRequest)(nil),             // 115: carillon.v1.DeleteReactionRequest
-	(*DeleteReactionResponse)(nil),            // 116: carillon.v1.DeleteReactionResponse
-	(*ListReactionsRequest)(nil),              // 117: carillon.v1.ListReactionsRequest
-	(*ListReactionsResponse)(nil),             // 118: carillon.v1.ListReactionsResponse
-	(*ReactionUser)(nil),                      // 119: carillon.v1.ReactionUser
-	(*PinMessageRequest)(nil),                 // 120: carillon.v1.PinMessageRequest
-	(*PinMessageResponse)(nil),                // 121: carillon.v1.PinMessageResponse
-	(*UnpinMessageRequest)(nil),               // 122: carillon.v1.UnpinMessageRequest
-	(*UnpinMessageResponse)(nil),              // 123: carillon.v1.UnpinMessageResponse
-	(*ListPinsRequest)(nil),                   // 124: carillon.v1.ListPinsRequest
-	(*ListPinsResponse)(nil),                  // 125: carillon.v1.ListPinsResponse
-	(*Pin)(nil),                               // 126: carillon.v1.Pin
-	(*HideMessagesRequest)(nil),               // 127: carillon.v1.HideMessagesRequest
-	(*HideMessagesResponse)(nil),              // 128: carillon.v1.HideMessagesResponse
-	(*HideConversationRequest)(nil),           // 129: carillon.v1.HideConversationRequest
-	(*HideConversationResponse)(nil),          // 130: carillon.v1.HideConversationResponse
-	(*ListReceiptsRequest)(nil),               // 131: carillon.v1.ListReceiptsRequest
-	(*ListReceiptsResponse)(nil),              // 132: carillon.v1.ListReceiptsResponse
-	(*Receipt)(nil),                           // 133: carillon.v1.Receipt
-	(*ListMessagesRequest)(nil),               // 134: carillon.v1.ListMessagesRequest
-	(*Seqs)(nil),                              // 135: carillon.v1.Seqs
-	(*ListMessagesResponse)(nil),              // 136: carillon.v1.ListMessagesResponse
-	(*SyncRequest)(nil),                       // 137: carillon.v1.SyncRequest
-	(*SyncResponse)(nil),                      // 138: carillon.v1.SyncResponse
-	(*ListConversationsRequest)(nil),          // 139: carillon.v1.ListConversationsRequest
-	(*ConversationSummary)(nil),               // 140: carillon.v1.ConversationSummary
-	(*ListConversationsResponse)(nil),         // 141: carillon.v1.ListConversationsResponse
-	(*SearchConversationsRequest)(nil),        // 142: carillon.v1.SearchConversationsRequest
-	(*SearchConversationsResponse)(nil),       // 143: carillon.v1.SearchConversationsResponse
-	(*SearchPublicGroupsRequest)(nil),         // 144: carillon.v1.SearchPublicGroupsRequest
-	(*SearchPublicGroupsResponse)(nil),        // 145: carillon.v1.SearchPublicGroupsResponse
-	(*ConversationMatch)(nil),                 // 146: carillon.v1.ConversationMatch
-	(*SearchRequest)(nil),                     // 147: carillon.v1.SearchRequest
-	(*SearchFilter)(nil),                      // 148: carillon.v1.SearchFilter
-	(*SearchFilters)(nil),                     // 149: carillon.v1.SearchFilters
-	(*AttributeFilter)(nil),                   // 150: carillon.v1.AttributeFilter
-	(*AttributeRange)(nil),                    // 151: carillon.v1.AttributeRange
-	(*SentFilter)(nil),                        // 152: carillon.v1.SentFilter
-	(*SearchResponse)(nil),                    // 153: carillon.v1.SearchResponse
-	(*SearchHit)(nil),                         // 154: carillon.v1.SearchHit
-	(*TextRange)(nil),                         // 155: carillon.v1.TextRange
-	(*ConversationHits)(nil),                  // 156: carillon.v1.ConversationHits
-	(*MarkReadRequest)(nil),                   // 157: carillon.v1.MarkReadRequest
-	(*MarkReadResponse)(nil),                  // 158: carillon.v1.MarkReadResponse
-	(*UpdateConversationStateRequest)(nil),    // 159: carillon.v1.UpdateConversationStateRequest
-	(*UpdateConversationStateResponse)(nil),   // 160: carillon.v1.UpdateConversationStateResponse
-	(*CreateConversationRequest)(nil),         // 161: carillon.v1.CreateConversationRequest
-	(*CreateConversationResponse)(nil),        // 162: carillon.v1.CreateConversationResponse
-	(*GetConversationRequest)(nil),            // 163: carillon.v1.GetConversationRequest
-	(*GetConversationResponse)(nil),           // 164: carillon.v1.GetConversationResponse
-	(*UpdateConversationRequest)(nil),         // 165: carillon.v1.UpdateConversationRequest
-	(*UpdateConversationResponse)(nil),        // 166: carillon.v1.UpdateConversationResponse
-	(*DeleteConversationRequest)(nil),         // 167: carillon.v1.DeleteConversationRequest
-	(*DeleteConversationResponse)(nil),        // 168: carillon.v1.DeleteConversationResponse
-	(*UpdateMemberRequest)(nil),               // 169: carillon.v1.UpdateMemberRequest
-	(*UpdateMemberResponse)(nil),              // 170: carillon.v1.UpdateMemberResponse
-	(*AddMembersRequest)(nil),                 // 171: carillon.v1.AddMembersRequest
-	(*AddMembersResponse)(nil),                // 172: carillon.v1.AddMembersResponse
-	(*RemoveMembersRequest)(nil),              // 173: carillon.v1.RemoveMembersRequest
-	(*RemoveMembersResponse)(nil),             // 174: carillon.v1.RemoveMembersResponse
-	(*ListMembersRequest)(nil),                // 175: carillon.v1.ListMembersRequest
-	(*ListMembersResponse)(nil),               // 176: carillon.v1.ListMembersResponse
-	(*AddContactRequest)(nil),                 // 177: carillon.v1.AddContactRequest
-	(*AddContactResponse)(nil),                // 178: carillon.v1.AddContactResponse
-	(*DeleteContactRequest)(nil),              // 179: carillon.v1.DeleteContactRequest
-	(*DeleteContactResponse)(nil),             // 180: carillon.v1.DeleteContactResponse
-	(*UpdateContactRequest)(nil),              // 181: carillon.v1.UpdateContactRequest
-	(*Tags)(nil),                              // 182: carillon.v1.Tags
-	(*UpdateContactResponse)(nil),             // 183: carillon.v1.UpdateContactResponse
-	(*BlockUserRequest)(nil),                  // 184: carillon.v1.BlockUserRequest
-	(*BlockUserResponse)(nil),                 // 185: carillon.v1.BlockUserResponse
-	(*UnblockUserRequest)(nil),                // 186: carillon.v1.UnblockUserRequest
-	(*UnblockUserResponse)(nil),               // 187: carillon.v1.UnblockUserResponse
-	(*UnverifiedText)(nil),                    // 188: carillon.v1.UnverifiedText
-	(*CreateReportRequest)(nil),               // 189: carillon.v1.CreateReportRequest
-	(*CreateReportResponse)(nil),              // 190: carillon.v1.CreateReportResponse
-	(*ReportCreated)(nil),                     // 191: carillon.v1.ReportCreated
-	(*ListContactsRequest)(nil),               // 192: carillon.v1.ListContactsRequest
-	(*ListContactsResponse)(nil),              // 193: carillon.v1.ListContactsResponse
-	(*ListDevicesRequest)(nil),                // 194: carillon.v1.ListDevicesRequest
-	(*ListDevicesResponse)(nil),               // 195: carillon.v1.ListDevicesResponse
-	(*Device)(nil),                            // 196: carillon.v1.Device
-	(*DeleteDeviceRequest)(nil),               // 197: carillon.v1.DeleteDeviceRequest
-	(*DeleteDeviceResponse)(nil),              // 198: carillon.v1.DeleteDeviceResponse
-	(*SetPushTargetRequest)(nil),              // 199: carillon.v1.SetPushTargetRequest
-	(*Apns)(nil),                              // 200: carillon.v1.Apns
-	(*Fcm)(nil),                               // 201: carillon.v1.Fcm
-	(*SetPushTargetResponse)(nil),             // 202: carillon.v1.SetPushTargetResponse
-	(*PushTarget)(nil),                        // 203: carillon.v1.PushTarget
-	(*PushResult)(nil),                        // 204: carillon.v1.PushResult
-	(*Activity)(nil),                          // 205: carillon.v1.Activity
-	(*Notification)(nil),                      // 206: carillon.v1.Notification
-	(*NotificationCreated)(nil),               // 207: carillon.v1.NotificationCreated
-	(*GetPresenceRequest)(nil),                // 208: carillon.v1.GetPresenceRequest
-	(*GetPresenceResponse)(nil),               // 209: carillon.v1.GetPresenceResponse
-	(*Presence)(nil),                          // 210: carillon.v1.Presence
-	(*UpdateProfileRequest)(nil),              // 211: carillon.v1.UpdateProfileRequest
-	(*UpdateProfileResponse)(nil),             // 212: carillon.v1.UpdateProfileResponse
-	(*GetProfilesRequest)(nil),                // 213: carillon.v1.GetProfilesRequest
-	(*GetProfilesResponse)(nil),               // 214: carillon.v1.GetProfilesResponse
-	(*SearchProfilesRequest)(nil),             // 215: carillon.v1.SearchProfilesRequest
-	(*SearchProfilesResponse)(nil),            // 216: carillon.v1.SearchProfilesResponse
-	(*Profile)(nil),                           // 217: carillon.v1.Profile
-	(*ProfileUpdate)(nil),                     // 218: carillon.v1.ProfileUpdate
-	(*UserStatus)(nil),                        // 219: carillon.v1.UserStatus
-	(*QuietHours)(nil),                        // 220: carillon.v1.QuietHours
-	(*UserSettings)(nil),                      // 221: carillon.v1.UserSettings
-	(*GetSettingsRequest)(nil),                // 222: carillon.v1.GetSettingsRequest
-	(*GetSettingsResponse)(nil),               // 223: carillon.v1.GetSettingsResponse
-	(*UpdateSettingsRequest)(nil),             // 224: carillon.v1.UpdateSettingsRequest
-	(*UpdateSettingsResponse)(nil),            // 225: carillon.v1.UpdateSettingsResponse
-	(*JoinConversationRequest)(nil),           // 226: carillon.v1.JoinConversationRequest
-	(*JoinConversationResponse)(nil),          // 227: carillon.v1.JoinConversationResponse
-	(*ListJoinRequestsRequest)(nil),           // 228: carillon.v1.ListJoinRequestsRequest
-	(*ListJoinRequestsResponse)(nil),          // 229: carillon.v1.ListJoinRequestsResponse
-	(*JoinRequest)(nil),                       // 230: carillon.v1.JoinRequest
-	(*RejectJoinRequestsRequest)(nil),         // 231: carillon.v1.RejectJoinRequestsRequest
-	(*RejectJoinRequestsResponse)(nil),        // 232: carillon.v1.RejectJoinRequestsResponse
-	(*ListInvitationsRequest)(nil),            // 233: carillon.v1.ListInvitationsRequest
-	(*ListInvitationsResponse)(nil),           // 234: carillon.v1.ListInvitationsResponse
-	(*Invitation)(nil),                        // 235: carillon.v1.Invitation
-	(*CreateInviteCodeRequest)(nil),           // 236: carillon.v1.CreateInviteCodeRequest
-	(*CreateInviteCodeResponse)(nil),          // 237: carillon.v1.CreateInviteCodeResponse
-	(*DeleteInviteCodeRequest)(nil),           // 238: carillon.v1.DeleteInviteCodeRequest
-	(*DeleteInviteCodeResponse)(nil),          // 239: carillon.v1.DeleteInviteCodeResponse
-	(*AssignSupportConversationRequest)(nil),  // 240: carillon.v1.AssignSupportConversationRequest
-	(*AssignSupportConversationResponse)(nil), // 241: carillon.v1.AssignSupportConversationResponse
-	(*CloseSupportConversationRequest)(nil),   // 242: carillon.v1.CloseSupportConversationRequest
-	(*CloseSupportConversationResponse)(nil),  // 243: carillon.v1.CloseSupportConversationResponse
-	(*RateSupportConversationRequest)(nil),    // 244: carillon.v1.RateSupportConversationRequest
-	(*RateSupportConversationResponse)(nil),   // 245: carillon.v1.RateSupportConversationResponse
-	(*ListSupportConversationsRequest)(nil),   // 246: carillon.v1.ListSupportConversationsRequest
-	(*ListSupportConversationsResponse)(nil),  // 247: carillon.v1.ListSupportConversationsResponse
-	(*SupportConversation)(nil),               // 248: carillon.v1.SupportConversation
-	(*ListFeedRequest)(nil),                   // 249: carillon.v1.ListFeedRequest
-	(*ListFeedResponse)(nil),                  // 250: carillon.v1.ListFeedResponse
-	(*Author)(nil),                            // 251: carillon.v1.Author
-	(*FollowRequest)(nil),                     // 252: carillon.v1.FollowRequest
-	(*FollowResponse)(nil),                    // 253: carillon.v1.FollowResponse
-	(*UnfollowRequest)(nil),                   // 254: carillon.v1.UnfollowRequest
-	(*UnfollowResponse)(nil),                  // 255: carillon.v1.UnfollowResponse
-	(*AddFollowersRequest)(nil),               // 256: carillon.v1.AddFollowersRequest
-	(*AddFollowersResponse)(nil),              // 257: carillon.v1.AddFollowersResponse
-	(*RemoveFollowersRequest)(nil),            // 258: carillon.v1.RemoveFollowersRequest
-	(*RemoveFollowersResponse)(nil),           // 259: carillon.v1.RemoveFollowersResponse
-	(*ListFollowersRequest)(nil),              // 260: carillon.v1.ListFollowersRequest
-	(*ListFollowersResponse)(nil),             // 261: carillon.v1.ListFollowersResponse
-	(*ListFollowingRequest)(nil),              // 262: carillon.v1.ListFollowingRequest
-	(*ListFollowingResponse)(nil),             // 263: carillon.v1.ListFollowingResponse
-	(*GetAuthorRequest)(nil),                  // 264: carillon.v1.GetAuthorRequest
-	(*GetAuthorResponse)(nil),                 // 265: carillon.v1.GetAuthorResponse
-	(*ScheduleMessageRequest)(nil),            // 266: carillon.v1.ScheduleMessageRequest
-	(*ScheduleMessageResponse)(nil),           // 267: carillon.v1.ScheduleMessageResponse
-	(*ListScheduledMessagesRequest)(nil),      // 268: carillon.v1.ListScheduledMessagesRequest
-	(*ListScheduledMessagesResponse)(nil),     // 269: carillon.v1.ListScheduledMessagesResponse
-	(*ScheduledMessage)(nil),                  // 270: carillon.v1.ScheduledMessage
-	(*CancelScheduledMessageRequest)(nil),     // 271: carillon.v1.CancelScheduledMessageRequest
-	(*CancelScheduledMessageResponse)(nil),    // 272: carillon.v1.CancelScheduledMessageResponse
-	(*CreateUploadRequest)(nil),               // 273: carillon.v1.CreateUploadRequest
-	(*CreateUploadResponse)(nil),              // 274: carillon.v1.CreateUploadResponse
-	(*GetMediaUrlsRequest)(nil),               // 275: carillon.v1.GetMediaUrlsRequest
-	(*GetMediaUrlsResponse)(nil),              // 276: carillon.v1.GetMediaUrlsResponse
-	(*GetServerInfoRequest)(nil),              // 277: carillon.v1.GetServerInfoRequest
-	(*GetServerInfoResponse)(nil),             // 278: carillon.v1.GetServerInfoResponse
-	nil,                                       // 279: carillon.v1.Content.AttributesEntry
-	nil,                                       // 280: carillon.v1.ConversationUpdate.AttributesEntry
-	nil,                                       // 281: carillon.v1.Conversation.AttributesEntry
-	nil,                                       // 282: carillon.v1.RequestError.MetadataEntry
-	nil,                                       // 283: carillon.v1.Profile.AttributesEntry
-	nil,                                       // 284: carillon.v1.ProfileUpdate.AttributesEntry
-	nil,                                       // 285: carillon.v1.CreateUploadResponse.HeadersEntry
+	(*WebhookTest)(nil),                       // 72: carillon.v1.WebhookTest
+	(*AnnotationChange)(nil),                  // 73: carillon.v1.AnnotationChange
+	(*ReadPosition)(nil),                      // 74: carillon.v1.ReadPosition
+	(*DevicePresence)(nil),                    // 75: carillon.v1.DevicePresence
+	(*MissedMessage)(nil),                     // 76: carillon.v1.MissedMessage
+	(*ReviewRequest)(nil),                     // 77: carillon.v1.ReviewRequest
+	(*ReviewText)(nil),                        // 78: carillon.v1.ReviewText
+	(*ReviewResponse)(nil),                    // 79: carillon.v1.ReviewResponse
+	(*ClientFrame)(nil),                       // 80: carillon.v1.ClientFrame
+	(*Watch)(nil),                             // 81: carillon.v1.Watch
+	(*Hello)(nil),                             // 82: carillon.v1.Hello
+	(*Expiry)(nil),                            // 83: carillon.v1.Expiry
+	(*CursorAck)(nil),                         // 84: carillon.v1.CursorAck
+	(*MarkReadAck)(nil),                       // 85: carillon.v1.MarkReadAck
+	(*Heartbeat)(nil),                         // 86: carillon.v1.Heartbeat
+	(*ServerFrame)(nil),                       // 87: carillon.v1.ServerFrame
+	(*FeedChanged)(nil),                       // 88: carillon.v1.FeedChanged
+	(*SupportQueueChanged)(nil),               // 89: carillon.v1.SupportQueueChanged
+	(*WatchAck)(nil),                          // 90: carillon.v1.WatchAck
+	(*MessagesUpdated)(nil),                   // 91: carillon.v1.MessagesUpdated
+	(*RoomMessagesSkipped)(nil),               // 92: carillon.v1.RoomMessagesSkipped
+	(*TimelineHead)(nil),                      // 93: carillon.v1.TimelineHead
+	(*EphemeralEvent)(nil),                    // 94: carillon.v1.EphemeralEvent
+	(*Typing)(nil),                            // 95: carillon.v1.Typing
+	(*Welcome)(nil),                           // 96: carillon.v1.Welcome
+	(*NodeAddress)(nil),                       // 97: carillon.v1.NodeAddress
+	(*RoundTrips)(nil),                        // 98: carillon.v1.RoundTrips
+	(*RoundTrip)(nil),                         // 99: carillon.v1.RoundTrip
+	(*Limits)(nil),                            // 100: carillon.v1.Limits
+	(*SendAck)(nil),                           // 101: carillon.v1.SendAck
+	(*HeartbeatAck)(nil),                      // 102: carillon.v1.HeartbeatAck
+	(*Resync)(nil),                            // 103: carillon.v1.Resync
+	(*Disconnect)(nil),                        // 104: carillon.v1.Disconnect
+	(*RequestError)(nil),                      // 105: carillon.v1.RequestError
+	(*SendMessageRequest)(nil),                // 106: carillon.v1.SendMessageRequest
+	(*SendMessageResponse)(nil),               // 107: carillon.v1.SendMessageResponse
+	(*EditMessageRequest)(nil),                // 108: carillon.v1.EditMessageRequest
+	(*EditMessageResponse)(nil),               // 109: carillon.v1.EditMessageResponse
+	(*DeleteMessageRequest)(nil),              // 110: carillon.v1.DeleteMessageRequest
+	(*DeleteMessageResponse)(nil),             // 111: carillon.v1.DeleteMessageResponse
+	(*ListEditsRequest)(nil),                  // 112: carillon.v1.ListEditsRequest
+	(*ListEditsResponse)(nil),                 // 113: carillon.v1.ListEditsResponse
+	(*Edit)(nil),                              // 114: carillon.v1.Edit
+	(*AddReactionRequest)(nil),                // 115: carillon.v1.AddReactionRequest
+	(*AddReactionResponse)(nil),               // 116: carillon.v1.AddReactionResponse
+	(*DeleteReactionRequest)(nil),             // 117: carillon.v1.DeleteReactionRequest
+	(*DeleteReactionResponse)(nil),            // 118: carillon.v1.DeleteReactionResponse
+	(*ListReactionsRequest)(nil),              // 119: carillon.v1.ListReactionsRequest
+	(*ListReactionsResponse)(nil),             // 120: carillon.v1.ListReactionsResponse
+	(*ReactionUser)(nil),                      // 121: carillon.v1.ReactionUser
+	(*PinMessageRequest)(nil),                 // 122: carillon.v1.PinMessageRequest
+	(*PinMessageResponse)(nil),                // 123: carillon.v1.PinMessageResponse
+	(*UnpinMessageRequest)(nil),               // 124: carillon.v1.UnpinMessageRequest
+	(*UnpinMessageResponse)(nil),              // 125: carillon.v1.UnpinMessageResponse
+	(*ListPinsRequest)(nil),                   // 126: carillon.v1.ListPinsRequest
+	(*ListPinsResponse)(nil),                  // 127: carillon.v1.ListPinsResponse
+	(*Pin)(nil),                               // 128: carillon.v1.Pin
+	(*HideMessagesRequest)(nil),               // 129: carillon.v1.HideMessagesRequest
+	(*HideMessagesResponse)(nil),              // 130: carillon.v1.HideMessagesResponse
+	(*HideConversationRequest)(nil),           // 131: carillon.v1.HideConversationRequest
+	(*HideConversationResponse)(nil),          // 132: carillon.v1.HideConversationResponse
+	(*ListReceiptsRequest)(nil),               // 133: carillon.v1.ListReceiptsRequest
+	(*ListReceiptsResponse)(nil),              // 134: carillon.v1.ListReceiptsResponse
+	(*Receipt)(nil),                           // 135: carillon.v1.Receipt
+	(*ListMessagesRequest)(nil),               // 136: carillon.v1.ListMessagesRequest
+	(*Seqs)(nil),                              // 137: carillon.v1.Seqs
+	(*ListMessagesResponse)(nil),              // 138: carillon.v1.ListMessagesResponse
+	(*SyncRequest)(nil),                       // 139: carillon.v1.SyncRequest
+	(*SyncResponse)(nil),                      // 140: carillon.v1.SyncResponse
+	(*ListConversationsRequest)(nil),          // 141: carillon.v1.ListConversationsRequest
+	(*ConversationSummary)(nil),               // 142: carillon.v1.ConversationSummary
+	(*ListConversationsResponse)(nil),         // 143: carillon.v1.ListConversationsResponse
+	(*SearchConversationsRequest)(nil),        // 144: carillon.v1.SearchConversationsRequest
+	(*SearchConversationsResponse)(nil),       // 145: carillon.v1.SearchConversationsResponse
+	(*SearchPublicGroupsRequest)(nil),         // 146: carillon.v1.SearchPublicGroupsRequest
+	(*SearchPublicGroupsResponse)(nil),        // 147: carillon.v1.SearchPublicGroupsResponse
+	(*ConversationMatch)(nil),                 // 148: carillon.v1.ConversationMatch
+	(*SearchRequest)(nil),                     // 149: carillon.v1.SearchRequest
+	(*SearchFilter)(nil),                      // 150: carillon.v1.SearchFilter
+	(*SearchFilters)(nil),                     // 151: carillon.v1.SearchFilters
+	(*AttributeFilter)(nil),                   // 152: carillon.v1.AttributeFilter
+	(*AttributeRange)(nil),                    // 153: carillon.v1.AttributeRange
+	(*SentFilter)(nil),                        // 154: carillon.v1.SentFilter
+	(*SearchResponse)(nil),                    // 155: carillon.v1.SearchResponse
+	(*SearchHit)(nil),                         // 156: carillon.v1.SearchHit
+	(*TextRange)(nil),                         // 157: carillon.v1.TextRange
+	(*ConversationHits)(nil),                  // 158: carillon.v1.ConversationHits
+	(*MarkReadRequest)(nil),                   // 159: carillon.v1.MarkReadRequest
+	(*MarkReadResponse)(nil),                  // 160: carillon.v1.MarkReadResponse
+	(*UpdateConversationStateRequest)(nil),    // 161: carillon.v1.UpdateConversationStateRequest
+	(*UpdateConversationStateResponse)(nil),   // 162: carillon.v1.UpdateConversationStateResponse
+	(*CreateConversationRequest)(nil),         // 163: carillon.v1.CreateConversationRequest
+	(*CreateConversationResponse)(nil),        // 164: carillon.v1.CreateConversationResponse
+	(*GetConversationRequest)(nil),            // 165: carillon.v1.GetConversationRequest
+	(*GetConversationResponse)(nil),           // 166: carillon.v1.GetConversationResponse
+	(*UpdateConversationRequest)(nil),         // 167: carillon.v1.UpdateConversationRequest
+	(*UpdateConversationResponse)(nil),        // 168: carillon.v1.UpdateConversationResponse
+	(*DeleteConversationRequest)(nil),         // 169: carillon.v1.DeleteConversationRequest
+	(*DeleteConversationResponse)(nil),        // 170: carillon.v1.DeleteConversationResponse
+	(*UpdateMemberRequest)(nil),               // 171: carillon.v1.UpdateMemberRequest
+	(*UpdateMemberResponse)(nil),              // 172: carillon.v1.UpdateMemberResponse
+	(*AddMembersRequest)(nil),                 // 173: carillon.v1.AddMembersRequest
+	(*AddMembersResponse)(nil),                // 174: carillon.v1.AddMembersResponse
+	(*RemoveMembersRequest)(nil),              // 175: carillon.v1.RemoveMembersRequest
+	(*RemoveMembersResponse)(nil),             // 176: carillon.v1.RemoveMembersResponse
+	(*ListMembersRequest)(nil),                // 177: carillon.v1.ListMembersRequest
+	(*ListMembersResponse)(nil),               // 178: carillon.v1.ListMembersResponse
+	(*AddContactRequest)(nil),                 // 179: carillon.v1.AddContactRequest
+	(*AddContactResponse)(nil),                // 180: carillon.v1.AddContactResponse
+	(*DeleteContactRequest)(nil),              // 181: carillon.v1.DeleteContactRequest
+	(*DeleteContactResponse)(nil),             // 182: carillon.v1.DeleteContactResponse
+	(*UpdateContactRequest)(nil),              // 183: carillon.v1.UpdateContactRequest
+	(*Tags)(nil),                              // 184: carillon.v1.Tags
+	(*UpdateContactResponse)(nil),             // 185: carillon.v1.UpdateContactResponse
+	(*BlockUserRequest)(nil),                  // 186: carillon.v1.BlockUserRequest
+	(*BlockUserResponse)(nil),                 // 187: carillon.v1.BlockUserResponse
+	(*UnblockUserRequest)(nil),                // 188: carillon.v1.UnblockUserRequest
+	(*UnblockUserResponse)(nil),               // 189: carillon.v1.UnblockUserResponse
+	(*UnverifiedText)(nil),                    // 190: carillon.v1.UnverifiedText
+	(*CreateReportRequest)(nil),               // 191: carillon.v1.CreateReportRequest
+	(*CreateReportResponse)(nil),              // 192: carillon.v1.CreateReportResponse
+	(*ReportCreated)(nil),                     // 193: carillon.v1.ReportCreated
+	(*ListContactsRequest)(nil),               // 194: carillon.v1.ListContactsRequest
+	(*ListContactsResponse)(nil),              // 195: carillon.v1.ListContactsResponse
+	(*ListDevicesRequest)(nil),                // 196: carillon.v1.ListDevicesRequest
+	(*ListDevicesResponse)(nil),               // 197: carillon.v1.ListDevicesResponse
+	(*Device)(nil),                            // 198: carillon.v1.Device
+	(*DeleteDeviceRequest)(nil),               // 199: carillon.v1.DeleteDeviceRequest
+	(*DeleteDeviceResponse)(nil),              // 200: carillon.v1.DeleteDeviceResponse
+	(*SetPushTargetRequest)(nil),              // 201: carillon.v1.SetPushTargetRequest
+	(*Apns)(nil),                              // 202: carillon.v1.Apns
+	(*Fcm)(nil),                               // 203: carillon.v1.Fcm
+	(*SetPushTargetResponse)(nil),             // 204: carillon.v1.SetPushTargetResponse
+	(*PushTarget)(nil),                        // 205: carillon.v1.PushTarget
+	(*PushResult)(nil),                        // 206: carillon.v1.PushResult
+	(*Activity)(nil),                          // 207: carillon.v1.Activity
+	(*Notification)(nil),                      // 208: carillon.v1.Notification
+	(*NotificationCreated)(nil),               // 209: carillon.v1.NotificationCreated
+	(*GetPresenceRequest)(nil),                // 210: carillon.v1.GetPresenceRequest
+	(*GetPresenceResponse)(nil),               // 211: carillon.v1.GetPresenceResponse
+	(*Presence)(nil),                          // 212: carillon.v1.Presence
+	(*UpdateProfileRequest)(nil),              // 213: carillon.v1.UpdateProfileRequest
+	(*UpdateProfileResponse)(nil),             // 214: carillon.v1.UpdateProfileResponse
+	(*GetProfilesRequest)(nil),                // 215: carillon.v1.GetProfilesRequest
+	(*GetProfilesResponse)(nil),               // 216: carillon.v1.GetProfilesResponse
+	(*SearchProfilesRequest)(nil),             // 217: carillon.v1.SearchProfilesRequest
+	(*SearchProfilesResponse)(nil),            // 218: carillon.v1.SearchProfilesResponse
+	(*Profile)(nil),                           // 219: carillon.v1.Profile
+	(*ProfileUpdate)(nil),                     // 220: carillon.v1.ProfileUpdate
+	(*UserStatus)(nil),                        // 221: carillon.v1.UserStatus
+	(*QuietHours)(nil),                        // 222: carillon.v1.QuietHours
+	(*UserSettings)(nil),                      // 223: carillon.v1.UserSettings
+	(*GetSettingsRequest)(nil),                // 224: carillon.v1.GetSettingsRequest
+	(*GetSettingsResponse)(nil),               // 225: carillon.v1.GetSettingsResponse
+	(*UpdateSettingsRequest)(nil),             // 226: carillon.v1.UpdateSettingsRequest
+	(*UpdateSettingsResponse)(nil),            // 227: carillon.v1.UpdateSettingsResponse
+	(*JoinConversationRequest)(nil),           // 228: carillon.v1.JoinConversationRequest
+	(*JoinConversationResponse)(nil),          // 229: carillon.v1.JoinConversationResponse
+	(*ListJoinRequestsRequest)(nil),           // 230: carillon.v1.ListJoinRequestsRequest
+	(*ListJoinRequestsResponse)(nil),          // 231: carillon.v1.ListJoinRequestsResponse
+	(*JoinRequest)(nil),                       // 232: carillon.v1.JoinRequest
+	(*RejectJoinRequestsRequest)(nil),         // 233: carillon.v1.RejectJoinRequestsRequest
+	(*RejectJoinRequestsResponse)(nil),        // 234: carillon.v1.RejectJoinRequestsResponse
+	(*ListInvitationsRequest)(nil),            // 235: carillon.v1.ListInvitationsRequest
+	(*ListInvitationsResponse)(nil),           // 236: carillon.v1.ListInvitationsResponse
+	(*Invitation)(nil),                        // 237: carillon.v1.Invitation
+	(*CreateInviteCodeRequest)(nil),           // 238: carillon.v1.CreateInviteCodeRequest
+	(*CreateInviteCodeResponse)(nil),          // 239: carillon.v1.CreateInviteCodeResponse
+	(*DeleteInviteCodeRequest)(nil),           // 240: carillon.v1.DeleteInviteCodeRequest
+	(*DeleteInviteCodeResponse)(nil),          // 241: carillon.v1.DeleteInviteCodeResponse
+	(*AssignSupportConversationRequest)(nil),  // 242: carillon.v1.AssignSupportConversationRequest
+	(*AssignSupportConversationResponse)(nil), // 243: carillon.v1.AssignSupportConversationResponse
+	(*CloseSupportConversationRequest)(nil),   // 244: carillon.v1.CloseSupportConversationRequest
+	(*CloseSupportConversationResponse)(nil),  // 245: carillon.v1.CloseSupportConversationResponse
+	(*RateSupportConversationRequest)(nil),    // 246: carillon.v1.RateSupportConversationRequest
+	(*RateSupportConversationResponse)(nil),   // 247: carillon.v1.RateSupportConversationResponse
+	(*ListSupportConversationsRequest)(nil),   // 248: carillon.v1.ListSupportConversationsRequest
+	(*ListSupportConversationsResponse)(nil),  // 249: carillon.v1.ListSupportConversationsResponse
+	(*SupportConversation)(nil),               // 250: carillon.v1.SupportConversation
+	(*ListFeedRequest)(nil),                   // 251: carillon.v1.ListFeedRequest
+	(*ListFeedResponse)(nil),                  // 252: carillon.v1.ListFeedResponse
+	(*Author)(nil),                            // 253: carillon.v1.Author
+	(*FollowRequest)(nil),                     // 254: carillon.v1.FollowRequest
+	(*FollowResponse)(nil),                    // 255: carillon.v1.FollowResponse
+	(*UnfollowRequest)(nil),                   // 256: carillon.v1.UnfollowRequest
+	(*UnfollowResponse)(nil),                  // 257: carillon.v1.UnfollowResponse
+	(*AddFollowersRequest)(nil),               // 258: carillon.v1.AddFollowersRequest
+	(*AddFollowersResponse)(nil),              // 259: carillon.v1.AddFollowersResponse
+	(*RemoveFollowersRequest)(nil),            // 260: carillon.v1.RemoveFollowersRequest
+	(*RemoveFollowersResponse)(nil),           // 261: carillon.v1.RemoveFollowersResponse
+	(*ListFollowersRequest)(nil),              // 262: carillon.v1.ListFollowersRequest
+	(*ListFollowersResponse)(nil),             // 263: carillon.v1.ListFollowersResponse
+	(*ListFollowingRequest)(nil),              // 264: carillon.v1.ListFollowingRequest
+	(*ListFollowingResponse)(nil),             // 265: carillon.v1.ListFollowingResponse
+	(*GetAuthorRequest)(nil),                  // 266: carillon.v1.GetAuthorRequest
+	(*GetAuthorResponse)(nil),                 // 267: carillon.v1.GetAuthorResponse
+	(*ScheduleMessageRequest)(nil),            // 268: carillon.v1.ScheduleMessageRequest
+	(*ScheduleMessageResponse)(nil),           // 269: carillon.v1.ScheduleMessageResponse
+	(*ListScheduledMessagesRequest)(nil),      // 270: carillon.v1.ListScheduledMessagesRequest
+	(*ListScheduledMessagesResponse)(nil),     // 271: carillon.v1.ListScheduledMessagesResponse
+	(*ScheduledMessage)(nil),                  // 272: carillon.v1.ScheduledMessage
+	(*CancelScheduledMessageRequest)(nil),     // 273: carillon.v1.CancelScheduledMessageRequest
+	(*CancelScheduledMessageResponse)(nil),    // 274: carillon.v1.CancelScheduledMessageResponse
+	(*CreateUploadRequest)(nil),               // 275: carillon.v1.CreateUploadRequest
+	(*CreateUploadResponse)(nil),              // 276: carillon.v1.CreateUploadResponse
+	(*GetMediaUrlsRequest)(nil),               // 277: carillon.v1.GetMediaUrlsRequest
+	(*GetMediaUrlsResponse)(nil),              // 278: carillon.v1.GetMediaUrlsResponse
+	(*GetServerInfoRequest)(nil),              // 279: carillon.v1.GetServerInfoRequest
+	(*GetServerInfoResponse)(nil),             // 280: carillon.v1.GetServerInfoResponse
+	nil,                                       // 281: carillon.v1.Content.AttributesEntry
+	nil,                                       // 282: carillon.v1.ConversationUpdate.AttributesEntry
+	nil,                                       // 283: carillon.v1.Conversation.AttributesEntry
+	nil,                                       // 284: carillon.v1.RequestError.MetadataEntry
+	nil,                                       // 285: carillon.v1.Profile.AttributesEntry
+	nil,                                       // 286: carillon.v1.ProfileUpdate.AttributesEntry
+	nil,                                       // 287: carillon.v1.CreateUploadResponse.HeadersEntry
 }
 var file_carillon_v1_chat_proto_depIdxs = []int32{
 	25,  // 0: carillon.v1.Content.styles:type_name -> carillon.v1.TextStyle
 	26,  // 1: carillon.v1.Content.attachments:type_name -> carillon.v1.Attachment
-	279, // 2: carillon.v1.Content.attributes:type_name -> carillon.v1.Content.AttributesEntry
+	281, // 2: carillon.v1.Content.attributes:type_name -> carillon.v1.Content.AttributesEntry
 	7,   // 3: carillon.v1.TextStyle.emphasis:type_name -> carillon.v1.Emphasis
 	29,  // 4: carillon.v1.Attachment.image:type_name -> carillon.v1.Image
 	32,  // 5: carillon.v1.Attachment.file:type_name -> carillon.v1.File
@@ -21533,7 +21685,7 @@ var file_carillon_v1_chat_proto_depIdxs = []int32{
 	58,  // 41: carillon.v1.MessageDeleted.message:type_name -> carillon.v1.Message
 	58,  // 42: carillon.v1.MessageEdited.message:type_name -> carillon.v1.Message
 	1,   // 43: carillon.v1.SupportChanged.state:type_name -> carillon.v1.SupportState
-	280, // 44: carillon.v1.ConversationUpdate.attributes:type_name -> carillon.v1.ConversationUpdate.AttributesEntry
+	282, // 44: carillon.v1.ConversationUpdate.attributes:type_name -> carillon.v1.ConversationUpdate.AttributesEntry
 	3,   // 45: carillon.v1.ConversationUpdate.send_permission:type_name -> carillon.v1.GroupPermission
 	3,   // 46: carillon.v1.ConversationUpdate.add_members_permission:type_name -> carillon.v1.GroupPermission
 	4,   // 47: carillon.v1.ConversationUpdate.history_visibility:type_name -> carillon.v1.HistoryVisibility
@@ -21555,7 +21707,7 @@ var file_carillon_v1_chat_proto_depIdxs = []int32{
 	66,  // 63: carillon.v1.ConversationState.draft:type_name -> carillon.v1.Draft
 	10,  // 64: carillon.v1.NotificationSetting.level:type_name -> carillon.v1.NotificationLevel
 	0,   // 65: carillon.v1.Conversation.kind:type_name -> carillon.v1.ConversationKind
-	281, // 66: carillon.v1.Conversation.attributes:type_name -> carillon.v1.Conversation.AttributesEntry
+	283, // 66: carillon.v1.Conversation.attributes:type_name -> carillon.v1.Conversation.AttributesEntry
 	3,   // 67: carillon.v1.Conversation.send_permission:type_name -> carillon.v1.GroupPermission
 	3,   // 68: carillon.v1.Conversation.add_members_permission:type_name -> carillon.v1.GroupPermission
 	4,   // 69: carillon.v1.Conversation.history_visibility:type_name -> carillon.v1.HistoryVisibility
@@ -21567,315 +21719,317 @@ var file_carillon_v1_chat_proto_depIdxs = []int32{
 	2,   // 75: carillon.v1.Member.role:type_name -> carillon.v1.MemberRole
 	71,  // 76: carillon.v1.WebhookBatch.events:type_name -> carillon.v1.WebhookEvent
 	58,  // 77: carillon.v1.WebhookEvent.message_created:type_name -> carillon.v1.Message
-	75,  // 78: carillon.v1.WebhookEvent.message_missed:type_name -> carillon.v1.MissedMessage
-	73,  // 79: carillon.v1.WebhookEvent.message_read:type_name -> carillon.v1.ReadPosition
-	74,  // 80: carillon.v1.WebhookEvent.presence_changed:type_name -> carillon.v1.DevicePresence
-	72,  // 81: carillon.v1.WebhookEvent.message_annotated:type_name -> carillon.v1.AnnotationChange
-	207, // 82: carillon.v1.WebhookEvent.notification_created:type_name -> carillon.v1.NotificationCreated
-	191, // 83: carillon.v1.WebhookEvent.report_created:type_name -> carillon.v1.ReportCreated
-	58,  // 84: carillon.v1.MissedMessage.message:type_name -> carillon.v1.Message
-	67,  // 85: carillon.v1.MissedMessage.conversation:type_name -> carillon.v1.Conversation
-	24,  // 86: carillon.v1.ReviewRequest.content:type_name -> carillon.v1.Content
-	11,  // 87: carillon.v1.ReviewRequest.kind:type_name -> carillon.v1.ReviewKind
-	77,  // 88: carillon.v1.ReviewRequest.texts:type_name -> carillon.v1.ReviewText
-	24,  // 89: carillon.v1.ReviewResponse.content:type_name -> carillon.v1.Content
-	81,  // 90: carillon.v1.ClientFrame.hello:type_name -> carillon.v1.Hello
-	104, // 91: carillon.v1.ClientFrame.send:type_name -> carillon.v1.SendMessageRequest
-	80,  // 92: carillon.v1.ClientFrame.watch:type_name -> carillon.v1.Watch
-	205, // 93: carillon.v1.ClientFrame.activity:type_name -> carillon.v1.Activity
-	92,  // 94: carillon.v1.ClientFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
-	83,  // 95: carillon.v1.ClientFrame.cursor_ack:type_name -> carillon.v1.CursorAck
-	85,  // 96: carillon.v1.ClientFrame.heartbeat:type_name -> carillon.v1.Heartbeat
-	96,  // 97: carillon.v1.ClientFrame.round_trips:type_name -> carillon.v1.RoundTrips
-	157, // 98: carillon.v1.ClientFrame.mark_read:type_name -> carillon.v1.MarkReadRequest
-	94,  // 99: carillon.v1.ServerFrame.welcome:type_name -> carillon.v1.Welcome
-	99,  // 100: carillon.v1.ServerFrame.send_ack:type_name -> carillon.v1.SendAck
-	62,  // 101: carillon.v1.ServerFrame.inbox_entry:type_name -> carillon.v1.InboxEntry
-	100, // 102: carillon.v1.ServerFrame.heartbeat_ack:type_name -> carillon.v1.HeartbeatAck
-	101, // 103: carillon.v1.ServerFrame.resync:type_name -> carillon.v1.Resync
-	102, // 104: carillon.v1.ServerFrame.disconnect:type_name -> carillon.v1.Disconnect
-	103, // 105: carillon.v1.ServerFrame.error:type_name -> carillon.v1.RequestError
-	92,  // 106: carillon.v1.ServerFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
-	58,  // 107: carillon.v1.ServerFrame.timeline_message:type_name -> carillon.v1.Message
-	91,  // 108: carillon.v1.ServerFrame.timeline_head:type_name -> carillon.v1.TimelineHead
-	88,  // 109: carillon.v1.ServerFrame.watch_ack:type_name -> carillon.v1.WatchAck
-	90,  // 110: carillon.v1.ServerFrame.room_messages_skipped:type_name -> carillon.v1.RoomMessagesSkipped
-	210, // 111: carillon.v1.ServerFrame.presence:type_name -> carillon.v1.Presence
-	89,  // 112: carillon.v1.ServerFrame.messages_updated:type_name -> carillon.v1.MessagesUpdated
-	58,  // 113: carillon.v1.ServerFrame.live_message:type_name -> carillon.v1.Message
-	84,  // 114: carillon.v1.ServerFrame.mark_read_ack:type_name -> carillon.v1.MarkReadAck
-	87,  // 115: carillon.v1.ServerFrame.feed_changed:type_name -> carillon.v1.FeedChanged
-	67,  // 116: carillon.v1.WatchAck.conversations:type_name -> carillon.v1.Conversation
-	58,  // 117: carillon.v1.MessagesUpdated.messages:type_name -> carillon.v1.Message
-	93,  // 118: carillon.v1.EphemeralEvent.typing:type_name -> carillon.v1.Typing
-	39,  // 119: carillon.v1.EphemeralEvent.custom:type_name -> carillon.v1.Custom
-	98,  // 120: carillon.v1.Welcome.limits:type_name -> carillon.v1.Limits
-	95,  // 121: carillon.v1.Welcome.nodes:type_name -> carillon.v1.NodeAddress
-	97,  // 122: carillon.v1.RoundTrips.zones:type_name -> carillon.v1.RoundTrip
-	20,  // 123: carillon.v1.Resync.reason:type_name -> carillon.v1.Resync.Reason
-	21,  // 124: carillon.v1.Disconnect.reason:type_name -> carillon.v1.Disconnect.Reason
-	95,  // 125: carillon.v1.Disconnect.next_node:type_name -> carillon.v1.NodeAddress
-	282, // 126: carillon.v1.RequestError.metadata:type_name -> carillon.v1.RequestError.MetadataEntry
-	24,  // 127: carillon.v1.SendMessageRequest.content:type_name -> carillon.v1.Content
-	82,  // 128: carillon.v1.SendMessageRequest.expiry:type_name -> carillon.v1.Expiry
-	24,  // 129: carillon.v1.EditMessageRequest.content:type_name -> carillon.v1.Content
-	112, // 130: carillon.v1.ListEditsResponse.edits:type_name -> carillon.v1.Edit
-	24,  // 131: carillon.v1.Edit.content:type_name -> carillon.v1.Content
-	119, // 132: carillon.v1.ListReactionsResponse.users:type_name -> carillon.v1.ReactionUser
-	126, // 133: carillon.v1.ListPinsResponse.pins:type_name -> carillon.v1.Pin
-	58,  // 134: carillon.v1.Pin.message:type_name -> carillon.v1.Message
-	64,  // 135: carillon.v1.HideMessagesResponse.state:type_name -> carillon.v1.ConversationState
-	64,  // 136: carillon.v1.HideConversationResponse.state:type_name -> carillon.v1.ConversationState
-	133, // 137: carillon.v1.ListReceiptsResponse.receipts:type_name -> carillon.v1.Receipt
-	135, // 138: carillon.v1.ListMessagesRequest.seqs:type_name -> carillon.v1.Seqs
-	58,  // 139: carillon.v1.ListMessagesResponse.messages:type_name -> carillon.v1.Message
-	217, // 140: carillon.v1.ListMessagesResponse.profiles:type_name -> carillon.v1.Profile
-	62,  // 141: carillon.v1.SyncResponse.entries:type_name -> carillon.v1.InboxEntry
-	64,  // 142: carillon.v1.SyncResponse.large_groups:type_name -> carillon.v1.ConversationState
-	12,  // 143: carillon.v1.ListConversationsRequest.filter:type_name -> carillon.v1.ConversationFilter
-	0,   // 144: carillon.v1.ConversationSummary.kind:type_name -> carillon.v1.ConversationKind
-	217, // 145: carillon.v1.ConversationSummary.other_user:type_name -> carillon.v1.Profile
-	58,  // 146: carillon.v1.ConversationSummary.last_message:type_name -> carillon.v1.Message
-	217, // 147: carillon.v1.ConversationSummary.last_sender:type_name -> carillon.v1.Profile
-	64,  // 148: carillon.v1.ConversationSummary.state:type_name -> carillon.v1.ConversationState
-	217, // 149: carillon.v1.ConversationSummary.inviter:type_name -> carillon.v1.Profile
-	140, // 150: carillon.v1.ListConversationsResponse.conversations:type_name -> carillon.v1.ConversationSummary
-	146, // 151: carillon.v1.SearchConversationsResponse.conversations:type_name -> carillon.v1.ConversationMatch
-	67,  // 152: carillon.v1.SearchPublicGroupsResponse.groups:type_name -> carillon.v1.Conversation
-	67,  // 153: carillon.v1.ConversationMatch.conversation:type_name -> carillon.v1.Conversation
-	217, // 154: carillon.v1.ConversationMatch.other:type_name -> carillon.v1.Profile
-	13,  // 155: carillon.v1.SearchRequest.order:type_name -> carillon.v1.SearchOrder
-	148, // 156: carillon.v1.SearchRequest.filter:type_name -> carillon.v1.SearchFilter
-	149, // 157: carillon.v1.SearchFilter.all_of:type_name -> carillon.v1.SearchFilters
-	149, // 158: carillon.v1.SearchFilter.any_of:type_name -> carillon.v1.SearchFilters
-	149, // 159: carillon.v1.SearchFilter.none_of:type_name -> carillon.v1.SearchFilters
-	150, // 160: carillon.v1.SearchFilter.attribute:type_name -> carillon.v1.AttributeFilter
-	152, // 161: carillon.v1.SearchFilter.sent:type_name -> carillon.v1.SentFilter
-	148, // 162: carillon.v1.SearchFilters.filters:type_name -> carillon.v1.SearchFilter
-	151, // 163: carillon.v1.AttributeFilter.range:type_name -> carillon.v1.AttributeRange
-	154, // 164: carillon.v1.SearchResponse.hits:type_name -> carillon.v1.SearchHit
-	156, // 165: carillon.v1.SearchResponse.conversations:type_name -> carillon.v1.ConversationHits
-	58,  // 166: carillon.v1.SearchHit.message:type_name -> carillon.v1.Message
-	155, // 167: carillon.v1.SearchHit.ranges:type_name -> carillon.v1.TextRange
-	65,  // 168: carillon.v1.UpdateConversationStateRequest.notifications:type_name -> carillon.v1.NotificationSetting
-	66,  // 169: carillon.v1.UpdateConversationStateRequest.draft:type_name -> carillon.v1.Draft
-	64,  // 170: carillon.v1.UpdateConversationStateResponse.state:type_name -> carillon.v1.ConversationState
-	0,   // 171: carillon.v1.CreateConversationRequest.kind:type_name -> carillon.v1.ConversationKind
-	57,  // 172: carillon.v1.CreateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
-	67,  // 173: carillon.v1.CreateConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	67,  // 174: carillon.v1.GetConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	57,  // 175: carillon.v1.UpdateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
-	67,  // 176: carillon.v1.UpdateConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	2,   // 177: carillon.v1.UpdateMemberRequest.role:type_name -> carillon.v1.MemberRole
-	67,  // 178: carillon.v1.UpdateMemberResponse.conversation:type_name -> carillon.v1.Conversation
-	67,  // 179: carillon.v1.AddMembersResponse.conversation:type_name -> carillon.v1.Conversation
-	67,  // 180: carillon.v1.RemoveMembersResponse.conversation:type_name -> carillon.v1.Conversation
-	69,  // 181: carillon.v1.ListMembersResponse.members:type_name -> carillon.v1.Member
-	217, // 182: carillon.v1.ListMembersResponse.profiles:type_name -> carillon.v1.Profile
-	63,  // 183: carillon.v1.AddContactResponse.contact:type_name -> carillon.v1.Contact
-	63,  // 184: carillon.v1.DeleteContactResponse.contact:type_name -> carillon.v1.Contact
-	182, // 185: carillon.v1.UpdateContactRequest.tags:type_name -> carillon.v1.Tags
-	63,  // 186: carillon.v1.UpdateContactResponse.contact:type_name -> carillon.v1.Contact
-	9,   // 187: carillon.v1.BlockUserRequest.block_mode:type_name -> carillon.v1.BlockMode
-	63,  // 188: carillon.v1.BlockUserResponse.contact:type_name -> carillon.v1.Contact
-	63,  // 189: carillon.v1.UnblockUserResponse.contact:type_name -> carillon.v1.Contact
-	14,  // 190: carillon.v1.CreateReportRequest.reason:type_name -> carillon.v1.ReportReason
-	188, // 191: carillon.v1.CreateReportRequest.unverified_texts:type_name -> carillon.v1.UnverifiedText
-	14,  // 192: carillon.v1.ReportCreated.reason:type_name -> carillon.v1.ReportReason
-	15,  // 193: carillon.v1.ListContactsRequest.filter:type_name -> carillon.v1.ContactFilter
-	63,  // 194: carillon.v1.ListContactsResponse.contacts:type_name -> carillon.v1.Contact
-	196, // 195: carillon.v1.ListDevicesResponse.devices:type_name -> carillon.v1.Device
-	203, // 196: carillon.v1.Device.push_target:type_name -> carillon.v1.PushTarget
-	200, // 197: carillon.v1.SetPushTargetRequest.apns:type_name -> carillon.v1.Apns
-	201, // 198: carillon.v1.SetPushTargetRequest.fcm:type_name -> carillon.v1.Fcm
-	16,  // 199: carillon.v1.PushTarget.transport:type_name -> carillon.v1.PushTransport
-	204, // 200: carillon.v1.PushTarget.last_result:type_name -> carillon.v1.PushResult
-	22,  // 201: carillon.v1.PushResult.outcome:type_name -> carillon.v1.PushResult.Outcome
-	23,  // 202: carillon.v1.Notification.kind:type_name -> carillon.v1.Notification.Kind
-	0,   // 203: carillon.v1.Notification.conversation_kind:type_name -> carillon.v1.ConversationKind
-	210, // 204: carillon.v1.GetPresenceResponse.presences:type_name -> carillon.v1.Presence
-	218, // 205: carillon.v1.UpdateProfileRequest.update:type_name -> carillon.v1.ProfileUpdate
-	217, // 206: carillon.v1.UpdateProfileResponse.profile:type_name -> carillon.v1.Profile
-	217, // 207: carillon.v1.GetProfilesResponse.profiles:type_name -> carillon.v1.Profile
-	217, // 208: carillon.v1.SearchProfilesResponse.profiles:type_name -> carillon.v1.Profile
-	219, // 209: carillon.v1.Profile.status:type_name -> carillon.v1.UserStatus
-	283, // 210: carillon.v1.Profile.attributes:type_name -> carillon.v1.Profile.AttributesEntry
-	219, // 211: carillon.v1.ProfileUpdate.status:type_name -> carillon.v1.UserStatus
-	284, // 212: carillon.v1.ProfileUpdate.attributes:type_name -> carillon.v1.ProfileUpdate.AttributesEntry
-	17,  // 213: carillon.v1.UserSettings.can_message:type_name -> carillon.v1.Who
-	17,  // 214: carillon.v1.UserSettings.can_add:type_name -> carillon.v1.Who
-	65,  // 215: carillon.v1.UserSettings.notifications:type_name -> carillon.v1.NotificationSetting
-	220, // 216: carillon.v1.UserSettings.quiet_hours:type_name -> carillon.v1.QuietHours
-	221, // 217: carillon.v1.GetSettingsResponse.settings:type_name -> carillon.v1.UserSettings
-	221, // 218: carillon.v1.UpdateSettingsRequest.update:type_name -> carillon.v1.UserSettings
-	221, // 219: carillon.v1.UpdateSettingsResponse.settings:type_name -> carillon.v1.UserSettings
-	67,  // 220: carillon.v1.JoinConversationResponse.conversation:type_name -> carillon.v1.Conversation
-	230, // 221: carillon.v1.ListJoinRequestsResponse.requests:type_name -> carillon.v1.JoinRequest
-	235, // 222: carillon.v1.ListInvitationsResponse.invitations:type_name -> carillon.v1.Invitation
-	68,  // 223: carillon.v1.AssignSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	68,  // 224: carillon.v1.CloseSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	68,  // 225: carillon.v1.RateSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
-	1,   // 226: carillon.v1.ListSupportConversationsRequest.state:type_name -> carillon.v1.SupportState
-	248, // 227: carillon.v1.ListSupportConversationsResponse.conversations:type_name -> carillon.v1.SupportConversation
-	68,  // 228: carillon.v1.SupportConversation.support:type_name -> carillon.v1.SupportStatus
-	58,  // 229: carillon.v1.ListFeedResponse.messages:type_name -> carillon.v1.Message
-	5,   // 230: carillon.v1.Author.join_rule:type_name -> carillon.v1.JoinRule
-	18,  // 231: carillon.v1.Author.state:type_name -> carillon.v1.FollowState
-	251, // 232: carillon.v1.FollowResponse.author:type_name -> carillon.v1.Author
-	251, // 233: carillon.v1.UnfollowResponse.author:type_name -> carillon.v1.Author
-	251, // 234: carillon.v1.GetAuthorResponse.author:type_name -> carillon.v1.Author
-	24,  // 235: carillon.v1.ScheduleMessageRequest.content:type_name -> carillon.v1.Content
-	82,  // 236: carillon.v1.ScheduleMessageRequest.expiry:type_name -> carillon.v1.Expiry
-	270, // 237: carillon.v1.ListScheduledMessagesResponse.messages:type_name -> carillon.v1.ScheduledMessage
-	24,  // 238: carillon.v1.ScheduledMessage.content:type_name -> carillon.v1.Content
-	82,  // 239: carillon.v1.ScheduledMessage.expiry:type_name -> carillon.v1.Expiry
-	285, // 240: carillon.v1.CreateUploadResponse.headers:type_name -> carillon.v1.CreateUploadResponse.HeadersEntry
-	98,  // 241: carillon.v1.GetServerInfoResponse.limits:type_name -> carillon.v1.Limits
-	79,  // 242: carillon.v1.Chat.Connect:input_type -> carillon.v1.ClientFrame
-	104, // 243: carillon.v1.Chat.SendMessage:input_type -> carillon.v1.SendMessageRequest
-	106, // 244: carillon.v1.Chat.EditMessage:input_type -> carillon.v1.EditMessageRequest
-	108, // 245: carillon.v1.Chat.DeleteMessage:input_type -> carillon.v1.DeleteMessageRequest
-	110, // 246: carillon.v1.Chat.ListEdits:input_type -> carillon.v1.ListEditsRequest
-	113, // 247: carillon.v1.Chat.AddReaction:input_type -> carillon.v1.AddReactionRequest
-	115, // 248: carillon.v1.Chat.DeleteReaction:input_type -> carillon.v1.DeleteReactionRequest
-	117, // 249: carillon.v1.Chat.ListReactions:input_type -> carillon.v1.ListReactionsRequest
-	120, // 250: carillon.v1.Chat.PinMessage:input_type -> carillon.v1.PinMessageRequest
-	122, // 251: carillon.v1.Chat.UnpinMessage:input_type -> carillon.v1.UnpinMessageRequest
-	124, // 252: carillon.v1.Chat.ListPins:input_type -> carillon.v1.ListPinsRequest
-	127, // 253: carillon.v1.Chat.HideMessages:input_type -> carillon.v1.HideMessagesRequest
-	129, // 254: carillon.v1.Chat.HideConversation:input_type -> carillon.v1.HideConversationRequest
-	131, // 255: carillon.v1.Chat.ListReceipts:input_type -> carillon.v1.ListReceiptsRequest
-	134, // 256: carillon.v1.Chat.ListMessages:input_type -> carillon.v1.ListMessagesRequest
-	147, // 257: carillon.v1.Chat.Search:input_type -> carillon.v1.SearchRequest
-	142, // 258: carillon.v1.Chat.SearchConversations:input_type -> carillon.v1.SearchConversationsRequest
-	144, // 259: carillon.v1.Chat.SearchPublicGroups:input_type -> carillon.v1.SearchPublicGroupsRequest
-	137, // 260: carillon.v1.Chat.Sync:input_type -> carillon.v1.SyncRequest
-	139, // 261: carillon.v1.Chat.ListConversations:input_type -> carillon.v1.ListConversationsRequest
-	157, // 262: carillon.v1.Chat.MarkRead:input_type -> carillon.v1.MarkReadRequest
-	159, // 263: carillon.v1.Chat.UpdateConversationState:input_type -> carillon.v1.UpdateConversationStateRequest
-	161, // 264: carillon.v1.Chat.CreateConversation:input_type -> carillon.v1.CreateConversationRequest
-	163, // 265: carillon.v1.Chat.GetConversation:input_type -> carillon.v1.GetConversationRequest
-	165, // 266: carillon.v1.Chat.UpdateConversation:input_type -> carillon.v1.UpdateConversationRequest
-	167, // 267: carillon.v1.Chat.DeleteConversation:input_type -> carillon.v1.DeleteConversationRequest
-	171, // 268: carillon.v1.Chat.AddMembers:input_type -> carillon.v1.AddMembersRequest
-	173, // 269: carillon.v1.Chat.RemoveMembers:input_type -> carillon.v1.RemoveMembersRequest
-	169, // 270: carillon.v1.Chat.UpdateMember:input_type -> carillon.v1.UpdateMemberRequest
-	175, // 271: carillon.v1.Chat.ListMembers:input_type -> carillon.v1.ListMembersRequest
-	226, // 272: carillon.v1.Chat.JoinConversation:input_type -> carillon.v1.JoinConversationRequest
-	228, // 273: carillon.v1.Chat.ListJoinRequests:input_type -> carillon.v1.ListJoinRequestsRequest
-	231, // 274: carillon.v1.Chat.RejectJoinRequests:input_type -> carillon.v1.RejectJoinRequestsRequest
-	233, // 275: carillon.v1.Chat.ListInvitations:input_type -> carillon.v1.ListInvitationsRequest
-	236, // 276: carillon.v1.Chat.CreateInviteCode:input_type -> carillon.v1.CreateInviteCodeRequest
-	238, // 277: carillon.v1.Chat.DeleteInviteCode:input_type -> carillon.v1.DeleteInviteCodeRequest
-	240, // 278: carillon.v1.Chat.AssignSupportConversation:input_type -> carillon.v1.AssignSupportConversationRequest
-	242, // 279: carillon.v1.Chat.CloseSupportConversation:input_type -> carillon.v1.CloseSupportConversationRequest
-	244, // 280: carillon.v1.Chat.RateSupportConversation:input_type -> carillon.v1.RateSupportConversationRequest
-	246, // 281: carillon.v1.Chat.ListSupportConversations:input_type -> carillon.v1.ListSupportConversationsRequest
-	249, // 282: carillon.v1.Chat.ListFeed:input_type -> carillon.v1.ListFeedRequest
-	252, // 283: carillon.v1.Chat.Follow:input_type -> carillon.v1.FollowRequest
-	254, // 284: carillon.v1.Chat.Unfollow:input_type -> carillon.v1.UnfollowRequest
-	256, // 285: carillon.v1.Chat.AddFollowers:input_type -> carillon.v1.AddFollowersRequest
-	258, // 286: carillon.v1.Chat.RemoveFollowers:input_type -> carillon.v1.RemoveFollowersRequest
-	260, // 287: carillon.v1.Chat.ListFollowers:input_type -> carillon.v1.ListFollowersRequest
-	262, // 288: carillon.v1.Chat.ListFollowing:input_type -> carillon.v1.ListFollowingRequest
-	264, // 289: carillon.v1.Chat.GetAuthor:input_type -> carillon.v1.GetAuthorRequest
-	266, // 290: carillon.v1.Chat.ScheduleMessage:input_type -> carillon.v1.ScheduleMessageRequest
-	268, // 291: carillon.v1.Chat.ListScheduledMessages:input_type -> carillon.v1.ListScheduledMessagesRequest
-	271, // 292: carillon.v1.Chat.CancelScheduledMessage:input_type -> carillon.v1.CancelScheduledMessageRequest
-	177, // 293: carillon.v1.Chat.AddContact:input_type -> carillon.v1.AddContactRequest
-	179, // 294: carillon.v1.Chat.DeleteContact:input_type -> carillon.v1.DeleteContactRequest
-	181, // 295: carillon.v1.Chat.UpdateContact:input_type -> carillon.v1.UpdateContactRequest
-	184, // 296: carillon.v1.Chat.BlockUser:input_type -> carillon.v1.BlockUserRequest
-	186, // 297: carillon.v1.Chat.UnblockUser:input_type -> carillon.v1.UnblockUserRequest
-	189, // 298: carillon.v1.Chat.CreateReport:input_type -> carillon.v1.CreateReportRequest
-	192, // 299: carillon.v1.Chat.ListContacts:input_type -> carillon.v1.ListContactsRequest
-	194, // 300: carillon.v1.Chat.ListDevices:input_type -> carillon.v1.ListDevicesRequest
-	197, // 301: carillon.v1.Chat.DeleteDevice:input_type -> carillon.v1.DeleteDeviceRequest
-	199, // 302: carillon.v1.Chat.SetPushTarget:input_type -> carillon.v1.SetPushTargetRequest
-	208, // 303: carillon.v1.Chat.GetPresence:input_type -> carillon.v1.GetPresenceRequest
-	211, // 304: carillon.v1.Chat.UpdateProfile:input_type -> carillon.v1.UpdateProfileRequest
-	222, // 305: carillon.v1.Chat.GetSettings:input_type -> carillon.v1.GetSettingsRequest
-	224, // 306: carillon.v1.Chat.UpdateSettings:input_type -> carillon.v1.UpdateSettingsRequest
-	213, // 307: carillon.v1.Chat.GetProfiles:input_type -> carillon.v1.GetProfilesRequest
-	215, // 308: carillon.v1.Chat.SearchProfiles:input_type -> carillon.v1.SearchProfilesRequest
-	273, // 309: carillon.v1.Chat.CreateUpload:input_type -> carillon.v1.CreateUploadRequest
-	275, // 310: carillon.v1.Chat.GetMediaUrls:input_type -> carillon.v1.GetMediaUrlsRequest
-	277, // 311: carillon.v1.Chat.GetServerInfo:input_type -> carillon.v1.GetServerInfoRequest
-	86,  // 312: carillon.v1.Chat.Connect:output_type -> carillon.v1.ServerFrame
-	105, // 313: carillon.v1.Chat.SendMessage:output_type -> carillon.v1.SendMessageResponse
-	107, // 314: carillon.v1.Chat.EditMessage:output_type -> carillon.v1.EditMessageResponse
-	109, // 315: carillon.v1.Chat.DeleteMessage:output_type -> carillon.v1.DeleteMessageResponse
-	111, // 316: carillon.v1.Chat.ListEdits:output_type -> carillon.v1.ListEditsResponse
-	114, // 317: carillon.v1.Chat.AddReaction:output_type -> carillon.v1.AddReactionResponse
-	116, // 318: carillon.v1.Chat.DeleteReaction:output_type -> carillon.v1.DeleteReactionResponse
-	118, // 319: carillon.v1.Chat.ListReactions:output_type -> carillon.v1.ListReactionsResponse
-	121, // 320: carillon.v1.Chat.PinMessage:output_type -> carillon.v1.PinMessageResponse
-	123, // 321: carillon.v1.Chat.UnpinMessage:output_type -> carillon.v1.UnpinMessageResponse
-	125, // 322: carillon.v1.Chat.ListPins:output_type -> carillon.v1.ListPinsResponse
-	128, // 323: carillon.v1.Chat.HideMessages:output_type -> carillon.v1.HideMessagesResponse
-	130, // 324: carillon.v1.Chat.HideConversation:output_type -> carillon.v1.HideConversationResponse
-	132, // 325: carillon.v1.Chat.ListReceipts:output_type -> carillon.v1.ListReceiptsResponse
-	136, // 326: carillon.v1.Chat.ListMessages:output_type -> carillon.v1.ListMessagesResponse
-	153, // 327: carillon.v1.Chat.Search:output_type -> carillon.v1.SearchResponse
-	143, // 328: carillon.v1.Chat.SearchConversations:output_type -> carillon.v1.SearchConversationsResponse
-	145, // 329: carillon.v1.Chat.SearchPublicGroups:output_type -> carillon.v1.SearchPublicGroupsResponse
-	138, // 330: carillon.v1.Chat.Sync:output_type -> carillon.v1.SyncResponse
-	141, // 331: carillon.v1.Chat.ListConversations:output_type -> carillon.v1.ListConversationsResponse
-	158, // 332: carillon.v1.Chat.MarkRead:output_type -> carillon.v1.MarkReadResponse
-	160, // 333: carillon.v1.Chat.UpdateConversationState:output_type -> carillon.v1.UpdateConversationStateResponse
-	162, // 334: carillon.v1.Chat.CreateConversation:output_type -> carillon.v1.CreateConversationResponse
-	164, // 335: carillon.v1.Chat.GetConversation:output_type -> carillon.v1.GetConversationResponse
-	166, // 336: carillon.v1.Chat.UpdateConversation:output_type -> carillon.v1.UpdateConversationResponse
-	168, // 337: carillon.v1.Chat.DeleteConversation:output_type -> carillon.v1.DeleteConversationResponse
-	172, // 338: carillon.v1.Chat.AddMembers:output_type -> carillon.v1.AddMembersResponse
-	174, // 339: carillon.v1.Chat.RemoveMembers:output_type -> carillon.v1.RemoveMembersResponse
-	170, // 340: carillon.v1.Chat.UpdateMember:output_type -> carillon.v1.UpdateMemberResponse
-	176, // 341: carillon.v1.Chat.ListMembers:output_type -> carillon.v1.ListMembersResponse
-	227, // 342: carillon.v1.Chat.JoinConversation:output_type -> carillon.v1.JoinConversationResponse
-	229, // 343: carillon.v1.Chat.ListJoinRequests:output_type -> carillon.v1.ListJoinRequestsResponse
-	232, // 344: carillon.v1.Chat.RejectJoinRequests:output_type -> carillon.v1.RejectJoinRequestsResponse
-	234, // 345: carillon.v1.Chat.ListInvitations:output_type -> carillon.v1.ListInvitationsResponse
-	237, // 346: carillon.v1.Chat.CreateInviteCode:output_type -> carillon.v1.CreateInviteCodeResponse
-	239, // 347: carillon.v1.Chat.DeleteInviteCode:output_type -> carillon.v1.DeleteInviteCodeResponse
-	241, // 348: carillon.v1.Chat.AssignSupportConversation:output_type -> carillon.v1.AssignSupportConversationResponse
-	243, // 349: carillon.v1.Chat.CloseSupportConversation:output_type -> carillon.v1.CloseSupportConversationResponse
-	245, // 350: carillon.v1.Chat.RateSupportConversation:output_type -> carillon.v1.RateSupportConversationResponse
-	247, // 351: carillon.v1.Chat.ListSupportConversations:output_type -> carillon.v1.ListSupportConversationsResponse
-	250, // 352: carillon.v1.Chat.ListFeed:output_type -> carillon.v1.ListFeedResponse
-	253, // 353: carillon.v1.Chat.Follow:output_type -> carillon.v1.FollowResponse
-	255, // 354: carillon.v1.Chat.Unfollow:output_type -> carillon.v1.UnfollowResponse
-	257, // 355: carillon.v1.Chat.AddFollowers:output_type -> carillon.v1.AddFollowersResponse
-	259, // 356: carillon.v1.Chat.RemoveFollowers:output_type -> carillon.v1.RemoveFollowersResponse
-	261, // 357: carillon.v1.Chat.ListFollowers:output_type -> carillon.v1.ListFollowersResponse
-	263, // 358: carillon.v1.Chat.ListFollowing:output_type -> carillon.v1.ListFollowingResponse
-	265, // 359: carillon.v1.Chat.GetAuthor:output_type -> carillon.v1.GetAuthorResponse
-	267, // 360: carillon.v1.Chat.ScheduleMessage:output_type -> carillon.v1.ScheduleMessageResponse
-	269, // 361: carillon.v1.Chat.ListScheduledMessages:output_type -> carillon.v1.ListScheduledMessagesResponse
-	272, // 362: carillon.v1.Chat.CancelScheduledMessage:output_type -> carillon.v1.CancelScheduledMessageResponse
-	178, // 363: carillon.v1.Chat.AddContact:output_type -> carillon.v1.AddContactResponse
-	180, // 364: carillon.v1.Chat.DeleteContact:output_type -> carillon.v1.DeleteContactResponse
-	183, // 365: carillon.v1.Chat.UpdateContact:output_type -> carillon.v1.UpdateContactResponse
-	185, // 366: carillon.v1.Chat.BlockUser:output_type -> carillon.v1.BlockUserResponse
-	187, // 367: carillon.v1.Chat.UnblockUser:output_type -> carillon.v1.UnblockUserResponse
-	190, // 368: carillon.v1.Chat.CreateReport:output_type -> carillon.v1.CreateReportResponse
-	193, // 369: carillon.v1.Chat.ListContacts:output_type -> carillon.v1.ListContactsResponse
-	195, // 370: carillon.v1.Chat.ListDevices:output_type -> carillon.v1.ListDevicesResponse
-	198, // 371: carillon.v1.Chat.DeleteDevice:output_type -> carillon.v1.DeleteDeviceResponse
-	202, // 372: carillon.v1.Chat.SetPushTarget:output_type -> carillon.v1.SetPushTargetResponse
-	209, // 373: carillon.v1.Chat.GetPresence:output_type -> carillon.v1.GetPresenceResponse
-	212, // 374: carillon.v1.Chat.UpdateProfile:output_type -> carillon.v1.UpdateProfileResponse
-	223, // 375: carillon.v1.Chat.GetSettings:output_type -> carillon.v1.GetSettingsResponse
-	225, // 376: carillon.v1.Chat.UpdateSettings:output_type -> carillon.v1.UpdateSettingsResponse
-	214, // 377: carillon.v1.Chat.GetProfiles:output_type -> carillon.v1.GetProfilesResponse
-	216, // 378: carillon.v1.Chat.SearchProfiles:output_type -> carillon.v1.SearchProfilesResponse
-	274, // 379: carillon.v1.Chat.CreateUpload:output_type -> carillon.v1.CreateUploadResponse
-	276, // 380: carillon.v1.Chat.GetMediaUrls:output_type -> carillon.v1.GetMediaUrlsResponse
-	278, // 381: carillon.v1.Chat.GetServerInfo:output_type -> carillon.v1.GetServerInfoResponse
-	312, // [312:382] is the sub-list for method output_type
-	242, // [242:312] is the sub-list for method input_type
-	242, // [242:242] is the sub-list for extension type_name
-	242, // [242:242] is the sub-list for extension extendee
-	0,   // [0:242] is the sub-list for field type_name
+	76,  // 78: carillon.v1.WebhookEvent.message_missed:type_name -> carillon.v1.MissedMessage
+	74,  // 79: carillon.v1.WebhookEvent.message_read:type_name -> carillon.v1.ReadPosition
+	75,  // 80: carillon.v1.WebhookEvent.presence_changed:type_name -> carillon.v1.DevicePresence
+	73,  // 81: carillon.v1.WebhookEvent.message_annotated:type_name -> carillon.v1.AnnotationChange
+	209, // 82: carillon.v1.WebhookEvent.notification_created:type_name -> carillon.v1.NotificationCreated
+	193, // 83: carillon.v1.WebhookEvent.report_created:type_name -> carillon.v1.ReportCreated
+	72,  // 84: carillon.v1.WebhookEvent.test:type_name -> carillon.v1.WebhookTest
+	58,  // 85: carillon.v1.MissedMessage.message:type_name -> carillon.v1.Message
+	67,  // 86: carillon.v1.MissedMessage.conversation:type_name -> carillon.v1.Conversation
+	24,  // 87: carillon.v1.ReviewRequest.content:type_name -> carillon.v1.Content
+	11,  // 88: carillon.v1.ReviewRequest.kind:type_name -> carillon.v1.ReviewKind
+	78,  // 89: carillon.v1.ReviewRequest.texts:type_name -> carillon.v1.ReviewText
+	24,  // 90: carillon.v1.ReviewResponse.content:type_name -> carillon.v1.Content
+	82,  // 91: carillon.v1.ClientFrame.hello:type_name -> carillon.v1.Hello
+	106, // 92: carillon.v1.ClientFrame.send:type_name -> carillon.v1.SendMessageRequest
+	81,  // 93: carillon.v1.ClientFrame.watch:type_name -> carillon.v1.Watch
+	207, // 94: carillon.v1.ClientFrame.activity:type_name -> carillon.v1.Activity
+	94,  // 95: carillon.v1.ClientFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
+	84,  // 96: carillon.v1.ClientFrame.cursor_ack:type_name -> carillon.v1.CursorAck
+	86,  // 97: carillon.v1.ClientFrame.heartbeat:type_name -> carillon.v1.Heartbeat
+	98,  // 98: carillon.v1.ClientFrame.round_trips:type_name -> carillon.v1.RoundTrips
+	159, // 99: carillon.v1.ClientFrame.mark_read:type_name -> carillon.v1.MarkReadRequest
+	96,  // 100: carillon.v1.ServerFrame.welcome:type_name -> carillon.v1.Welcome
+	101, // 101: carillon.v1.ServerFrame.send_ack:type_name -> carillon.v1.SendAck
+	62,  // 102: carillon.v1.ServerFrame.inbox_entry:type_name -> carillon.v1.InboxEntry
+	102, // 103: carillon.v1.ServerFrame.heartbeat_ack:type_name -> carillon.v1.HeartbeatAck
+	103, // 104: carillon.v1.ServerFrame.resync:type_name -> carillon.v1.Resync
+	104, // 105: carillon.v1.ServerFrame.disconnect:type_name -> carillon.v1.Disconnect
+	105, // 106: carillon.v1.ServerFrame.error:type_name -> carillon.v1.RequestError
+	94,  // 107: carillon.v1.ServerFrame.ephemeral_event:type_name -> carillon.v1.EphemeralEvent
+	58,  // 108: carillon.v1.ServerFrame.timeline_message:type_name -> carillon.v1.Message
+	93,  // 109: carillon.v1.ServerFrame.timeline_head:type_name -> carillon.v1.TimelineHead
+	90,  // 110: carillon.v1.ServerFrame.watch_ack:type_name -> carillon.v1.WatchAck
+	92,  // 111: carillon.v1.ServerFrame.room_messages_skipped:type_name -> carillon.v1.RoomMessagesSkipped
+	212, // 112: carillon.v1.ServerFrame.presence:type_name -> carillon.v1.Presence
+	91,  // 113: carillon.v1.ServerFrame.messages_updated:type_name -> carillon.v1.MessagesUpdated
+	58,  // 114: carillon.v1.ServerFrame.live_message:type_name -> carillon.v1.Message
+	85,  // 115: carillon.v1.ServerFrame.mark_read_ack:type_name -> carillon.v1.MarkReadAck
+	88,  // 116: carillon.v1.ServerFrame.feed_changed:type_name -> carillon.v1.FeedChanged
+	89,  // 117: carillon.v1.ServerFrame.support_queue_changed:type_name -> carillon.v1.SupportQueueChanged
+	67,  // 118: carillon.v1.WatchAck.conversations:type_name -> carillon.v1.Conversation
+	58,  // 119: carillon.v1.MessagesUpdated.messages:type_name -> carillon.v1.Message
+	95,  // 120: carillon.v1.EphemeralEvent.typing:type_name -> carillon.v1.Typing
+	39,  // 121: carillon.v1.EphemeralEvent.custom:type_name -> carillon.v1.Custom
+	100, // 122: carillon.v1.Welcome.limits:type_name -> carillon.v1.Limits
+	97,  // 123: carillon.v1.Welcome.nodes:type_name -> carillon.v1.NodeAddress
+	99,  // 124: carillon.v1.RoundTrips.zones:type_name -> carillon.v1.RoundTrip
+	20,  // 125: carillon.v1.Resync.reason:type_name -> carillon.v1.Resync.Reason
+	21,  // 126: carillon.v1.Disconnect.reason:type_name -> carillon.v1.Disconnect.Reason
+	97,  // 127: carillon.v1.Disconnect.next_node:type_name -> carillon.v1.NodeAddress
+	284, // 128: carillon.v1.RequestError.metadata:type_name -> carillon.v1.RequestError.MetadataEntry
+	24,  // 129: carillon.v1.SendMessageRequest.content:type_name -> carillon.v1.Content
+	83,  // 130: carillon.v1.SendMessageRequest.expiry:type_name -> carillon.v1.Expiry
+	24,  // 131: carillon.v1.EditMessageRequest.content:type_name -> carillon.v1.Content
+	114, // 132: carillon.v1.ListEditsResponse.edits:type_name -> carillon.v1.Edit
+	24,  // 133: carillon.v1.Edit.content:type_name -> carillon.v1.Content
+	121, // 134: carillon.v1.ListReactionsResponse.users:type_name -> carillon.v1.ReactionUser
+	128, // 135: carillon.v1.ListPinsResponse.pins:type_name -> carillon.v1.Pin
+	58,  // 136: carillon.v1.Pin.message:type_name -> carillon.v1.Message
+	64,  // 137: carillon.v1.HideMessagesResponse.state:type_name -> carillon.v1.ConversationState
+	64,  // 138: carillon.v1.HideConversationResponse.state:type_name -> carillon.v1.ConversationState
+	135, // 139: carillon.v1.ListReceiptsResponse.receipts:type_name -> carillon.v1.Receipt
+	137, // 140: carillon.v1.ListMessagesRequest.seqs:type_name -> carillon.v1.Seqs
+	58,  // 141: carillon.v1.ListMessagesResponse.messages:type_name -> carillon.v1.Message
+	219, // 142: carillon.v1.ListMessagesResponse.profiles:type_name -> carillon.v1.Profile
+	62,  // 143: carillon.v1.SyncResponse.entries:type_name -> carillon.v1.InboxEntry
+	64,  // 144: carillon.v1.SyncResponse.large_groups:type_name -> carillon.v1.ConversationState
+	12,  // 145: carillon.v1.ListConversationsRequest.filter:type_name -> carillon.v1.ConversationFilter
+	0,   // 146: carillon.v1.ConversationSummary.kind:type_name -> carillon.v1.ConversationKind
+	219, // 147: carillon.v1.ConversationSummary.other_user:type_name -> carillon.v1.Profile
+	58,  // 148: carillon.v1.ConversationSummary.last_message:type_name -> carillon.v1.Message
+	219, // 149: carillon.v1.ConversationSummary.last_sender:type_name -> carillon.v1.Profile
+	64,  // 150: carillon.v1.ConversationSummary.state:type_name -> carillon.v1.ConversationState
+	219, // 151: carillon.v1.ConversationSummary.inviter:type_name -> carillon.v1.Profile
+	142, // 152: carillon.v1.ListConversationsResponse.conversations:type_name -> carillon.v1.ConversationSummary
+	148, // 153: carillon.v1.SearchConversationsResponse.conversations:type_name -> carillon.v1.ConversationMatch
+	67,  // 154: carillon.v1.SearchPublicGroupsResponse.groups:type_name -> carillon.v1.Conversation
+	67,  // 155: carillon.v1.ConversationMatch.conversation:type_name -> carillon.v1.Conversation
+	219, // 156: carillon.v1.ConversationMatch.other:type_name -> carillon.v1.Profile
+	13,  // 157: carillon.v1.SearchRequest.order:type_name -> carillon.v1.SearchOrder
+	150, // 158: carillon.v1.SearchRequest.filter:type_name -> carillon.v1.SearchFilter
+	151, // 159: carillon.v1.SearchFilter.all_of:type_name -> carillon.v1.SearchFilters
+	151, // 160: carillon.v1.SearchFilter.any_of:type_name -> carillon.v1.SearchFilters
+	151, // 161: carillon.v1.SearchFilter.none_of:type_name -> carillon.v1.SearchFilters
+	152, // 162: carillon.v1.SearchFilter.attribute:type_name -> carillon.v1.AttributeFilter
+	154, // 163: carillon.v1.SearchFilter.sent:type_name -> carillon.v1.SentFilter
+	150, // 164: carillon.v1.SearchFilters.filters:type_name -> carillon.v1.SearchFilter
+	153, // 165: carillon.v1.AttributeFilter.range:type_name -> carillon.v1.AttributeRange
+	156, // 166: carillon.v1.SearchResponse.hits:type_name -> carillon.v1.SearchHit
+	158, // 167: carillon.v1.SearchResponse.conversations:type_name -> carillon.v1.ConversationHits
+	58,  // 168: carillon.v1.SearchHit.message:type_name -> carillon.v1.Message
+	157, // 169: carillon.v1.SearchHit.ranges:type_name -> carillon.v1.TextRange
+	65,  // 170: carillon.v1.UpdateConversationStateRequest.notifications:type_name -> carillon.v1.NotificationSetting
+	66,  // 171: carillon.v1.UpdateConversationStateRequest.draft:type_name -> carillon.v1.Draft
+	64,  // 172: carillon.v1.UpdateConversationStateResponse.state:type_name -> carillon.v1.ConversationState
+	0,   // 173: carillon.v1.CreateConversationRequest.kind:type_name -> carillon.v1.ConversationKind
+	57,  // 174: carillon.v1.CreateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
+	67,  // 175: carillon.v1.CreateConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	67,  // 176: carillon.v1.GetConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	57,  // 177: carillon.v1.UpdateConversationRequest.update:type_name -> carillon.v1.ConversationUpdate
+	67,  // 178: carillon.v1.UpdateConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	2,   // 179: carillon.v1.UpdateMemberRequest.role:type_name -> carillon.v1.MemberRole
+	67,  // 180: carillon.v1.UpdateMemberResponse.conversation:type_name -> carillon.v1.Conversation
+	67,  // 181: carillon.v1.AddMembersResponse.conversation:type_name -> carillon.v1.Conversation
+	67,  // 182: carillon.v1.RemoveMembersResponse.conversation:type_name -> carillon.v1.Conversation
+	69,  // 183: carillon.v1.ListMembersResponse.members:type_name -> carillon.v1.Member
+	219, // 184: carillon.v1.ListMembersResponse.profiles:type_name -> carillon.v1.Profile
+	63,  // 185: carillon.v1.AddContactResponse.contact:type_name -> carillon.v1.Contact
+	63,  // 186: carillon.v1.DeleteContactResponse.contact:type_name -> carillon.v1.Contact
+	184, // 187: carillon.v1.UpdateContactRequest.tags:type_name -> carillon.v1.Tags
+	63,  // 188: carillon.v1.UpdateContactResponse.contact:type_name -> carillon.v1.Contact
+	9,   // 189: carillon.v1.BlockUserRequest.block_mode:type_name -> carillon.v1.BlockMode
+	63,  // 190: carillon.v1.BlockUserResponse.contact:type_name -> carillon.v1.Contact
+	63,  // 191: carillon.v1.UnblockUserResponse.contact:type_name -> carillon.v1.Contact
+	14,  // 192: carillon.v1.CreateReportRequest.reason:type_name -> carillon.v1.ReportReason
+	190, // 193: carillon.v1.CreateReportRequest.unverified_texts:type_name -> carillon.v1.UnverifiedText
+	14,  // 194: carillon.v1.ReportCreated.reason:type_name -> carillon.v1.ReportReason
+	15,  // 195: carillon.v1.ListContactsRequest.filter:type_name -> carillon.v1.ContactFilter
+	63,  // 196: carillon.v1.ListContactsResponse.contacts:type_name -> carillon.v1.Contact
+	198, // 197: carillon.v1.ListDevicesResponse.devices:type_name -> carillon.v1.Device
+	205, // 198: carillon.v1.Device.push_target:type_name -> carillon.v1.PushTarget
+	202, // 199: carillon.v1.SetPushTargetRequest.apns:type_name -> carillon.v1.Apns
+	203, // 200: carillon.v1.SetPushTargetRequest.fcm:type_name -> carillon.v1.Fcm
+	16,  // 201: carillon.v1.PushTarget.transport:type_name -> carillon.v1.PushTransport
+	206, // 202: carillon.v1.PushTarget.last_result:type_name -> carillon.v1.PushResult
+	22,  // 203: carillon.v1.PushResult.outcome:type_name -> carillon.v1.PushResult.Outcome
+	23,  // 204: carillon.v1.Notification.kind:type_name -> carillon.v1.Notification.Kind
+	0,   // 205: carillon.v1.Notification.conversation_kind:type_name -> carillon.v1.ConversationKind
+	212, // 206: carillon.v1.GetPresenceResponse.presences:type_name -> carillon.v1.Presence
+	220, // 207: carillon.v1.UpdateProfileRequest.update:type_name -> carillon.v1.ProfileUpdate
+	219, // 208: carillon.v1.UpdateProfileResponse.profile:type_name -> carillon.v1.Profile
+	219, // 209: carillon.v1.GetProfilesResponse.profiles:type_name -> carillon.v1.Profile
+	219, // 210: carillon.v1.SearchProfilesResponse.profiles:type_name -> carillon.v1.Profile
+	221, // 211: carillon.v1.Profile.status:type_name -> carillon.v1.UserStatus
+	285, // 212: carillon.v1.Profile.attributes:type_name -> carillon.v1.Profile.AttributesEntry
+	221, // 213: carillon.v1.ProfileUpdate.status:type_name -> carillon.v1.UserStatus
+	286, // 214: carillon.v1.ProfileUpdate.attributes:type_name -> carillon.v1.ProfileUpdate.AttributesEntry
+	17,  // 215: carillon.v1.UserSettings.can_message:type_name -> carillon.v1.Who
+	17,  // 216: carillon.v1.UserSettings.can_add:type_name -> carillon.v1.Who
+	65,  // 217: carillon.v1.UserSettings.notifications:type_name -> carillon.v1.NotificationSetting
+	222, // 218: carillon.v1.UserSettings.quiet_hours:type_name -> carillon.v1.QuietHours
+	223, // 219: carillon.v1.GetSettingsResponse.settings:type_name -> carillon.v1.UserSettings
+	223, // 220: carillon.v1.UpdateSettingsRequest.update:type_name -> carillon.v1.UserSettings
+	223, // 221: carillon.v1.UpdateSettingsResponse.settings:type_name -> carillon.v1.UserSettings
+	67,  // 222: carillon.v1.JoinConversationResponse.conversation:type_name -> carillon.v1.Conversation
+	232, // 223: carillon.v1.ListJoinRequestsResponse.requests:type_name -> carillon.v1.JoinRequest
+	237, // 224: carillon.v1.ListInvitationsResponse.invitations:type_name -> carillon.v1.Invitation
+	68,  // 225: carillon.v1.AssignSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	68,  // 226: carillon.v1.CloseSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	68,  // 227: carillon.v1.RateSupportConversationResponse.support:type_name -> carillon.v1.SupportStatus
+	1,   // 228: carillon.v1.ListSupportConversationsRequest.state:type_name -> carillon.v1.SupportState
+	250, // 229: carillon.v1.ListSupportConversationsResponse.conversations:type_name -> carillon.v1.SupportConversation
+	68,  // 230: carillon.v1.SupportConversation.support:type_name -> carillon.v1.SupportStatus
+	58,  // 231: carillon.v1.ListFeedResponse.messages:type_name -> carillon.v1.Message
+	5,   // 232: carillon.v1.Author.join_rule:type_name -> carillon.v1.JoinRule
+	18,  // 233: carillon.v1.Author.state:type_name -> carillon.v1.FollowState
+	253, // 234: carillon.v1.FollowResponse.author:type_name -> carillon.v1.Author
+	253, // 235: carillon.v1.UnfollowResponse.author:type_name -> carillon.v1.Author
+	253, // 236: carillon.v1.GetAuthorResponse.author:type_name -> carillon.v1.Author
+	24,  // 237: carillon.v1.ScheduleMessageRequest.content:type_name -> carillon.v1.Content
+	83,  // 238: carillon.v1.ScheduleMessageRequest.expiry:type_name -> carillon.v1.Expiry
+	272, // 239: carillon.v1.ListScheduledMessagesResponse.messages:type_name -> carillon.v1.ScheduledMessage
+	24,  // 240: carillon.v1.ScheduledMessage.content:type_name -> carillon.v1.Content
+	83,  // 241: carillon.v1.ScheduledMessage.expiry:type_name -> carillon.v1.Expiry
+	287, // 242: carillon.v1.CreateUploadResponse.headers:type_name -> carillon.v1.CreateUploadResponse.HeadersEntry
+	100, // 243: carillon.v1.GetServerInfoResponse.limits:type_name -> carillon.v1.Limits
+	80,  // 244: carillon.v1.Chat.Connect:input_type -> carillon.v1.ClientFrame
+	106, // 245: carillon.v1.Chat.SendMessage:input_type -> carillon.v1.SendMessageRequest
+	108, // 246: carillon.v1.Chat.EditMessage:input_type -> carillon.v1.EditMessageRequest
+	110, // 247: carillon.v1.Chat.DeleteMessage:input_type -> carillon.v1.DeleteMessageRequest
+	112, // 248: carillon.v1.Chat.ListEdits:input_type -> carillon.v1.ListEditsRequest
+	115, // 249: carillon.v1.Chat.AddReaction:input_type -> carillon.v1.AddReactionRequest
+	117, // 250: carillon.v1.Chat.DeleteReaction:input_type -> carillon.v1.DeleteReactionRequest
+	119, // 251: carillon.v1.Chat.ListReactions:input_type -> carillon.v1.ListReactionsRequest
+	122, // 252: carillon.v1.Chat.PinMessage:input_type -> carillon.v1.PinMessageRequest
+	124, // 253: carillon.v1.Chat.UnpinMessage:input_type -> carillon.v1.UnpinMessageRequest
+	126, // 254: carillon.v1.Chat.ListPins:input_type -> carillon.v1.ListPinsRequest
+	129, // 255: carillon.v1.Chat.HideMessages:input_type -> carillon.v1.HideMessagesRequest
+	131, // 256: carillon.v1.Chat.HideConversation:input_type -> carillon.v1.HideConversationRequest
+	133, // 257: carillon.v1.Chat.ListReceipts:input_type -> carillon.v1.ListReceiptsRequest
+	136, // 258: carillon.v1.Chat.ListMessages:input_type -> carillon.v1.ListMessagesRequest
+	149, // 259: carillon.v1.Chat.Search:input_type -> carillon.v1.SearchRequest
+	144, // 260: carillon.v1.Chat.SearchConversations:input_type -> carillon.v1.SearchConversationsRequest
+	146, // 261: carillon.v1.Chat.SearchPublicGroups:input_type -> carillon.v1.SearchPublicGroupsRequest
+	139, // 262: carillon.v1.Chat.Sync:input_type -> carillon.v1.SyncRequest
+	141, // 263: carillon.v1.Chat.ListConversations:input_type -> carillon.v1.ListConversationsRequest
+	159, // 264: carillon.v1.Chat.MarkRead:input_type -> carillon.v1.MarkReadRequest
+	161, // 265: carillon.v1.Chat.UpdateConversationState:input_type -> carillon.v1.UpdateConversationStateRequest
+	163, // 266: carillon.v1.Chat.CreateConversation:input_type -> carillon.v1.CreateConversationRequest
+	165, // 267: carillon.v1.Chat.GetConversation:input_type -> carillon.v1.GetConversationRequest
+	167, // 268: carillon.v1.Chat.UpdateConversation:input_type -> carillon.v1.UpdateConversationRequest
+	169, // 269: carillon.v1.Chat.DeleteConversation:input_type -> carillon.v1.DeleteConversationRequest
+	173, // 270: carillon.v1.Chat.AddMembers:input_type -> carillon.v1.AddMembersRequest
+	175, // 271: carillon.v1.Chat.RemoveMembers:input_type -> carillon.v1.RemoveMembersRequest
+	171, // 272: carillon.v1.Chat.UpdateMember:input_type -> carillon.v1.UpdateMemberRequest
+	177, // 273: carillon.v1.Chat.ListMembers:input_type -> carillon.v1.ListMembersRequest
+	228, // 274: carillon.v1.Chat.JoinConversation:input_type -> carillon.v1.JoinConversationRequest
+	230, // 275: carillon.v1.Chat.ListJoinRequests:input_type -> carillon.v1.ListJoinRequestsRequest
+	233, // 276: carillon.v1.Chat.RejectJoinRequests:input_type -> carillon.v1.RejectJoinRequestsRequest
+	235, // 277: carillon.v1.Chat.ListInvitations:input_type -> carillon.v1.ListInvitationsRequest
+	238, // 278: carillon.v1.Chat.CreateInviteCode:input_type -> carillon.v1.CreateInviteCodeRequest
+	240, // 279: carillon.v1.Chat.DeleteInviteCode:input_type -> carillon.v1.DeleteInviteCodeRequest
+	242, // 280: carillon.v1.Chat.AssignSupportConversation:input_type -> carillon.v1.AssignSupportConversationRequest
+	244, // 281: carillon.v1.Chat.CloseSupportConversation:input_type -> carillon.v1.CloseSupportConversationRequest
+	246, // 282: carillon.v1.Chat.RateSupportConversation:input_type -> carillon.v1.RateSupportConversationRequest
+	248, // 283: carillon.v1.Chat.ListSupportConversations:input_type -> carillon.v1.ListSupportConversationsRequest
+	251, // 284: carillon.v1.Chat.ListFeed:input_type -> carillon.v1.ListFeedRequest
+	254, // 285: carillon.v1.Chat.Follow:input_type -> carillon.v1.FollowRequest
+	256, // 286: carillon.v1.Chat.Unfollow:input_type -> carillon.v1.UnfollowRequest
+	258, // 287: carillon.v1.Chat.AddFollowers:input_type -> carillon.v1.AddFollowersRequest
+	260, // 288: carillon.v1.Chat.RemoveFollowers:input_type -> carillon.v1.RemoveFollowersRequest
+	262, // 289: carillon.v1.Chat.ListFollowers:input_type -> carillon.v1.ListFollowersRequest
+	264, // 290: carillon.v1.Chat.ListFollowing:input_type -> carillon.v1.ListFollowingRequest
+	266, // 291: carillon.v1.Chat.GetAuthor:input_type -> carillon.v1.GetAuthorRequest
+	268, // 292: carillon.v1.Chat.ScheduleMessage:input_type -> carillon.v1.ScheduleMessageRequest
+	270, // 293: carillon.v1.Chat.ListScheduledMessages:input_type -> carillon.v1.ListScheduledMessagesRequest
+	273, // 294: carillon.v1.Chat.CancelScheduledMessage:input_type -> carillon.v1.CancelScheduledMessageRequest
+	179, // 295: carillon.v1.Chat.AddContact:input_type -> carillon.v1.AddContactRequest
+	181, // 296: carillon.v1.Chat.DeleteContact:input_type -> carillon.v1.DeleteContactRequest
+	183, // 297: carillon.v1.Chat.UpdateContact:input_type -> carillon.v1.UpdateContactRequest
+	186, // 298: carillon.v1.Chat.BlockUser:input_type -> carillon.v1.BlockUserRequest
+	188, // 299: carillon.v1.Chat.UnblockUser:input_type -> carillon.v1.UnblockUserRequest
+	191, // 300: carillon.v1.Chat.CreateReport:input_type -> carillon.v1.CreateReportRequest
+	194, // 301: carillon.v1.Chat.ListContacts:input_type -> carillon.v1.ListContactsRequest
+	196, // 302: carillon.v1.Chat.ListDevices:input_type -> carillon.v1.ListDevicesRequest
+	199, // 303: carillon.v1.Chat.DeleteDevice:input_type -> carillon.v1.DeleteDeviceRequest
+	201, // 304: carillon.v1.Chat.SetPushTarget:input_type -> carillon.v1.SetPushTargetRequest
+	210, // 305: carillon.v1.Chat.GetPresence:input_type -> carillon.v1.GetPresenceRequest
+	213, // 306: carillon.v1.Chat.UpdateProfile:input_type -> carillon.v1.UpdateProfileRequest
+	224, // 307: carillon.v1.Chat.GetSettings:input_type -> carillon.v1.GetSettingsRequest
+	226, // 308: carillon.v1.Chat.UpdateSettings:input_type -> carillon.v1.UpdateSettingsRequest
+	215, // 309: carillon.v1.Chat.GetProfiles:input_type -> carillon.v1.GetProfilesRequest
+	217, // 310: carillon.v1.Chat.SearchProfiles:input_type -> carillon.v1.SearchProfilesRequest
+	275, // 311: carillon.v1.Chat.CreateUpload:input_type -> carillon.v1.CreateUploadRequest
+	277, // 312: carillon.v1.Chat.GetMediaUrls:input_type -> carillon.v1.GetMediaUrlsRequest
+	279, // 313: carillon.v1.Chat.GetServerInfo:input_type -> carillon.v1.GetServerInfoRequest
+	87,  // 314: carillon.v1.Chat.Connect:output_type -> carillon.v1.ServerFrame
+	107, // 315: carillon.v1.Chat.SendMessage:output_type -> carillon.v1.SendMessageResponse
+	109, // 316: carillon.v1.Chat.EditMessage:output_type -> carillon.v1.EditMessageResponse
+	111, // 317: carillon.v1.Chat.DeleteMessage:output_type -> carillon.v1.DeleteMessageResponse
+	113, // 318: carillon.v1.Chat.ListEdits:output_type -> carillon.v1.ListEditsResponse
+	116, // 319: carillon.v1.Chat.AddReaction:output_type -> carillon.v1.AddReactionResponse
+	118, // 320: carillon.v1.Chat.DeleteReaction:output_type -> carillon.v1.DeleteReactionResponse
+	120, // 321: carillon.v1.Chat.ListReactions:output_type -> carillon.v1.ListReactionsResponse
+	123, // 322: carillon.v1.Chat.PinMessage:output_type -> carillon.v1.PinMessageResponse
+	125, // 323: carillon.v1.Chat.UnpinMessage:output_type -> carillon.v1.UnpinMessageResponse
+	127, // 324: carillon.v1.Chat.ListPins:output_type -> carillon.v1.ListPinsResponse
+	130, // 325: carillon.v1.Chat.HideMessages:output_type -> carillon.v1.HideMessagesResponse
+	132, // 326: carillon.v1.Chat.HideConversation:output_type -> carillon.v1.HideConversationResponse
+	134, // 327: carillon.v1.Chat.ListReceipts:output_type -> carillon.v1.ListReceiptsResponse
+	138, // 328: carillon.v1.Chat.ListMessages:output_type -> carillon.v1.ListMessagesResponse
+	155, // 329: carillon.v1.Chat.Search:output_type -> carillon.v1.SearchResponse
+	145, // 330: carillon.v1.Chat.SearchConversations:output_type -> carillon.v1.SearchConversationsResponse
+	147, // 331: carillon.v1.Chat.SearchPublicGroups:output_type -> carillon.v1.SearchPublicGroupsResponse
+	140, // 332: carillon.v1.Chat.Sync:output_type -> carillon.v1.SyncResponse
+	143, // 333: carillon.v1.Chat.ListConversations:output_type -> carillon.v1.ListConversationsResponse
+	160, // 334: carillon.v1.Chat.MarkRead:output_type -> carillon.v1.MarkReadResponse
+	162, // 335: carillon.v1.Chat.UpdateConversationState:output_type -> carillon.v1.UpdateConversationStateResponse
+	164, // 336: carillon.v1.Chat.CreateConversation:output_type -> carillon.v1.CreateConversationResponse
+	166, // 337: carillon.v1.Chat.GetConversation:output_type -> carillon.v1.GetConversationResponse
+	168, // 338: carillon.v1.Chat.UpdateConversation:output_type -> carillon.v1.UpdateConversationResponse
+	170, // 339: carillon.v1.Chat.DeleteConversation:output_type -> carillon.v1.DeleteConversationResponse
+	174, // 340: carillon.v1.Chat.AddMembers:output_type -> carillon.v1.AddMembersResponse
+	176, // 341: carillon.v1.Chat.RemoveMembers:output_type -> carillon.v1.RemoveMembersResponse
+	172, // 342: carillon.v1.Chat.UpdateMember:output_type -> carillon.v1.UpdateMemberResponse
+	178, // 343: carillon.v1.Chat.ListMembers:output_type -> carillon.v1.ListMembersResponse
+	229, // 344: carillon.v1.Chat.JoinConversation:output_type -> carillon.v1.JoinConversationResponse
+	231, // 345: carillon.v1.Chat.ListJoinRequests:output_type -> carillon.v1.ListJoinRequestsResponse
+	234, // 346: carillon.v1.Chat.RejectJoinRequests:output_type -> carillon.v1.RejectJoinRequestsResponse
+	236, // 347: carillon.v1.Chat.ListInvitations:output_type -> carillon.v1.ListInvitationsResponse
+	239, // 348: carillon.v1.Chat.CreateInviteCode:output_type -> carillon.v1.CreateInviteCodeResponse
+	241, // 349: carillon.v1.Chat.DeleteInviteCode:output_type -> carillon.v1.DeleteInviteCodeResponse
+	243, // 350: carillon.v1.Chat.AssignSupportConversation:output_type -> carillon.v1.AssignSupportConversationResponse
+	245, // 351: carillon.v1.Chat.CloseSupportConversation:output_type -> carillon.v1.CloseSupportConversationResponse
+	247, // 352: carillon.v1.Chat.RateSupportConversation:output_type -> carillon.v1.RateSupportConversationResponse
+	249, // 353: carillon.v1.Chat.ListSupportConversations:output_type -> carillon.v1.ListSupportConversationsResponse
+	252, // 354: carillon.v1.Chat.ListFeed:output_type -> carillon.v1.ListFeedResponse
+	255, // 355: carillon.v1.Chat.Follow:output_type -> carillon.v1.FollowResponse
+	257, // 356: carillon.v1.Chat.Unfollow:output_type -> carillon.v1.UnfollowResponse
+	259, // 357: carillon.v1.Chat.AddFollowers:output_type -> carillon.v1.AddFollowersResponse
+	261, // 358: carillon.v1.Chat.RemoveFollowers:output_type -> carillon.v1.RemoveFollowersResponse
+	263, // 359: carillon.v1.Chat.ListFollowers:output_type -> carillon.v1.ListFollowersResponse
+	265, // 360: carillon.v1.Chat.ListFollowing:output_type -> carillon.v1.ListFollowingResponse
+	267, // 361: carillon.v1.Chat.GetAuthor:output_type -> carillon.v1.GetAuthorResponse
+	269, // 362: carillon.v1.Chat.ScheduleMessage:output_type -> carillon.v1.ScheduleMessageResponse
+	271, // 363: carillon.v1.Chat.ListScheduledMessages:output_type -> carillon.v1.ListScheduledMessagesResponse
+	274, // 364: carillon.v1.Chat.CancelScheduledMessage:output_type -> carillon.v1.CancelScheduledMessageResponse
+	180, // 365: carillon.v1.Chat.AddContact:output_type -> carillon.v1.AddContactResponse
+	182, // 366: carillon.v1.Chat.DeleteContact:output_type -> carillon.v1.DeleteContactResponse
+	185, // 367: carillon.v1.Chat.UpdateContact:output_type -> carillon.v1.UpdateContactResponse
+	187, // 368: carillon.v1.Chat.BlockUser:output_type -> carillon.v1.BlockUserResponse
+	189, // 369: carillon.v1.Chat.UnblockUser:output_type -> carillon.v1.UnblockUserResponse
+	192, // 370: carillon.v1.Chat.CreateReport:output_type -> carillon.v1.CreateReportResponse
+	195, // 371: carillon.v1.Chat.ListContacts:output_type -> carillon.v1.ListContactsResponse
+	197, // 372: carillon.v1.Chat.ListDevices:output_type -> carillon.v1.ListDevicesResponse
+	200, // 373: carillon.v1.Chat.DeleteDevice:output_type -> carillon.v1.DeleteDeviceResponse
+	204, // 374: carillon.v1.Chat.SetPushTarget:output_type -> carillon.v1.SetPushTargetResponse
+	211, // 375: carillon.v1.Chat.GetPresence:output_type -> carillon.v1.GetPresenceResponse
+	214, // 376: carillon.v1.Chat.UpdateProfile:output_type -> carillon.v1.UpdateProfileResponse
+	225, // 377: carillon.v1.Chat.GetSettings:output_type -> carillon.v1.GetSettingsResponse
+	227, // 378: carillon.v1.Chat.UpdateSettings:output_type -> carillon.v1.UpdateSettingsResponse
+	216, // 379: carillon.v1.Chat.GetProfiles:output_type -> carillon.v1.GetProfilesResponse
+	218, // 380: carillon.v1.Chat.SearchProfiles:output_type -> carillon.v1.SearchProfilesResponse
+	276, // 381: carillon.v1.Chat.CreateUpload:output_type -> carillon.v1.CreateUploadResponse
+	278, // 382: carillon.v1.Chat.GetMediaUrls:output_type -> carillon.v1.GetMediaUrlsResponse
+	280, // 383: carillon.v1.Chat.GetServerInfo:output_type -> carillon.v1.GetServerInfoResponse
+	314, // [314:384] is the sub-list for method output_type
+	244, // [244:314] is the sub-list for method input_type
+	244, // [244:244] is the sub-list for extension type_name
+	244, // [244:244] is the sub-list for extension extendee
+	0,   // [0:244] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_chat_proto_init() }
@@ -21935,13 +22089,14 @@ func file_carillon_v1_chat_proto_init() {
 		(*WebhookEvent_MessageAnnotated)(nil),
 		(*WebhookEvent_NotificationCreated)(nil),
 		(*WebhookEvent_ReportCreated)(nil),
+		(*WebhookEvent_Test)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[48].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[49].OneofWrappers = []any{
 		(*AnnotationChange_ReactionAdded)(nil),
 		(*AnnotationChange_ReactionDeleted)(nil),
 		(*AnnotationChange_Pinned)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[55].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[56].OneofWrappers = []any{
 		(*ClientFrame_Hello)(nil),
 		(*ClientFrame_Send)(nil),
 		(*ClientFrame_Watch)(nil),
@@ -21952,8 +22107,8 @@ func file_carillon_v1_chat_proto_init() {
 		(*ClientFrame_RoundTrips)(nil),
 		(*ClientFrame_MarkRead)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[57].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[62].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[58].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[63].OneofWrappers = []any{
 		(*ServerFrame_Welcome)(nil),
 		(*ServerFrame_SendAck)(nil),
 		(*ServerFrame_InboxEntry)(nil),
@@ -21971,26 +22126,27 @@ func file_carillon_v1_chat_proto_init() {
 		(*ServerFrame_LiveMessage)(nil),
 		(*ServerFrame_MarkReadAck)(nil),
 		(*ServerFrame_FeedChanged)(nil),
+		(*ServerFrame_SupportQueueChanged)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[68].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[70].OneofWrappers = []any{
 		(*EphemeralEvent_Typing)(nil),
 		(*EphemeralEvent_ReadSeq)(nil),
 		(*EphemeralEvent_Custom)(nil),
 		(*EphemeralEvent_DeliveredSeq)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[79].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[110].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[81].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[112].OneofWrappers = []any{
 		(*ListMessagesRequest_BeforeSeq)(nil),
 		(*ListMessagesRequest_AfterSeq)(nil),
 		(*ListMessagesRequest_AroundSeq)(nil),
 		(*ListMessagesRequest_ChangedAfterRevision)(nil),
 		(*ListMessagesRequest_Seqs)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[115].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[117].OneofWrappers = []any{
 		(*ListConversationsRequest_Filter)(nil),
 		(*ListConversationsRequest_ChangedAfter)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[124].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[126].OneofWrappers = []any{
 		(*SearchFilter_AllOf)(nil),
 		(*SearchFilter_AnyOf)(nil),
 		(*SearchFilter_NoneOf)(nil),
@@ -21999,39 +22155,40 @@ func file_carillon_v1_chat_proto_init() {
 		(*SearchFilter_SenderId)(nil),
 		(*SearchFilter_Sent)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[126].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[128].OneofWrappers = []any{
 		(*AttributeFilter_Equals)(nil),
 		(*AttributeFilter_Prefix)(nil),
 		(*AttributeFilter_Range)(nil),
 		(*AttributeFilter_Words)(nil),
 		(*AttributeFilter_Exists)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[135].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[145].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[137].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[142].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[147].OneofWrappers = []any{
 		(*UpdateMemberRequest_Role)(nil),
 		(*UpdateMemberRequest_MuteSeconds)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[157].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[175].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[159].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[177].OneofWrappers = []any{
 		(*SetPushTargetRequest_Apns)(nil),
 		(*SetPushTargetRequest_Fcm)(nil),
 		(*SetPushTargetRequest_WebPushUrl)(nil),
 		(*SetPushTargetRequest_WebhookToken)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[177].OneofWrappers = []any{
+	file_carillon_v1_chat_proto_msgTypes[179].OneofWrappers = []any{
 		(*Fcm_Fid)(nil),
 		(*Fcm_Token)(nil),
 	}
-	file_carillon_v1_chat_proto_msgTypes[182].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[194].OneofWrappers = []any{}
-	file_carillon_v1_chat_proto_msgTypes[197].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[184].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[196].OneofWrappers = []any{}
+	file_carillon_v1_chat_proto_msgTypes[199].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_carillon_v1_chat_proto_rawDesc), len(file_carillon_v1_chat_proto_rawDesc)),
 			NumEnums:      24,
-			NumMessages:   262,
+			NumMessages:   264,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

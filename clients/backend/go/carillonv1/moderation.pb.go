@@ -151,6 +151,7 @@ type ModerateGroupRequest struct {
 	//	*ModerateGroupRequest_Mute
 	//	*ModerateGroupRequest_NewOwnerId
 	//	*ModerateGroupRequest_DeleteGroup
+	//	*ModerateGroupRequest_SlowModeS
 	Action        isModerateGroupRequest_Action `protobuf_oneof:"action"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -236,6 +237,15 @@ func (x *ModerateGroupRequest) GetDeleteGroup() bool {
 	return false
 }
 
+func (x *ModerateGroupRequest) GetSlowModeS() uint32 {
+	if x != nil {
+		if x, ok := x.Action.(*ModerateGroupRequest_SlowModeS); ok {
+			return x.SlowModeS
+		}
+	}
+	return 0
+}
+
 type isModerateGroupRequest_Action interface {
 	isModerateGroupRequest_Action()
 }
@@ -261,6 +271,11 @@ type ModerateGroupRequest_DeleteGroup struct {
 	DeleteGroup bool `protobuf:"varint,5,opt,name=delete_group,json=deleteGroup,proto3,oneof"`
 }
 
+type ModerateGroupRequest_SlowModeS struct {
+	// Sets the slow mode, as in ConversationUpdate; 0: ends it.
+	SlowModeS uint32 `protobuf:"varint,6,opt,name=slow_mode_s,json=slowModeS,proto3,oneof"`
+}
+
 func (*ModerateGroupRequest_Remove) isModerateGroupRequest_Action() {}
 
 func (*ModerateGroupRequest_Mute) isModerateGroupRequest_Action() {}
@@ -268,6 +283,8 @@ func (*ModerateGroupRequest_Mute) isModerateGroupRequest_Action() {}
 func (*ModerateGroupRequest_NewOwnerId) isModerateGroupRequest_Action() {}
 
 func (*ModerateGroupRequest_DeleteGroup) isModerateGroupRequest_Action() {}
+
+func (*ModerateGroupRequest_SlowModeS) isModerateGroupRequest_Action() {}
 
 // The removal of a user from a group.
 type MemberRemoval struct {
@@ -984,7 +1001,13 @@ type ListReportsRequest struct {
 	PageSize uint32 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	// `next_page_token` of the previous page; empty for the first page (INVALID_ARGUMENT, reason
 	// INVALID_PAGE_TOKEN).
-	PageToken     string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	PageToken string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// Only reports with this `reason`; unspecified: all.
+	Reason ReportReason `protobuf:"varint,5,opt,name=reason,proto3,enum=carillon.v1.ReportReason" json:"reason,omitempty"`
+	// Only reports of this conversation; empty: all.
+	ConversationId string `protobuf:"bytes,6,opt,name=conversation_id,json=conversationId,proto3" json:"conversation_id,omitempty"`
+	// Only reports of this user; empty: all.
+	UserId        string `protobuf:"bytes,7,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1047,9 +1070,31 @@ func (x *ListReportsRequest) GetPageToken() string {
 	return ""
 }
 
+func (x *ListReportsRequest) GetReason() ReportReason {
+	if x != nil {
+		return x.Reason
+	}
+	return ReportReason_REPORT_REASON_UNSPECIFIED
+}
+
+func (x *ListReportsRequest) GetConversationId() string {
+	if x != nil {
+		return x.ConversationId
+	}
+	return ""
+}
+
+func (x *ListReportsRequest) GetUserId() string {
+	if x != nil {
+		return x.UserId
+	}
+	return ""
+}
+
 type ListReportsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The reports, in the order of their creation.
+	// The reports, in the order of their creation. With a filter, a page may be short or empty before
+	// the last one.
 	Reports []*Report `protobuf:"bytes,1,rep,name=reports,proto3" json:"reports,omitempty"`
 	// Token of the next page; empty on the last page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
@@ -2075,14 +2120,15 @@ var File_carillon_v1_moderation_proto protoreflect.FileDescriptor
 
 const file_carillon_v1_moderation_proto_rawDesc = "" +
 	"\n" +
-	"\x1ccarillon/v1/moderation.proto\x12\vcarillon.v1\x1a\x16carillon/v1/chat.proto\"\xf7\x01\n" +
+	"\x1ccarillon/v1/moderation.proto\x12\vcarillon.v1\x1a\x16carillon/v1/chat.proto\"\x99\x02\n" +
 	"\x14ModerateGroupRequest\x12'\n" +
 	"\x0fconversation_id\x18\x01 \x01(\tR\x0econversationId\x124\n" +
 	"\x06remove\x18\x02 \x01(\v2\x1a.carillon.v1.MemberRemovalH\x00R\x06remove\x12-\n" +
 	"\x04mute\x18\x03 \x01(\v2\x17.carillon.v1.MemberMuteH\x00R\x04mute\x12\"\n" +
 	"\fnew_owner_id\x18\x04 \x01(\tH\x00R\n" +
 	"newOwnerId\x12#\n" +
-	"\fdelete_group\x18\x05 \x01(\bH\x00R\vdeleteGroupB\b\n" +
+	"\fdelete_group\x18\x05 \x01(\bH\x00R\vdeleteGroup\x12 \n" +
+	"\vslow_mode_s\x18\x06 \x01(\rH\x00R\tslowModeSB\b\n" +
 	"\x06action\"M\n" +
 	"\rMemberRemoval\x12\x1b\n" +
 	"\tmember_id\x18\x01 \x01(\tR\bmemberId\x12\x1f\n" +
@@ -2136,13 +2182,16 @@ const file_carillon_v1_moderation_proto_rawDesc = "" +
 	"\acomment\x18\x03 \x01(\tR\acomment\x12 \n" +
 	"\fapi_key_name\x18\x04 \x01(\tR\n" +
 	"apiKeyName\x12$\n" +
-	"\x0eresolved_at_ms\x18\x05 \x01(\x03R\fresolvedAtMs\"\x89\x01\n" +
+	"\x0eresolved_at_ms\x18\x05 \x01(\x03R\fresolvedAtMs\"\xfe\x01\n" +
 	"\x12ListReportsRequest\x12\x1a\n" +
 	"\bresolved\x18\x01 \x01(\bR\bresolved\x12\x1b\n" +
 	"\treport_id\x18\x02 \x01(\tR\breportId\x12\x1b\n" +
 	"\tpage_size\x18\x03 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x04 \x01(\tR\tpageToken\"l\n" +
+	"page_token\x18\x04 \x01(\tR\tpageToken\x121\n" +
+	"\x06reason\x18\x05 \x01(\x0e2\x19.carillon.v1.ReportReasonR\x06reason\x12'\n" +
+	"\x0fconversation_id\x18\x06 \x01(\tR\x0econversationId\x12\x17\n" +
+	"\auser_id\x18\a \x01(\tR\x06userId\"l\n" +
 	"\x13ListReportsResponse\x12-\n" +
 	"\areports\x18\x01 \x03(\v2\x13.carillon.v1.ReportR\areports\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xa4\x01\n" +
@@ -2304,42 +2353,43 @@ var file_carillon_v1_moderation_proto_depIdxs = []int32{
 	34, // 10: carillon.v1.ReportedMessage.message:type_name -> carillon.v1.Message
 	35, // 11: carillon.v1.ReportedMessage.edits:type_name -> carillon.v1.Edit
 	0,  // 12: carillon.v1.ReportResolution.decision:type_name -> carillon.v1.ReportDecision
-	6,  // 13: carillon.v1.ListReportsResponse.reports:type_name -> carillon.v1.Report
-	0,  // 14: carillon.v1.ResolveReportRequest.decision:type_name -> carillon.v1.ReportDecision
-	13, // 15: carillon.v1.ResolveReportResponse.resolution:type_name -> carillon.v1.ReportResolution
-	34, // 16: carillon.v1.ReadMessagesResponse.messages:type_name -> carillon.v1.Message
-	1,  // 17: carillon.v1.Filter.action:type_name -> carillon.v1.Filter.Action
-	22, // 18: carillon.v1.GetFiltersResponse.filters:type_name -> carillon.v1.Filter
-	22, // 19: carillon.v1.UpdateFiltersRequest.filters:type_name -> carillon.v1.Filter
-	22, // 20: carillon.v1.UpdateFiltersRequest.deleted_filters:type_name -> carillon.v1.Filter
-	22, // 21: carillon.v1.TestFiltersRequest.filters:type_name -> carillon.v1.Filter
-	29, // 22: carillon.v1.TestFiltersResponse.matches:type_name -> carillon.v1.FilterMatch
-	22, // 23: carillon.v1.FilterMatch.filter:type_name -> carillon.v1.Filter
-	14, // 24: carillon.v1.Moderation.ListReports:input_type -> carillon.v1.ListReportsRequest
-	16, // 25: carillon.v1.Moderation.ResolveReport:input_type -> carillon.v1.ResolveReportRequest
-	23, // 26: carillon.v1.Moderation.GetFilters:input_type -> carillon.v1.GetFiltersRequest
-	25, // 27: carillon.v1.Moderation.UpdateFilters:input_type -> carillon.v1.UpdateFiltersRequest
-	27, // 28: carillon.v1.Moderation.TestFilters:input_type -> carillon.v1.TestFiltersRequest
-	2,  // 29: carillon.v1.Moderation.ModerateGroup:input_type -> carillon.v1.ModerateGroupRequest
-	18, // 30: carillon.v1.Moderation.ReadMessages:input_type -> carillon.v1.ReadMessagesRequest
-	9,  // 31: carillon.v1.Moderation.ReadMedia:input_type -> carillon.v1.ReadMediaRequest
-	11, // 32: carillon.v1.Moderation.DeleteMedia:input_type -> carillon.v1.DeleteMediaRequest
-	20, // 33: carillon.v1.Moderation.DeleteMessages:input_type -> carillon.v1.DeleteMessagesRequest
-	15, // 34: carillon.v1.Moderation.ListReports:output_type -> carillon.v1.ListReportsResponse
-	17, // 35: carillon.v1.Moderation.ResolveReport:output_type -> carillon.v1.ResolveReportResponse
-	24, // 36: carillon.v1.Moderation.GetFilters:output_type -> carillon.v1.GetFiltersResponse
-	26, // 37: carillon.v1.Moderation.UpdateFilters:output_type -> carillon.v1.UpdateFiltersResponse
-	28, // 38: carillon.v1.Moderation.TestFilters:output_type -> carillon.v1.TestFiltersResponse
-	5,  // 39: carillon.v1.Moderation.ModerateGroup:output_type -> carillon.v1.ModerateGroupResponse
-	19, // 40: carillon.v1.Moderation.ReadMessages:output_type -> carillon.v1.ReadMessagesResponse
-	10, // 41: carillon.v1.Moderation.ReadMedia:output_type -> carillon.v1.ReadMediaResponse
-	12, // 42: carillon.v1.Moderation.DeleteMedia:output_type -> carillon.v1.DeleteMediaResponse
-	21, // 43: carillon.v1.Moderation.DeleteMessages:output_type -> carillon.v1.DeleteMessagesResponse
-	34, // [34:44] is the sub-list for method output_type
-	24, // [24:34] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	31, // 13: carillon.v1.ListReportsRequest.reason:type_name -> carillon.v1.ReportReason
+	6,  // 14: carillon.v1.ListReportsResponse.reports:type_name -> carillon.v1.Report
+	0,  // 15: carillon.v1.ResolveReportRequest.decision:type_name -> carillon.v1.ReportDecision
+	13, // 16: carillon.v1.ResolveReportResponse.resolution:type_name -> carillon.v1.ReportResolution
+	34, // 17: carillon.v1.ReadMessagesResponse.messages:type_name -> carillon.v1.Message
+	1,  // 18: carillon.v1.Filter.action:type_name -> carillon.v1.Filter.Action
+	22, // 19: carillon.v1.GetFiltersResponse.filters:type_name -> carillon.v1.Filter
+	22, // 20: carillon.v1.UpdateFiltersRequest.filters:type_name -> carillon.v1.Filter
+	22, // 21: carillon.v1.UpdateFiltersRequest.deleted_filters:type_name -> carillon.v1.Filter
+	22, // 22: carillon.v1.TestFiltersRequest.filters:type_name -> carillon.v1.Filter
+	29, // 23: carillon.v1.TestFiltersResponse.matches:type_name -> carillon.v1.FilterMatch
+	22, // 24: carillon.v1.FilterMatch.filter:type_name -> carillon.v1.Filter
+	14, // 25: carillon.v1.Moderation.ListReports:input_type -> carillon.v1.ListReportsRequest
+	16, // 26: carillon.v1.Moderation.ResolveReport:input_type -> carillon.v1.ResolveReportRequest
+	23, // 27: carillon.v1.Moderation.GetFilters:input_type -> carillon.v1.GetFiltersRequest
+	25, // 28: carillon.v1.Moderation.UpdateFilters:input_type -> carillon.v1.UpdateFiltersRequest
+	27, // 29: carillon.v1.Moderation.TestFilters:input_type -> carillon.v1.TestFiltersRequest
+	2,  // 30: carillon.v1.Moderation.ModerateGroup:input_type -> carillon.v1.ModerateGroupRequest
+	18, // 31: carillon.v1.Moderation.ReadMessages:input_type -> carillon.v1.ReadMessagesRequest
+	9,  // 32: carillon.v1.Moderation.ReadMedia:input_type -> carillon.v1.ReadMediaRequest
+	11, // 33: carillon.v1.Moderation.DeleteMedia:input_type -> carillon.v1.DeleteMediaRequest
+	20, // 34: carillon.v1.Moderation.DeleteMessages:input_type -> carillon.v1.DeleteMessagesRequest
+	15, // 35: carillon.v1.Moderation.ListReports:output_type -> carillon.v1.ListReportsResponse
+	17, // 36: carillon.v1.Moderation.ResolveReport:output_type -> carillon.v1.ResolveReportResponse
+	24, // 37: carillon.v1.Moderation.GetFilters:output_type -> carillon.v1.GetFiltersResponse
+	26, // 38: carillon.v1.Moderation.UpdateFilters:output_type -> carillon.v1.UpdateFiltersResponse
+	28, // 39: carillon.v1.Moderation.TestFilters:output_type -> carillon.v1.TestFiltersResponse
+	5,  // 40: carillon.v1.Moderation.ModerateGroup:output_type -> carillon.v1.ModerateGroupResponse
+	19, // 41: carillon.v1.Moderation.ReadMessages:output_type -> carillon.v1.ReadMessagesResponse
+	10, // 42: carillon.v1.Moderation.ReadMedia:output_type -> carillon.v1.ReadMediaResponse
+	12, // 43: carillon.v1.Moderation.DeleteMedia:output_type -> carillon.v1.DeleteMediaResponse
+	21, // 44: carillon.v1.Moderation.DeleteMessages:output_type -> carillon.v1.DeleteMessagesResponse
+	35, // [35:45] is the sub-list for method output_type
+	25, // [25:35] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_carillon_v1_moderation_proto_init() }
@@ -2353,6 +2403,7 @@ func file_carillon_v1_moderation_proto_init() {
 		(*ModerateGroupRequest_Mute)(nil),
 		(*ModerateGroupRequest_NewOwnerId)(nil),
 		(*ModerateGroupRequest_DeleteGroup)(nil),
+		(*ModerateGroupRequest_SlowModeS)(nil),
 	}
 	file_carillon_v1_moderation_proto_msgTypes[16].OneofWrappers = []any{
 		(*ReadMessagesRequest_BeforeSeq)(nil),

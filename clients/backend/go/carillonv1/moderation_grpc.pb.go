@@ -54,8 +54,9 @@ type ModerationClient interface {
 	UpdateFilters(ctx context.Context, in *UpdateFiltersRequest, opts ...grpc.CallOption) (*UpdateFiltersResponse, error)
 	// Shows what the filters do with the text of a message. Stores and reports nothing.
 	TestFilters(ctx context.Context, in *TestFiltersRequest, opts ...grpc.CallOption) (*TestFiltersResponse, error)
-	// Removes or mutes a user in any group, channel, room or support team, gives it a new owner, or
-	// deletes it. The system messages about that have no `sender_id` and no `actor_id`.
+	// Removes or mutes a user in any group, channel, room or support team, sets its slow mode, gives
+	// it a new owner, or deletes it. The system messages about that have no `sender_id` and no
+	// `actor_id`.
 	ModerateGroup(ctx context.Context, in *ModerateGroupRequest, opts ...grpc.CallOption) (*ModerateGroupResponse, error)
 	// Returns messages of any conversation, for example those around a reported one.
 	ReadMessages(ctx context.Context, in *ReadMessagesRequest, opts ...grpc.CallOption) (*ReadMessagesResponse, error)
@@ -195,8 +196,9 @@ type ModerationServer interface {
 	UpdateFilters(context.Context, *UpdateFiltersRequest) (*UpdateFiltersResponse, error)
 	// Shows what the filters do with the text of a message. Stores and reports nothing.
 	TestFilters(context.Context, *TestFiltersRequest) (*TestFiltersResponse, error)
-	// Removes or mutes a user in any group, channel, room or support team, gives it a new owner, or
-	// deletes it. The system messages about that have no `sender_id` and no `actor_id`.
+	// Removes or mutes a user in any group, channel, room or support team, sets its slow mode, gives
+	// it a new owner, or deletes it. The system messages about that have no `sender_id` and no
+	// `actor_id`.
 	ModerateGroup(context.Context, *ModerateGroupRequest) (*ModerateGroupResponse, error)
 	// Returns messages of any conversation, for example those around a reported one.
 	ReadMessages(context.Context, *ReadMessagesRequest) (*ReadMessagesResponse, error)
