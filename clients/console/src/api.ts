@@ -1,5 +1,12 @@
 // Typed calls to the node that serves the console.
-import { QueryClient, useInfiniteQuery, useQuery } from "@tanstack/react-query";
+import {
+  MutationCache,
+  QueryCache,
+  QueryClient,
+  useInfiniteQuery,
+  useQueries,
+  useQuery,
+} from "@tanstack/react-query";
 import { createContext, use } from "react";
 import type * as admin from "./contract/admin.ts";
 import type * as v1 from "./contract/v1.ts";
@@ -49,9 +56,20 @@ declare module "@tanstack/react-query" {
   }
 }
 
+/** Asks the node whether the session has ended. If so, the login replaces all content. */
+export function checkSession() {
+  void queries.invalidateQueries({ queryKey: ["session"] }, { cancelRefetch: false });
+}
+// This also gets the errors of an agent's calls, which the SDK makes.
+function onError({ code }: CallError) {
+  if (code === "unauthenticated") checkSession();
+}
+
 // A failed read shows its error at once, and a live one repeats anyway. Each reading of content is recorded,
 // so none repeats by itself. A forwarded port works while the browser has no network.
 export const queries = new QueryClient({
+  queryCache: new QueryCache({ onError }),
+  mutationCache: new MutationCache({ onError }),
   defaultOptions: {
     queries: { retry: false, refetchOnWindowFocus: false, refetchOnReconnect: false, networkMode: "always" },
     mutations: { networkMode: "always" },
@@ -101,8 +119,6 @@ export async function call<M extends Method>(
   if (reason) headers["carillon-reason"] = encodeURIComponent(reason.toWellFormed());
   const response = await send(path, { method: "POST", headers, body: JSON.stringify(request) }, timeoutMs);
   if (response.ok) return response.json();
-  if (response.status === 401)
-    void queries.invalidateQueries({ queryKey: ["session"] }, { cancelRefetch: false });
   throw await errorOf(response);
 }
 
@@ -122,12 +138,21 @@ function useOptions(method: Method, { live, enabled = true, reason }: Options) {
   };
 }
 
+const readOf = <M extends Method>(method: M, request: Request<M>, reason?: string) => ({
+  queryKey: [method, request, reason],
+  queryFn: () => call(method, request, { reason, timeoutMs: READ_MS }),
+});
+
 /** Reads with a call, unless the session may not make it. Components with the same request share the call. */
 export function useCall<M extends Method>(method: M, request: Request<M>, options: Options = {}) {
-  return useQuery({
-    ...useOptions(method, options),
-    queryKey: [method, request, options.reason],
-    queryFn: () => call(method, request, { reason: options.reason, timeoutMs: READ_MS }),
+  return useQuery({ ...useOptions(method, options), ...readOf(method, request, options.reason) });
+}
+
+/** Like `useCall`, for each of several requests. */
+export function useCalls<M extends Method>(method: M, requests: Request<M>[], options: Options = {}) {
+  const shared = useOptions(method, options);
+  return useQueries({
+    queries: requests.map(request => ({ ...shared, ...readOf(method, request, options.reason) })),
   });
 }
 

@@ -93,6 +93,18 @@ test("an action shows a command that works, and records its reason", async () =>
   await page.getByText("cordoned", { exact: true }).waitFor({ state: "detached" });
 });
 
+test("a node whose drain is done says so", async () => {
+  const page = await open(cluster, "/nodes/2");
+  await click(page, "button", "Drain");
+  await page.keyboard.press("Enter");
+  await page.getByText("Yes. It is drained.").waitFor();
+  await page.getByText("drained", { exact: true }).waitFor();
+  await click(page, "link", "Nodes and shards");
+  await page.getByRole("group", { name: "Node 2" }).getByText("drained").waitFor();
+  cluster.command("admin", "uncordon", "2");
+  await page.getByText("drained").first().waitFor({ state: "detached" });
+});
+
 test("a rejected change keeps its dialog, and says why", async () => {
   const page = await open(cluster, "/nodes?view=settings");
   const row = page.getByRole("row", { name: "lost_after_s" });
@@ -104,6 +116,34 @@ test("a rejected change keeps its dialog, and says why", async () => {
   await page.keyboard.press("Enter");
   await row.getByText("900").waitFor();
   await checkScreen(page, "settings");
+});
+
+test("the search box opens each kind of view", async () => {
+  const page = await open(cluster, "/nodes");
+  await page.getByRole("table", { name: "Round trips" }).getByText(/\d ms/).nth(5).waitFor();
+  const views = {
+    bob: "users/bob",
+    "direct:ann,bob": "conversations/direct%3Aann%2Cbob",
+    "team 42 bob": "messages?conversation=team&seq=42&user=bob",
+    "shard 7": "shards/7",
+  };
+  for (const [text, view] of Object.entries(views)) {
+    await search(page, text);
+    await page.waitForURL(url => url.hash === `#/${view}`);
+  }
+});
+
+test("a shard gets another leader, and splits", async () => {
+  const page = await open(cluster, "/shards/7");
+  await click(page, "button", "Transfer leadership");
+  await page.keyboard.press("Enter");
+  await page.getByText("Transfer the leadership of shard 7: done").waitFor();
+  await click(page, "button", "Split");
+  await page.keyboard.press("Enter");
+  await page.getByText("The new shard is 13").waitFor();
+  await search(page, "shard 13");
+  await heading(page, "Shard 13");
+  await page.getByText("healthy", { exact: true }).waitFor();
 });
 
 test("storage shows the last backup", async () => {
@@ -166,6 +206,8 @@ test("the map shows a node that joins and one that dies, and the overview its ru
   await click(page, "link", "Overview");
   const problem = page.getByRole("article").filter({ hasText: "Node down" });
   await problem.getByRole("link", { name: "node 3" }).waitFor();
+  await heading(page, "Shard under-replicated");
+  expect(await page.getByRole("article").getByRole("heading").first().innerText()).toBe("Node down");
   await checkScreen(page, "overview");
   await problem.getByRole("link", { name: "Runbook" }).click();
   await heading(page, "Mitigation");

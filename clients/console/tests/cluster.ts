@@ -12,7 +12,8 @@ import type { Method, Request, Response } from "../src/api.ts";
 const READY_MS_MAX = 60_000;
 const PORT_TRIES_MAX = 100;
 const ROLES = ["viewer", "admin", "developer", "moderator", "agent", "auditor"] as const;
-export type Role = (typeof ROLES)[number];
+/** Each role has a person with its name. Mia is a second moderator. */
+export type Person = (typeof ROLES)[number] | "mia";
 
 // Tests fill conversations at once, on a machine that may be busy.
 const CLIENTS = `[clients]
@@ -90,9 +91,9 @@ export class Cluster {
     return `${this.#options.secure ? "https" : "http"}://${this.nodes[nodeId - 1]!.listen[port]}`;
   }
 
-  /** In a secure cluster: the API key that signs in with this role. */
-  apiKey(role: Role | "backend") {
-    return `carillon_${hash("sha256", this.#secret + role, "base64url")}`;
+  /** In a secure cluster: the API key of a person, or of the backend. */
+  apiKey(name: Person | "backend") {
+    return `carillon_${hash("sha256", this.#secret + name, "base64url")}`;
   }
 
   /** Makes a call beside the console. Calls of Chat need `user`, and calls of Admin development mode. */
@@ -200,10 +201,11 @@ export class Cluster {
     issue("ca");
     issue("node", `${signed}node/all`);
     issue("admin", `${signed}admin/olga`);
-    const key = (name: Role | "backend", rights: object) =>
+    const key = (name: Person | "backend", rights: object) =>
       `[[keys]]\n${toml({ name, sha256: hash("sha256", this.apiKey(name)), ...rights })}`;
     const keys = ROLES.map(role => key(role, { scopes: [], console_roles: [role] }));
-    keys.push(key("backend", { scopes: ["users", "chat.write", "moderation"] }));
+    keys.push(key("mia", { scopes: [], console_roles: ["moderator"] }));
+    keys.push(key("backend", { scopes: ["users", "chat.read", "chat.write", "moderation"] }));
     writeFileSync(`${this.directory}/api-keys.toml`, keys.join(""));
     writeFileSync(`${this.directory}/session-keys`, this.#secret);
   }

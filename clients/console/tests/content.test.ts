@@ -1,15 +1,19 @@
 // Who sees content, and what the audit log says about it. Each person signs in with one role.
+import { readFileSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { checkScreen, open, shareCluster } from "./harness.ts";
 import { button, people, see } from "./people.ts";
 
-const cluster = await shareCluster({ secure: true });
-const { group, send } = people(cluster);
+const cluster = await shareCluster({ secure: true, sections: () => "[search]\n" });
+const { group, send, report } = people(cluster);
 await group("team", "ann", ["bob", "joe"], { name: "The team" });
 await send("ann", "team", "The launch is on Friday.");
 await send("bob", "team", "Do not tell anybody yet.");
 
 test("a moderator reads messages only with a reason, and an auditor finds it", async () => {
+  const members = async () =>
+    (await cluster.call("Backend.InspectConversation", { conversation_id: "team" })).members;
+  const before = await members();
   const page = await open(cluster, "/conversations/team", "moderator");
   const readings: string[] = [];
   page.on("request", request => /ReadMessages/.test(request.url()) && readings.push(request.url()));
@@ -20,9 +24,17 @@ test("a moderator reads messages only with a reason, and an auditor finds it", a
   await button(page, "Show the content").click();
   await see(page, "The launch is on Friday.");
   await checkScreen(page, "conversation");
+  const search = { conversation_id: "team", query: "anybody" };
+  await expect.poll(async () => (await cluster.call("Backend.SearchMessages", search)).hits).toHaveLength(1);
+  await page.getByLabel("with the words").fill(search.query);
+  await page.keyboard.press("Enter");
+  await see(page, "carillon call SearchMessages");
+  await see(page, "Do not tell anybody yet.");
+  expect(await page.getByText("The launch is on Friday.").count()).toBe(0);
   await page.reload();
   await button(page, "Show the content").waitFor();
   expect(readings).toHaveLength(1);
+  expect(await members(), "looking moves no read position").toEqual(before);
 
   const audit = await open(cluster, "/audit", "auditor");
   await see(audit, "Console.Login");
@@ -33,6 +45,28 @@ test("a moderator reads messages only with a reason, and an auditor finds it", a
   await see(audit, "carillon admin audit --by moderator --target conversation/team");
   const record = await audit.getByRole("row", { name: "Moderation.ReadMessages" }).innerText();
   expect(record).toMatch(/Ticket 4711: Beschwerde über Bob\s+moderator\s+console\/api_key · 127\.0\.0\.1/);
+  await audit.getByRole("row", { name: "Backend.SearchMessages" }).getByText("Ticket 4711").waitFor();
+});
+
+test("a queue goes on after its first page, and a second moderator learns who was first", async () => {
+  const [pageSize, reports] = [50, 52];
+  for (let number = 1; number <= reports; number++) {
+    await report(number % 2 ? "ann" : "bob", "team", "joe", await send("joe", "team", `offer ${number}!`));
+  }
+  await expect
+    .poll(async () => (await cluster.call("Moderation.ListReports", { page_size: 500 })).reports)
+    .toHaveLength(reports);
+  const late = await open(cluster, "/reports", "moderator");
+  await Promise.all([see(late, `${pageSize}+ open`), see(late, "offer 1!")]);
+  const page = await open(cluster, "/reports", "mia");
+  for (let number = 1; number <= reports; number++) {
+    await see(page, `offer ${number}!`);
+    await page.keyboard.press("u");
+  }
+  await see(page, "Nothing to decide");
+
+  await late.keyboard.press("d");
+  await see(late, "Already decided: upheld by mia");
 });
 
 test("a developer gets no content and no sanctions, and can check a token", async () => {
@@ -48,7 +82,7 @@ test("a developer gets no content and no sanctions, and can check a token", asyn
   await checkScreen(page, "integrations-token");
 });
 
-test("an agent answers under their own user id, and signing out leaves no messages behind", async () => {
+test("an agent answers under their own user id, and the browser stores no messages", async () => {
   await group("help", "agent", [], { kind: "CONVERSATION_KIND_SUPPORT_TEAM" });
   await group("other", "ann", [], { kind: "CONVERSATION_KIND_SUPPORT_TEAM" });
   await send("bob", "support:other,bob", "Not for this team.");
@@ -70,7 +104,26 @@ test("an agent answers under their own user id, and signing out leaves no messag
   await send("bob", "support:help,bob", "Thanks.");
   await see(page, "unread");
 
-  await button(page, "Sign out").click();
+  // Another page and back: the agent is still the same device.
+  const devices = async () =>
+    (await cluster.call("Backend.InspectUser", { user_id: "agent" })).devices?.length;
+  const before = await devices();
+  await page.goto(`${cluster.url()}/#/audit`);
+  await see(page, "Your roles do not include this page");
+  await page.goto(`${cluster.url()}/#/support/support:help,bob`);
+  await page.locator(".customer textarea").fill("You are welcome.");
+  await page.keyboard.press("Enter");
+  await expect.poll(async () => (await read()).messages?.[0]?.content?.text).toBe("You are welcome.");
+  expect([before, await devices()]).toEqual([2, 2]);
+
+  // The session ends while the agent does nothing.
+  const file = `${cluster.directory}/api-keys.toml`;
+  writeFileSync(file, readFileSync(file, "utf8").replace('["agent"]', '["viewer"]'));
   await page.getByLabel("API key").waitFor();
-  await expect.poll(() => page.evaluate(() => indexedDB.databases())).toEqual([]);
+  const stored = await page.evaluate(async () => [
+    await indexedDB.databases(),
+    { ...localStorage },
+    { ...sessionStorage },
+  ]);
+  expect(stored).toEqual([[], {}, { queueDevice: expect.any(String) }]);
 });

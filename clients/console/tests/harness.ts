@@ -3,7 +3,7 @@ import axe from "axe-core";
 import { execFileSync } from "node:child_process";
 import { chromium, type BrowserContext, type Page } from "playwright-core";
 import { afterAll, beforeAll, expect, onTestFinished } from "vitest";
-import { Cluster, type Role } from "./cluster.ts";
+import { Cluster, type Person } from "./cluster.ts";
 
 const WAIT_MS_MAX = 30_000;
 const BUILT = `${import.meta.dirname}/../../../node/console/src/generated`;
@@ -43,8 +43,8 @@ async function serveFiles(context: BrowserContext, origin: string) {
   }
 }
 
-/** Opens a view, such as "/users/bob", in a new browser profile. In a secure cluster, `role` signs in. */
-export async function open(cluster: Cluster, view = "/", role?: Role) {
+/** Opens a view, such as "/users/bob", in a new browser profile. In a secure cluster, `person` signs in. */
+export async function open(cluster: Cluster, view = "/", person?: Person) {
   const context = await browser.newContext({
     ignoreHTTPSErrors: true,
     reducedMotion: "reduce",
@@ -53,8 +53,8 @@ export async function open(cluster: Cluster, view = "/", role?: Role) {
   context.setDefaultTimeout(WAIT_MS_MAX);
   const [origin, faults] = [cluster.url(), [] as string[]];
   if (process.env.CARILLON_PAGE_FROM_FILES) await serveFiles(context, origin);
-  if (role) {
-    const data = { api_key: cluster.apiKey(role) };
+  if (person) {
+    const data = { api_key: cluster.apiKey(person) };
     expect((await context.request.post(`${origin}/session`, { headers: { origin }, data })).status()).toBe(
       200,
     );

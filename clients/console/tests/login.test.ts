@@ -88,6 +88,7 @@ test("without a quorum and the provider, an admin signs in and sees the cause", 
   for (const name of ["node 2", "node 3"]) {
     await page.getByRole("article").filter({ hasText: "Node down" }).getByRole("link", { name }).waitFor();
   }
+  expect(await page.getByRole("article").getByRole("heading").first().innerText()).toBe("Node down");
   await checkScreen(page, "outage");
 
   // Then the last node dies. Its figures stay with their age, and prove nothing any more.

@@ -18,7 +18,7 @@ async function upload(page: Page, user: string) {
   return { image: { media: { url, name: "offer.png", ...about } } };
 }
 
-test("a moderator decides 20 reports by keyboard, and a second one is too late", async () => {
+test("a moderator decides 20 reports by keyboard", async () => {
   await group("market", "ann", ["eve", "bob"], { name: "Flea market" });
   await name("eve", "Eve Coins");
   const page = await open(cluster, "/reports");
@@ -38,8 +38,7 @@ test("a moderator decides 20 reports by keyboard, and a second one is too late",
       number % 5 ? undefined : "REPORT_REASON_HATE",
     );
   }
-  const second = await open(cluster, "/reports?reason=hate");
-  await see(second, "4 open");
+  await see(await open(cluster, "/reports?reason=hate"), "4 open");
   await button(page, "Refresh").click();
 
   const picture = page.locator(".picture img");
@@ -68,9 +67,6 @@ test("a moderator decides 20 reports by keyboard, and a second one is too late",
   expect((await cluster.call("Backend.GetUsers", { user_ids: ["eve"] })).users?.[0]?.ban?.reason).toBe(
     "spam",
   );
-
-  await second.keyboard.press("d");
-  await see(second, "Already decided: upheld");
 });
 
 test("scripts and remote pictures in names, messages and reports neither run nor load", async () => {
@@ -157,6 +153,15 @@ test("a moderator unmutes, names an owner, and is warned before removing the own
   await confirm(page, "abuse");
   await page.getByRole("row", { name: "ann owner" }).waitFor();
   await expect(send("bob", "porch", "hello")).rejects.toThrow("CONVERSATION_NOT_FOUND");
+});
+
+test("a ban from a room has no period", async () => {
+  await group("stage", "ann", ["tom"], { kind: "CONVERSATION_KIND_ROOM" });
+  const page = await open(cluster, "/conversations/stage");
+  await page.getByRole("row", { name: "tom" }).getByRole("button", { name: "Remove" }).click();
+  await see(page, "until its owner or an admin lifts the ban");
+  expect(await confirm(page, "abuse")).toBe("carillon moderation group remove stage tom --reason abuse");
+  await expect(send("tom", "stage", "hello")).rejects.toThrow("CONVERSATION_NOT_FOUND");
 });
 
 test("a moderator adds, tries and deletes filters", async () => {

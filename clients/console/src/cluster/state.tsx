@@ -1,5 +1,5 @@
 // What the pages about the cluster share.
-import { LIVE_MS, useCall } from "../api.ts";
+import { LIVE_MS, useCall, useCalls } from "../api.ts";
 import type { NodeStatus, ShardStatus } from "../contract/admin.ts";
 import { Badge, type Tone } from "../ui/blocks.tsx";
 import { duration, sh, words } from "../ui/format.ts";
@@ -12,6 +12,12 @@ const JOINING_S = 600;
 const JUST_STARTED_S = 60;
 /** Nodes that have started together with the oldest one are not marked as new. */
 const STARTED_TOGETHER_S = 2;
+
+/** What a node in such a state is called when its drain is done. */
+const DONE: Record<string, string> = {
+  NODE_STATE_DRAINING: "drained",
+  NODE_STATE_DECOMMISSIONING: "decommissioned",
+};
 
 export const useCluster = () => useCall("Admin.GetCluster", {}, { live: true });
 export const useNodes = () => useCall("Admin.ListNodes", {}, { live: true });
@@ -27,15 +33,21 @@ export function useShards() {
 export function useStateOf() {
   const [{ nodes = [] } = {}, { moves = [] } = {}] = [useNodes().data, useMoves().data];
   const oldestS = Math.max(0, ...nodes.map(node => node.uptime_seconds ?? 0));
+  // The state stays after the drain, and only GetDrain knows whether the node leads the meta group.
+  const leaving = nodes.filter(({ up, state = "" }) => up && DONE[state]);
+  const requests = leaving.map(({ node_id, state }) => ({ node_id, target_state: state }));
+  const drains = useCalls("Admin.GetDrain", requests, { live: true });
+  const done = leaving.filter((_, at) => drains[at]!.isSuccess && drains[at]!.data.done);
   return (node: NodeStatus) =>
     stateOf(
       node,
       moves.some(move => move.target_node_id === node.node_id),
+      done.some(one => one.node_id === node.node_id),
       oldestS,
     );
 }
 
-function stateOf(node: NodeStatus, isReceiving: boolean, oldestS: number): [Tone, string] {
+function stateOf(node: NodeStatus, isReceiving: boolean, isDone: boolean, oldestS: number): [Tone, string] {
   if (node.state === "NODE_STATE_LOST") return ["critical", "lost"];
   if (!node.up)
     return [
@@ -44,6 +56,7 @@ function stateOf(node: NodeStatus, isReceiving: boolean, oldestS: number): [Tone
     ];
   if (node.stopping) return ["warning", "stopping"];
   if (node.disk_pressure) return ["critical", "disk full"];
+  if (isDone) return ["warning", DONE[node.state!]!];
   if (node.state && node.state !== "NODE_STATE_ACTIVE") return ["warning", words(node.state, "NODE_STATE_")];
   const { uptime_seconds = 0, replicas_placed } = node;
   const isNewer = oldestS - uptime_seconds > STARTED_TOGETHER_S;

@@ -3,10 +3,10 @@ import { Search, Users } from "lucide-react";
 import { now, useMay, usePages } from "../api.ts";
 import { MessageView, moderatorUploads, UploadsContext } from "../chat/content.tsx";
 import { RecentErrors } from "../chat/errors.tsx";
-import { Choice, flags, named, PERIODS, Place, Refresh, secondsOf } from "../chat/parts.tsx";
+import { callCommand, Choice, flags, named, PERIODS, Place, Refresh, secondsOf } from "../chat/parts.tsx";
 import { UrlForm, useFilteredPages } from "../chat/parts.tsx";
 import { deletion } from "../chat/sanctions.tsx";
-import type { Conversation, InspectConversationResponse, Member } from "../contract/v1.ts";
+import type { Conversation, InspectConversationResponse, Member, Message } from "../contract/v1.ts";
 import { href, navigate, to, useId, useUrlQuery } from "../location.ts";
 import { Action, WithReason } from "../ui/action.tsx";
 import { Badge, Card, Command, ConversationLink, Empty, Facts, Field, Loaded } from "../ui/blocks.tsx";
@@ -15,6 +15,7 @@ import { count, duration, plural, sentence, sh, time } from "../ui/format.ts";
 import { More, Table } from "../ui/table.tsx";
 
 const MESSAGES_PER_PAGE = 20;
+const QUERY_LENGTH_MAX = 500;
 const SLOW_MODE_S_MAX = 21_600;
 
 const kindOf = ({ kind }: Conversation) => named(kind, 2);
@@ -172,7 +173,8 @@ function Settings({ id, conversation: one = {}, ...data }: InspectConversationRe
 const isMuted = ({ muted_until_ms = 0 }: Member) => muted_until_ms > now();
 
 function Members({ id, pages }: { id: string; pages: InspectConversationResponse[] }) {
-  const mayModerate = useMay()("Moderation.ModerateGroup") && isGroup(pages[0]?.conversation ?? {});
+  const group = pages[0]?.conversation ?? {};
+  const mayModerate = useMay()("Moderation.ModerateGroup") && isGroup(group);
   return (
     <Table
       label="Members"
@@ -207,14 +209,14 @@ function Members({ id, pages }: { id: string; pages: InspectConversationResponse
         mayModerate && {
           title: "Actions",
           end: true,
-          cell: member => <MemberActions id={id} member={member} />,
+          cell: member => <MemberActions id={id} group={group} member={member} />,
         },
       ]}
     />
   );
 }
 
-function MemberActions({ id, member }: { id: string; member: Member }) {
+function MemberActions({ id, group, member }: { id: string; group: Conversation; member: Member }) {
   const { user_id: member_id } = member;
   const method = "Moderation.ModerateGroup";
   const command = (verb: string) => sh`carillon moderation group ${verb} ${id} ${member_id}`;
@@ -270,8 +272,14 @@ function MemberActions({ id, member }: { id: string; member: Member }) {
             owner, select “Make owner” first. A large group requires that.
           </Notice>
         )}
-        <p>The user cannot join during the ban. The owner and the admins can add the user at any time.</p>
-        <Choice label="Ban from the group for" name="period" options={PERIODS.slice(1)} />
+        {group.kind === "CONVERSATION_KIND_ROOM" ? (
+          <p>The user is banned from the room until its owner or an admin lifts the ban.</p>
+        ) : (
+          <>
+            <p>The user cannot join during the ban. The owner and the admins can add the user at any time.</p>
+            <Choice label="Ban from the group for" name="period" options={PERIODS.slice(1)} />
+          </>
+        )}
       </Action>
     </div>
   );
@@ -314,41 +322,84 @@ function Actions({ id, group }: { id: string; group: Conversation }) {
 }
 
 function Messages({ id, reason }: { id: string; reason: string }) {
-  const around = Number(useUrlQuery()[0].around) || undefined;
-  const request = { conversation_id: id, around_seq: around, page_size: MESSAGES_PER_PAGE };
-  const query = usePages("Moderation.ReadMessages", request, { reason });
+  const [{ around, q }] = useUrlQuery();
   return (
     <UploadsContext value={moderatorUploads(reason)}>
       <UrlForm submit="Go">
         <Field label="Around seq" name="around" type="number" min={1} placeholder="Newest first" />
+        <Field label="Or with the words" name="q" maxLength={QUERY_LENGTH_MAX} />
       </UrlForm>
+      {q ? (
+        <Hits id={id} reason={reason} words={q} />
+      ) : (
+        <Timeline id={id} reason={reason} around={Number(around) || undefined} />
+      )}
+    </UploadsContext>
+  );
+}
+
+function Timeline({ id, reason, around }: { id: string; reason: string; around?: number }) {
+  const request = { conversation_id: id, around_seq: around, page_size: MESSAGES_PER_PAGE };
+  const query = usePages("Moderation.ReadMessages", request, { reason });
+  return (
+    <>
       <Loaded query={query}>
-        {pages => (
-          <div className="entries">
-            {pages
-              .flatMap(page => page.messages ?? [])
-              .map(({ seq = 0, ...message }) => (
-                <div key={seq} aria-current={seq === around}>
-                  <MessageView
-                    message={{ seq, ...message }}
-                    actions={
-                      message.content && (
-                        <div className="row quiet">
-                          <a className="button" href={to.message(id, seq)}>
-                            Explain
-                          </a>
-                          <Action {...deletion(id, [seq])} />
-                        </div>
-                      )
-                    }
-                  />
-                </div>
-              ))}
-          </div>
-        )}
+        {pages => <Entries id={id} messages={pages.flatMap(page => page.messages ?? [])} current={around} />}
       </Loaded>
       <More query={query} />
       <Command>{`carillon moderation messages read${flags({ conversation: id, around, reason })}`}</Command>
-    </UploadsContext>
+    </>
+  );
+}
+
+function Hits({ id, reason, words }: { id: string; reason: string; words: string }) {
+  const request = { conversation_id: id, query: words };
+  const query = usePages("Backend.SearchMessages", request, { reason });
+  return (
+    <>
+      <Loaded query={query}>
+        {pages => {
+          const messages = pages.flatMap(page => page.hits ?? []).map(hit => hit.message!);
+          return (
+            <>
+              {pages.some(page => page.incomplete) && (
+                <Notice tone="warning">Some results may be missing. Search again later.</Notice>
+              )}
+              {messages.length || query.hasNextPage ? (
+                <Entries id={id} messages={messages} />
+              ) : (
+                <Empty icon={Search} title="No message found" />
+              )}
+            </>
+          );
+        }}
+      </Loaded>
+      <More query={query} />
+      <Command>{callCommand("SearchMessages", request) + flags({ reason })}</Command>
+    </>
+  );
+}
+
+function Entries({ id, messages, current }: { id: string; messages: Message[]; current?: number }) {
+  return (
+    <div className="entries">
+      {messages.map(({ seq = 0, ...message }) => (
+        <div key={seq} aria-current={seq === current}>
+          <MessageView
+            message={{ seq, ...message }}
+            actions={
+              message.content && (
+                <div className="row quiet">
+                  <a className="button" href={to.message(id, seq)}>
+                    Explain
+                  </a>
+                  <Action {...deletion(id, [seq])} />
+                </div>
+              )
+            }
+          />
+        </div>
+      ))}
+    </div>
   );
 }

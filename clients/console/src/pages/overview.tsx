@@ -28,6 +28,8 @@ declare const RUNBOOKS: Record<string, string>;
 const LINKS_MAX = 8;
 /** The problems that the page Integrations has details and a test for. */
 const INTEGRATION_KINDS = /_(WEBHOOK|PUSH|NOTIFICATION|TOKEN)_/;
+/** The faults of a node cause the problems of shards, so they come first, also if they are less severe. */
+const CAUSE_KINDS = /_(NODE_\w+|DISK_STALLED|DISK_PRESSURE|DATA_DAMAGED)$/;
 /** Webhook failures count if they are in so many last points: one minute. */
 const RECENT_POINTS = 6;
 
@@ -53,6 +55,8 @@ export const HEALTH = {
   },
 } as const;
 
+const isCause = ({ kind = "PROBLEM_KIND_UNSPECIFIED" }: Problem) => Number(CAUSE_KINDS.test(kind));
+
 export function OverviewPage() {
   const [problems, cluster] = [useCall("Admin.ListProblems", {}, { live: true }), useCluster()];
   const events = useCall("Admin.ListEvents", {}, { live: true });
@@ -76,9 +80,11 @@ export function OverviewPage() {
                     : !isOld && "Each shard has shown a quorum."}
                 </span>
               </header>
-              {problems.map((problem, at) => (
-                <ProblemRow key={at} problem={problem} />
-              ))}
+              {problems
+                .toSorted((a, b) => isCause(b) - isCause(a))
+                .map((problem, at) => (
+                  <ProblemRow key={at} problem={problem} />
+                ))}
             </section>
           );
         }}

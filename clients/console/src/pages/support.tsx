@@ -1,11 +1,12 @@
 // An agent's desk: who waits, and how long?
 import { openChat, type Chat, type contract } from "@carillon/client";
+import { memoryStore } from "@carillon/client/memory";
 import { useConversations, useProfile, useStatus } from "@carillon/client/react";
 import { ConversationView, useChat } from "@carillon/client/react/components";
 import { useInfiniteQuery, useMutation, useQuery } from "@tanstack/react-query";
 import { ArrowLeft, Headset, MessagesSquare } from "lucide-react";
 import { useEffect, useState } from "react";
-import { now, queries, useSession, type CallError } from "../api.ts";
+import { checkSession, now, queries, useSession, type CallError } from "../api.ts";
 import { AgentChat } from "../chat/answer.tsx";
 import { MessageView } from "../chat/content.tsx";
 import { callCommand, named, UrlForm, WATCH_MS } from "../chat/parts.tsx";
@@ -51,12 +52,24 @@ export function SupportPage() {
   );
 }
 
+/**
+ * The store is in the cache of queries, so it ends with the session. Until then it outlives the page, and
+ * the agent stays one device with one outbox.
+ */
+const storeOf = (user: string) =>
+  queries.fetchQuery({
+    queryKey: ["store", user],
+    queryFn: memoryStore,
+    staleTime: "static",
+    gcTime: Infinity,
+  });
+
 function useOpened(user: string, isDue: boolean) {
   const [opened, setOpened] = useState<{ chat?: Chat; error?: CallError }>({});
   useEffect(() => {
     if (!isDue) return;
     const onError = (error: Error) => setOpened(before => ({ ...before, error: error as CallError }));
-    const opening = openChat({ user, app: "carillon-console", onError });
+    const opening = storeOf(user).then(store => openChat({ user, store, app: "carillon-console", onError }));
     opening.then(chat => setOpened({ chat }), onError);
     return () => void opening.then(chat => chat.close(), onError);
   }, [user, isDue]);
@@ -140,11 +153,15 @@ function Desk({ user }: { user: string }) {
 
 function Connection() {
   const { state, error } = useStatus(useChat());
+  // The node closes the stream when the session ends.
+  useEffect(() => void (state !== "online" && checkSession()), [state, error]);
   if (state === "closed")
     return <Notice tone="critical">The chat has ended: {error?.message}. Reload the page.</Notice>;
   return (
     state === "offline" && (
-      <Notice tone="warning">The chat is offline. Your answers wait until it is back.</Notice>
+      <Notice tone="warning">
+        The chat is offline. Your answers wait until it is back. A reload discards them.
+      </Notice>
     )
   );
 }

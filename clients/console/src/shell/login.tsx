@@ -3,7 +3,7 @@ import { useMutation, useQuery } from "@tanstack/react-query";
 import { Bell } from "lucide-react";
 import { useEffect, useMemo } from "react";
 import { useLocation } from "wouter";
-import { errorOf, now, queries, send, useSession, type Session } from "../api.ts";
+import { checkSession, errorOf, now, queries, send, useSession, type Session } from "../api.ts";
 import { navigate, useUrlQuery } from "../location.ts";
 import { Button, Command, Failure, Field, Loaded, Notice, useTicking } from "../ui/blocks.tsx";
 import { plural } from "../ui/format.ts";
@@ -33,8 +33,6 @@ export const useSessionQuery = () =>
 
 export async function signOut() {
   await send("session", { method: "DELETE" });
-  // An agent's chat keeps its messages there.
-  for (const { name } of await indexedDB.databases()) indexedDB.deleteDatabase(name!);
   location.reload();
 }
 
@@ -142,7 +140,7 @@ export function Renewal() {
   );
   const isDue = useTicking(() => now() >= dueMs);
   useEffect(() => {
-    if (minutes <= 0) void queries.invalidateQueries({ queryKey: ["session"] });
+    if (minutes <= 0) checkSession();
     const inputs = document.querySelectorAll<HTMLInputElement>("main textarea, main input:focus");
     const isBusy = document.querySelector("[role=dialog]") || [...inputs].some(input => input.value);
     // One attempt for each session, so that a provider that is down leaves its last minutes.
