@@ -1,5 +1,6 @@
 //! Explanations of deliveries, and the rows behind a badge.
 
+use carillon_core::apply::EXPIRED_TOGETHER;
 use carillon_core::command::{ChangeGroup, HideMessages};
 use carillon_core::consent::Who;
 use carillon_core::contacts::{BlockMode, RelationChange};
@@ -63,6 +64,25 @@ fn explanation_follows_a_message_from_the_outbox_to_the_read() {
     assert_eq!(of_bo(&chat), (Some(Cause::Muted), true));
     chat.read("team", "bo", seq, None).expect("it exists");
     assert_eq!(of_bo(&chat), (None, false));
+}
+
+#[test]
+fn delivery_is_unknown_when_its_inbox_entry_has_expired() {
+    let mut chat = Chat {
+        inbox_ttl_s: 3_600,
+        ..Chat::new()
+    };
+    for number in 0..=EXPIRED_TOGETHER {
+        chat.sent(BOTH, "al", &format!("m{number}"));
+    }
+    chat.deliver_all(BOTH);
+    let inbox = |chat: &Chat| {
+        let explanation = explain(chat, BOTH, "bo", MessageKey::Seq(Seq(1)));
+        outcome(&explanation, Stage::Inbox)
+    };
+    assert_eq!(inbox(&chat), Some(Outcome::Yes));
+    chat.expire(3_600_000);
+    assert_eq!(inbox(&chat), Some(Outcome::Unknown));
 }
 
 #[test]
