@@ -89,8 +89,10 @@ def test_two_users_chat_during_all_suggested_commands(tmp_path):
         alice.load(urls[0])
         bob.load(urls[1])
         bob.wait_for("document.querySelector('.carillon-picture img')?.naturalWidth", 640)
-        select, *commands = re.findall(r"^  (\S.*?) +# ", output, re.MULTILINE)
+        select, console, *commands = re.findall(r"^  (\S.*?) +# ", output, re.MULTILINE)
         assert len(commands) == 4, output
+        with started("bash", "-ec", f"unset KUBECONFIG; {select}; exec {console}", until="/#/login/"):
+            pass
         for command in commands:
             shell(f"unset KUBECONFIG; {select}; {command}")
             alice.send(f"after {command}")

@@ -20,7 +20,7 @@ export function App({ chat }: { chat: Chat }) {
   // A sign-out in any tab closes the chat in all of them.
   if (state === "closed") return <SignIn user={chat.user} error={error} />;
   return (
-    <ChatProvider chat={chat} texts={texts}>
+    <ChatProvider chat={chat} texts={texts} mediaHosts={[location.host]}>
       <main className="carillon app" data-open={id !== undefined}>
         <Sidebar selectedId={id} />
         <section aria-label={texts.conversation}>
