@@ -3,7 +3,7 @@
 //! The cache needs no table: a file's name is its address, and its modification time its last use.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -13,6 +13,7 @@ use carillon_proto::v1::attachment::Kind;
 use crate::error::{Error, Result};
 use crate::model::NewFile;
 use crate::picture::Picture;
+use crate::preview::Reduced;
 use crate::video;
 
 /// The longest name of a saved file, without its number. File systems allow 255 bytes.
@@ -72,6 +73,27 @@ impl Drop for OutboxFile {
     }
 }
 
+/// A file that is ready for the outbox.
+#[derive(Debug)]
+pub(crate) struct Copied {
+    pub(crate) file: OutboxFile,
+    /// It has no address yet.
+    pub(crate) attachment: v1::Attachment,
+    /// The thumbnail that the SDK has made; may be empty.
+    pub(crate) thumbnail: Vec<u8>,
+    /// The small version of a picture, with its type and size.
+    pub(crate) preview: Option<(OutboxFile, v1::Media)>,
+}
+
+impl Copied {
+    pub(crate) fn keep(self) {
+        self.file.keep();
+        if let Some((file, _)) = self.preview {
+            file.keep();
+        }
+    }
+}
+
 pub(crate) fn outbox_directory(directory: &Path) -> PathBuf {
     directory.join("outbox")
 }
@@ -119,12 +141,8 @@ impl Files {
         }
     }
 
-    /// Copies a file to disk. Returns the copy and its attachment, which has no address yet.
-    pub(crate) fn copy(
-        &self,
-        file: NewFile,
-        kind: FileKind,
-    ) -> Result<(OutboxFile, v1::Attachment)> {
+    /// Copies a file to disk. A picture also gets its thumbnail and its small version.
+    pub(crate) fn copy(&self, file: NewFile, kind: FileKind) -> Result<Copied> {
         let copy = self.reserve();
         let picture = matches!(kind, FileKind::Image).then(|| Picture::read(&file.path));
         let picture = picture.transpose()?;
@@ -141,6 +159,11 @@ impl Files {
             Ok(size_bytes)
         };
         let size_bytes = write().map_err(|error| Error::file("copy", &file.path, error))?;
+        let reduced = picture.as_ref().map(Reduced::of).unwrap_or_default();
+        let preview = (reduced.preview).and_then(|(bytes, mime_type)| {
+            // The message can go without its small version.
+            self.write_preview(&bytes, mime_type).ok()
+        });
         let name = match file.path.file_name() {
             Some(name) if file.name.is_empty() => name.to_string_lossy().into_owned(),
             _ => file.name,
@@ -171,13 +194,28 @@ impl Files {
                 }))
             }
         };
-        Ok((
-            copy,
-            v1::Attachment {
+        Ok(Copied {
+            file: copy,
+            attachment: v1::Attachment {
                 fallback: name,
                 kind: Some(kind),
             },
-        ))
+            thumbnail: reduced.thumbnail,
+            preview,
+        })
+    }
+
+    fn write_preview(&self, bytes: &[u8], mime_type: &str) -> io::Result<(OutboxFile, v1::Media)> {
+        let file = self.reserve();
+        let mut target = File::create_new(file.path())?;
+        target.write_all(bytes)?;
+        target.sync_all()?;
+        let media = v1::Media {
+            mime_type: mime_type.to_owned(),
+            size_bytes: bytes.len() as u64,
+            ..Default::default()
+        };
+        Ok((file, media))
     }
 
     /// Returns the place of an address in the cache.
@@ -361,7 +399,8 @@ mod tests {
                 .copy(NewFile::new(&source, "image/gif"), FileKind::Image)
                 .expect("copied")
         };
-        let ((needed, attachment), (unneeded, _)) = (copy(), copy());
+        let (copied, unneeded) = (copy(), copy().file);
+        let (needed, attachment) = (copied.file, copied.attachment);
         assert!(
             matches!(attachment.kind, Some(Kind::Image(image)) if (image.width, image.height) == (3, 2))
         );

@@ -35,6 +35,7 @@ mod model;
 mod network;
 mod options;
 mod picture;
+mod preview;
 mod push;
 mod store;
 mod timeline;
@@ -63,6 +64,7 @@ pub use model::{
     TimelineState, Unsent, User,
 };
 pub use options::{Limits, Options, TokenSource};
+pub use preview::preview_of;
 pub use push::decrypt_notification;
 pub use timeline::{Events, Timeline};
 pub use updates::{StatusUpdates, Update, Updates};

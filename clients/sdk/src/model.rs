@@ -318,7 +318,8 @@ pub struct NewFile {
     pub mime_type: String,
     /// The name that recipients see. Empty: the last part of `path`.
     pub name: String,
-    /// A small picture to show until the file is loaded: at most 16,384 bytes; may be empty.
+    /// A small picture to show until the file is loaded: at most 16,384 bytes. If it is empty, the
+    /// SDK makes one for a picture.
     pub thumbnail: Vec<u8>,
 }
 

@@ -25,7 +25,7 @@ const WEBP_CHUNKS: &[u8] = b"VP8 VP8LVP8XALPHANIMANMFICCP";
 pub(crate) struct Picture {
     pub(crate) bytes: Bytes,
     /// From 1 (upright) to 8, as in EXIF.
-    orientation: u8,
+    pub(crate) orientation: u8,
 }
 
 impl Picture {
@@ -55,7 +55,7 @@ impl Picture {
         size.map(|pixels| u32::try_from(pixels).unwrap_or(0))
     }
 
-    fn clean(bytes: Bytes) -> Option<Self> {
+    pub(crate) fn clean(bytes: Bytes) -> Option<Self> {
         let is_among =
             |names: &[u8], name: [u8; 4]| names.windows(4).step_by(4).any(|kept| kept == name);
         let (orientation, bytes) = if let Ok(mut jpeg) = Jpeg::from_bytes(bytes.clone()) {
@@ -124,13 +124,14 @@ fn exif_of(orientation: u8) -> Option<Bytes> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use img_parts::png::PngChunk;
 
     use super::*;
 
     /// Little-endian EXIF data with the orientation 6.
-    const EXIF: &[u8] = b"II\x2a\0\x08\0\0\0\x01\0\x12\x01\x03\0\x01\0\0\0\x06\0\0\0\0\0\0\0GPS";
+    pub(crate) const EXIF: &[u8] =
+        b"II\x2a\0\x08\0\0\0\x01\0\x12\x01\x03\0\x01\0\0\0\x06\0\0\0\0\0\0\0GPS";
 
     fn assert_clean(bytes: Bytes) -> Bytes {
         let picture = Picture::clean(bytes).expect("a picture");

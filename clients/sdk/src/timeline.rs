@@ -92,6 +92,7 @@ impl Timeline {
 
     /// Like [`Timeline::send`], with a picture as the first attachment. The SDK reads its width and
     /// height, removes its metadata except the orientation, and uploads it. The caption may be empty.
+    /// The SDK adds a thumbnail, and a small version for [`preview_of`](crate::preview_of).
     ///
     /// # Errors
     /// `FILE_FAILED` if the file cannot be copied, `UNSUPPORTED_PICTURE` unless it is a JPEG, PNG,
@@ -234,7 +235,7 @@ impl Timeline {
         &self,
         files: Vec<NewFile>,
         kind: Option<FileKind>,
-        mut message: NewMessage,
+        message: NewMessage,
     ) -> Result<String> {
         let count = files.len() + message.content.attachments.len();
         if count > ATTACHMENTS_MAX as usize {
@@ -245,9 +246,7 @@ impl Timeline {
         let mut copies = Vec::new();
         for file in files {
             let kind = kind.unwrap_or_else(|| FileKind::of(&file.mime_type));
-            let (copy, attachment) = self.view.worker().copy_file(file, kind).await?;
-            message.content.attachments.insert(copies.len(), attachment);
-            copies.push(copy);
+            copies.push(self.view.worker().copy_file(file, kind).await?);
         }
         let send = (self.view).run(|engine, id| engine.send(id, message, copies));
         send.await

@@ -10,14 +10,13 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant, SystemTime};
 
 use carillon_client::ChatRequest;
-use carillon_proto::v1;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, oneshot, watch};
 
 use crate::diff::Keyed;
 use crate::engine::{Engine, Input, Now, ViewId};
 use crate::error::{Error, Result};
-use crate::files::{FileKind, Files, OutboxFile};
+use crate::files::{Copied, FileKind, Files};
 use crate::model::{NewFile, Progress, PushStatus, Status};
 use crate::network::{self, Cluster, Network, Registration};
 use crate::options::Options;
@@ -228,11 +227,7 @@ impl Worker {
         saved.await.map_err(|_| Error::closed("chat"))?
     }
 
-    pub(crate) async fn copy_file(
-        &self,
-        file: NewFile,
-        kind: FileKind,
-    ) -> Result<(OutboxFile, v1::Attachment)> {
+    pub(crate) async fn copy_file(&self, file: NewFile, kind: FileKind) -> Result<Copied> {
         let files = self.0.files.clone();
         let copied = self
             .0

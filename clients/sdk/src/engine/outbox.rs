@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use carillon_proto::limits::{CONTENT_BYTES_MAX, DRAFT_BYTES_MAX};
+use carillon_proto::limits::{ATTRIBUTES_MAX, CONTENT_BYTES_MAX, DRAFT_BYTES_MAX};
 use carillon_proto::v1;
 use carillon_proto::v1::attachment::Kind;
 use prost::Message as _;
@@ -14,12 +14,17 @@ use super::timelines::check_seq;
 use super::window::Scroll;
 use super::{Engine, Purpose, ViewId, change};
 use crate::error::{Error, Result};
-use crate::files::OutboxFile;
+use crate::files::Copied;
 use crate::model::{Delivery, NewMessage};
-use crate::store::{Action, OutboxEntry, Outgoing, Stored, StoredRow};
+use crate::preview::attribute_of;
+use crate::store::{Action, OutboxEntry, Outgoing, Preview, Stored, StoredRow};
 
 /// The ids of this device's messages start with this many characters of the device's id.
 const ID_PREFIX_LENGTH: usize = 16;
+/// The SDK's thumbnails fill a content only up to this size, which leaves room for an edit.
+const WITH_THUMBNAILS_BYTES_MAX: usize = CONTENT_BYTES_MAX / 2;
+/// The room in a content for the addresses of 30 pictures and of their small versions.
+const ADDRESSES_BYTES_MAX: usize = 4_096;
 
 /// An outbox entry with the state of its attempts, which is not stored.
 #[derive(Debug)]
@@ -80,7 +85,56 @@ pub(super) fn files_of(outgoing: &Outgoing) -> impl Iterator<Item = (&String, &v
         Kind::File(file) => file.media.as_ref(),
         _ => None,
     });
-    outgoing.files.iter().zip(media)
+    let previews = (outgoing.previews.iter()).map(|preview| (&preview.name, &preview.media));
+    outgoing.files.iter().zip(media).chain(previews)
+}
+
+/// Makes the files the first attachments. Adds the thumbnails and the small versions for which the
+/// content has room, so that they never cause a rejection.
+fn attach(content: &mut v1::Content, files: &mut [Copied]) -> Vec<Preview> {
+    for (index, copied) in files.iter().enumerate() {
+        content.attachments.insert(index, copied.attachment.clone());
+    }
+    let mut previews = Vec::new();
+    for (index, copied) in files.iter_mut().enumerate() {
+        let content_bytes = content.encoded_len();
+        if content_bytes + copied.thumbnail.len() <= WITH_THUMBNAILS_BYTES_MAX
+            && let Some(Kind::Image(image)) = &mut content.attachments[index].kind
+            && let Some(media) = &mut image.media
+            && media.thumbnail.is_empty()
+        {
+            media.thumbnail = std::mem::take(&mut copied.thumbnail).into();
+        }
+        if content_bytes + ADDRESSES_BYTES_MAX > CONTENT_BYTES_MAX
+            || content.attributes.len() >= ATTRIBUTES_MAX as usize
+        {
+            copied.preview = None;
+        }
+        if let Some((file, media)) = &copied.preview {
+            let attribute = attribute_of(index);
+            content.attributes.insert(attribute.clone(), String::new());
+            previews.push(Preview {
+                attribute,
+                name: file.name().to_owned(),
+                media: media.clone(),
+            });
+        }
+    }
+    previews
+}
+
+/// Copies the addresses of the small versions into their attributes.
+fn name_previews(outgoing: &mut Outgoing) {
+    if let Some(content) = &mut outgoing.request.content {
+        for Preview {
+            attribute, media, ..
+        } in &outgoing.previews
+        {
+            content
+                .attributes
+                .insert(attribute.clone(), media.url.clone());
+        }
+    }
 }
 
 /// Returns the first file of a message that is not uploaded.
@@ -110,10 +164,11 @@ impl Engine {
     pub(crate) fn send(
         &mut self,
         view: ViewId,
-        message: NewMessage,
-        files: Vec<OutboxFile>,
+        mut message: NewMessage,
+        mut files: Vec<Copied>,
     ) -> Result<String> {
         let (id, _) = self.timeline(view)?;
+        let previews = attach(&mut message.content, &mut files);
         check_content(&message.content)?;
         // The ids sort in the order of writing. The random part keeps them unique if a backup of the
         // store is restored.
@@ -128,11 +183,15 @@ impl Engine {
                 first_attempt_ms: 0,
             },
             after_seq: 0,
-            files: files.iter().map(|file| file.name().to_owned()).collect(),
+            files: files
+                .iter()
+                .map(|copied| copied.file.name().to_owned())
+                .collect(),
+            previews,
             rejection: None,
         };
         self.add_entry(&id, Action::Send(Box::new(outgoing)))?;
-        files.into_iter().for_each(OutboxFile::keep);
+        files.into_iter().for_each(Copied::keep);
         let (_, timeline) = self.timeline(view)?;
         if !timeline.window.is_at_end() {
             timeline.window.scroll(Scroll::Newest);
@@ -285,6 +344,7 @@ impl Engine {
             && let Action::Send(outgoing) = &mut entry.action
         {
             update(outgoing);
+            name_previews(outgoing);
             self.store.save_entry(Some(position), entry)?;
             let id = entry.conversation.clone();
             self.touch(&id);
@@ -333,7 +393,8 @@ impl Engine {
         self.outbox
             .values()
             .filter_map(Pending::outgoing)
-            .flat_map(|outgoing| outgoing.files.clone())
+            .flat_map(files_of)
+            .map(|(name, _)| name.clone())
             .collect()
     }
 

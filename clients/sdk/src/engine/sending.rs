@@ -363,7 +363,7 @@ impl Engine {
     }
 }
 
-/// Returns the addresses of the files that the SDK uploads for a message.
+/// Returns the addresses of the files that the SDK uploads for a message, in the order of `files_of`.
 fn urls_of(outgoing: &mut Outgoing) -> impl Iterator<Item = &mut String> {
     let count = outgoing.files.len();
     let attachments = (outgoing.request.content.iter_mut()).flat_map(|all| &mut all.attachments);
@@ -374,5 +374,9 @@ fn urls_of(outgoing: &mut Outgoing) -> impl Iterator<Item = &mut String> {
         Kind::File(file) => file.media.as_mut(),
         _ => None,
     });
-    media.take(count).map(|media| &mut media.url)
+    let previews = (outgoing.previews.iter_mut()).map(|preview| &mut preview.media);
+    media
+        .take(count)
+        .chain(previews)
+        .map(|media| &mut media.url)
 }

@@ -14,7 +14,7 @@ use rusqlite::{Connection, OptionalExtension, Params, Row, params};
 pub(crate) use self::conversations::StoredRow;
 pub(crate) use self::incoming::IncomingCursor;
 pub(crate) use self::messages::{Order, Span, Stored};
-pub(crate) use self::outbox::{Action, OutboxEntry, Outgoing};
+pub(crate) use self::outbox::{Action, OutboxEntry, Outgoing, Preview};
 use crate::error::{Error, Result};
 use crate::lock::{IfLocked, lock_file};
 

@@ -28,7 +28,48 @@ pub(crate) struct Outgoing {
     /// The names of the copies of the first attachments' files. An attachment has no address until
     /// its file is uploaded.
     pub(crate) files: Vec<String>,
+    /// The small versions of the pictures among those files.
+    pub(crate) previews: Vec<Preview>,
     pub(crate) rejection: Option<Error>,
+}
+
+/// The small version of a picture. It is no attachment: an attribute gets its address.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Preview {
+    pub(crate) attribute: String,
+    /// The name of its file.
+    pub(crate) name: String,
+    /// Its type, its size, and its address once it is uploaded.
+    pub(crate) media: v1::Media,
+}
+
+impl Preview {
+    /// Returns its word in the column `text`. The other words are names of files, without commas.
+    fn to_word(&self) -> String {
+        let Self {
+            attribute,
+            name,
+            media,
+        } = self;
+        format!(
+            "{attribute},{name},{},{},{}",
+            media.mime_type, media.size_bytes, media.url
+        )
+    }
+
+    fn from_word(word: &str) -> Option<Self> {
+        let mut parts = word.splitn(5, ',');
+        Some(Self {
+            attribute: parts.next()?.to_owned(),
+            name: parts.next()?.to_owned(),
+            media: v1::Media {
+                mime_type: parts.next()?.to_owned(),
+                size_bytes: parts.next()?.parse().ok()?,
+                url: parts.next()?.to_owned(),
+                ..Default::default()
+            },
+        })
+    }
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -58,7 +99,9 @@ impl Store {
         let (kind, seq, text, body) = match &entry.action {
             Action::Send(outgoing) => {
                 rejection = outgoing.rejection.as_ref();
-                files = outgoing.files.join(" ");
+                let mut words = outgoing.files.clone();
+                words.extend(outgoing.previews.iter().map(Preview::to_word));
+                files = words.join(" ");
                 (
                     "send",
                     outgoing.after_seq,
@@ -110,10 +153,15 @@ fn action(row: &Row<'_>) -> rusqlite::Result<Action> {
                 .get::<_, Option<String>>(7)?
                 .zip(row.get::<_, Option<String>>(8)?);
             let until_ms = row.get(9)?;
+            let names = text.split_whitespace().filter(|word| !word.contains(','));
             Action::Send(Box::new(Outgoing {
                 request: decode(row, 6)?,
                 after_seq: seq,
-                files: text.split_whitespace().map(str::to_owned).collect(),
+                files: names.map(str::to_owned).collect(),
+                previews: text
+                    .split_whitespace()
+                    .filter_map(Preview::from_word)
+                    .collect(),
                 rejection: rejection.map(|(reason, message)| Error {
                     until_ms,
                     ..Error::new(&reason, message)

@@ -40,6 +40,10 @@ pub(super) struct Cluster {
     pub(super) oldest_revision: u64,
     /// The name in all profiles.
     pub(super) name: String,
+    /// The names of the uploaded files. The address of a file is `media:` and its name.
+    pub(super) uploads: Vec<String>,
+    /// Further uploads fail.
+    pub(super) uploads_max: usize,
 }
 
 impl Cluster {
@@ -176,6 +180,11 @@ impl Cluster {
                 action: Action::Draft { text },
                 ..
             } if text.is_empty() => Response::Stored,
+            Request::Upload { name, .. } if self.uploads.len() < self.uploads_max => {
+                let url = format!("media:{name}");
+                self.uploads.push(name);
+                Response::Uploaded { url }
+            }
             Request::Upload { .. } => {
                 return Err(Error {
                     is_transient: true,

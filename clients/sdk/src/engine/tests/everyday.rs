@@ -1,6 +1,5 @@
 //! Drafts, blocked uploads and changed names.
 
-use carillon_proto::v1;
 use carillon_proto::v1::message::Body;
 
 use super::Run;
@@ -36,13 +35,9 @@ fn blocked_upload_is_rejected_and_later_text_is_sent() {
     std::fs::write(&source, "notes").expect("written");
     let files = Files::open(directory.path(), 1, &[]).expect("opened");
     let copied = files.copy(NewFile::new(source, "text/plain"), FileKind::File);
-    let (copy, attachment) = copied.expect("copied");
-    let content = v1::Content {
-        attachments: vec![attachment],
-        ..Default::default()
-    };
+    let copy = copied.expect("copied");
     let sent = run.device().turn(|engine| {
-        engine.send(TIMELINE, content.into(), vec![copy])?;
+        engine.send(TIMELINE, "".into(), vec![copy])?;
         engine.send(TIMELINE, "later".into(), Vec::new())
     });
     sent.expect("accepted");
