@@ -82,7 +82,8 @@ pub struct NewFile {
     /// The name that recipients see. Default: the last part of the path.
     #[uniffi(default = "")]
     pub name: String,
-    /// A small picture to show until the file is loaded: at most 16,384 bytes.
+    /// A small picture to show until the file is loaded: at most 16,384 bytes. Default: the SDK
+    /// makes one for a picture.
     #[uniffi(default = None)]
     pub thumbnail: Option<Vec<u8>>,
 }

@@ -7,11 +7,13 @@ import json
 import os
 import re
 import signal
+import struct
 import subprocess
 import sys
 import tempfile
 import unittest
 import uuid
+import zlib
 from collections.abc import AsyncIterable, AsyncIterator, Callable
 from pathlib import Path
 from typing import Any, TypeVar
@@ -46,6 +48,17 @@ async def until(view: AsyncIterable[T], condition: Callable[[T], object]) -> T:
 
 def sent(snapshot: carillon.TimelineSnapshot) -> list[str]:
     return [item.text for item in snapshot.items if item.delivery.state is DeliveryState.SENT]
+
+
+def noisy_png(width: int, height: int) -> bytes:
+    def chunk(body: bytes) -> bytes:
+        return struct.pack(">I", len(body) - 4) + body + struct.pack(">I", zlib.crc32(body))
+
+    # 8 bits for each of red, green and blue. A line starts with its filter.
+    header = struct.pack(">IIBBBBB", width, height, 8, 2, 0, 0, 0)
+    lines = b"".join(b"\0" + os.urandom(3 * width) for _ in range(height))
+    bodies = b"IHDR" + header, b"IDAT" + zlib.compress(lines), b"IEND"
+    return b"\x89PNG\r\n\x1a\n" + b"".join(map(chunk, bodies))
 
 
 class ChatTest(unittest.IsolatedAsyncioTestCase):
@@ -83,6 +96,19 @@ class ChatTest(unittest.IsolatedAsyncioTestCase):
         )
         await ben.report(report)
         await self.assert_fails("INVALID_REQUEST", ann.report(report))
+
+    async def test_recipient_downloads_the_small_version_of_a_picture(self) -> None:
+        ann, ben = await self.open(self.ann), await self.open(self.ben)
+        source = self.directory / "wide.png"
+        source.write_bytes(noisy_png(804, 16))
+        outgoing = await ann.timeline(f"@{self.ben}")
+        await outgoing.send_image(source, "image/png", "look")
+        (item,) = (await until(await ben.timeline(f"@{self.ann}"), sent)).items
+        media = item.attachments[0].media
+        assert media is not None
+        small = (await ben.download(media.preview_url)).read_bytes()
+        self.assertEqual((small[:2], media.thumbnail[:2]), (b"\xff\xd8", b"\xff\xd8"))
+        self.assertLess(len(small), media.size_bytes)
 
     async def test_messenger_accepts_an_invitation_pins_and_raises_chat_errors(self) -> None:
         ann, ben = await self.open(self.ann), await self.open(self.ben)

@@ -98,6 +98,9 @@ pub struct Attachment {
 pub struct Media {
     /// The file's address. The chat downloads those that start with `media:`.
     pub url: String,
+    /// The address of a picture for a bubble or a grid: its small version, or else `url`. Empty for
+    /// other kinds.
+    pub preview_url: String,
     /// The original file name. The sender chose it, so do not use it as a path.
     pub name: String,
     pub mime_type: String,
@@ -225,6 +228,7 @@ impl From<sdk::Delivery> for Delivery {
 fn media(media: Option<proto::Media>, width: u32, height: u32, duration_ms: u32) -> Option<Media> {
     media.map(|media| Media {
         url: media.url,
+        preview_url: String::new(),
         name: media.name,
         mime_type: media.mime_type,
         size_bytes: long(media.size_bytes),
@@ -268,6 +272,24 @@ impl From<proto::Attachment> for Attachment {
     }
 }
 
+fn attachments_of(content: &proto::Content) -> Vec<Attachment> {
+    let convert = |(index, attachment): (usize, &proto::Attachment)| {
+        let mut attachment = Attachment::from(attachment.clone());
+        if let Some(media) = &mut attachment.media {
+            media.preview_url = sdk::preview_of(content, index)
+                .unwrap_or_default()
+                .to_owned();
+        }
+        attachment
+    };
+    content
+        .attachments
+        .iter()
+        .enumerate()
+        .map(convert)
+        .collect()
+}
+
 impl From<sdk::TimelineItem> for TimelineItem {
     fn from(item: sdk::TimelineItem) -> Self {
         let content = item.message.content().cloned().unwrap_or_default();
@@ -293,7 +315,7 @@ impl From<sdk::TimelineItem> for TimelineItem {
             edited: item.edited,
             is_deleted_by_moderator,
             reply_to_seq: (content.reply_to_seq != 0).then(|| long(content.reply_to_seq)),
-            attachments: content.attachments.into_iter().map(Into::into).collect(),
+            attachments: attachments_of(&content),
             reactions: reactions.collect(),
             delivery: item.delivery.into(),
             local_paths: (item.local_paths.iter())

@@ -96,6 +96,7 @@ class Timeline(View[TimelineSnapshot]):
         Args:
             name: The name that recipients see. Default: the last part of `path`.
             thumbnail: A small picture to show until the file is loaded; at most 16,384 bytes.
+                By default the SDK makes one.
 
         Raises:
             ChatError: `FILE_FAILED` if the file cannot be copied, `UNSUPPORTED_PICTURE`.
