@@ -145,6 +145,24 @@ class ChatTest {
     }
 
     @Test
+    fun `messenger accepts an invitation, pins and throws chat exceptions`() = test {
+        val (owner, guest) = open(ann) to open(ben)
+        val group = owner.messenger { createConversation("Team", listOf(ben)) }
+        guest.messenger { leaveConversation(group) }
+        assertEquals(listOf(ben), owner.messenger { addMembers(group, listOf(ben)) })
+        guest.messenger { acceptInvitation(group) }
+        val timeline = guest.timeline(group)
+        timeline.send("hello")
+        val item = timeline.items.first { "hello" in it.sent() }.single { it.text == "hello" }
+        val seq = assertNotNull(item.seq)
+        assertFalse(guest.messenger { permissions(group) }.use { it.message(item).pin })
+        assertReason("INSUFFICIENT_ROLE") { guest.messenger { pinMessage(group, seq) } }
+        owner.messenger { setRole(group, ben, MemberRole.ADMIN) }
+        guest.messenger { pinMessage(group, seq) }
+        assertEquals(listOf("hello"), owner.messenger { pins(group) }.items.map { it.text })
+    }
+
+    @Test
     fun `presence follows a user`() = test {
         val users = open(ann).presence(listOf(ben)).users
         users.first { it.singleOrNull()?.online == false }
