@@ -218,6 +218,11 @@ class Play:
             "a report about bob",
         )
 
+    async def step_pin(self, message: str, error: str | None = None) -> None:
+        found = await self._command("pin", message=message, error=error)
+        expected = {} if error else {"text": message}
+        require(found == expected, f"expected {expected}, found {found}")
+
     async def step_set_token(self, token_seconds: int, device: str = "phone") -> None:
         token = self._site.token(self._id(DEVICES[device]), token_seconds)
         await (await self._device(device)).command("set_token", token=token)

@@ -56,6 +56,7 @@ STEPS = {
     "set_push_target": "app_id! error",
     "delete_push_target": "",
     "report": "message!",
+    "pin": "message! error",
     "foreground": "device",
     "background": "device",
     "kill": "device",

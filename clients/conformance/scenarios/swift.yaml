@@ -60,3 +60,15 @@ report:
     - open
     - timeline: [one]
     - report: one
+
+messenger:
+  about: A call of the messenger throws the cluster's reason, and succeeds once the user has the role.
+  conversation: team
+  steps:
+    - CreateConversation: {name: Team, member_ids: [alice, carol]}
+    - say: one
+    - start
+    - status: online
+    - pin: {message: one, error: INSUFFICIENT_ROLE}
+    - UpdateMember: {member_id: alice, role: MEMBER_ROLE_ADMIN}
+    - pin: one

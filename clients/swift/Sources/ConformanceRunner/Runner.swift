@@ -65,6 +65,11 @@ final class Runner {
         case "follow":
             let follows = try await feed.follow(command.user!)
             return ["state": follows ? "following" : "requested"]
+        case "pin":
+            let (id, seq) = (command.conversation!, command.seq!)
+            try await chat.messenger { try await $0.pinMessage(id: id, seq: seq) }
+            let pins = try await chat.messenger { try await $0.pins(id: id) }
+            return ["text": pins.items.first?.text ?? ""]
         case "decrypt":
             let directory = URL(fileURLWithPath: command.directory!)
             let userInfo: [AnyHashable: Any] = ["carillon": command.payload!]
