@@ -5,14 +5,17 @@ mod changes;
 mod lists;
 mod permissions;
 
-use carillon_proto::limits::FORWARDS_MAX;
+use carillon_proto::limits::{CONTENT_BYTES_MAX, FORWARDS_MAX, MEDIA_MAX};
 use carillon_proto::v1;
+use carillon_proto::v1::attachment::Kind;
+use prost::Message as _;
 
 pub use self::lists::Page;
 pub use self::permissions::{MemberPermissions, MessagePermissions, Permissions, SendDenied};
 use crate::chat::Chat;
 use crate::error::{Error, Result};
 use crate::model::NewMessage;
+use crate::preview::attribute_of;
 use crate::timeline::Timeline;
 
 /// Lists show the fallback of forwarded messages as their preview.
@@ -165,11 +168,83 @@ fn forwarded(messages: &[v1::Message]) -> Result<v1::Attachment> {
     let fallbacks = first.attachments.iter().map(|one| one.fallback.as_str());
     let mut texts = std::iter::once(first.text.as_str()).chain(fallbacks);
     let text = texts.find(|text| !text.is_empty()).unwrap_or("↪");
+    let mut all = v1::Forwarded {
+        title: String::new(),
+        messages: copies,
+    };
+    // Small versions and thumbnails must not cause a rejection. The comment needs room, too.
+    let encoded = all.encode_to_vec();
+    let addresses = encoded.windows(6).filter(|part| *part == b"media:");
+    let drops_previews = addresses.count() > MEDIA_MAX;
+    let drops_thumbnails = encoded.len() > CONTENT_BYTES_MAX / 2;
+    lighten(&mut all, drops_previews, drops_thumbnails);
     Ok(v1::Attachment {
         fallback: text.chars().take(FALLBACK_CHARACTERS_MAX).collect(),
-        kind: Some(v1::attachment::Kind::Forwarded(v1::Forwarded {
-            title: String::new(),
-            messages: copies,
-        })),
+        kind: Some(Kind::Forwarded(all)),
     })
+}
+
+/// Removes the small versions or the thumbnails of all forwarded pictures.
+fn lighten(all: &mut v1::Forwarded, drops_previews: bool, drops_thumbnails: bool) {
+    for content in all.messages.iter_mut().flat_map(|copy| &mut copy.content) {
+        for (index, attachment) in content.attachments.iter_mut().enumerate() {
+            if drops_previews {
+                content.attributes.remove(&attribute_of(index));
+            }
+            match &mut attachment.kind {
+                Some(Kind::Forwarded(inner)) => lighten(inner, drops_previews, drops_thumbnails),
+                Some(Kind::Image(image)) => {
+                    if drops_thumbnails && let Some(media) = &mut image.media {
+                        media.thumbnail.clear();
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use carillon_proto::v1::message::Body;
+
+    use super::*;
+
+    fn picture(thumbnail_bytes: usize, has_preview: bool) -> v1::Message {
+        let image = v1::Image {
+            media: Some(v1::Media {
+                url: "media:a".to_owned(),
+                thumbnail: std::iter::repeat_n(0_u8, thumbnail_bytes).collect(),
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        let mut content = v1::Content::default();
+        content.attachments.push(v1::Attachment {
+            kind: Some(Kind::Image(Box::new(image))),
+            ..Default::default()
+        });
+        let preview = has_preview.then(|| (attribute_of(0), "media:b".to_owned()));
+        content.attributes.extend(preview);
+        v1::Message {
+            seq: 1,
+            body: Some(Body::Content(content)),
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn forwarded_pictures_lose_thumbnails_and_small_versions_when_they_are_many() {
+        for (count, expected) in [
+            (2, picture(3_000, true)),
+            (50, picture(0, true)),
+            (51, picture(0, false)),
+        ] {
+            let attachment = forwarded(&vec![picture(3_000, true); count]).expect("accepted");
+            let Some(Kind::Forwarded(all)) = attachment.kind else {
+                panic!("the attachment has no copies");
+            };
+            assert_eq!(all.messages[0].content.as_ref(), expected.content());
+        }
+    }
 }
