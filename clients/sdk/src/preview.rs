@@ -12,6 +12,7 @@ use image::codecs::jpeg::{JpegDecoder, JpegEncoder};
 use image::codecs::png::{CompressionType, FilterType, PngDecoder, PngEncoder};
 use image::codecs::webp::WebPDecoder;
 use image::{ExtendedColorType, ImageDecoder, ImageEncoder, Limits};
+use img_parts::png::Png;
 
 use crate::picture::Picture;
 
@@ -67,8 +68,9 @@ impl Reduced {
         let profile = profile.filter(|profile| profile.get(16..20) == Some(&b"RGB "[..]));
         let full = Raster::decode(decoder)?;
         let small = full.shrink(PREVIEW_PIXELS, picture.orientation);
-        // The small version of an animated picture would not move.
-        let preview = if is_animated || full.width.max(full.height) <= PREVIEW_PIXELS {
+        // The small version of an animated picture would not move, and that of an HDR one is pale.
+        let needs_original = is_animated || is_hdr_png(picture);
+        let preview = if needs_original || full.width.max(full.height) <= PREVIEW_PIXELS {
             None
         } else if small.pixels().iter().all(|pixel| pixel[3] == OPAQUE) {
             small.jpeg(PREVIEW_QUALITY, profile).zip(Some("image/jpeg"))
@@ -81,6 +83,14 @@ impl Reduced {
             preview: preview.filter(|(bytes, _)| bytes.len() < picture.bytes.len()),
         })
     }
+}
+
+/// Whether a picture is a PNG picture with the transfer function PQ (16) or HLG (18).
+fn is_hdr_png(picture: &Picture) -> bool {
+    Png::from_bytes(picture.bytes.clone()).is_ok_and(|png| {
+        let chunk = png.chunk_by_type(*b"cICP");
+        chunk.is_some_and(|chunk| matches!(chunk.contents()[..], [_, 16 | 18, ..]))
+    })
 }
 
 /// Returns the decoder of a picture, and whether the picture is animated.
@@ -239,7 +249,7 @@ pub(crate) mod tests {
     use image::metadata::Orientation;
     use image::{DynamicImage, Rgba, RgbaImage};
     use img_parts::jpeg::Jpeg;
-    use img_parts::png::{Png, PngChunk};
+    use img_parts::png::PngChunk;
     use img_parts::{Bytes, ImageEXIF as _, ImageICC as _};
     use rand::rngs::StdRng;
     use rand::{Rng, SeedableRng};
@@ -350,7 +360,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn small_compact_or_animated_picture_gets_only_a_thumbnail() {
+    fn small_compact_animated_or_hdr_picture_gets_only_a_thumbnail() {
         let mut animated = Png::from_bytes(png(&flag(WIDTH, OPAQUE))).expect("a picture");
         // One frame, which covers the picture.
         let frame = [0, WIDTH, HEIGHT, 0, 0, 0].map(u32::to_be_bytes).concat();
@@ -360,6 +370,9 @@ pub(crate) mod tests {
         ] {
             animated.chunks_mut().insert(1, chunk);
         }
+        let mut hdr = Png::from_bytes(png(&flag(WIDTH, OPAQUE))).expect("a picture");
+        let pq = PngChunk::new(*b"cICP", Bytes::from_static(&[9, 16, 0, 1]));
+        hdr.chunks_mut().insert(1, pq);
         let mut compact = Vec::new();
         let white = RgbaImage::from_pixel(WIDTH, HEIGHT, Rgba([255; 4]));
         let encoder =
@@ -369,6 +382,7 @@ pub(crate) mod tests {
             png(&flag(800, OPAQUE)),
             Bytes::from(compact),
             animated.encoder().bytes(),
+            hdr.encoder().bytes(),
         ] {
             let reduced = reduce(file);
             assert!(reduced.preview.is_none() && !reduced.thumbnail.is_empty());
