@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use carillon_base::clock::now;
 use carillon_config::newest_version;
-use carillon_control::map::{META_SHARD, MetaState, ShardDescriptor};
-use carillon_core::ids::ShardId;
+use carillon_control::map::{META_SHARD, MetaState, NodeState, ShardDescriptor};
+use carillon_core::ids::{NodeId, ShardId};
 use carillon_proto::KUBERNETES_MANAGER_PREFIX;
 use carillon_proto::admin::replica_status::Role;
 use carillon_proto::admin::{
@@ -22,7 +22,7 @@ use crate::convert::{
 };
 use crate::errors::blockers;
 use crate::placement::reported_work;
-use crate::quorum::{Quorum, quorums};
+use crate::quorum::{Quorum, Statuses, quorums};
 use crate::roles::{demotion_to_proto, promotion_to_proto, standby_to_proto};
 
 /// The actor of events that the cluster caused automatically.
@@ -122,7 +122,7 @@ impl AdminService {
             self.descriptor(ShardId(shard)).await?;
         }
         let mut replicas: BTreeMap<u32, Vec<ReplicaStatus>> = BTreeMap::new();
-        replicas.insert(META_SHARD.0, Vec::new());
+        replicas.insert(META_SHARD.0, meta_replicas(&meta, &statuses));
         for descriptor in &meta.map.shards {
             replicas.insert(
                 descriptor.shard_id.0,
@@ -265,6 +265,25 @@ impl AdminService {
     }
 }
 
+/// The replicas of the meta group, each with an unknown role. The group has no descriptor: each node
+/// has a replica, whose id is the node's. That of a lost node counts only while it votes.
+fn meta_replicas(meta: &MetaState, statuses: &Statuses) -> Vec<ReplicaStatus> {
+    let votes = |node: NodeId| {
+        let mut answers = statuses.values().flatten();
+        answers.any(|status| status.meta_voter_node_ids.contains(&node.0))
+    };
+    meta.node_states
+        .iter()
+        .filter(|(node, state)| **state != NodeState::Lost || votes(**node))
+        .map(|(node, _)| ReplicaStatus {
+            node_id: node.0,
+            replica_id: node.0,
+            role: Role::Unknown.into(),
+            ..ReplicaStatus::default()
+        })
+        .collect()
+}
+
 /// The round trip to each node of the map, in microseconds; 0 if there is none.
 fn in_node_order(meta: &MetaState, round_trips: &[RoundTrip]) -> Vec<u32> {
     let to_nodes = meta.map.nodes.iter().map(|node| {
@@ -312,5 +331,31 @@ fn shard_state(
         ShardState::OverReplicated
     } else {
         ShardState::Healthy
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use carillon_proto::internal::StatusResponse;
+
+    use super::*;
+
+    #[test]
+    fn meta_replica_stays_when_its_node_does_not_answer() {
+        use NodeState::{Active, Lost};
+        let states = [Active, Active, Lost, Lost, Active];
+        let meta = MetaState {
+            node_states: (1..=5).map(NodeId).zip(states).collect(),
+            ..MetaState::default()
+        };
+        let answer = StatusResponse {
+            meta_voter_node_ids: vec![1, 2, 3],
+            ..StatusResponse::default()
+        };
+        let statuses = Statuses::from([(NodeId(1), Some(answer)), (NodeId(2), None)]);
+        let replicas = meta_replicas(&meta, &statuses);
+        let nodes: Vec<u64> = replicas.iter().map(|replica| replica.node_id).collect();
+        assert_eq!(nodes, [1, 2, 3, 5]);
+        assert_eq!(replicas[1].role(), Role::Unknown);
     }
 }
