@@ -5,7 +5,6 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use carillon_base::clock::now;
 use carillon_control::map::{META_SHARD, MergeStep, MetaState, NodeState, Standby, StandbyStep};
@@ -535,13 +534,22 @@ fn named(what: &str, ids: impl Iterator<Item = u64>) -> String {
     }
 }
 
-/// `700ms`, `3m 12s`, `40d`.
+/// A duration for people: `700 ms`, `5 s`, `3 min 12 s`, `2 h 5 min`, `40 d`.
 fn span(ms: u64) -> String {
-    const DAY_S: u64 = 24 * 60 * 60;
-    match ms.saturating_add(500) / 1_000 {
-        ..10 => format!("{ms}ms"),
-        seconds @ ..DAY_S => humantime::format_duration(Duration::from_secs(seconds)).to_string(),
-        seconds => format!("{}d", seconds / DAY_S),
+    const MINUTE_S: u64 = 60;
+    const HOUR_S: u64 = 60 * MINUTE_S;
+    const DAY_S: u64 = 24 * HOUR_S;
+    let pair = |large: u64, large_unit: &str, small: u64, small_unit: &str| match small {
+        0 => format!("{large} {large_unit}"),
+        _ => format!("{large} {large_unit} {small} {small_unit}"),
+    };
+    let seconds = ms.saturating_add(500) / 1_000;
+    match seconds {
+        _ if ms < 1_000 => format!("{ms} ms"),
+        ..MINUTE_S => format!("{seconds} s"),
+        MINUTE_S..HOUR_S => pair(seconds / MINUTE_S, "min", seconds % MINUTE_S, "s"),
+        HOUR_S..DAY_S => pair(seconds / HOUR_S, "h", seconds % HOUR_S / MINUTE_S, "min"),
+        _ => format!("{} d", seconds / DAY_S),
     }
 }
 

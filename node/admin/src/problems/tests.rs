@@ -205,7 +205,7 @@ fn reduced_redundancy_names_its_cause() {
         },
         Health::Degraded,
         &[ShardUnderReplicated, NodeDown],
-        "node 2 is unreachable for 3m 12s; in 6m 48s it is marked as lost, and its replicas are rebuilt when you add a node",
+        "node 2 is unreachable for 3 min 12 s; in 6 min 48 s it is marked as lost, and its replicas are rebuilt when you add a node",
     );
     check(
         |_, all| {
@@ -276,7 +276,7 @@ fn clocks_and_disks_are_degraded_but_settings_are_not() {
         },
         Health::Degraded,
         &[Kind::ClockSkew, Kind::ClockSkew, Kind::ClockJump],
-        "the clock of node 1 is 40d ahead of the cluster time",
+        "the clock of node 1 is 40 d ahead of the cluster time",
     );
     check(
         |_, all| {
@@ -296,4 +296,17 @@ fn clocks_and_disks_are_degraded_but_settings_are_not() {
         &[Kind::MixedReleases, Kind::RebalancingOff],
         "1.1.0 on node 1",
     );
+}
+
+#[test]
+fn span_has_milliseconds_only_below_a_second() {
+    for (ms, text) in [
+        (700, "700 ms"),
+        (4_978, "5 s"),
+        (59_600, "1 min"),
+        (192_000, "3 min 12 s"),
+        (7_530_000, "2 h 5 min"),
+    ] {
+        assert_eq!(span(ms), text);
+    }
 }
