@@ -112,7 +112,7 @@ impl WebhookClient {
         };
         // Only events that wait make an outage: a rejection is an answer, and tests do not count.
         let cause = matches!(outcome, PostOutcome::Retry(..)).then_some(result.message);
-        self.failures.lock().record(cause, Instant::now());
+        self.failures.lock().record(events, cause, Instant::now());
         outcome
     }
 
@@ -149,14 +149,11 @@ impl WebhookClient {
         }
     }
 
-    /// The address and the cause, while all events of [`Self::post`] must be retried.
+    /// The address and the cause, once all events of [`Self::post`] must be retried, and while the
+    /// last of them keeps failing.
     pub fn outage(&self) -> Option<String> {
-        let failures = self.failures.lock();
-        let (length, cause) = failures.outage(Instant::now())?;
-        let (address, seconds) = (&self.address, length.as_secs());
-        Some(format!(
-            "the webhook {address} has accepted no event for {seconds}s: {cause}"
-        ))
+        let outage = self.failures.lock().outage(Instant::now())?;
+        Some(format!("the webhook {} {outage}", self.address))
     }
 
     /// Sends a request with a time limit, and records how it has ended.

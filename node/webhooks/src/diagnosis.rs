@@ -6,6 +6,7 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
+use carillon_proto::v1::WebhookEvent;
 use carillon_proto::v1::webhook_result::Outcome;
 use http::{StatusCode, Uri};
 use tokio::time::Instant;
@@ -78,23 +79,67 @@ pub(crate) fn of_error(error: &anyhow::Error, is_timeout: bool) -> (Outcome, Str
     (outcome, format!("{text}; {advice}"))
 }
 
-/// The failed requests since the last success.
-#[derive(Default)]
-pub(crate) struct Failures(Option<(Instant, Instant, String)>);
+/// Requests that have failed in a row.
+struct Streak {
+    first_at: Instant,
+    last_at: Instant,
+    /// Why the last one has failed.
+    cause: String,
+    /// The id of the first event of the last one.
+    event_id: String,
+    /// The backend has answered other requests since the outage began.
+    is_partial: bool,
+}
 
-impl Failures {
-    /// Records the end of a request, with its cause if it has failed.
-    pub fn record(&mut self, cause: Option<String>, now: Instant) {
-        let recent = self.0.take().filter(|(_, last, _)| now - *last < QUIET_MAX);
-        let first = recent.map_or(now, |(first, ..)| first);
-        self.0 = cause.map(|cause| (first, now, cause));
+impl Streak {
+    fn is_recent(&self, now: Instant) -> bool {
+        now - self.last_at < QUIET_MAX
     }
 
-    /// The duration and the last cause of an outage, if there is one.
-    pub fn outage(&self, now: Instant) -> Option<(Duration, &str)> {
-        let (first, last, cause) = self.0.as_ref()?;
-        let is_outage = *last - *first >= OUTAGE_MIN && now - *last < QUIET_MAX;
-        is_outage.then(|| (now - *first, cause.as_str()))
+    fn is_outage(&self, now: Instant) -> bool {
+        self.last_at - self.first_at >= OUTAGE_MIN && self.is_recent(now)
+    }
+}
+
+/// The failed requests since the last success. An outage lasts until the event that has failed last
+/// is done. Otherwise each other event would end it, and the next retries would begin it again.
+#[derive(Default)]
+pub(crate) struct Failures(Option<Streak>);
+
+impl Failures {
+    /// Records the end of a request with these events, and its cause if it has failed.
+    pub fn record(&mut self, events: &[WebhookEvent], cause: Option<String>, now: Instant) {
+        let recent = self.0.take().filter(|streak| streak.is_recent(now));
+        self.0 = match cause {
+            Some(cause) => Some(Streak {
+                first_at: recent.as_ref().map_or(now, |streak| streak.first_at),
+                last_at: now,
+                cause,
+                event_id: events
+                    .first()
+                    .map_or_else(String::new, |event| event.id.clone()),
+                is_partial: recent.is_some_and(|streak| streak.is_partial),
+            }),
+            None => recent
+                .filter(|streak| streak.is_outage(now))
+                .filter(|streak| events.iter().all(|event| event.id != streak.event_id))
+                .map(|streak| Streak {
+                    is_partial: true,
+                    ..streak
+                }),
+        };
+    }
+
+    /// Describes an outage with its duration and its last cause, if there is one.
+    pub fn outage(&self, now: Instant) -> Option<String> {
+        let streak = self.0.as_ref().filter(|streak| streak.is_outage(now))?;
+        let what = if streak.is_partial {
+            "has failed on some events"
+        } else {
+            "has accepted no event"
+        };
+        let seconds = (now - streak.first_at).as_secs();
+        Some(format!("{what} for {seconds} s: {}", streak.cause))
     }
 }
 
@@ -118,16 +163,39 @@ mod tests {
         }
     }
 
+    fn request(id: &str) -> [WebhookEvent; 1] {
+        [WebhookEvent {
+            id: id.to_owned(),
+            ..WebhookEvent::default()
+        }]
+    }
+
     #[test]
     fn outage_needs_repeated_failures_and_ends_with_a_success_or_without_requests() {
         let (mut failures, began) = (Failures::default(), Instant::now());
-        let later = began + OUTAGE_MIN;
-        failures.record(Some("first".to_owned()), began);
+        let (later, events) = (began + OUTAGE_MIN, request("a"));
+        failures.record(&events, Some("first".to_owned()), began);
         assert_eq!(failures.outage(later), None);
-        failures.record(Some("second".to_owned()), later);
-        assert_eq!(failures.outage(later), Some((OUTAGE_MIN, "second")));
+        failures.record(&events, Some("second".to_owned()), later);
+        let text = "has accepted no event for 5 s: second";
+        assert_eq!(failures.outage(later).as_deref(), Some(text));
         assert_eq!(failures.outage(later + QUIET_MAX), None);
-        failures.record(None, later);
+        failures.record(&events, None, later);
+        assert_eq!(failures.outage(later), None);
+    }
+
+    #[test]
+    fn outage_stays_when_only_other_events_are_accepted() {
+        let (mut failures, began) = (Failures::default(), Instant::now());
+        let (later, stuck) = (began + OUTAGE_MIN, request("stuck"));
+        let text = "has failed on some events for 5 s: 500";
+        failures.record(&stuck, Some("500".to_owned()), began);
+        for other in ["a", "b"] {
+            failures.record(&stuck, Some("500".to_owned()), later);
+            failures.record(&request(other), None, later);
+            assert_eq!(failures.outage(later).as_deref(), Some(text));
+        }
+        failures.record(&stuck, None, later);
         assert_eq!(failures.outage(later), None);
     }
 }
