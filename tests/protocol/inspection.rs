@@ -6,6 +6,7 @@ use carillon_client::{BackendClient, Credentials};
 use carillon_proto::v1::{self, DeliveryCause};
 use carillon_tests::{eventually, rpc};
 
+use crate::feeds::posts;
 use crate::fixtures::Cast;
 
 const SECRET: &str = "a secret text";
@@ -90,6 +91,27 @@ async fn muting_blocking_offline_and_late_users_get_different_explanations() -> 
     assert_eq!((first.members.len(), second.members.len()), (3, 2));
     assert_eq!(second.next_page_token, "");
     assert!(!format!("{first:?}").contains(SECRET));
+    Ok(())
+}
+
+#[tokio::test]
+async fn explanation_of_a_post_names_the_ban_of_the_follower() -> Result<()> {
+    let cast = Cast::new().await?;
+    let backend = backend(&cast)?;
+    let [author, follower] = ["author", "follower"].map(|name| cast.id(name));
+    cast.follow(&follower, &author).await?;
+    let seq = cast.say(&author, &posts(&author), "m", SECRET).await?.seq;
+    let request = v1::ExplainDeliveryRequest {
+        conversation_id: posts(&author),
+        user_id: follower.clone(),
+        seq,
+        ..Default::default()
+    };
+    let before = backend.call(request.clone()).await?;
+    assert_eq!(before.cause(), DeliveryCause::TimelineOnly, "{before:?}");
+    backend.ban_user(&follower, None, "spam").await?;
+    let after = backend.call(request).await?;
+    assert_eq!(after.cause(), DeliveryCause::Restricted, "{after:?}");
     Ok(())
 }
 

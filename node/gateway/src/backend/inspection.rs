@@ -171,6 +171,17 @@ impl Call {
             let asked = (Stage::Inbox, user.slot(), user.as_str());
             self.take_answer(&mut explanation, answer, asked)?;
         }
+        // The explanation of a post ends in the author's shard, which lacks the reader's account.
+        if conversation.is_posts()
+            && let Some(last) = explanation.steps.last()
+            && last.cause == Some(Cause::TimelineOnly)
+            && self.is_restricted(user).await
+        {
+            let text = format!("No device can connect, because {user} is banned or deleted.");
+            let mut banned = Step::new(Stage::Device, Outcome::No, Some(Cause::Restricted), text);
+            banned.from_current_settings = true;
+            explanation.steps.push(banned);
+        }
         if let MessageKey::Send(send) = &question.message
             && let Some(first) = explanation.steps.first_mut()
             && explanation.seq == Seq(0)
