@@ -346,6 +346,9 @@ fn only_small_and_often_read_kinds_are_cached() {
         READER,
         CONVERSATION_ROW,
         CURSOR,
+        USER_SETTINGS,
+        PUSH_TARGET,
+        NOTIFICATION,
         ROLE,
         FOLLOW,
     ];

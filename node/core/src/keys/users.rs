@@ -87,7 +87,7 @@ crate::kinds! {
     EXPIRED_UNREAD = 36: expired_unread(conversation: &ConversationId) -> Table<u64, SeqBlock>,
         erase: Keep;
     /// The settings.
-    USER_SETTINGS = 42: settings() -> Key<UserSettings>, erase: Delete;
+    USER_SETTINGS = 42: settings() -> Key<UserSettings>, cached: true, erase: Delete;
     /// The budget of new contacts.
     BUDGET = 46: budget() -> Key<BudgetRecord>, erase: Delete;
     /// The other users on whom the user has spent budget.
@@ -105,10 +105,11 @@ crate::kinds! {
     /// The devices that have a push target.
     PUSH_DEVICES = 51: push_devices() -> Key<PushDevices>, erase: DeletePushTargets;
     /// The push targets.
-    PUSH_TARGET = 52: push_targets() -> Table<DeviceId, PushTargetRecord>, erase: DeletePushTargets;
+    PUSH_TARGET = 52: push_targets() -> Table<DeviceId, PushTargetRecord>,
+        cached: true, erase: DeletePushTargets;
     /// The notifications that are pending, or that a device may show.
     NOTIFICATION = 53: notifications() -> Table<Subject, NotificationRecord>,
-        erase: DeleteNotifications;
+        cached: true, erase: DeleteNotifications;
 }
 
 /// The kinds of message blocks that belong to a user and a conversation.
