@@ -84,7 +84,7 @@ pub use self::names::{
 pub(crate) use self::notification_sources::may_mention_all;
 pub use self::notification_sources::{NotificationSource, notification_source};
 pub(crate) use self::notifications::{Recipient, is_blocked};
-pub use self::notifications::{badge, pending_notification, push_targets, summary_queries};
+pub use self::notifications::{UnreadRows, pending_notification, push_targets};
 pub use self::offloading::{
     OffloadCriteria, RehydratedRanges, TieredView, conversations, each_offloaded, next_offloadable,
     next_offloaded_range, offloaded_range_at, offloaded_through, offloaded_to, tombstones,

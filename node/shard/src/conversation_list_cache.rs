@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use carillon_core::UserId;
-use carillon_core::read::UserRows;
+use carillon_core::read::{UnreadRows, UserRows};
 use carillon_core::view::ReadView;
 use quick_cache::sync::Cache;
 use quick_cache::{OptionsBuilder, Weighter};
@@ -21,6 +21,9 @@ const ROW_BYTES: usize = 300;
 const BYTES_DEFAULT: usize = 20_000 * ROW_BYTES;
 /// Shorter lists are not cached, since reading them is as fast.
 const ROWS_MIN: usize = 20;
+/// A badge caches only longer lists. Otherwise one post to a large channel would replace the lists
+/// of all active users.
+const BADGE_ROWS_UNCACHED_MAX: usize = 200;
 /// Initial capacity, in lists.
 const LISTS_EXPECTED: usize = 100;
 
@@ -115,6 +118,16 @@ impl ConversationListCache {
         result
     }
 
+    /// Returns the rows that may count in a user's badge.
+    pub fn unread_rows(&self, view: &impl ReadView, user: &UserId) -> UnreadRows {
+        if !self.lists.cached.contains_key(user)
+            && let Some(rows) = UnreadRows::read(view, user, BADGE_ROWS_UNCACHED_MAX)
+        {
+            return rows;
+        }
+        self.with_rows(view, user, |all| UnreadRows::of(view, user, all))
+    }
+
     /// Invalidates all lists, because rows have changed without an inbox entry.
     pub fn end(&self) {
         self.epoch.store(self.lists.new_epoch(), Ordering::Release);
@@ -131,6 +144,28 @@ mod tests {
     use carillon_core::{ConversationId, InboxSeq, TimestampMs};
 
     use super::*;
+
+    #[test]
+    fn badge_counts_all_rows_and_caches_only_a_long_list() {
+        let user = UserId::copied("al").expect("an id");
+        let (lists, mut view) = (ConversationListCache::default(), MemoryView::new());
+        let row = ConversationRow {
+            unread: 1,
+            ..ConversationRow::default()
+        };
+        for count in 1..=BADGE_ROWS_UNCACHED_MAX + 2 {
+            let group = ConversationId::copied(&format!("g{count}")).expect("an id");
+            view.put(&UserKeys::new(&user).rows().key(group), &row.encoded());
+            lists.end();
+            let rows = lists.unread_rows(&view, &user);
+            assert_eq!(
+                rows.badge(&Default::default(), TimestampMs(0)),
+                count as u64
+            );
+            let is_cached = lists.lists.cached.contains_key(&user);
+            assert_eq!(is_cached, count > BADGE_ROWS_UNCACHED_MAX);
+        }
+    }
 
     #[test]
     fn cached_conversation_list_is_up_to_date() {

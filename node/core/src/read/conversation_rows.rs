@@ -86,7 +86,7 @@ pub struct RowsPage {
 }
 
 /// What a listed row adds to the badge.
-fn badge_of(row: &ConversationRow, level: NotificationLevel) -> u32 {
+pub(super) fn badge_of(row: &ConversationRow, level: NotificationLevel) -> u32 {
     match level {
         NotificationLevel::None => 0,
         NotificationLevel::All if !row.preferences.archived => {
@@ -98,7 +98,7 @@ fn badge_of(row: &ConversationRow, level: NotificationLevel) -> u32 {
 
 /// A row with the summary of its large group, its default level, and whether the group has news.
 #[inline]
-fn completed<'a>(
+pub(super) fn completed<'a>(
     conversation: &ConversationId,
     row: &'a ConversationRow,
     summaries: &LargeGroupSummaries,

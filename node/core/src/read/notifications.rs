@@ -1,9 +1,9 @@
 //! What a user's shard knows about notifications: targets, the rules, and the badge.
 
+use super::conversation_rows::{badge_of, completed};
 use super::notification_sources::newest_in_blocks;
 use super::{
-    ContactFilter, LargeGroupSummaries, RowFilter, RowsQuery, UserRows, contact, contacts_page,
-    devices, large_rows, page_of, user_settings,
+    ContactFilter, LargeGroupSummaries, UserRows, contact, contacts_page, devices, user_settings,
 };
 use crate::contacts::ContactState;
 use crate::decision::Pending;
@@ -14,7 +14,7 @@ use crate::notifications::{
     SummaryQuery,
 };
 use crate::records::{ConversationRow, NotificationRecord, PushTargetRecord, SeqBlock};
-use crate::user_settings::NotificationLevel;
+use crate::user_settings::{NotificationLevel, UserSettings};
 use crate::view::ReadView;
 
 /// The maximum number of blocked users in a [`SourceQuery`]. The check before an attempt finds the
@@ -217,32 +217,60 @@ pub fn pending_notification(
     })
 }
 
-/// The queries whose answers [`badge`] needs: one for each large group of the user.
-pub fn summary_queries(view: &impl ReadView, user: &UserId) -> Vec<SummaryQuery> {
-    let rows = large_rows(view, user, LARGE_GROUPS_MAX).into_iter();
-    rows.map(|(conversation, row)| SummaryQuery {
-        user: user.clone(),
-        conversation,
-        read_seq: row.read_seq,
-    })
-    .collect()
+/// What a user's shard knows about the user's badge: the rows that may count in it.
+#[derive(Clone, Debug)]
+pub struct UnreadRows {
+    settings: UserSettings,
+    rows: Vec<(ConversationId, ConversationRow)>,
 }
 
-/// The badge of a user's conversation list.
-pub fn badge(
-    view: &impl ReadView,
-    user: &UserId,
-    rows: &UserRows,
-    large_group_summaries: &LargeGroupSummaries,
-    now: TimestampMs,
-) -> u64 {
-    let totals = RowsQuery {
-        filter: RowFilter::All,
-        after: None,
-        limit: 0,
-        bytes_max: 0,
-        now,
-        large_group_summaries,
-    };
-    page_of(view, user, rows, &totals).badge
+impl UnreadRows {
+    /// Reads them; none if the user has more than `rows_max` rows.
+    pub fn read(view: &impl ReadView, user: &UserId, rows_max: usize) -> Option<Self> {
+        let all = UserKeys::new(user).rows().all().records(view, rows_max + 1);
+        (all.len() <= rows_max).then(|| Self::select(view, user, all.iter()))
+    }
+
+    /// Selects them from all rows of a user.
+    pub fn of(view: &impl ReadView, user: &UserId, all: &UserRows) -> Self {
+        Self::select(view, user, all.iter())
+    }
+
+    fn select<'a>(
+        view: &impl ReadView,
+        user: &UserId,
+        all: impl Iterator<Item = &'a (ConversationId, ConversationRow)>,
+    ) -> Self {
+        let may_count = |row: &ConversationRow| {
+            let has_news = row.unread > 0 || row.mentions > 0 || row.preferences.marked_unread;
+            row.is_listed() && (has_news || row.timeline_only_through != Seq(0))
+        };
+        Self {
+            settings: user_settings(view, user),
+            rows: all.filter(|(_, row)| may_count(row)).cloned().collect(),
+        }
+    }
+
+    /// The queries whose answers [`Self::badge`] needs: one for each large group.
+    pub fn summary_queries(&self, user: &UserId) -> impl Iterator<Item = SummaryQuery> {
+        let rows = self.rows.iter();
+        let large = rows.filter(|(_, row)| row.timeline_only_through != Seq(0));
+        large
+            .take(LARGE_GROUPS_MAX)
+            .map(|(conversation, row)| SummaryQuery {
+                user: user.clone(),
+                conversation: conversation.clone(),
+                read_seq: row.read_seq,
+            })
+    }
+
+    /// The badge of the user's conversation list.
+    pub fn badge(&self, summaries: &LargeGroupSummaries, now: TimestampMs) -> u64 {
+        let of_row = |(conversation, row): &(ConversationId, ConversationRow)| {
+            let (row, default_level, _) = completed(conversation, row, summaries);
+            let level = row.notification_level(&self.settings, default_level, now);
+            u64::from(badge_of(&row, level))
+        };
+        self.rows.iter().map(of_row).sum()
+    }
 }

@@ -81,6 +81,17 @@ impl Driver {
             UserRows::read(&self.view, of),
             "the refreshed rows of {of} differ from the stored rows"
         );
+        let notified = read::UnreadRows::of(&self.view, of, known);
+        let mut asked = LargeGroupSummaries::new();
+        for query in notified.summary_queries(of) {
+            let summary = large_group_summaries.get(&query.conversation);
+            asked.extend(summary.map(|summary| (query.conversation, *summary)));
+        }
+        assert_eq!(
+            notified.badge(&asked, self.now),
+            badge,
+            "the badge of notifications"
+        );
         let (mut rows, mut after) = (Vec::new(), None);
         loop {
             let query = RowsQuery {

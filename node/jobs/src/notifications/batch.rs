@@ -236,8 +236,10 @@ impl Notifications {
         content: v1::Notification,
         entry: RecentError,
     ) {
+        super::yield_core();
         let generation = self.context.cluster.meta().history_generation();
         let result = permit.send(&content, &generation).await;
+        super::yield_core();
         let address = &outgoing.target.destination.address;
         self.context.metrics.count_sent(address, result.outcome);
         if !outgoing.is_clear() {

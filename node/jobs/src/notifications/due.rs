@@ -73,16 +73,25 @@ impl ShardJobs {
         self.state.lock().is_incomplete = true;
     }
 
-    /// Records new jobs. Returns whether one is due before all others of its priority.
-    pub fn note(&self, wakeups: &[Wakeup]) -> bool {
+    /// Records jobs that were stored at `now`. Returns whether one is due before all others of its
+    /// priority.
+    ///
+    /// The slot of an overdue job goes behind those that wait. So the jobs of a large post collect in
+    /// their slots, and one scan finds several.
+    pub fn note_new(&self, wakeups: &[Wakeup], now: TimestampMs) -> bool {
         let schedule = &mut self.state.lock().schedule;
         let mut is_first = false;
-        for wakeup in wakeups {
+        for mut wakeup in wakeups.iter().copied() {
+            wakeup.due.at = wakeup.due.at.max(now);
             let next_at = schedule.next_at(wakeup.due.priority);
             is_first |= next_at.is_none_or(|at| wakeup.due.at < at);
-            schedule.note(*wakeup);
+            schedule.note(wakeup);
         }
         is_first
+    }
+
+    fn note(&self, wakeup: Wakeup) {
+        self.state.lock().schedule.note(wakeup);
     }
 
     /// When the next slot of a priority must be read.
@@ -120,6 +129,7 @@ impl ShardJobs {
                     next = Some(Wakeup { slot, due: job.due });
                     break;
                 }
+                super::yield_core();
                 let pending = match &job.job {
                     Job::Notify(user, subject) => {
                         read::pending_notification(reader, user, subject, clock::now().max(now))
@@ -136,7 +146,9 @@ impl ShardJobs {
                     None => found.others.push(claim),
                 }
             }
-            self.note(next.as_slice());
+            if let Some(next) = next {
+                self.note(next);
+            }
         }
         found
     }
@@ -161,7 +173,7 @@ impl ShardJobs {
         if has_skipped.get() {
             let at = clock::now().max(now).later(RECHECK_MS);
             let due = Due { priority, at };
-            self.note(&[Wakeup { slot, due }]);
+            self.note(Wakeup { slot, due });
         }
         jobs
     }
@@ -291,9 +303,22 @@ mod tests {
             }
             assert_eq!(jobs.next_at(priority), None);
         }
-        assert!(jobs.note(&[wakeup(Priority::Direct, 9)]));
-        assert!(!jobs.note(&[wakeup(Priority::Direct, 10)]));
-        assert!(jobs.note(&[wakeup(Priority::Direct, 8)]));
+        let is_first = |at_ms| jobs.note_new(&[wakeup(Priority::Direct, at_ms)], TimestampMs(1));
+        assert_eq!([9, 10, 8].map(is_first), [true, false, true]);
+    }
+
+    #[test]
+    fn slot_with_a_new_overdue_job_goes_behind_those_that_wait() {
+        let (jobs, mut claimed) = (ShardJobs::default(), HashSet::new());
+        let low = wakeup(Priority::Bulk, 1);
+        let high = Wakeup {
+            slot: Slot(5),
+            ..low
+        };
+        jobs.note_new(&[high], TimestampMs(2));
+        jobs.note_new(&[low, high], TimestampMs(3));
+        let mut take = || jobs.take_slot(Priority::Bulk, SLOTS, TimestampMs(3), &mut claimed);
+        assert_eq!([take(), take()], [Some(high.slot), Some(low.slot)]);
     }
 
     #[tokio::test]
@@ -303,7 +328,7 @@ mod tests {
         let (jobs, mut claimed) = (ShardJobs::default(), HashSet::from([job.clone()]));
         let mut view = MemoryView::new();
         view.put(&SlotKeys(slot).job(moved.due, &job), b"");
-        jobs.note(&[moved]);
+        jobs.note(moved);
         let mut scan = |now| {
             let slot = jobs.take_slot(Priority::Direct, SLOTS, now, &mut claimed)?;
             let due = jobs.unclaimed_jobs(&view, (slot, Priority::Direct), now, 1, &claimed);

@@ -10,7 +10,7 @@ use carillon_base::clock;
 use carillon_base::error::Failure;
 use carillon_core::decision::Pending;
 use carillon_core::notifications::{SourceQuery, SummaryQuery};
-use carillon_core::read::{self, LargeGroupSummaries};
+use carillon_core::read::{LargeGroupSummaries, UnreadRows};
 use carillon_core::{DeviceId, NodeId, Slot, TimestampMs, UserId};
 use carillon_proto::{internal, v1};
 use carillon_routing::notifications::{Source, Unanswered};
@@ -125,18 +125,14 @@ impl Notifications {
         if users.is_empty() {
             return BTreeMap::new();
         }
-        let mut summaries = BTreeMap::new();
-        for user in &users {
-            summaries.insert(user.clone(), LargeGroupSummaries::new());
-        }
-        let reader = replica.reader().clone();
-        let queries = self.blocking(move || -> Vec<SummaryQuery> {
-            let of_user = |user: &UserId| read::summary_queries(&reader, user);
-            users.iter().flat_map(of_user).collect()
-        });
-        let Some(queries) = queries.await else {
+        let replica = replica.clone();
+        let Some(mut known) = self.blocking(move || read_rows(&replica, users)).await else {
             return BTreeMap::new();
         };
+        let queries = known
+            .iter()
+            .flat_map(|(user, (rows, _))| rows.summary_queries(user));
+        let queries: Vec<SummaryQuery> = queries.collect();
         let deadline = Instant::now() + DETAIL_TIMEOUT;
         for queries in queries.chunks(SUMMARIES_MAX) {
             let answers = if Instant::now() < deadline {
@@ -149,32 +145,33 @@ impl Notifications {
             };
             for (query, answer) in queries.iter().zip(answers) {
                 let Ok(summary) = answer else {
-                    summaries.remove(&query.user);
+                    known.remove(&query.user);
                     continue;
                 };
-                if let (Some(known), Some(summary)) = (summaries.get_mut(&query.user), summary) {
-                    known.insert(query.conversation.clone(), summary);
+                if let (Some((_, summaries)), Some(summary)) = (known.get_mut(&query.user), summary)
+                {
+                    summaries.insert(query.conversation.clone(), summary);
                 }
             }
         }
-        let replica = replica.clone();
-        let badges = self.blocking(move || read_badges(&replica, summaries));
-        badges.await.unwrap_or_default()
+        let now = clock::now();
+        let badges = known
+            .into_iter()
+            .map(|(user, (rows, summaries))| (user, rows.badge(&summaries, now)));
+        badges.collect()
     }
 }
 
-/// Reads the store, so it may block.
-fn read_badges(
+/// The rows of each user, without summaries yet. Reads the store, so it may block.
+fn read_rows(
     replica: &Replica,
-    summaries: BTreeMap<UserId, LargeGroupSummaries>,
-) -> BTreeMap<UserId, u64> {
-    let (view, now) = (replica.reader(), clock::now());
-    let mut badges = BTreeMap::new();
-    for (user, summaries) in summaries {
-        let badge = replica.lists().with_rows(view, &user, |rows| {
-            read::badge(view, &user, rows, &summaries, now)
-        });
-        badges.insert(user, badge);
-    }
-    badges
+    users: BTreeSet<UserId>,
+) -> BTreeMap<UserId, (UnreadRows, LargeGroupSummaries)> {
+    let (view, lists) = (replica.reader(), replica.lists());
+    let read = |user: UserId| {
+        super::yield_core();
+        let rows = lists.unread_rows(view, &user);
+        (user, (rows, LargeGroupSummaries::new()))
+    };
+    users.into_iter().map(read).collect()
 }

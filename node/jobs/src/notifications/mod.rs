@@ -4,7 +4,7 @@
 //! The jobs in a shard's state are the source of truth. One task takes the due jobs of all shards
 //! in rounds, by priority, as far as `push.sends_per_s` allows. Without due jobs it sleeps.
 //! The threads that serve clients only pass on small batches. Reads, encryption and requests run on
-//! threads with a low priority, and the commands join log entries that are written anyway.
+//! threads with a low priority, and the node proposes the commands for one shard at a time.
 //!
 //! Code map:
 //! - `due`: the schedule of a shard, and the claims on its running jobs.
@@ -57,7 +57,7 @@ use self::pace::{Budget, EarlyRetries, PagePace};
 use self::reports::Reports;
 
 /// Minimum time between two rounds. What becomes due meanwhile shares queries and log entries.
-const ROUND_INTERVAL: Duration = Duration::from_millis(40);
+const ROUND_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of jobs in a batch. Its shard applies nothing else during its command.
 const BATCH_JOBS_MAX: usize = 32;
 /// Maximum number of members who are told at once, for the same reason.
@@ -300,7 +300,7 @@ impl ShardObserver for Notifications {
     fn on_jobs_set(&self, shard: ShardId, wakeups: &[Wakeup]) {
         // A later leader needs no wake-ups: it reads all slots.
         let jobs = self.shards.lock().get(&shard).cloned();
-        if jobs.is_some_and(|jobs| jobs.note(wakeups)) {
+        if jobs.is_some_and(|jobs| jobs.note_new(wakeups, clock::now())) {
             self.wake.notify_one();
         }
     }
@@ -314,6 +314,12 @@ fn longest_due(shards: &[LedShard], priority: Priority, now: TimestampMs) -> Opt
     });
     due.min_by_key(|(at, _)| *at)
         .map(|(_, shard)| shard.clone())
+}
+
+/// Lets a waiting thread run; for background threads, between two notifications. Without this, Linux
+/// often takes their core only at its next tick, after up to 4 ms.
+fn yield_core() {
+    std::thread::yield_now();
 }
 
 /// The time from one point to a later one; zero if it is not later.

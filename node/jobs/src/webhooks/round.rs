@@ -228,8 +228,6 @@ fn inbox(replica: &Replica, user: UserId, round: &mut Round) {
 
 /// The user's current badge number.
 fn badge(view: &impl ReadView, lists: &ConversationListCache, user: &UserId) -> u64 {
-    let summaries = LargeGroupSummaries::default();
-    lists.with_rows(view, user, |rows| {
-        read::badge(view, user, rows, &summaries, now())
-    })
+    let rows = lists.unread_rows(view, user);
+    rows.badge(&LargeGroupSummaries::default(), now())
 }

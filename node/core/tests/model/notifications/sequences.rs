@@ -48,14 +48,13 @@ impl World {
 
     pub(super) fn badge(&self) -> u64 {
         let (view, bo) = (&self.view, id::<UserId>("bo"));
-        let summaries = read::summary_queries(view, &bo).into_iter();
-        let summaries = summaries.filter_map(|query| {
+        let rows = read::UnreadRows::of(view, &bo, &read::UserRows::read(view, &bo));
+        let summaries = rows.summary_queries(&bo).filter_map(|query| {
             let (group, user) = (query.conversation, query.user);
             let summary = read::large_group_summary(view, &group, &user, query.read_seq)?;
             Some((group, summary))
         });
-        let rows = read::UserRows::read(view, &bo);
-        read::badge(view, &bo, &rows, &summaries.collect(), self.now)
+        rows.badge(&summaries.collect(), self.now)
     }
 
     fn targets(&self, user: &str) -> usize {
