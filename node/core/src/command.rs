@@ -88,6 +88,9 @@ pub trait TypedCommand: Encode {
     /// Whether no person waits for the command, so that a busy leader may delay it to save log
     /// entries. A worker that awaits each of its commands would get only one in each interval.
     const IS_DEFERRABLE: bool = false;
+    /// Whether the command is a step of long work that no person waits for, and may take as long to
+    /// apply as dozens of others. A leader spreads such commands over time.
+    const IS_BULK: bool = false;
 
     /// Appends the encoded command to `out`.
     #[inline]
@@ -225,6 +228,14 @@ macro_rules! commands {
             }
         }
 
+        /// Whether an encoded command is a bulk command: see [`TypedCommand::IS_BULK`].
+        pub fn is_bulk(command: &[u8]) -> bool {
+            match command.first() {
+                $($(Some(&$tag) => $command::IS_BULK,)+)+
+                _ => false,
+            }
+        }
+
         /// The oldest cluster version in which an encoded command may be written.
         pub fn required_version(command: &[u8]) -> ClusterVersion {
             match command.first() {
@@ -305,10 +316,10 @@ commands! {
         63 ClaimPushToken(token) -> TokenClaimed;
         64 ReleasePushToken(token) -> ();
         65 SendNotification(user) -> ();
-        66 NotifyMembers() -> ItemsAccepted, IS_DEFERRABLE;
-        67 BeginNotifications() -> ItemsAccepted, IS_DEFERRABLE;
-        68 CompleteNotifications() -> (), IS_DEFERRABLE;
-        69 AdvanceJob(job) -> ();
+        66 NotifyMembers() -> ItemsAccepted, IS_BULK;
+        67 BeginNotifications() -> ItemsAccepted, IS_BULK;
+        68 CompleteNotifications() -> (), IS_BULK;
+        69 AdvanceJob(job) -> (), IS_BULK;
     }
     since ClusterVersion::MAX.next() => {
         40 NextVersion() -> ();

@@ -8,11 +8,13 @@
 //! It continues early if all entries are applied and enough commands wait.
 //!
 //! Commands that are not [urgent](Urgency) start no such round. They ride along with the next entry
-//! of their shard, or wait for a deferred round.
+//! of their shard, or wait for a deferred round. Bulk commands wait for their shard's turn instead:
+//! in one round they would occupy all threads at once, and a send would carry many of them.
 //!
 //! Owner of the state: this module. Invariant: a replica that can propose is in a list, or is
 //! about to propose. A further listing is harmless.
 
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicIsize, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -38,6 +40,10 @@ const ROUND_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Time for which the deliveries of one node wait for those of the others.
 const DELIVERY_LINGER: Duration = Duration::from_millis(2);
+/// A turn of bulk commands lasts for this many pauses of a round, so that sends rarely meet its entry.
+const PAUSES_PER_BULK_TURN: u32 = 2;
+/// Time by which a timer may be late.
+const TIMER_PRECISION: Duration = Duration::from_millis(2);
 
 /// The replicas whose commands wait for a deferred round.
 struct DeferredRound {
@@ -55,16 +61,14 @@ impl DeferredRound {
         if !self.replicas.iter().any(|other| other.ptr_eq(&replica)) {
             self.replicas.push(replica);
         }
-        let delay = match urgency {
-            Urgency::Deferrable if self.start.is_some() => return false,
-            Urgency::Deferrable => {
-                let delay = self.deferral.schedule(clock::now());
-                delay.map(|delay| delay + DELIVERY_LINGER)
-            }
-            Urgency::Delivery | Urgency::Urgent => {
-                let delay = self.deliveries.schedule(clock::now());
-                delay.map(|_| DELIVERY_LINGER)
-            }
+        let delay = if urgency == Urgency::Delivery {
+            let delay = self.deliveries.schedule(clock::now());
+            delay.map(|_| DELIVERY_LINGER)
+        } else if self.start.is_some() {
+            return false;
+        } else {
+            let delay = self.deferral.schedule(clock::now());
+            delay.map(|delay| delay + DELIVERY_LINGER)
         };
         let start = Instant::now() + delay.unwrap_or_default();
         let is_earlier = self.start.is_none_or(|planned| start < planned);
@@ -82,6 +86,10 @@ pub struct ProposalBatcher {
     deferred: Mutex<DeferredRound>,
     /// The deferred round has a new start.
     rescheduled: Notify,
+    /// The replicas with bulk commands, in the order of their turns.
+    bulk: Mutex<VecDeque<Weak<Replica>>>,
+    bulk_added: Notify,
+    deferral_interval: Duration,
     batch_linger_per_entry: Duration,
     interval_max: Duration,
     /// Moving average of the time from proposing an entry to applying it, in microseconds.
@@ -108,6 +116,9 @@ impl ProposalBatcher {
                 deliveries: Deferral::new(config.deferral_interval),
             }),
             rescheduled: Notify::new(),
+            bulk: Mutex::default(),
+            bulk_added: Notify::new(),
+            deferral_interval: config.deferral_interval,
             batch_linger_per_entry: config.batch_linger_per_entry,
             interval_max: config.batch_linger_max,
             round_trip_us: AtomicU64::new(0),
@@ -119,19 +130,29 @@ impl ProposalBatcher {
 
     /// Registers a replica for the next round of this urgency.
     pub(crate) fn arm(&self, replica: Weak<Replica>, urgency: Urgency) {
-        if urgency != Urgency::Urgent {
-            if self.deferred.lock().add(replica, urgency) {
-                self.rescheduled.notify_one();
+        match urgency {
+            Urgency::Urgent => {
+                let first = {
+                    let mut armed = self.armed.lock();
+                    armed.push(replica);
+                    armed.len() == 1
+                };
+                if first {
+                    self.wake.notify_one();
+                }
             }
-            return;
-        }
-        let first = {
-            let mut armed = self.armed.lock();
-            armed.push(replica);
-            armed.len() == 1
-        };
-        if first {
-            self.wake.notify_one();
+            Urgency::Bulk => {
+                let mut bulk = self.bulk.lock();
+                if !bulk.iter().any(|other| other.ptr_eq(&replica)) {
+                    bulk.push_back(replica);
+                    self.bulk_added.notify_one();
+                }
+            }
+            Urgency::Deferrable | Urgency::Delivery => {
+                if self.deferred.lock().add(replica, urgency) {
+                    self.rescheduled.notify_one();
+                }
+            }
         }
     }
 
@@ -183,9 +204,45 @@ impl ProposalBatcher {
             .min(self.interval_max)
     }
 
+    /// The duration of a turn of bulk commands, so that this number of replicas get theirs within the
+    /// deferral interval.
+    fn bulk_turn(&self, replicas: usize) -> Duration {
+        let turns = u32::try_from(replicas.max(1)).unwrap_or(u32::MAX);
+        (self.pause(1) * PAUSES_PER_BULK_TURN).min(self.deferral_interval / turns)
+    }
+
     /// Runs rounds until the node stops.
     pub async fn run(self: Arc<Self>) {
-        tokio::join!(self.run_urgent_rounds(), self.run_deferred_rounds());
+        tokio::join!(
+            self.run_urgent_rounds(),
+            self.run_deferred_rounds(),
+            self.run_bulk_turns()
+        );
+    }
+
+    async fn run_bulk_turns(&self) {
+        // The list's greatest length since it was empty. Turns must not grow while it drains.
+        let (mut next, mut longest) = (Instant::now(), 0);
+        loop {
+            let first = {
+                let mut bulk = self.bulk.lock();
+                longest = longest.max(bulk.len());
+                bulk.pop_front()
+            };
+            let Some(replica) = first else {
+                self.bulk_added.notified().await;
+                (next, longest) = (Instant::now(), 0);
+                continue;
+            };
+            let turn = self.bulk_turn(longest);
+            if propose(vec![replica], turn).await > 0 {
+                // Timers are coarser than the turns of many replicas, so their excess counts.
+                next = next.max(Instant::now() - TIMER_PRECISION) + turn;
+                if next > Instant::now() {
+                    tokio::time::sleep_until(next).await;
+                }
+            }
+        }
     }
 
     async fn run_urgent_rounds(&self) {
@@ -203,7 +260,7 @@ impl ProposalBatcher {
             }
             let started = Instant::now();
             let round = std::mem::take(&mut *self.armed.lock());
-            next = started + self.pause(propose(round).await);
+            next = started + self.pause(propose(round, ROUND_TIMEOUT).await);
         }
     }
 
@@ -222,19 +279,20 @@ impl ProposalBatcher {
                         deferred.start = None;
                         std::mem::take(&mut deferred.replicas)
                     };
-                    propose(round).await;
+                    propose(round, ROUND_TIMEOUT).await;
                 }
             }
         }
     }
 }
 
-/// Lets the replicas of a round propose. Returns the number of new entries.
-async fn propose(round: Vec<Weak<Replica>>) -> u32 {
+/// Lets the replicas of a round propose. Returns the number of new entries, or 0 after `timeout`:
+/// the replicas then go on alone.
+async fn propose(round: Vec<Weak<Replica>>, timeout: Duration) -> u32 {
     // All replicas propose concurrently, since each waits for the decision of its group.
     let replicas = round.iter().filter_map(Weak::upgrade);
     let mut proposed = join_all(replicas.map(Replica::propose));
-    match tokio::time::timeout(ROUND_TIMEOUT, &mut proposed).await {
+    match tokio::time::timeout(timeout, &mut proposed).await {
         Ok(entries) => entries.into_iter().sum(),
         Err(_) => {
             tokio::spawn(proposed);
@@ -271,6 +329,23 @@ mod tests {
             beat.applied_after(ms(1));
         }
         assert_eq!(beat.pause(2), ms(4));
+    }
+
+    #[test]
+    fn bulk_turns_grow_with_the_round_trip_and_share_the_deferral_interval() {
+        let ms = Duration::from_millis;
+        let beat = ProposalBatcher::new(&RaftConfig::default());
+        assert_eq!(
+            [1, 10, 50].map(|replicas| beat.bulk_turn(replicas)),
+            [ms(4), ms(4), ms(1)]
+        );
+        for _ in 0..200 {
+            beat.applied_after(ms(100));
+        }
+        assert_eq!(
+            [1, 10].map(|replicas| beat.bulk_turn(replicas)),
+            [ms(50), ms(5)]
+        );
     }
 
     #[test]

@@ -15,7 +15,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use carillon_core::command::{allowed_during_merge, is_deferrable, is_exclusive, pushed_bytes};
+use carillon_core::command::{
+    allowed_during_merge, is_bulk, is_deferrable, is_exclusive, pushed_bytes,
+};
 
 use crate::fanout::DeliverBatch;
 use crate::replication_benchmark::ReplicationBenchmark;
@@ -32,6 +34,8 @@ pub enum Urgency {
     /// Within `raft.deferral_interval`.
     #[default]
     Deferrable,
+    /// Within the same time, but in a turn of its own, while no other shard starts such an entry.
+    Bulk,
     /// A delivery. Its node has deferred it already, so it waits only for those of the other nodes.
     Delivery,
     /// At once.
@@ -74,6 +78,7 @@ impl Proposal {
     fn urgency(&self) -> Urgency {
         match self.origin {
             Origin::Deliver { .. } => Urgency::Delivery,
+            _ if is_bulk(&self.command) => Urgency::Bulk,
             _ if is_deferrable(&self.command) => Urgency::Deferrable,
             _ => Urgency::Urgent,
         }
@@ -326,7 +331,9 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use carillon_core::command::{AdvanceOutbox, Checksum, RollbackMerge, TypedCommand as _};
+    use carillon_core::command::{
+        AdvanceOutbox, Checksum, CompleteNotifications, RollbackMerge, TypedCommand as _,
+    };
     use carillon_core::ids::ReplicaId;
     use carillon_core::merge::MergeId;
 
@@ -368,6 +375,14 @@ mod tests {
         let mixed = vec![deferrable(), proposal(3, 1), deferrable()];
         assert_eq!(urgency_after(mixed), Some(Urgency::Urgent));
         assert_eq!(urgency_after(vec![deferrable()]), Some(Urgency::Deferrable));
+        let bulk = Proposal {
+            command: CompleteNotifications {
+                reports: Vec::new(),
+            }
+            .encoded(),
+            ..proposal(3, 0)
+        };
+        assert_eq!(urgency_after(vec![bulk, deferrable()]), Some(Urgency::Bulk));
         let many = (0..=DEFERRED_COMMANDS_MAX).map(|_| deferrable());
         assert_eq!(urgency_after(many.collect()), Some(Urgency::Urgent));
         assert_eq!(urgency_after(Vec::new()), None);
