@@ -7,9 +7,9 @@ use tokio::runtime::{Builder, Handle, Runtime};
 /// Nice value of a [`BackgroundRuntime`]. Its threads take locks that clients wait for, so they keep
 /// a tenth of a busy core.
 const RUNTIME_NICENESS: i32 = 10;
-/// Time slice of a thread with a low priority, in nanoseconds: the longest that Linux allows.
+/// Time slice of a thread with a low priority, in nanoseconds: the shortest that Linux allows.
 #[cfg(target_os = "linux")]
-const SLICE_NS: u64 = 100_000_000;
+const SLICE_NS: u64 = 100_000;
 /// Maximum number of its threads that block.
 const BLOCKING_THREADS_MAX: usize = 128;
 
@@ -28,9 +28,9 @@ pub fn lower_priority(niceness: i32) {
     yield_to_other_threads(niceness);
 }
 
-/// Lets other threads take the core of this one as soon as they wake up. The nice value only limits
-/// its share. `SCHED_BATCH` keeps it from preempting them, and since Linux 6.12 a thread with a
-/// shorter slice preempts it: see sched_setattr(2).
+/// Lets other threads take the core of this one soon after they wake up. The nice value only limits
+/// its share. `SCHED_BATCH` keeps it from preempting them, and since Linux 6.12 it can ask for short
+/// slices: see sched_setattr(2). `SCHED_IDLE` would let it starve while it holds a lock.
 #[cfg(target_os = "linux")]
 fn yield_to_other_threads(niceness: i32) {
     let attributes = libc::sched_attr {

@@ -24,6 +24,8 @@ const SENDERS: usize = 200;
 /// Time in which the load runs unmeasured, and the duration of a measurement.
 const WARM_UP: Duration = Duration::from_secs(3);
 const MEASURED_FOR: Duration = Duration::from_secs(10);
+/// Duration of the measurement before a post. The p99 of a shorter one varies by a third.
+const BASELINE_FOR: Duration = Duration::from_secs(30);
 /// Number of measurements of the CPU time.
 const ROUNDS: u32 = 4;
 /// Time limit until all targets are served.
@@ -150,7 +152,7 @@ async fn watch_memory(cluster: &Cluster, peak_mib: &Cell<u64>) -> Result<()> {
 /// Posts to the channel, and measures until `served` notifications are accepted.
 async fn post(setup: &Setup, senders: &Senders, served: usize) -> Result<()> {
     let phone = setup.target("bob", "phone", PROVIDERS[0]).await?;
-    let before = senders.during(wait(MEASURED_FOR)).await?;
+    let before = senders.during(wait(BASELINE_FOR)).await?;
     before.print("before");
     let (posted, before_s) = (Instant::now(), cpu_s(&setup.cluster)?);
     setup.user(PUBLISHER)?.send(CHANNEL, text("news")).await?;

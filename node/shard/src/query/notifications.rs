@@ -1,5 +1,8 @@
 //! The parts of notifications that the shards of conversations know: the message, and the unread
 //! counts of large groups.
+//!
+//! These queries run on background threads. They yield their core after each user, so that the
+//! threads of clients need not wait for the next tick of the kernel.
 
 use std::collections::BTreeMap;
 
@@ -33,6 +36,7 @@ impl Answerable for internal::NotificationSourcesQuery {
         let mut answer = internal::NotificationSourcesAnswer::default();
         let mut previews = Previews::new();
         for query in &self.queries {
+            std::thread::yield_now();
             let query: SourceQuery = decoded(query)?;
             let source = read::notification_source(reader, &query);
             let found = source.map(|source| notification(&query, source, &mut previews));
@@ -126,6 +130,7 @@ impl Answerable for internal::MemberSummariesQuery {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let mut answer = internal::MemberSummariesAnswer::default();
         for query in &self.queries {
+            std::thread::yield_now();
             let query: SummaryQuery = decoded(query)?;
             let (group, user) = (&query.conversation, &query.user);
             let summary = read::large_group_summary(reader, group, user, query.read_seq);
