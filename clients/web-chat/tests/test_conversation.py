@@ -1,5 +1,6 @@
 """The promises of the timeline and the composer."""
 
+import pytest
 import requests
 
 from browser import element
@@ -108,7 +109,18 @@ def test_messages_stay_unread_without_focus_and_timeline_returns_to_them(alice, 
     page.sees(f".carillon-badge:not({labelled('60 unread')})")
 
 
-def test_page_with_old_store_opens_at_first_unread_message(site, alice, bob, visit):
+# A busy device draws no frame before the news has come, so its first scroll is still running then.
+HOLD_FRAMES = """{
+    const request = requestAnimationFrame;
+    const hasNews = () => document.querySelector(".carillon-badge");
+    const hold = callback => request(time => (hasNews() ? release(callback, time) : hold(callback)));
+    const release = (callback, time) => ((window.requestAnimationFrame = request), callback(time));
+    window.requestAnimationFrame = hold;
+}"""
+
+
+@pytest.mark.parametrize("script", ["", HOLD_FRAMES], ids=["fast", "busy"])
+def test_page_with_old_store_opens_at_first_unread_message(site, alice, bob, visit, script):
     alice.say(f"@{bob.id}", "hello")
     page = visit(f"{alice.url}&with={bob.id}")
     page.sees(TEXTS, "hello")
@@ -116,6 +128,7 @@ def test_page_with_old_store_opens_at_first_unread_message(site, alice, bob, vis
     bob.say_many((f"@{alice.id}", f"message {number}.") for number in range(80))
     bob.say(f"@{alice.id}", "last")
     alice.wait_until_found("last")
+    page.command("Page.addScriptToEvaluateOnNewDocument", source=script)
     page.load(f"{alice.url}&with={bob.id}")
     page.sees(".carillon-item:has(.carillon-unread)", "message 0.")
 

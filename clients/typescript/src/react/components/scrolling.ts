@@ -126,14 +126,18 @@ export function useScrolling(timeline: LiveTimeline, around: number | undefined,
   const { isWatching, isOnline } = useAttention(scroller);
   const wasAway = useRef(true);
   const unread = row?.unread ?? 0;
+  const isOpening = target?.place === "unread";
+  const hasMarker = firstUnread >= 0 || unloadedSeq !== undefined;
   useLayoutEffect(() => {
     if (!isWatching || !isOnline) return void (wasAway.current = true);
     if (!wasAway.current || !unread) return;
     wasAway.current = false;
-    if (!following.current || unread === 1) return;
-    restart();
-    setTarget({ place: "unread" });
-  }, [isWatching, isOnline, unread, restart]);
+    if (unread === 1) return;
+    // A page with an old store may learn of the messages before its first scroll has ended.
+    const returns = following.current || isOpening;
+    if (returns || !hasMarker) restart();
+    if (returns) setTarget({ place: "unread" });
+  }, [isWatching, isOnline, unread, isOpening, hasMarker, restart]);
 
   /** Scrolls to a message, or to the end. Moves the window if it lacks that place. */
   const scrollTo = useCallback(
