@@ -2,7 +2,7 @@
 //! commands and the variables.
 
 use std::cell::Cell;
-use std::pin::pin;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -11,6 +11,7 @@ use carillon_proto::v1::notification::Kind;
 use carillon_tests::harness::{Cluster, ClusterOptions, run_when_idle};
 use carillon_tests::push::{Answer, FakeProviders, Provider};
 use tokio::runtime::{Builder, Runtime};
+use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep};
 
@@ -53,22 +54,45 @@ pub(crate) fn options() -> ClusterOptions {
     }
 }
 
-/// The times from sends to their acknowledgements, in ascending order.
-struct Acks(Vec<Duration>);
+/// The time from a send to its acknowledgement.
+struct Ack {
+    /// The second of the measurement in which the send began.
+    second: u64,
+    latency: Duration,
+}
+
+/// The acknowledgements of a measurement, fastest first.
+struct Acks(Vec<Ack>);
 
 impl Acks {
     fn percentile(&self, percent: usize) -> Duration {
         let found = self.0.get(self.0.len() * percent / 100);
-        found.copied().unwrap_or_default()
+        found.map(|ack| ack.latency).unwrap_or_default()
     }
 
     fn print(&self, when: &str) {
         let (count, p50, p99) = (self.0.len(), self.percentile(50), self.percentile(99));
         println!("acks of other users {when}: p50 {p50:.1?}, p99 {p99:.1?}, of {count} sends");
     }
+
+    /// Prints when acknowledgements exceeded a limit. That tells a few stalls from a slow node.
+    fn print_slower_than(&self, limit: Duration) {
+        let mut seconds = BTreeMap::<u64, Vec<Duration>>::new();
+        for ack in self.0.iter().filter(|ack| ack.latency > limit) {
+            seconds.entry(ack.second).or_default().push(ack.latency);
+        }
+        let count: usize = seconds.values().map(Vec::len).sum();
+        print!("acks over {limit:.1?}: {count}");
+        for (second, slow) in seconds {
+            let most = slow.last().copied().unwrap_or_default();
+            print!("; {} at {second} s, up to {most:.0?}", slow.len());
+        }
+        println!();
+    }
 }
 
 /// Users who send at a steady rate, however long each send takes.
+#[derive(Clone)]
 struct Senders {
     all: Vec<(Api, ConversationId)>,
     pause: Duration,
@@ -96,28 +120,37 @@ impl Senders {
         Ok(senders)
     }
 
-    /// Sends until the work has ended.
+    /// Sends until the work has ended. The sends have their own task: the work may wait for the lock
+    /// of the providers, whose threads only get idle time.
     async fn during(&self, work: impl Future<Output = Result<()>>) -> Result<Acks> {
-        let (mut work, mut ticks, mut sends) = (pin!(work), interval(self.pause), JoinSet::new());
+        let (stop, stopped) = oneshot::channel();
+        let sending = tokio::spawn(self.clone().send_until(stopped));
+        work.await?;
+        drop(stop);
+        sending.await?
+    }
+
+    async fn send_until(self, mut stopped: oneshot::Receiver<()>) -> Result<Acks> {
+        let (start, mut ticks, mut sends) = (Instant::now(), interval(self.pause), JoinSet::new());
         for (api, direct) in self.all.iter().cycle().cloned() {
             tokio::select! {
-                ended = &mut work => {
-                    ended?;
-                    break;
-                }
+                _ = &mut stopped => break,
                 _ = ticks.tick() => {}
             }
             let content = text(self.says);
             sends.spawn(async move {
                 let began = Instant::now();
                 let sent = api.send(direct, content).await;
-                sent.map(|_| began.elapsed())
+                sent.map(|_| Ack {
+                    second: (began - start).as_secs(),
+                    latency: began.elapsed(),
+                })
             });
         }
-        let times: Result<Vec<Duration>, _> = sends.join_all().await.into_iter().collect();
-        let mut times = times.context("a send of another user has failed")?;
-        times.sort_unstable();
-        Ok(Acks(times))
+        let acks: Result<Vec<Ack>, _> = sends.join_all().await.into_iter().collect();
+        let mut acks = acks.context("a send of another user has failed")?;
+        acks.sort_unstable_by_key(|ack| ack.latency);
+        Ok(Acks(acks))
     }
 }
 
@@ -192,6 +225,7 @@ async fn post(setup: &Setup, senders: &Senders, served: usize) -> Result<()> {
     };
     let (during, ()) = tokio::try_join!(senders.during(all_served), direct)?;
     during.print("meanwhile");
+    during.print_slower_than(before.percentile(99) * 2);
     let factor = during
         .percentile(99)
         .div_duration_f64(before.percentile(99));
