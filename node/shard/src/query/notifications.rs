@@ -19,6 +19,7 @@ use carillon_proto::v1::text_style::Style;
 use carillon_proto::v1::{attachment, message::Body};
 use carillon_proto::{internal, v1};
 
+use crate::query::memoizing::MemoizingView;
 use crate::query::{Answerable, QueryError};
 
 /// The maximum length of a notification's text, in bytes. A lock screen shows less.
@@ -34,7 +35,7 @@ pub(super) fn decoded<R: Record>(query: &Bytes) -> Result<R, QueryError> {
 impl Answerable for internal::NotificationSourcesQuery {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let mut answer = internal::NotificationSourcesAnswer::default();
-        let mut previews = Previews::new();
+        let (reader, mut previews) = (&MemoizingView::new(reader), Previews::new());
         for query in &self.queries {
             std::thread::yield_now();
             let query: SourceQuery = decoded(query)?;
@@ -129,6 +130,7 @@ fn attachment_kind(kind: &attachment::Kind) -> &'static str {
 impl Answerable for internal::MemberSummariesQuery {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let mut answer = internal::MemberSummariesAnswer::default();
+        let reader = &MemoizingView::new(reader);
         for query in &self.queries {
             std::thread::yield_now();
             let query: SummaryQuery = decoded(query)?;

@@ -1,0 +1,135 @@
+//! Reads each record once, for a query that asks the same about many members of a conversation.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use bytes::Bytes;
+use carillon_core::view::{ReadView, ScanCallback};
+use hashbrown::HashMap;
+
+/// Maximum size of the keys and values that a view holds. It passes further reads on.
+const MEMOIZED_BYTES_MAX: usize = 256 << 10;
+
+/// The start, the end and the direction of a scan.
+type ScanRange = (Vec<u8>, Vec<u8>, bool);
+type Entries = Rc<[(Vec<u8>, Vec<u8>)]>;
+
+/// A view that answers a repeated lookup or scan with its first result. So it does not see later
+/// commits, and must not outlive its query.
+pub(super) struct MemoizingView<'a, V> {
+    view: &'a V,
+    values: RefCell<HashMap<Vec<u8>, Option<Bytes>>>,
+    /// Only the scans that have reached the end of their range.
+    scans: RefCell<HashMap<ScanRange, Entries>>,
+    free_bytes: Cell<usize>,
+}
+
+impl<'a, V> MemoizingView<'a, V> {
+    pub fn new(view: &'a V) -> Self {
+        Self {
+            view,
+            values: RefCell::default(),
+            scans: RefCell::default(),
+            free_bytes: Cell::new(MEMOIZED_BYTES_MAX),
+        }
+    }
+
+    /// Takes this much of the limit, if it is left.
+    fn reserve(&self, bytes: usize) -> bool {
+        let rest = self.free_bytes.get().checked_sub(bytes);
+        rest.inspect(|rest| self.free_bytes.set(*rest)).is_some()
+    }
+}
+
+impl<V: ReadView> ReadView for MemoizingView<'_, V> {
+    fn get(&self, key: &[u8]) -> Option<Bytes> {
+        if let Some(value) = self.values.borrow().get(key) {
+            return value.clone();
+        }
+        let value = self.view.get(key);
+        if self.reserve(key.len() + value.as_ref().map_or(0, Bytes::len)) {
+            self.values.borrow_mut().insert(key.to_vec(), value.clone());
+        }
+        value
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], reverse: bool, f: ScanCallback<'_>) {
+        let range = (from.to_vec(), to.to_vec(), reverse);
+        // The callback may read, too, so nothing is borrowed while it runs.
+        let known = self.scans.borrow().get(&range).cloned();
+        if let Some(entries) = known {
+            let _ = entries.iter().try_for_each(|(key, value)| f(key, value));
+            return;
+        }
+        let mut entries = self.reserve(from.len() + to.len()).then(Vec::new);
+        self.view.scan(from, to, reverse, &mut |key, value| {
+            let flow = f(key, value);
+            entries.take_if(|_| flow.is_break() || !self.reserve(key.len() + value.len()));
+            if let Some(entries) = &mut entries {
+                entries.push((key.to_vec(), value.to_vec()));
+            }
+            flow
+        });
+        if let Some(entries) = entries {
+            self.scans.borrow_mut().insert(range, entries.into());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::ControlFlow;
+
+    use carillon_core::memory::MemoryView;
+    use carillon_core::view::View as _;
+
+    use super::*;
+    use crate::query::counting::CountingView;
+
+    /// The state with the keys 1 to 3, whose values have this size.
+    fn state(value_bytes: usize) -> MemoryView {
+        let mut state = MemoryView::new();
+        (1..=3).for_each(|key| state.put(&[key], &vec![key; value_bytes]));
+        state
+    }
+
+    /// The first keys of a scan over all, at most `limit`. It looks up each of them, too.
+    fn keys(view: &impl ReadView, reverse: bool, limit: usize) -> Vec<u8> {
+        let mut keys = Vec::new();
+        view.scan(&[0], &[9], reverse, &mut |key, value| {
+            assert_eq!(view.get(key).as_deref(), Some(value));
+            keys.push(key[0]);
+            if keys.len() < limit {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        });
+        keys
+    }
+
+    #[test]
+    fn scan_that_was_stopped_or_is_too_large_hides_no_key() {
+        for value_bytes in [1, MEMOIZED_BYTES_MAX / 3, MEMOIZED_BYTES_MAX] {
+            let state = state(value_bytes);
+            let view = MemoizingView::new(&state);
+            for (reverse, limit) in [(false, 1), (false, 9), (true, 9), (false, 2), (false, 9)] {
+                assert_eq!(keys(&view, reverse, limit), keys(&state, reverse, limit));
+            }
+        }
+    }
+
+    #[test]
+    fn only_reads_beyond_the_limit_are_repeated() {
+        for (value_bytes, is_repeated) in [(1, false), (MEMOIZED_BYTES_MAX, true)] {
+            let state = state(value_bytes);
+            let counted = CountingView::new(&state);
+            let view = MemoizingView::new(&counted);
+            let reads = [(); 2].map(|()| {
+                assert_eq!((keys(&view, false, 9).len(), view.get(&[7])), (3, None));
+                counted.records_read()
+            });
+            assert_eq!(reads[1] > reads[0], is_repeated);
+        }
+    }
+}
