@@ -1,6 +1,6 @@
 //! Decides on a batch of pending notifications of one shard, records the attempts, and sends.
 //!
-//! Owner of the state: a task for each batch, and one for each send. Invariants: nothing is sent
+//! Owner of the state: a task for each batch, and one for its sends. Invariants: nothing is sent
 //! before the shard has accepted its attempt; no send waits for the provider of another one.
 
 use std::collections::BTreeSet;
@@ -16,6 +16,7 @@ use carillon_proto::v1;
 use carillon_push::{Permit, Wait};
 use carillon_routing::notifications::{Source, Unanswered};
 use carillon_shard::Replica;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::due::Claim;
@@ -35,6 +36,15 @@ struct Item {
     source: Option<v1::Notification>,
     /// One for each send of the decision, once they are reserved.
     permits: Vec<Permit>,
+}
+
+/// A send whose attempt the shard has stored.
+struct AcceptedSend {
+    outgoing: Outgoing,
+    permit: Permit,
+    content: v1::Notification,
+    /// Its entry for `ListRecentErrors`, without the result.
+    entry: RecentError,
 }
 
 impl Notifications {
@@ -187,55 +197,28 @@ impl Notifications {
         let worker = self.clone();
         self.background.spawn_blocking(move || {
             let mut answers = reply.accepted.into_iter();
+            let mut accepted = Vec::new();
             for item in items {
                 let badge = badges.get(&item.decision.step.user).copied();
-                let claim = worker.send_accepted(item, &mut answers, badge, &names);
+                let claim = take_accepted(item, &mut answers, badge, &names, &mut accepted);
                 claim.finish(replica.reader());
             }
+            // In one task, all requests reach their connection before it writes. They share packets.
+            let sends = accepted.into_iter().map(|send| worker.clone().send(send));
+            let sends = FuturesUnordered::from_iter(sends);
+            worker.background.spawn(sends.collect::<()>());
         });
-    }
-
-    /// Starts the sends of an item. Takes one of `answers` for each: whether the shard accepts it.
-    fn send_accepted(
-        self: &Arc<Self>,
-        mut item: Item,
-        answers: &mut impl Iterator<Item = bool>,
-        badge: Option<u64>,
-        names: &Names,
-    ) -> Claim {
-        decisions::record_skipped(&item.pending, &item.decision.step);
-        if item.permits.is_empty() {
-            return item.claim;
-        }
-        let (pending, step) = (&item.pending, &item.decision.step);
-        let content = payload::content(&step.subject, item.source, pending.custom(), names);
-        let notification =
-            payload::addressed(content, &step.user, &pending.settings, badge, step.at);
-        for (outgoing, permit) in item.decision.outgoing.into_iter().zip(item.permits) {
-            let entry = decisions::entry(step, &outgoing.device);
-            if answers.next() == Some(true) {
-                item.claim.sends += 1;
-                let send = self
-                    .clone()
-                    .send(outgoing, permit, notification.clone(), entry);
-                self.background.spawn(send);
-            } else {
-                let message = "the user's state has changed since the decision";
-                decisions::record(entry, "outdated", message);
-            }
-        }
-        item.claim
     }
 
     /// Encrypts and sends. Each payload needs a new key pair, which takes too long for the threads
     /// that serve clients.
-    async fn send(
-        self: Arc<Self>,
-        outgoing: Outgoing,
-        permit: Permit,
-        content: v1::Notification,
-        entry: RecentError,
-    ) {
+    async fn send(self: Arc<Self>, accepted: AcceptedSend) {
+        let AcceptedSend {
+            outgoing,
+            permit,
+            content,
+            entry,
+        } = accepted;
         super::yield_core();
         let generation = self.context.cluster.meta().history_generation();
         let result = permit.send(&content, &generation).await;
@@ -247,6 +230,40 @@ impl Notifications {
         }
         self.reports.add(outgoing.report(result));
     }
+}
+
+/// Moves the sends of an item to `accepted`. Takes one of `answers` for each: whether the shard
+/// accepts it.
+fn take_accepted(
+    mut item: Item,
+    answers: &mut impl Iterator<Item = bool>,
+    badge: Option<u64>,
+    names: &Names,
+    accepted: &mut Vec<AcceptedSend>,
+) -> Claim {
+    decisions::record_skipped(&item.pending, &item.decision.step);
+    if item.permits.is_empty() {
+        return item.claim;
+    }
+    let (pending, step) = (&item.pending, &item.decision.step);
+    let content = payload::content(&step.subject, item.source, pending.custom(), names);
+    let content = payload::addressed(content, &step.user, &pending.settings, badge, step.at);
+    for (outgoing, permit) in item.decision.outgoing.into_iter().zip(item.permits) {
+        let entry = decisions::entry(step, &outgoing.device);
+        if answers.next() == Some(true) {
+            item.claim.sends += 1;
+            accepted.push(AcceptedSend {
+                outgoing,
+                permit,
+                content: content.clone(),
+                entry,
+            });
+        } else {
+            let message = "the user's state has changed since the decision";
+            decisions::record(entry, "outdated", message);
+        }
+    }
+    item.claim
 }
 
 /// The wait of a notification that cannot be sent within `wait_min`.
