@@ -1,13 +1,15 @@
-//! Threads with a low CPU priority, for work that must not delay clients.
+//! CPU priorities of threads: a low one for work that must not delay clients, and prompt wake-ups for
+//! work that all clients wait for.
 
 use std::ops::Deref;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 
 /// Nice value of a [`BackgroundRuntime`]. Its threads take locks that clients wait for, so they keep
-/// a tenth of a busy core.
-const RUNTIME_NICENESS: i32 = 10;
-/// Time slice of a thread with a low priority, in nanoseconds: the shortest that Linux allows.
+/// a thirtieth of a busy core. With a lower value, their short slices would be due before those of
+/// threads that serve clients: Linux divides a slice by the thread's weight to get its deadline.
+const RUNTIME_NICENESS: i32 = 15;
+/// The shortest time slice that Linux allows, in nanoseconds.
 #[cfg(target_os = "linux")]
 const SLICE_NS: u64 = 100_000;
 /// Maximum number of its threads that block.
@@ -24,18 +26,35 @@ pub fn lower_priority(niceness: i32) {
         let (error, thread) = (std::io::Error::last_os_error(), std::thread::current());
         tracing::warn!(%error, thread = thread.name(), "cannot lower the priority of a thread");
     }
+    // The nice value only limits the thread's share. `SCHED_BATCH` keeps it from preempting others,
+    // and short slices let them take its core soon. `SCHED_IDLE` would let it starve while it holds a
+    // lock.
     #[cfg(target_os = "linux")]
-    yield_to_other_threads(niceness);
+    use_short_slices(libc::SCHED_BATCH, niceness);
 }
 
-/// Lets other threads take the core of this one soon after they wake up. The nice value only limits
-/// its share. `SCHED_BATCH` keeps it from preempting them, and since Linux 6.12 it can ask for short
-/// slices: see sched_setattr(2). `SCHED_IDLE` would let it starve while it holds a lock.
+/// Lets this thread take a core as soon as it wakes up, instead of after the slice of another thread.
+/// Its share of the CPU stays the same. For a thread that works briefly between waits for the disk.
+pub fn wake_promptly() {
+    #[cfg(target_os = "linux")]
+    {
+        #[expect(unsafe_code, reason = "rustix has no function for the policy")]
+        // SAFETY: the calls have no pointers.
+        let (policy, niceness) = unsafe {
+            let niceness = libc::getpriority(libc::PRIO_PROCESS, 0);
+            (libc::sched_getscheduler(0), niceness)
+        };
+        use_short_slices(policy, niceness);
+    }
+}
+
+/// Sets the policy and the nice value of this thread, and asks for the shortest slices. Linux grants
+/// them since 6.12: see sched_setattr(2).
 #[cfg(target_os = "linux")]
-fn yield_to_other_threads(niceness: i32) {
+fn use_short_slices(policy: libc::c_int, niceness: i32) {
     let attributes = libc::sched_attr {
         size: size_of::<libc::sched_attr>() as u32,
-        sched_policy: libc::SCHED_BATCH.cast_unsigned(),
+        sched_policy: policy.cast_unsigned(),
         sched_flags: 0,
         sched_nice: niceness,
         sched_priority: 0,
@@ -46,7 +65,7 @@ fn yield_to_other_threads(niceness: i32) {
     #[expect(unsafe_code, reason = "libc has no function for this call")]
     // SAFETY: the kernel only reads `attributes`, which has the size that it states.
     if unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0) } != 0 {
-        // Sandboxes may forbid it. The nice value still applies.
+        // Sandboxes may forbid it. That only costs latency.
         let error = std::io::Error::last_os_error();
         tracing::debug!(%error, "cannot set the scheduling policy of a thread");
     }
