@@ -89,7 +89,8 @@ pub trait TypedCommand: Encode {
     /// entries. A worker that awaits each of its commands would get only one in each interval.
     const IS_DEFERRABLE: bool = false;
     /// Whether the command is a step of long work that no person waits for, and may take as long to
-    /// apply as dozens of others. A leader spreads such commands over time.
+    /// apply as dozens of others. A leader spreads such commands over time, and lets later commands
+    /// overtake them.
     const IS_BULK: bool = false;
 
     /// Appends the encoded command to `out`.

@@ -6,7 +6,8 @@
 //! epoch. When an operation fails (not the leader, connection lost, new leader
 //! elected), the lane stops and waits until all others in flight have settled. Then it puts the
 //! failed operations back in front, in their order, and continues with the next leader. Every
-//! operation is idempotent, so the router resends one with an unknown outcome.
+//! operation is idempotent, so the router resends one with an unknown outcome. Only bulk commands
+//! may be applied after later ones.
 //!
 //! When a split or merge moves slots to another shard, their operations change lanes (`handover`):
 //! the old lane stops until nothing is in flight, and the new lane waits for it. So the operations

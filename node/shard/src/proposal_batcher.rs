@@ -9,10 +9,10 @@
 //!
 //! Commands that are not [urgent](Urgency) start no such round. They ride along with the next entry
 //! of their shard, or wait for a deferred round. Bulk commands wait for their shard's turn instead:
-//! in one round they would occupy all threads at once, and a send would carry many of them.
+//! in one round they would occupy all threads at once, and in the entry of a send they would delay it.
 //!
 //! Owner of the state: this module. Invariant: a replica that can propose is in a list, or is
-//! about to propose. A further listing is harmless.
+//! about to propose; one with bulk commands is in the list of turns. A further listing is harmless.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicIsize, AtomicU64, Ordering};
@@ -234,6 +234,9 @@ impl ProposalBatcher {
                 (next, longest) = (Instant::now(), 0);
                 continue;
             };
+            if let Some(replica) = replica.upgrade() {
+                replica.queue.lock().release_bulk();
+            }
             let turn = self.bulk_turn(longest);
             if propose(vec![replica], turn).await > 0 {
                 // Timers are coarser than the turns of many replicas, so their excess counts.

@@ -180,11 +180,16 @@ impl Replica {
                 self.config.proposals_waiting_max + DELIVERIES_WAITING_EXTRA
             }
         };
-        let urgency = {
+        let (urgency, needs_turn) = {
             let mut queue = self.queue.lock();
+            let had_bulk = queue.has_bulk();
             queue.push(proposal, waiting_max)?;
-            queue.urgency(self.config.entries_in_flight_max)
+            let urgency = queue.urgency(self.config.entries_in_flight_max);
+            (urgency, queue.has_bulk() && !had_bulk)
         };
+        if needs_turn {
+            self.services.batcher.arm(self.me.clone(), Urgency::Bulk);
+        }
         self.list(urgency);
         self.services.batcher.queued(1);
         Ok(())

@@ -2,7 +2,8 @@
 //!
 //! Owner of the state: the replica, behind a mutex. A command is accepted only for the
 //! [`LeaderEpoch`] in which its sender believes this replica to lead, and is proposed only in that
-//! epoch. So a later command never overtakes a rejected one.
+//! epoch. So a later command never overtakes a rejected one, unless that is a bulk command. Those
+//! wait apart for the shard's turn, so that no send waits until they are applied.
 //!
 //! While the shard is prepared for a merge, only commands that are allowed then leave the queue;
 //! the others keep their order. While the queue is paused, no command leaves it.
@@ -28,7 +29,8 @@ use carillon_routing::local::RequestSource;
 /// In a small queue, it is half of the capacity.
 const DEFERRED_COMMANDS_MAX: usize = 512;
 
-/// How soon a command must start a log entry. Any entry takes all waiting commands along.
+/// How soon a command must start a log entry. Any entry takes all waiting commands along, except
+/// bulk commands before their turn.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
     /// Within `raft.deferral_interval`.
@@ -109,6 +111,8 @@ pub struct LeadershipState {
 #[derive(Default)]
 pub struct Queue {
     waiting: VecDeque<Proposal>,
+    /// The bulk commands that wait for the shard's turn. They join `waiting` then.
+    bulk: Vec<Proposal>,
     /// The highest urgency of a command since the queue was last empty.
     urgency: Urgency,
     leadership: LeadershipState,
@@ -132,14 +136,36 @@ impl Queue {
         if let Err(problem) = self.admits(proposal.epoch, 1, waiting_max) {
             return Err((proposal, problem));
         }
-        self.passing += usize::from(allowed_during_merge(&proposal.command));
-        self.urgency = match self.waiting.len() {
-            0 => proposal.urgency(),
-            len if len >= DEFERRED_COMMANDS_MAX.min(waiting_max / 2) => Urgency::Urgent,
-            _ => self.urgency.max(proposal.urgency()),
-        };
-        self.waiting.push_back(proposal);
+        let is_crowded = self.len() >= DEFERRED_COMMANDS_MAX.min(waiting_max / 2).max(1);
+        match proposal.urgency() {
+            _ if is_crowded => {
+                self.release_bulk();
+                self.append(proposal, Urgency::Urgent);
+            }
+            Urgency::Bulk => self.bulk.push(proposal),
+            urgency => self.append(proposal, urgency),
+        }
         Ok(())
+    }
+
+    fn append(&mut self, proposal: Proposal, urgency: Urgency) {
+        self.passing += usize::from(allowed_during_merge(&proposal.command));
+        if self.waiting.is_empty() || urgency > self.urgency {
+            self.urgency = urgency;
+        }
+        self.waiting.push_back(proposal);
+    }
+
+    /// Whether bulk commands wait for the shard's turn.
+    pub fn has_bulk(&self) -> bool {
+        !self.bulk.is_empty()
+    }
+
+    /// Lets the next entries take the bulk commands.
+    pub fn release_bulk(&mut self) {
+        for proposal in std::mem::take(&mut self.bulk) {
+            self.append(proposal, Urgency::Bulk);
+        }
     }
 
     /// Checks whether `count` proposals for `epoch` would be accepted.
@@ -158,7 +184,7 @@ impl Queue {
         if !fits {
             return Err(EnqueueError::NotLeader);
         }
-        if self.waiting.len() + count > waiting_max {
+        if self.len() + count > waiting_max {
             return Err(EnqueueError::Full);
         }
         Ok(())
@@ -208,9 +234,10 @@ impl Queue {
                 proposal.epoch <= leadership.epoch
             }
         };
-        if !self.waiting.iter().any(stale) {
+        if !self.waiting.iter().chain(&self.bulk).any(stale) {
             return Vec::new();
         }
+        self.release_bulk();
         let (stale_proposals, remaining) = self.waiting.drain(..).partition::<Vec<_>, _>(stale);
         self.waiting = remaining.into();
         self.count_passing();
@@ -228,9 +255,8 @@ impl Queue {
     }
 
     /// Number of waiting commands.
-    #[cfg(test)]
     fn len(&self) -> usize {
-        self.waiting.len()
+        self.waiting.len() + self.bulk.len()
     }
 
     /// Sets whether the shard is prepared for a merge.
@@ -324,7 +350,7 @@ impl Queue {
             ready: false,
         };
         self.passing = 0;
-        self.waiting.drain(..).collect()
+        self.waiting.drain(..).chain(self.bulk.drain(..)).collect()
     }
 }
 
@@ -355,6 +381,47 @@ mod tests {
         }
     }
 
+    /// A queue of the leader of term 3, in which one bulk command waits.
+    fn queue_with_bulk() -> Queue {
+        let reports = Vec::new();
+        let bulk = Proposal {
+            command: CompleteNotifications { reports }.encoded(),
+            ..proposal(3, 0)
+        };
+        let mut queue = Queue::default();
+        queue.set_leadership(epoch(3), true, true);
+        assert!(queue.push(bulk, usize::MAX).is_ok());
+        queue
+    }
+
+    #[test]
+    fn entry_of_a_send_leaves_bulk_commands_for_their_turn() {
+        let mut queue = queue_with_bulk();
+        assert_eq!(queue.urgency(1), None);
+        assert!(queue.push(proposal(3, 1), usize::MAX).is_ok());
+        assert_eq!(queue.dequeue(usize::MAX).len(), 1);
+        assert_eq!((queue.urgency(1), queue.has_bulk()), (None, true));
+        queue.release_bulk();
+        assert_eq!(queue.urgency(1), Some(Urgency::Bulk));
+        assert_eq!(queue.dequeue(usize::MAX).len(), 1);
+    }
+
+    #[test]
+    fn bulk_command_is_answered_if_its_turn_never_comes() {
+        let deposed = queue_with_bulk().set_leadership(epoch(4), false, false);
+        let rejected = queue_with_bulk().end_epoch(epoch(3));
+        let stopped = queue_with_bulk().drain();
+        assert_eq!([deposed, rejected, stopped].map(|all| all.len()), [1; 3]);
+    }
+
+    #[test]
+    fn bulk_commands_count_against_the_limit_and_leave_a_crowded_queue() {
+        let mut queue = queue_with_bulk();
+        assert_eq!(queue.admits(epoch(3), 1, 1), Err(EnqueueError::Full));
+        assert!(queue.push(proposal(3, 1), 2).is_ok());
+        assert_eq!(queue.dequeue(usize::MAX).len(), 2);
+    }
+
     #[test]
     fn most_urgent_command_takes_all_others_along() {
         let deferrable = || Proposal {
@@ -375,14 +442,6 @@ mod tests {
         let mixed = vec![deferrable(), proposal(3, 1), deferrable()];
         assert_eq!(urgency_after(mixed), Some(Urgency::Urgent));
         assert_eq!(urgency_after(vec![deferrable()]), Some(Urgency::Deferrable));
-        let bulk = Proposal {
-            command: CompleteNotifications {
-                reports: Vec::new(),
-            }
-            .encoded(),
-            ..proposal(3, 0)
-        };
-        assert_eq!(urgency_after(vec![bulk, deferrable()]), Some(Urgency::Bulk));
         let many = (0..=DEFERRED_COMMANDS_MAX).map(|_| deferrable());
         assert_eq!(urgency_after(many.collect()), Some(Urgency::Urgent));
         assert_eq!(urgency_after(Vec::new()), None);
