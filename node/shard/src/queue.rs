@@ -3,7 +3,7 @@
 //! Owner of the state: the replica, behind a mutex. A command is accepted only for the
 //! [`LeaderEpoch`] in which its sender believes this replica to lead, and is proposed only in that
 //! epoch. So a later command never overtakes a rejected one, unless that is a bulk command. Those
-//! wait apart for the shard's turn, so that no send waits until they are applied.
+//! wait for the shard's turn, so that they join the entry of a send only if the queue is crowded.
 //!
 //! While the shard is prepared for a merge, only commands that are allowed then leave the queue;
 //! the others keep their order. While the queue is paused, no command leaves it.
