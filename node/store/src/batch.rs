@@ -240,7 +240,7 @@ impl ReadView for ShardBatch<'_> {
 
     fn peek(&self, key: &[u8], visit: &mut dyn FnMut(&[u8])) {
         let hash = self.hash(key);
-        if let Some(changed) = self.pending.overlay.get(hash, key) {
+        if let Some(changed) = self.pending.get(hash, key) {
             return changed.into_iter().for_each(visit);
         }
         if !keys::is_cached(key) {
@@ -267,16 +267,9 @@ impl ReadView for ShardBatch<'_> {
         reverse: bool,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
     ) {
-        let changed = self
-            .pending
-            .overlay
-            .changes()
-            .filter(|change| from <= change.key && change.key < to)
-            .map(|change| (change.key, change.value))
-            .collect();
         scan::overlaid(
             &self.shared.engine,
-            changed,
+            self.pending.changes(from, to),
             ScanRange { from, to, reverse },
             visit,
         );

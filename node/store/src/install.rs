@@ -170,6 +170,9 @@ impl ShardStore {
         let claims = self.claims.lock();
         let open: Option<Arc<Shared>> = claims.get(&right).map(|claim| Arc::clone(&claim.shared));
         let mut pending = open.as_ref().map(|open| open.lock());
+        if let (Some(open), Some(pending)) = (&open, &mut pending) {
+            open.write_pending_locked(pending)?;
+        }
         engine.ingest(staged)?;
         if let (Some(open), Some(pending)) = (&open, &mut pending) {
             let pending: &mut PendingWrites = pending;

@@ -29,8 +29,6 @@ pub(crate) struct Overlay {
     table: HashTable<u32>,
     entries: Vec<PendingChange>,
     buffer: Vec<u8>,
-    /// Scratch buffer of [`Overlay::changes_near_key_order`].
-    order: Vec<(u64, u32)>,
 }
 
 /// One changed key.
@@ -83,20 +81,18 @@ impl Overlay {
     /// Returns the changes, each key once, almost in key order: sorted by the first eight bytes.
     /// Consecutive inserts are then close together in the engine's sorted memtable, so the three
     /// keys of a delivery cost little more than one.
-    pub(crate) fn changes_near_key_order(&mut self) -> impl Iterator<Item = Change<'_>> {
-        self.order.clear();
-        self.order
-            .extend((0_u32..).zip(&self.entries).map(|(at, pending)| {
-                let key = &self.buffer[pending.key.at as usize..][..pending.key.len as usize];
-                let mut prefix = [0; 8];
-                let len = key.len().min(8);
-                prefix[..len].copy_from_slice(&key[..len]);
-                (u64::from_be_bytes(prefix), at)
-            }));
-        self.order.sort_unstable();
-        self.order
-            .iter()
-            .map(|&(_, at)| self.change(&self.entries[at as usize]))
+    pub(crate) fn changes_near_key_order(&self) -> impl Iterator<Item = Change<'_>> {
+        let mut order = Vec::from_iter(self.entries.iter().enumerate().map(|(at, pending)| {
+            let key = self.bytes(pending.key);
+            let mut prefix = [0; 8];
+            let len = key.len().min(8);
+            prefix[..len].copy_from_slice(&key[..len]);
+            (u64::from_be_bytes(prefix), at)
+        }));
+        order.sort_unstable();
+        order
+            .into_iter()
+            .map(|(_, at)| self.change(&self.entries[at]))
     }
 
     /// Returns the changes, each key once.
@@ -123,7 +119,6 @@ impl Overlay {
         if self.entries.capacity() > KEEP_ENTRIES_MAX {
             self.entries = Vec::new();
             self.table = HashTable::new();
-            self.order = Vec::new();
         }
     }
 

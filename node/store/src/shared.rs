@@ -6,8 +6,12 @@
 //! is durable only after a flush, and the Raft log has everything that a crash loses. A scan, a flush
 //! and a snapshot write the pending changes first. A point read looks into them instead.
 //!
-//! Invariants: engine ≤ committed, and each is a whole number of batches. For every key in the
-//! record cache, cache = engine, unless the key has a pending write.
+//! A write first freezes the changes, as RocksDB does with a memtable. A reader then writes them
+//! without the shard's lock, so the next batch does not wait for it.
+//!
+//! Invariants: engine ≤ committed, and each is a whole number of batches. At most one write is
+//! frozen, so writes reach the engine in order. For every key in the record cache, cache = committed,
+//! unless the key has a pending write that is not frozen.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -25,8 +29,9 @@ use crate::cache_budget::CacheBudget;
 use crate::derived_cache::DerivedCache;
 use crate::engine::{self, Engine};
 use crate::error::StoreError;
-use crate::overlay::Overlay;
+use crate::overlay::{Change, Overlay};
 use crate::record::{self, AppliedKey};
+use crate::scan::KeyChange;
 
 /// Bytes that the engine adds to each key and value in a write batch.
 const ENGINE_BYTES_PER_CHANGE: usize = 8;
@@ -44,8 +49,9 @@ pub(crate) struct Shared {
     pub(crate) applied_key: AppliedKey,
     /// There are committed writes that are not in the engine yet.
     has_pending: AtomicBool,
-    /// Locked while a batch is open, and while pending writes go to the engine.
+    /// Locked while a batch is open.
     pending: Mutex<PendingWrites>,
+    write_options: WriteOptions,
     pending_bytes_max: usize,
     pub(crate) cache_budget: CacheBudget,
     /// Seed of the key hash. It differs between processes, so that no client can choose ids that
@@ -56,12 +62,23 @@ pub(crate) struct Shared {
 /// The committed changes that are not in the engine yet, and the caches.
 pub(crate) struct PendingWrites {
     pub(crate) overlay: Overlay,
+    /// The changes before those of `overlay`, until the engine has them.
+    frozen: Option<Arc<FrozenWrites>>,
+    /// The empty buffers of the last write, for the next `overlay`.
+    spare: Overlay,
     pub(crate) cache: RefCell<RecordCache>,
     /// Values derived from the committed state, including pending writes.
     pub(crate) derived_cache: DerivedCache,
-    /// The encoded applied record of the last commit.
+    /// The encoded applied record of the last commit; empty if that commit is frozen or written.
     pub(crate) record: BytesMut,
-    write_options: WriteOptions,
+}
+
+/// The changes of one write to the engine. The first thread that needs them there writes them.
+struct FrozenWrites {
+    overlay: Overlay,
+    record: BytesMut,
+    /// Locked during the write.
+    is_written: Mutex<bool>,
 }
 
 /// A change of another shard's applied record that is written in the same batch.
@@ -75,6 +92,22 @@ pub(crate) enum AtomicChange<'a> {
 }
 
 impl PendingWrites {
+    /// Returns the changed value of a key, or `Some(None)` if the key is deleted.
+    pub(crate) fn get(&self, hash: u64, key: &[u8]) -> Option<Option<&[u8]>> {
+        let frozen = || self.frozen.as_ref()?.overlay.get(hash, key);
+        self.overlay.get(hash, key).or_else(frozen)
+    }
+
+    /// Returns the last change of each key in `[from, to)`.
+    pub(crate) fn changes(&self, from: &[u8], to: &[u8]) -> Vec<KeyChange<'_>> {
+        let is_within = |change: &Change<'_>| from <= change.key && change.key < to;
+        let is_last = |change: &Change<'_>| self.overlay.get(change.hash, change.key).is_none();
+        let older = self.frozen.iter().flat_map(|older| older.overlay.changes());
+        let newer = self.overlay.changes().filter(is_within);
+        let all = older.filter(is_within).filter(is_last).chain(newer);
+        all.map(|change| (change.key, change.value)).collect()
+    }
+
     /// Clears both caches. Must be called after the state was replaced.
     pub(crate) fn clear_caches(&mut self) {
         self.cache.get_mut().clear();
@@ -105,11 +138,13 @@ impl Shared {
             has_pending: AtomicBool::new(false),
             pending: Mutex::new(PendingWrites {
                 overlay: Overlay::default(),
+                frozen: None,
+                spare: Overlay::default(),
                 cache: RefCell::new(RecordCache::new(budget.clone())),
                 derived_cache: DerivedCache::new(budget.clone()),
                 record: BytesMut::new(),
-                write_options: engine::state_write_options(),
             }),
+            write_options: engine::state_write_options(),
             pending_bytes_max,
             cache_budget: budget.clone(),
             hash_seed,
@@ -132,7 +167,8 @@ impl Shared {
         self.merged.load(Ordering::Acquire)
     }
 
-    /// Marks the shard as merged. The engine already assigns its slots to the left neighbour.
+    /// Marks the shard as merged. The engine already assigns its slots to the left neighbour. No write
+    /// may be frozen: it would restore the applied record.
     pub(crate) fn set_merged(&self, pending: &mut PendingWrites) {
         self.merged.store(true, Ordering::Release);
         pending.overlay.clear();
@@ -159,7 +195,7 @@ impl Shared {
             return None;
         };
         let hash = xxh3_64_with_seed(key, self.hash_seed);
-        if let Some(changed) = pending.overlay.get(hash, key) {
+        if let Some(changed) = pending.get(hash, key) {
             return (!self.is_merged()).then(|| changed.map(Bytes::copy_from_slice));
         }
         // Another shard changes the keys that this one does not own.
@@ -195,7 +231,30 @@ impl Shared {
         if !self.has_pending.load(Ordering::Acquire) {
             return Ok(());
         }
-        self.write_pending_locked(&mut self.pending.lock())
+        let mut pending = self.pending.lock();
+        self.finish_write(&mut pending)?;
+        // If another thread has frozen changes meanwhile, they have all commits before this call.
+        if pending.frozen.is_none() {
+            self.freeze(&mut pending)?;
+        }
+        self.finish_write(&mut pending)
+    }
+
+    /// Ensures that the engine has the frozen changes. Releases the lock meanwhile.
+    fn finish_write(&self, pending: &mut MutexGuard<'_, PendingWrites>) -> Result<(), StoreError> {
+        let Some(frozen) = pending.frozen.clone() else {
+            return Ok(());
+        };
+        MutexGuard::unlocked(pending, || self.write_frozen(&frozen, AtomicChange::None))?;
+        if pending
+            .frozen
+            .as_ref()
+            .is_some_and(|now| Arc::ptr_eq(now, &frozen))
+        {
+            drop(frozen);
+            self.drop_frozen(pending);
+        }
+        Ok(())
     }
 
     /// Like [`Shared::write_pending`], for callers that hold the lock.
@@ -222,18 +281,76 @@ impl Shared {
         pending: &mut PendingWrites,
         atomic_change: AtomicChange<'_>,
     ) -> Result<(), StoreError> {
+        self.finish_write_locked(pending, AtomicChange::None)?;
+        self.freeze(pending)?;
+        self.finish_write_locked(pending, atomic_change)
+    }
+
+    fn finish_write_locked(
+        &self,
+        pending: &mut PendingWrites,
+        atomic_change: AtomicChange<'_>,
+    ) -> Result<(), StoreError> {
+        if let Some(frozen) = &pending.frozen {
+            self.write_frozen(frozen, atomic_change)?;
+            self.drop_frozen(pending);
+        }
+        Ok(())
+    }
+
+    /// Freezes the commits since the last write, if there are any. That write must have ended.
+    fn freeze(&self, pending: &mut PendingWrites) -> Result<(), StoreError> {
         self.engine.check()?;
         if self.is_merged() {
             // The merged shard's Raft group runs for a short time after the merge. The entries that
             // it applies have no effect.
             pending.overlay.clear();
             self.has_pending.store(false, Ordering::Release);
+        } else if !pending.record.is_empty() {
+            let cache = pending.cache.get_mut();
+            for change in pending.overlay.changes() {
+                if keys::is_cached(change.key) {
+                    cache.put(change.hash, change.key, change.value);
+                }
+            }
+            let next = std::mem::take(&mut pending.spare);
+            pending.frozen = Some(Arc::new(FrozenWrites {
+                overlay: std::mem::replace(&mut pending.overlay, next),
+                record: pending.record.split(),
+                is_written: Mutex::new(false),
+            }));
+        }
+        Ok(())
+    }
+
+    /// Removes the frozen changes once the engine has them.
+    fn drop_frozen(&self, pending: &mut PendingWrites) {
+        let has_commits = !pending.record.is_empty();
+        if let Some(mut frozen) = pending.frozen.take().and_then(Arc::into_inner) {
+            frozen.overlay.clear();
+            pending.spare = frozen.overlay;
+            // So a shard needs a second buffer only for the commits during a write.
+            if pending.overlay.len() == 0 {
+                std::mem::swap(&mut pending.overlay, &mut pending.spare);
+            }
+        }
+        self.has_pending.store(has_commits, Ordering::Release);
+    }
+
+    fn write_frozen(
+        &self,
+        frozen: &FrozenWrites,
+        atomic_change: AtomicChange<'_>,
+    ) -> Result<(), StoreError> {
+        let mut is_written = frozen.is_written.lock();
+        self.engine.check()?;
+        if *is_written {
             return Ok(());
         }
         self.engine.hit("store.before_write");
-        let overlay = &mut pending.overlay;
+        let overlay = &frozen.overlay;
         let bytes = overlay.bytes_len()
-            + pending.record.len()
+            + frozen.record.len()
             + (overlay.len() + 2) * ENGINE_BYTES_PER_CHANGE;
         let mut writes = WriteBatch::with_capacity_bytes(bytes);
         for change in overlay.changes_near_key_order() {
@@ -242,22 +359,14 @@ impl Shared {
                 None => writes.delete(change.key),
             }
         }
-        writes.put(self.applied_key, &pending.record);
+        writes.put(self.applied_key, &frozen.record);
         match atomic_change {
             AtomicChange::None => {}
             AtomicChange::Record(shard, record) => writes.put(record::applied_key(shard), record),
             AtomicChange::Removal(shard) => writes.delete(record::applied_key(shard)),
         }
-        self.engine.write(writes, &pending.write_options)?;
-
-        let cache = pending.cache.get_mut();
-        for change in pending.overlay.changes() {
-            if keys::is_cached(change.key) {
-                cache.put(change.hash, change.key, change.value);
-            }
-        }
-        pending.overlay.clear();
-        self.has_pending.store(false, Ordering::Release);
+        self.engine.write(writes, &self.write_options)?;
+        *is_written = true;
         Ok(())
     }
 
