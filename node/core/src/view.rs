@@ -15,6 +15,12 @@ pub trait ReadView {
     /// The value under `key`.
     fn get(&self, key: &[u8]) -> Option<Bytes>;
 
+    /// The values under `keys`, in their order. A store reads neighbouring keys faster this way, and
+    /// [caches](crate::keys::is_cached) them for the next commands.
+    fn get_many(&self, keys: &[&[u8]]) -> Vec<Option<Bytes>> {
+        keys.iter().map(|key| self.get(key)).collect()
+    }
+
     /// Passes the value under `key` to `visit`, without a copy if possible. Does not call `visit`
     /// when there is no value.
     fn peek(&self, key: &[u8], visit: &mut dyn FnMut(&[u8])) {

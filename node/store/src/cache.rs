@@ -5,6 +5,10 @@
 //! absent, because most reads of a send look for absent keys: is there an outbox marker, is there a
 //! member? The cache is bounded in bytes and evicts records with the clock algorithm, so recently
 //! used records stay. Each `ShardStore` owns one cache, and one thread uses it at a time.
+//!
+//! A reader fills the cache with a [`Lease`], because it reads the engine without the shard's lock.
+
+use std::num::NonZeroU32;
 
 use hashbrown::HashTable;
 
@@ -27,10 +31,17 @@ pub struct CacheStats {
     pub misses: u64,
 }
 
+/// The right to fill one record. A write of the key or an eviction ends it, so that no outdated value
+/// enters the cache. See "Scaling Memcache at Facebook" (Nishtala et al., 2013), section 3.2.1.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Lease(NonZeroU32);
+
 struct Record {
     hash: u64,
     key: Box<[u8]>,
     value: Vec<u8>,
+    /// The value is unknown until the reader with this lease fills it in.
+    lease: Option<Lease>,
     /// False: the engine does not have the key.
     present: bool,
     /// The record was used since the clock hand last passed it.
@@ -47,6 +58,8 @@ pub(crate) struct RecordCache {
     hand: usize,
     bytes: usize,
     budget: CacheBudget,
+    /// `None` once the shard's writer is closed.
+    next_lease: Option<Lease>,
     hits: u64,
     misses: u64,
 }
@@ -60,6 +73,7 @@ impl RecordCache {
             hand: 0,
             bytes: 0,
             budget,
+            next_lease: Some(Lease(NonZeroU32::MIN)),
             hits: 0,
             misses: 0,
         }
@@ -68,7 +82,8 @@ impl RecordCache {
     /// Returns the cached value of a key, `Some(None)` if the key is known to be absent, or `None`
     /// if the cache does not know the key.
     pub(crate) fn get(&mut self, hash: u64, key: &[u8]) -> Option<Option<&[u8]>> {
-        let Some(at) = self.position(hash, key) else {
+        let found = self.position(hash, key);
+        let Some(at) = found.filter(|at| self.records[*at].lease.is_none()) else {
             self.misses += 1;
             return None;
         };
@@ -80,24 +95,58 @@ impl RecordCache {
 
     /// Stores the committed value of a key, or that the key is absent.
     pub(crate) fn put(&mut self, hash: u64, key: &[u8], value: Option<&[u8]>) {
-        if let Some(at) = self.position(hash, key) {
-            let record = &mut self.records[at];
-            let before = record.value.capacity();
-            record.value.clear();
-            record.value.extend_from_slice(value.unwrap_or_default());
-            record.present = value.is_some();
-            record.referenced = true;
-            self.bytes = self.bytes - before + record.value.capacity();
-            // Only a larger value can exceed the memory limit.
-            if record.value.capacity() > before {
-                self.evict();
+        match self.position(hash, key) {
+            Some(at) => {
+                self.records[at].referenced = true;
+                self.replace(at, value);
             }
-            return;
+            None => self.insert(hash, key, value, None),
         }
+    }
+
+    /// Returns a lease for a key, unless the key is cached or leased.
+    pub(crate) fn lease(&mut self, hash: u64, key: &[u8]) -> Option<Lease> {
+        let lease = self
+            .next_lease
+            .filter(|_| self.position(hash, key).is_none())?;
+        self.next_lease = Some(Lease(lease.0.checked_add(1).unwrap_or(NonZeroU32::MIN)));
+        self.insert(hash, key, None, Some(lease));
+        Some(lease)
+    }
+
+    /// Stores what the engine had after the lease began. Does nothing if the lease has ended.
+    pub(crate) fn fill(&mut self, hash: u64, key: &[u8], lease: Lease, value: Option<&[u8]>) {
+        if let Some(at) = self.position(hash, key)
+            && self.records[at].lease == Some(lease)
+        {
+            self.replace(at, value);
+        }
+    }
+
+    /// Grants no further lease.
+    pub(crate) fn close(&mut self) {
+        self.next_lease = None;
+    }
+
+    fn replace(&mut self, at: usize, value: Option<&[u8]>) {
+        let record = &mut self.records[at];
+        let before = record.value.capacity();
+        record.value.clear();
+        record.value.extend_from_slice(value.unwrap_or_default());
+        (record.present, record.lease) = (value.is_some(), None);
+        self.bytes = self.bytes - before + record.value.capacity();
+        // Only a larger value can exceed the memory limit.
+        if record.value.capacity() > before {
+            self.evict();
+        }
+    }
+
+    fn insert(&mut self, hash: u64, key: &[u8], value: Option<&[u8]>, lease: Option<Lease>) {
         let record = Record {
             hash,
             key: key.into(),
             value: value.unwrap_or_default().to_vec(),
+            lease,
             present: value.is_some(),
             // A new record is evicted first unless it is used again.
             referenced: false,

@@ -181,6 +181,21 @@ impl Engine {
         }
     }
 
+    /// Like [`Engine::get`] for each key. Neighbours share the lookups of filters and blocks.
+    pub(crate) fn get_many<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) -> Vec<Option<Bytes>> {
+        let state = self.db.cf_handle(rocksdb::DEFAULT_COLUMN_FAMILY_NAME);
+        let state = state.expect("opened with the database");
+        let results = POINT_READ.with(|options| {
+            self.db
+                .batched_multi_get_cf_opt(state, keys, false, options)
+        });
+        let values = results.into_iter().map(|result| match result {
+            Ok(value) => value.map(|value| Bytes::copy_from_slice(&value)),
+            Err(error) => self.die("a read", error),
+        });
+        values.collect()
+    }
+
     /// Returns an iterator over the state keys in `[from, to)`. It has no position yet.
     pub(crate) fn iterate(
         &self,

@@ -59,6 +59,15 @@ impl ReadView for ShardReader {
         }
     }
 
+    fn get_many(&self, keys: &[&[u8]]) -> Vec<Option<Bytes>> {
+        if self.snapshot.is_none()
+            && let Some(values) = self.shared.get_many(keys)
+        {
+            return values;
+        }
+        keys.iter().map(|key| self.get(key)).collect()
+    }
+
     fn scan(
         &self,
         from: &[u8],

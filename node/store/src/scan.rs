@@ -5,6 +5,10 @@ use std::ops::ControlFlow;
 
 use crate::engine::{Engine, PinnedSnapshot};
 
+/// Maximum number of keys over which an iterator steps to the next range, before it seeks. A seek
+/// searches each memtable and each file of level 0, and a step only moves one of them.
+const STEPS_BEFORE_SEEK: usize = 12;
+
 /// The keys to visit: those in `[from, to)`.
 #[derive(Clone, Copy)]
 pub(crate) struct ScanRange<'a> {
@@ -66,6 +70,16 @@ pub(crate) fn committed_ranges(
     let mut iterator = engine.iterate(start, end, snapshot, true);
     iterator.seek_to_first();
     for &(from, to) in ranges {
+        for _ in 0..STEPS_BEFORE_SEEK {
+            // Only keys of the same slot and kind are likely to be near.
+            if !iterator
+                .key()
+                .is_some_and(|key| key < from && key.get(..3) == from.get(..3))
+            {
+                break;
+            }
+            iterator.next();
+        }
         if iterator.key().is_some_and(|key| key < from) {
             iterator.seek(from);
         }

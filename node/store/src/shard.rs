@@ -151,6 +151,7 @@ impl Drop for ShardStore {
                 be replayed from the Raft log");
         }
         // Readers may outlive the writer, and a later writer does not update these caches.
+        self.shared.lock().cache.get_mut().close();
         self.shared.lock().clear_caches();
         let mut claims = self.claims.lock();
         claims.remove(&self.shared.id);

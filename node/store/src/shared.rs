@@ -195,15 +195,63 @@ impl Shared {
             return None;
         };
         let hash = xxh3_64_with_seed(key, self.hash_seed);
+        self.get_locked(&mut pending, hash, key)
+    }
+
+    fn get_locked(
+        &self,
+        pending: &mut PendingWrites,
+        hash: u64,
+        key: &[u8],
+    ) -> Option<Option<Bytes>> {
         if let Some(changed) = pending.get(hash, key) {
             return (!self.is_merged()).then(|| changed.map(Bytes::copy_from_slice));
         }
-        // Another shard changes the keys that this one does not own.
-        if !keys::is_cached(key) || !self.owns(key) || self.is_merged() {
+        if !self.caches(key) {
             return None;
         }
         let cached = pending.cache.get_mut().get(hash, key)?;
         Some(cached.map(Bytes::copy_from_slice))
+    }
+
+    /// Whether readers may use the record cache for a key. Another shard changes the keys that this
+    /// one does not own.
+    fn caches(&self, key: &[u8]) -> bool {
+        keys::is_cached(key) && self.owns(key) && !self.is_merged()
+    }
+
+    /// The committed values of keys. Those from the engine enter the record cache. `None` if the
+    /// store has failed.
+    pub(crate) fn get_many(&self, keys: &[&[u8]]) -> Option<Vec<Option<Bytes>>> {
+        let (mut values, mut misses) = (vec![None; keys.len()], Vec::with_capacity(keys.len()));
+        let mut pending = self.pending.lock();
+        self.engine.check().ok()?;
+        for (at, key) in keys.iter().enumerate() {
+            let hash = xxh3_64_with_seed(key, self.hash_seed);
+            if let Some(value) = self.get_locked(&mut pending, hash, key) {
+                values[at] = value;
+            } else {
+                let cache = self.caches(key).then(|| pending.cache.get_mut());
+                misses.push((at, hash, cache.and_then(|cache| cache.lease(hash, key))));
+            }
+        }
+        drop(pending);
+        if misses.is_empty() {
+            return Some(values);
+        }
+        let found = self
+            .engine
+            .get_many(misses.iter().map(|(at, ..)| keys[*at]));
+        self.engine.hit("store.before_cache_fill");
+        let mut pending = None;
+        for ((at, hash, lease), value) in misses.into_iter().zip(found) {
+            if let Some(lease) = lease {
+                let cache = pending.get_or_insert_with(|| self.lock()).cache.get_mut();
+                cache.fill(hash, keys[at], lease, value.as_deref());
+            }
+            values[at] = value;
+        }
+        Some(values)
     }
 
     /// Reduces the caches to their limits. Does not wait for an open batch: its commit does that.

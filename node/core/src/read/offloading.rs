@@ -524,6 +524,12 @@ impl<V: ReadView> ReadView for TieredView<'_, V> {
         self.hot.get(key).or_else(|| self.cold(key))
     }
 
+    fn get_many(&self, keys: &[&[u8]]) -> Vec<Option<Bytes>> {
+        let hot = self.hot.get_many(keys).into_iter().zip(keys);
+        hot.map(|(value, key)| value.or_else(|| self.cold(key)))
+            .collect()
+    }
+
     fn peek(&self, key: &[u8], visit: &mut dyn FnMut(&[u8])) {
         let mut is_hot = false;
         self.hot.peek(key, &mut |value| {

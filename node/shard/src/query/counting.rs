@@ -34,6 +34,11 @@ impl<V: ReadView> ReadView for CountingView<'_, V> {
         self.view.get(key)
     }
 
+    fn get_many(&self, keys: &[&[u8]]) -> Vec<Option<Bytes>> {
+        keys.iter().for_each(|_| self.count());
+        self.view.get_many(keys)
+    }
+
     fn peek(&self, key: &[u8], visit: &mut dyn FnMut(&[u8])) {
         self.count();
         self.view.peek(key, visit);
