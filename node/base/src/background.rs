@@ -14,6 +14,19 @@ const RUNTIME_NICENESS: i32 = 15;
 const SLICE_NS: u64 = 100_000;
 /// Maximum number of its threads that block.
 const BLOCKING_THREADS_MAX: usize = 128;
+/// Number of items after which [`yielding`] yields.
+const ITEMS_PER_YIELD: usize = 8;
+
+/// Iterates over items that each take little time, and lets waiting threads run between them. Without
+/// this, Linux often takes the core of a background thread only at its next tick, after up to 4 ms.
+pub fn yielding<T>(items: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
+    items.into_iter().enumerate().map(|(index, item)| {
+        if index % ITEMS_PER_YIELD == 0 {
+            std::thread::yield_now();
+        }
+        item
+    })
+}
 
 /// Sets the nice value of this thread and its later child threads. 19 is the lowest priority.
 pub fn lower_priority(niceness: i32) {

@@ -31,6 +31,7 @@ pub(crate) mod notification_sources;
 pub(crate) mod notifications;
 pub(crate) mod offloading;
 mod pages;
+pub mod prefetch;
 mod readers;
 mod reports;
 mod schedule;

@@ -125,14 +125,25 @@ impl Router {
         results
     }
 
-    /// Executes `notify` for some of its users, each in their shard. It can be repeated.
+    /// Executes `notify` for some of its users, each in their shard. It can be repeated. Users without
+    /// targets cause no log entry.
     pub async fn notify_members(
         &self,
         notify: &NotifyMembers,
         users: &[UserId],
         deadline: Instant,
     ) -> Result<(), Failure> {
-        let ask = |slot: Slot, users: Vec<UserId>| async move {
+        let ask = |slot: Slot, mut users: Vec<UserId>| async move {
+            let query = internal::NotifiableMembersQuery {
+                conversation_id: notify.conversation.as_str().to_owned(),
+                user_ids: users.iter().map(|user| user.as_str().to_owned()).collect(),
+            };
+            let answer = self.query(slot, query, deadline).await??;
+            let mut has_targets = answer.has_targets.into_iter();
+            users.retain(|_| has_targets.next() != Some(false));
+            if users.is_empty() {
+                return Ok(());
+            }
             let command = NotifyMembers {
                 conversation: notify.conversation.clone(),
                 announcement: notify.announcement.clone(),

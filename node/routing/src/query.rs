@@ -126,6 +126,7 @@ queries! {
             -> internal::NotificationSourcesAnswer;
         62 MemberSummaries: MemberSummariesQuery(conversation_ids)
             -> internal::MemberSummariesAnswer;
+        74 NotifiableMembers: NotifiableMembersQuery(user_ids) -> internal::NotifiableMembersAnswer;
     }
 }
 

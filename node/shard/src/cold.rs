@@ -60,7 +60,7 @@ async fn tiered_answer(
     let cold = services.cold.as_ref();
     let is_background = matches!(
         **query,
-        Query::NotificationSources(_) | Query::MemberSummaries(_)
+        Query::NotificationSources(_) | Query::MemberSummaries(_) | Query::NotifiableMembers(_)
     );
     let background = services.background.as_ref().filter(|_| is_background);
     // These queries serve many conversations at once, so they leave out lost messages.

@@ -9,11 +9,14 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use carillon_base::background::yielding;
 use carillon_core::UserId;
-use carillon_core::read::{UnreadRows, UserRows};
+use carillon_core::read::{UnreadRows, UserRows, prefetch};
 use carillon_core::view::ReadView;
 use quick_cache::sync::Cache;
 use quick_cache::{OptionsBuilder, Weighter};
+
+use crate::MemoizingView;
 
 /// Memory of one conversation in a list.
 const ROW_BYTES: usize = 300;
@@ -118,10 +121,31 @@ impl ConversationListCache {
         result
     }
 
+    /// Like [`Self::unread_rows`] for many users, on a background thread.
+    pub fn unread_rows_of_all(&self, view: &impl ReadView, users: &[&UserId]) -> Vec<UnreadRows> {
+        let is_cached = |user: &UserId| self.lists.cached.contains_key(user);
+        let prefetched = MemoizingView::new(view);
+        let uncached = users.iter().filter(|user| !is_cached(user));
+        prefetched.prefetch_ranges(uncached.map(|user| prefetch::rows(user)));
+        let rows = yielding(users).map(|user| self.unread_rows_from(&prefetched, view, user));
+        rows.collect()
+    }
+
     /// Returns the rows that may count in a user's badge.
     pub fn unread_rows(&self, view: &impl ReadView, user: &UserId) -> UnreadRows {
+        self.unread_rows_from(view, view, user)
+    }
+
+    /// Reads a short list from `prefetched`. A cached list must not be older than its position in the
+    /// inbox, so a long one is read from `view`.
+    fn unread_rows_from(
+        &self,
+        prefetched: &impl ReadView,
+        view: &impl ReadView,
+        user: &UserId,
+    ) -> UnreadRows {
         if !self.lists.cached.contains_key(user)
-            && let Some(rows) = UnreadRows::read(view, user, BADGE_ROWS_UNCACHED_MAX)
+            && let Some(rows) = UnreadRows::read(prefetched, user, BADGE_ROWS_UNCACHED_MAX)
         {
             return rows;
         }

@@ -46,6 +46,8 @@ pub mod snapshot_sends;
 mod subscribers;
 pub mod timers;
 
+pub use query::memoizing::MemoizingView;
+
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;

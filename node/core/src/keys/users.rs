@@ -50,7 +50,8 @@ crate::kinds! {
     /// The position of each device in the inbox.
     CURSOR = 19: cursors() -> Table<DeviceId, CursorRecord>, cached: true, erase: Delete;
     /// The messages that were deleted or hidden after they had been counted as unread, by block.
-    DISCOUNTED = 20: discounted(conversation: &ConversationId) -> Table<u64, SeqBlock>, erase: Keep;
+    DISCOUNTED = 20: discounted(conversation: &ConversationId) -> Table<u64, SeqBlock>,
+        cached: true, erase: Keep;
     /// The unread messages that mention the user, by block.
     MENTIONED = 21: mentioned(conversation: &ConversationId) -> Table<u64, SeqBlock>, erase: Keep;
     /// The drafts.
@@ -78,7 +79,7 @@ crate::kinds! {
     /// The marker that exists while the inbox has unsent webhook events.
     WEBHOOK_INBOX = 27: webhook() -> Key<WebhookRecord>, erase: Keep;
     /// The profile and the account.
-    USER = 28: user() -> Key<UserRecord>, erase: ClearProfile;
+    USER = 28: user() -> Key<UserRecord>, cached: true, erase: ClearProfile;
     /// The scheduled messages.
     SCHEDULED = 31: scheduled() -> Table<ClientMessageId, ScheduledRecord>, erase: DeleteScheduled;
     /// The position through which the inbox has expired.
@@ -95,7 +96,7 @@ crate::kinds! {
     /// Whether other users block the user.
     BLOCKER = 48: blockers() -> Table<UserId, BlockerRecord>, erase: Delete;
     /// The users whom the user blocks.
-    BLOCKED = 49: blocked() -> Key<BlockedUsers>, erase: Delete;
+    BLOCKED = 49: blocked() -> Key<BlockedUsers>, cached: true, erase: Delete;
     /// The budget of reports.
     REPORT_BUDGET = 78: report_budget() -> Key<ReportBudgetRecord>, erase: Delete;
     /// The budget of reports that filters create about the user.
@@ -103,7 +104,7 @@ crate::kinds! {
     /// The budget of uploads.
     UPLOAD_BUDGET = 50: upload_budget() -> Key<UploadBudgetRecord>, erase: Delete;
     /// The devices that have a push target.
-    PUSH_DEVICES = 51: push_devices() -> Key<PushDevices>, erase: DeletePushTargets;
+    PUSH_DEVICES = 51: push_devices() -> Key<PushDevices>, cached: true, erase: DeletePushTargets;
     /// The push targets.
     PUSH_TARGET = 52: push_targets() -> Table<DeviceId, PushTargetRecord>,
         cached: true, erase: DeletePushTargets;

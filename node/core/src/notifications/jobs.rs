@@ -180,10 +180,13 @@ impl JobSchedule {
     /// Ensures that a slot is read at a time, or earlier.
     pub fn note(&mut self, Wakeup { slot, due }: Wakeup) {
         let queue = &mut self.queues[due.priority as usize - 1];
-        let at = self.times.entry((due.priority, slot)).or_insert(due.at);
-        queue.remove(&(*at, slot));
-        *at = due.at.min(*at);
-        queue.insert((*at, slot));
+        match self.times.get(&(due.priority, slot)) {
+            Some(at) if *at <= due.at => return,
+            Some(at) => _ = queue.remove(&(*at, slot)),
+            None => {}
+        }
+        self.times.insert((due.priority, slot), due.at);
+        queue.insert((due.at, slot));
     }
 
     /// When the next slot of a priority must be read.

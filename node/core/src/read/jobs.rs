@@ -90,11 +90,14 @@ pub fn job_plan(view: &impl ReadView, job: &DueJob) -> Option<JobPlan> {
                     let group = team.as_ref().unwrap_or(conversation);
                     let page = members_page(view, group, after.as_ref(), MEMBERS_PAGE);
                     next = page.next;
+                    // So most parts of a page have the users of only one shard.
+                    let mut users = Vec::from_iter(page.members.into_iter().map(|(user, _)| user));
+                    users.sort_by_cached_key(UserId::slot);
                     notify = Some(NotifyMembers {
                         conversation: conversation.clone(),
                         announcement: announcement.clone(),
                         priority: job.due.priority,
-                        users: page.members.into_iter().map(|(user, _)| user).collect(),
+                        users,
                     });
                 }
                 JobStep::Page {

@@ -121,7 +121,11 @@ impl Recipient<'_> {
 
 /// Whether a user blocks a sender.
 pub(crate) fn is_blocked(view: &impl ReadView, user: &UserId, sender: &UserId) -> bool {
-    contact(view, user, sender).block_mode.is_some()
+    let blocked = UserKeys::new(user).blocked().get(view).unwrap_or_default();
+    match blocked.all() {
+        Some(all) => all.contains(sender),
+        None => contact(view, user, sender).block_mode.is_some(),
+    }
 }
 
 /// Whether the rules of the user's shard allow the attempts of a decision now.

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use carillon_base::background::yielding;
 use carillon_base::clock;
 use carillon_base::recent_errors::RecentError;
 use carillon_core::UserId;
@@ -20,6 +21,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::due::Claim;
+use super::lookups::{Active, Badges};
 use super::payload::Names;
 use super::{COMMAND_TIMEOUT, Notifications, RETRY_INTERVAL, ROUND_INTERVAL};
 use super::{decisions, pace, payload};
@@ -38,6 +40,34 @@ struct Item {
     permits: Vec<Permit>,
 }
 
+/// The items of a batch that have their permits, with what their command and their payloads need.
+struct ReadyItems {
+    items: Vec<Item>,
+    command: BeginNotifications,
+    senders: BTreeSet<UserId>,
+    badges: Badges,
+}
+
+impl ReadyItems {
+    /// Reads the store, so it may block.
+    fn read(replica: &Replica, items: Vec<Item>) -> Self {
+        let sending = items.iter().filter(|item| !item.permits.is_empty());
+        let sending = sending.map(|item| &item.decision.step);
+        let users = BTreeSet::from_iter(sending.clone().map(|step| &step.user));
+        let senders = sending.filter_map(|step| step.candidate.as_ref()?.sender.clone());
+        let steps = items
+            .iter()
+            .map(|item| item.decision.step.clone())
+            .collect();
+        Self {
+            command: BeginNotifications { steps },
+            senders: senders.collect(),
+            badges: Badges::read(replica, &Vec::from_iter(users)),
+            items,
+        }
+    }
+}
+
 /// A send whose attempt the shard has stored.
 struct AcceptedSend {
     outgoing: Outgoing,
@@ -54,20 +84,25 @@ impl Notifications {
         replica: Arc<Replica>,
         due: Vec<(Claim, Pending)>,
     ) {
-        let mut waiting = self.decide(due).await;
+        let (claims, all): (Vec<Claim>, Vec<Pending>) = due.into_iter().unzip();
+        let (sources, active) = tokio::join!(self.sources(&all), self.active_devices(&all));
+        let worker = self.clone();
+        let decide = move || worker.decide(claims, all, sources, active);
+        let mut waiting = self.blocking(decide).await.unwrap_or_default();
         let deadline = Instant::now() + PERMIT_WAIT_MAX;
         let mut releases = self.context.providers.watch_releases();
         loop {
-            let may_wait = Instant::now() < deadline;
-            let mut ready = Vec::new();
-            for mut item in std::mem::take(&mut waiting) {
-                if self.reserve(&mut item, may_wait) {
-                    ready.push(item);
-                } else {
-                    waiting.push(item);
-                }
-            }
-            if !ready.is_empty() {
+            let (worker, shard, may_wait) =
+                (self.clone(), replica.clone(), Instant::now() < deadline);
+            let reserve = move || {
+                let ready = waiting.extract_if(.., |item| worker.reserve(item, may_wait));
+                let ready = Vec::from_iter(yielding(ready));
+                let ready = (!ready.is_empty()).then(|| ReadyItems::read(&shard, ready));
+                (ready, waiting)
+            };
+            let ready;
+            (ready, waiting) = self.blocking(reserve).await.unwrap_or_default();
+            if let Some(ready) = ready {
                 tokio::spawn(self.clone().begin(replica.clone(), ready));
             }
             if waiting.is_empty() {
@@ -79,10 +114,14 @@ impl Notifications {
         }
     }
 
-    async fn decide(&self, due: Vec<(Claim, Pending)>) -> Vec<Item> {
-        let (claims, all): (Vec<Claim>, Vec<Pending>) = due.into_iter().unzip();
-        let (sources, active) = tokio::join!(self.sources(&all), self.active_devices(&all));
-        let mut items = Vec::new();
+    fn decide(
+        &self,
+        claims: Vec<Claim>,
+        all: Vec<Pending>,
+        sources: Vec<Result<Option<Source>, Unanswered>>,
+        active: Vec<Active>,
+    ) -> Vec<Item> {
+        let mut items = Vec::with_capacity(all.len());
         let answers = sources.into_iter().zip(active);
         for ((claim, pending), (found, active)) in claims.into_iter().zip(all).zip(answers) {
             let (decision, source) = match found {
@@ -157,29 +196,18 @@ impl Notifications {
     }
 
     /// Stores the decisions, and sends what the shard accepts.
-    async fn begin(self: Arc<Self>, replica: Arc<Replica>, mut items: Vec<Item>) {
+    async fn begin(self: Arc<Self>, replica: Arc<Replica>, ready: ReadyItems) {
+        let ReadyItems {
+            mut items,
+            command,
+            senders,
+            mut badges,
+        } = ready;
         let Some(slot) = items.first().map(|item| item.claim.job.slot) else {
             return;
         };
-        let (mut users, mut senders) = (BTreeSet::new(), BTreeSet::<UserId>::new());
-        let mut steps = Vec::new();
-        for item in &items {
-            let step = &item.decision.step;
-            if !item.permits.is_empty() {
-                users.insert(step.user.clone());
-                senders.extend(
-                    step.candidate
-                        .as_ref()
-                        .and_then(|found| found.sender.clone()),
-                );
-            }
-            steps.push(step.clone());
-        }
-        let (badges, names) = tokio::join!(self.badges(&replica, users), self.names(senders));
-        let (command, deadline) = (
-            BeginNotifications { steps },
-            Instant::now() + COMMAND_TIMEOUT,
-        );
+        let ((), names) = tokio::join!(self.complete_badges(&mut badges), self.names(senders));
+        let deadline = Instant::now() + COMMAND_TIMEOUT;
         let reply = self
             .context
             .router
@@ -197,8 +225,8 @@ impl Notifications {
         let worker = self.clone();
         self.background.spawn_blocking(move || {
             let mut answers = reply.accepted.into_iter();
-            let mut accepted = Vec::new();
-            for item in items {
+            let (badges, mut accepted) = (badges.counts(), Vec::with_capacity(answers.len()));
+            for item in yielding(items) {
                 let badge = badges.get(&item.decision.step.user).copied();
                 let claim = take_accepted(item, &mut answers, badge, &names, &mut accepted);
                 claim.finish(replica.reader());
@@ -219,10 +247,9 @@ impl Notifications {
             content,
             entry,
         } = accepted;
-        super::yield_core();
+        std::thread::yield_now();
         let generation = self.context.cluster.meta().history_generation();
         let result = permit.send(&content, &generation).await;
-        super::yield_core();
         let address = &outgoing.target.destination.address;
         self.context.metrics.count_sent(address, result.outcome);
         if !outgoing.is_clear() {

@@ -7,11 +7,14 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use carillon_base::background::yielding;
 use carillon_base::clock;
 use carillon_core::decision::Pending;
-use carillon_core::keys::SlotKeys;
-use carillon_core::notifications::{Due, DueJob, Job, JobSchedule, Priority, Wakeup};
-use carillon_core::{ReadView, Slot, SlotRange, TimestampMs, read};
+use carillon_core::keys::{SlotKeys, UserKeys};
+use carillon_core::notifications::{Due, DueJob, Job, JobSchedule, Priority, Subject, Wakeup};
+use carillon_core::read::prefetch;
+use carillon_core::{ReadView, Slot, SlotRange, TimestampMs, UserId, read};
+use carillon_shard::MemoizingView;
 use carillon_store::ShardReader;
 use hashbrown::HashSet;
 use parking_lot::Mutex;
@@ -114,40 +117,39 @@ impl ShardJobs {
     ) -> Claimed {
         self.complete_schedule(|| reader.slots());
         let mut claimed = self.claimed.lock();
-        let mut found = Claimed::default();
-        for _ in 0..SLOTS_MAX {
-            if room.is_empty() {
+        // Each job counts as at least one send.
+        let (mut jobs, limit) = (Vec::new(), room.jobs.min(room.sends));
+        for _ in yielding(0..SLOTS_MAX) {
+            let rest = limit - jobs.len();
+            if rest == 0 {
                 break;
             }
             let Some(slot) = self.take_slot(priority, reader.slots(), now, &mut claimed) else {
                 break;
             };
-            let due = self.unclaimed_jobs(reader, (slot, priority), now, room.jobs, &claimed);
-            let mut next = due.next;
-            for job in due.jobs {
-                if room.is_empty() {
-                    next = Some(Wakeup { slot, due: job.due });
-                    break;
-                }
-                super::yield_core();
-                let pending = match &job.job {
-                    Job::Notify(user, subject) => {
-                        read::pending_notification(reader, user, subject, clock::now().max(now))
-                    }
-                    _ => None,
-                };
-                let sends = pending.as_ref().map_or(0, Pending::due_targets).max(1);
-                room.jobs -= 1;
-                room.sends = room.sends.saturating_sub(sends);
-                claimed.insert(job.job.clone());
-                let claim = Claim::new(worker, self, job, sends);
-                match pending {
-                    Some(pending) => found.pending.push((claim, pending)),
-                    None => found.others.push(claim),
-                }
-            }
-            if let Some(next) = next {
+            let due = self.unclaimed_jobs(reader, (slot, priority), now, rest, &claimed);
+            claimed.extend(due.jobs.iter().map(|job| job.job.clone()));
+            jobs.extend(due.jobs);
+            if let Some(next) = due.next {
                 self.note(next);
+            }
+        }
+        let (read_at, view) = (clock::now().max(now), prefetched(reader, &jobs));
+        let mut found = Claimed::default();
+        for job in yielding(jobs) {
+            if room.sends == 0 {
+                self.release(&job, Some(job.due.at));
+                continue;
+            }
+            let pending = notification(&job).and_then(|(user, subject)| {
+                read::pending_notification(&view, user, subject, read_at)
+            });
+            let sends = pending.as_ref().map_or(0, Pending::due_targets).max(1);
+            room.sends = room.sends.saturating_sub(sends);
+            let claim = Claim::new(worker, self, job, sends);
+            match pending {
+                Some(pending) => found.pending.push((claim, pending)),
+                None => found.others.push(claim),
             }
         }
         found
@@ -214,6 +216,28 @@ impl ShardJobs {
     }
 }
 
+/// The user and the subject, if the job is a pending notification.
+fn notification(job: &DueJob) -> Option<(&UserId, &Subject)> {
+    match &job.job {
+        Job::Notify(user, subject) => Some((user, subject)),
+        _ => None,
+    }
+}
+
+/// A view with the state of pending notifications. It reads their records first, so that each later
+/// change of that state also changes their versions.
+fn prefetched<'a, V: ReadView>(reader: &'a V, jobs: &[DueJob]) -> MemoizingView<'a, V> {
+    let (view, all) = (MemoizingView::new(reader), || {
+        jobs.iter().filter_map(notification)
+    });
+    view.prefetch(
+        all().map(|(user, subject)| UserKeys::new(user).notifications().key(subject).to_vec()),
+    );
+    view.prefetch(all().flat_map(|(user, subject)| prefetch::pending(&view, user, subject)));
+    view.prefetch_ranges(all().map(|(user, _)| prefetch::devices(user)));
+    view
+}
+
 /// A running job, with its part of the node's limits. Dropping it returns what it has not used.
 pub struct Claim {
     /// The job.
@@ -265,7 +289,9 @@ impl Drop for Claim {
         worker.budget.lock().settle(self.reserved_sends, self.sends);
         let recheck_at = (!self.has_moved).then(|| clock::now().later(RECHECK_MS));
         self.shard.release(&self.job, recheck_at);
-        worker.wake.notify_one();
+        if recheck_at.is_some() {
+            worker.wake.notify_one();
+        }
     }
 }
 

@@ -3,14 +3,13 @@
 //! Has no state.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_base::clock;
 use carillon_base::error::Failure;
 use carillon_core::decision::Pending;
 use carillon_core::notifications::{SourceQuery, SummaryQuery};
-use carillon_core::read::{LargeGroupSummaries, UnreadRows};
+use carillon_core::read::{LargeGroupSummaries, LargeGroupSummary, UnreadRows};
 use carillon_core::{DeviceId, NodeId, Slot, TimestampMs, UserId};
 use carillon_proto::{internal, v1};
 use carillon_routing::notifications::{Source, Unanswered};
@@ -30,7 +29,7 @@ const DETAIL_TIMEOUT: Duration = Duration::from_secs(1);
 const SUMMARIES_MAX: usize = 512;
 
 /// The active devices of a user, each with the time of its last frame.
-type Active = Vec<(DeviceId, TimestampMs)>;
+pub(super) type Active = Vec<(DeviceId, TimestampMs)>;
 
 impl Notifications {
     /// What notifies, for each pending notification.
@@ -116,62 +115,54 @@ impl Notifications {
             .collect()
     }
 
-    /// The badges of users of a shard. Leaves out those for which a shard does not answer.
-    pub(super) async fn badges(
-        &self,
-        replica: &Arc<Replica>,
-        users: BTreeSet<UserId>,
-    ) -> BTreeMap<UserId, u64> {
-        if users.is_empty() {
-            return BTreeMap::new();
-        }
-        let replica = replica.clone();
-        let Some(mut known) = self.blocking(move || read_rows(&replica, users)).await else {
-            return BTreeMap::new();
-        };
-        let queries = known
-            .iter()
-            .flat_map(|(user, (rows, _))| rows.summary_queries(user));
-        let queries: Vec<SummaryQuery> = queries.collect();
-        let deadline = Instant::now() + DETAIL_TIMEOUT;
-        for queries in queries.chunks(SUMMARIES_MAX) {
-            let answers = if Instant::now() < deadline {
-                self.context
-                    .router
-                    .member_summaries(queries, deadline)
-                    .await
+    /// Asks the shards of large groups for their parts of the badges.
+    pub(super) async fn complete_badges(&self, badges: &mut Badges) {
+        let (router, deadline) = (&self.context.router, Instant::now() + DETAIL_TIMEOUT);
+        for queries in badges.queries.chunks(SUMMARIES_MAX) {
+            badges.answers.extend(if Instant::now() < deadline {
+                router.member_summaries(queries, deadline).await
             } else {
                 vec![Err(Unanswered); queries.len()]
-            };
-            for (query, answer) in queries.iter().zip(answers) {
-                let Ok(summary) = answer else {
-                    known.remove(&query.user);
-                    continue;
-                };
-                if let (Some((_, summaries)), Some(summary)) = (known.get_mut(&query.user), summary)
-                {
-                    summaries.insert(query.conversation.clone(), summary);
-                }
-            }
+            });
         }
-        let now = clock::now();
-        let badges = known
-            .into_iter()
-            .map(|(user, (rows, summaries))| (user, rows.badge(&summaries, now)));
-        badges.collect()
     }
 }
 
-/// The rows of each user, without summaries yet. Reads the store, so it may block.
-fn read_rows(
-    replica: &Replica,
-    users: BTreeSet<UserId>,
-) -> BTreeMap<UserId, (UnreadRows, LargeGroupSummaries)> {
-    let (view, lists) = (replica.reader(), replica.lists());
-    let read = |user: UserId| {
-        super::yield_core();
-        let rows = lists.unread_rows(view, &user);
-        (user, (rows, LargeGroupSummaries::new()))
-    };
-    users.into_iter().map(read).collect()
+/// The parts of the badges of some users of a shard.
+pub(super) struct Badges {
+    rows: BTreeMap<UserId, (UnreadRows, LargeGroupSummaries)>,
+    queries: Vec<SummaryQuery>,
+    /// One for each query, after [`Notifications::complete_badges`].
+    answers: Vec<Result<Option<LargeGroupSummary>, Unanswered>>,
+}
+
+impl Badges {
+    /// Reads what the users' shard knows, so it may block.
+    pub fn read(replica: &Replica, users: &[&UserId]) -> Self {
+        let all = replica.lists().unread_rows_of_all(replica.reader(), users);
+        let (mut rows, mut queries) = (BTreeMap::new(), Vec::new());
+        for (&user, of_user) in users.iter().zip(all) {
+            queries.extend(of_user.summary_queries(user));
+            rows.insert(user.clone(), (of_user, LargeGroupSummaries::new()));
+        }
+        Self {
+            rows,
+            queries,
+            answers: Vec::new(),
+        }
+    }
+
+    /// The badge of each user. Leaves out those for whom a shard has not answered.
+    pub fn counts(mut self) -> BTreeMap<UserId, u64> {
+        for (query, answer) in self.queries.into_iter().zip(self.answers) {
+            match (answer, self.rows.get_mut(&query.user)) {
+                (Ok(Some(summary)), Some((_, all))) => _ = all.insert(query.conversation, summary),
+                (Ok(_), _) => {}
+                (Err(Unanswered), _) => _ = self.rows.remove(&query.user),
+            }
+        }
+        let (now, all) = (clock::now(), self.rows.into_iter());
+        all.map(|(user, (rows, summaries))| (user, rows.badge(&summaries, now)))
+            .collect()
+    }
 }

@@ -61,7 +61,7 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of jobs in a batch. Its shard applies nothing else during its command.
 const BATCH_JOBS_MAX: usize = 32;
 /// Maximum number of members who are told at once, for the same reason.
-const TOLD_MEMBERS_MAX: usize = 64;
+const TOLD_MEMBERS_MAX: usize = 32;
 /// Maximum number of running jobs of one priority on this node.
 const RUNNING_JOBS_MAX: usize = 1_024;
 /// Time limit for commands.
@@ -216,11 +216,14 @@ impl Notifications {
     /// The limits of the next batch; none if no job may start.
     fn room(&self, priority: Priority) -> Option<Room> {
         let running = self.running(priority).load(Ordering::Relaxed);
+        let budget = self.budget.lock();
         let room = Room {
             jobs: RUNNING_JOBS_MAX.saturating_sub(running).min(BATCH_JOBS_MAX),
-            sends: self.budget.lock().available(),
+            sends: budget.available(),
         };
-        (!room.is_empty()).then_some(room)
+        // Each batch has its own queries and log entries, so a large post waits for full ones.
+        let should_wait = priority == Priority::Bulk && !budget.has_saved(BATCH_JOBS_MAX);
+        (!room.is_empty() && !should_wait).then_some(room)
     }
 
     /// Runs a job that is no pending notification. It goes through all pages of members, so that
@@ -314,12 +317,6 @@ fn longest_due(shards: &[LedShard], priority: Priority, now: TimestampMs) -> Opt
     });
     due.min_by_key(|(at, _)| *at)
         .map(|(_, shard)| shard.clone())
-}
-
-/// Lets a waiting thread run; for background threads, between two notifications. Without this, Linux
-/// often takes their core only at its next tick, after up to 4 ms.
-fn yield_core() {
-    std::thread::yield_now();
 }
 
 /// The time from one point to a later one; zero if it is not later.

@@ -53,6 +53,11 @@ impl Budget {
         self.balance.max(0.0).ceil() as usize
     }
 
+    /// Whether this number of sends may begin, or the bucket is half full. It would overflow soon.
+    pub fn has_saved(&self, sends: usize) -> bool {
+        self.balance >= (self.sends_per_s * BURST.as_secs_f64() / 2.0).min(sends as f64)
+    }
+
     /// Takes the sends that a job may need. [`Self::settle`] must follow.
     pub fn reserve(&mut self, sends: usize) {
         self.balance -= sends as f64;

@@ -42,10 +42,11 @@ impl Notifications {
                 let shard = self.context.router.shard_of(report.user.slot());
                 by_shard.entry(shard).or_default().push(report);
             }
-            for reports in by_shard.values() {
-                for reports in reports.chunks(BATCH_JOBS_MAX) {
-                    let slot = reports[0].user.slot();
-                    tokio::spawn(self.clone().complete(slot, reports.to_vec()));
+            for reports in by_shard.into_values() {
+                let mut reports = reports.into_iter().peekable();
+                while let Some(slot) = reports.peek().map(|first| first.user.slot()) {
+                    let part = reports.by_ref().take(BATCH_JOBS_MAX).collect();
+                    tokio::spawn(self.clone().complete(slot, part));
                 }
             }
         }

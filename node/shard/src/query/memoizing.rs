@@ -1,14 +1,20 @@
-//! Reads each record once, for a query that asks the same about many members of a conversation.
+//! Reads each record once, and many at a time, for background work about many users.
 
 use std::cell::{Cell, RefCell};
+use std::ops::ControlFlow;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use carillon_core::read::prefetch::Bounds;
 use carillon_core::view::{ReadView, ScanCallback};
 use hashbrown::HashMap;
 
 /// Maximum size of the keys and values that a view holds. It passes further reads on.
 const MEMOIZED_BYTES_MAX: usize = 256 << 10;
+/// Numbers of keys and of ranges after which a prefetch yields its core. Otherwise Linux often takes
+/// the core only at its next tick. RocksDB reads at most 32 keys at once.
+const KEYS_PER_YIELD: usize = 32;
+const RANGES_PER_YIELD: usize = 4;
 
 /// The start, the end and the direction of a scan.
 type ScanRange = (Vec<u8>, Vec<u8>, bool);
@@ -16,7 +22,7 @@ type Entries = Rc<[(Vec<u8>, Vec<u8>)]>;
 
 /// A view that answers a repeated lookup or scan with its first result. So it does not see later
 /// commits, and must not outlive its query.
-pub(super) struct MemoizingView<'a, V> {
+pub struct MemoizingView<'a, V> {
     view: &'a V,
     values: RefCell<HashMap<Vec<u8>, Option<Bytes>>>,
     /// Only the scans that have reached the end of their range.
@@ -24,7 +30,8 @@ pub(super) struct MemoizingView<'a, V> {
     free_bytes: Cell<usize>,
 }
 
-impl<'a, V> MemoizingView<'a, V> {
+impl<'a, V: ReadView> MemoizingView<'a, V> {
+    /// A view that has read nothing yet.
     pub fn new(view: &'a V) -> Self {
         Self {
             view,
@@ -34,10 +41,60 @@ impl<'a, V> MemoizingView<'a, V> {
         }
     }
 
-    /// Takes this much of the limit, if it is left.
+    /// Reads keys before they are needed, which is faster than one by one.
+    pub fn prefetch(&self, keys: impl IntoIterator<Item = Vec<u8>>) {
+        let mut keys = Vec::from_iter(keys);
+        keys.sort_unstable();
+        let mut values = self.values.borrow_mut();
+        values.reserve(keys.len());
+        for chunk in keys.chunks_mut(KEYS_PER_YIELD) {
+            std::thread::yield_now();
+            let found = self
+                .view
+                .get_many(&Vec::from_iter(chunk.iter().map(Vec::as_slice)));
+            for (key, value) in chunk.iter_mut().zip(found) {
+                if !self.reserve(key.len() + value.as_ref().map_or(0, Bytes::len)) {
+                    return;
+                }
+                values.entry(std::mem::take(key)).or_insert(value);
+            }
+        }
+    }
+
+    /// The same for forward scans. The ranges must be equal or disjoint, and have no messages.
+    pub fn prefetch_ranges(&self, ranges: impl IntoIterator<Item = Bounds>) {
+        let mut ranges = Vec::from_iter(ranges);
+        ranges.sort_unstable();
+        ranges.dedup();
+        ranges.retain(|(from, to)| self.reserve(from.len() + to.len()));
+        let bounds = Vec::from_iter(ranges.iter().map(|(from, to)| (&from[..], &to[..])));
+        let (mut found, mut at) = (vec![Vec::new(); ranges.len()], 0);
+        self.view.scan_ranges(&bounds, &mut |key, value| {
+            while key >= bounds[at].1 {
+                at += 1;
+                if at % RANGES_PER_YIELD == 0 {
+                    std::thread::yield_now();
+                }
+            }
+            if !self.reserve(key.len() + value.len()) {
+                found.truncate(at);
+                return ControlFlow::Break(());
+            }
+            found[at].push((key.to_vec(), value.to_vec()));
+            ControlFlow::Continue(())
+        });
+        for ((from, to), entries) in ranges.into_iter().zip(found) {
+            let mut scans = self.scans.borrow_mut();
+            scans.entry((from, to, false)).or_insert(entries.into());
+        }
+    }
+
+    /// Takes this much of the limit, if it is left. The first refusal is final, so no read that is passed
+    /// on is followed by a memoized one that would then seem newer.
     fn reserve(&self, bytes: usize) -> bool {
         let rest = self.free_bytes.get().checked_sub(bytes);
-        rest.inspect(|rest| self.free_bytes.set(*rest)).is_some()
+        self.free_bytes.set(rest.unwrap_or(0));
+        rest.is_some()
     }
 }
 
@@ -78,8 +135,6 @@ impl<V: ReadView> ReadView for MemoizingView<'_, V> {
 
 #[cfg(test)]
 mod tests {
-    use std::ops::ControlFlow;
-
     use carillon_core::memory::MemoryView;
     use carillon_core::view::View as _;
 

@@ -25,7 +25,7 @@ mod invitations;
 mod join_requests;
 mod large;
 mod members;
-mod memoizing;
+pub(crate) mod memoizing;
 mod messages;
 mod messages_by_sender;
 mod moderation;

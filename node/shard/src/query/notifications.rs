@@ -1,18 +1,17 @@
-//! The parts of notifications that the shards of conversations know: the message, and the unread
-//! counts of large groups.
-//!
-//! These queries run on background threads. They yield their core after each user, so that the
-//! threads of clients need not wait for the next tick of the kernel.
+//! The queries that prepare notifications: the members with targets, the message, and the unread
+//! counts of large groups. They run on background threads.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use carillon_base::background::yielding;
 use carillon_base::convert;
+use carillon_core::keys::UserKeys;
 use carillon_core::notifications::{NotificationKind, SourceQuery, SummaryQuery};
-use carillon_core::read::{self, NotificationSource};
+use carillon_core::read::{self, NotificationSource, prefetch};
 use carillon_core::records::{MessageRecord, Record};
 use carillon_core::view::ReadView;
-use carillon_core::{ConversationId, Seq};
+use carillon_core::{ConversationId, Seq, UserId};
 use carillon_proto::v1::notification::Kind;
 use carillon_proto::v1::system_message::Change;
 use carillon_proto::v1::text_style::Style;
@@ -32,13 +31,33 @@ pub(super) fn decoded<R: Record>(query: &Bytes) -> Result<R, QueryError> {
     R::decode(query).map_err(|_| QueryError::Malformed)
 }
 
+fn all_decoded<R: Record>(queries: &[Bytes]) -> Result<Vec<R>, QueryError> {
+    queries.iter().map(decoded).collect()
+}
+
+impl Answerable for internal::NotifiableMembersQuery {
+    fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
+        let conversation = ConversationId::copied(&self.conversation_id)?;
+        let users = self.user_ids.iter().map(|id| UserId::copied(id));
+        let users: Vec<UserId> = users.collect::<Result<_, _>>()?;
+        let reader = &MemoizingView::new(reader);
+        let devices = |user: &UserId| UserKeys::new(user).push_devices();
+        reader.prefetch(users.iter().map(|user| devices(user).to_vec()));
+        let has_targets = |user: &UserId| reader.get(&devices(user)).is_some();
+        let notified = users.iter().filter(|user| has_targets(user));
+        reader.prefetch(notified.flat_map(|user| prefetch::member(user, &conversation)));
+        let has_targets = users.iter().map(has_targets).collect();
+        Ok(internal::NotifiableMembersAnswer { has_targets })
+    }
+}
+
 impl Answerable for internal::NotificationSourcesQuery {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let mut answer = internal::NotificationSourcesAnswer::default();
         let (reader, mut previews) = (&MemoizingView::new(reader), Previews::new());
-        for query in &self.queries {
-            std::thread::yield_now();
-            let query: SourceQuery = decoded(query)?;
+        let queries: Vec<SourceQuery> = all_decoded(&self.queries)?;
+        reader.prefetch(queries.iter().flat_map(prefetch::source));
+        for query in yielding(queries) {
             let source = read::notification_source(reader, &query);
             let found = source.map(|source| notification(&query, source, &mut previews));
             answer.notifications.push(found.unwrap_or_default());
@@ -131,9 +150,13 @@ impl Answerable for internal::MemberSummariesQuery {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let mut answer = internal::MemberSummariesAnswer::default();
         let reader = &MemoizingView::new(reader);
-        for query in &self.queries {
-            std::thread::yield_now();
-            let query: SummaryQuery = decoded(query)?;
+        let queries: Vec<SummaryQuery> = all_decoded(&self.queries)?;
+        reader.prefetch(
+            queries
+                .iter()
+                .flat_map(|query| prefetch::summary(reader, query)),
+        );
+        for query in yielding(queries) {
             let (group, user) = (&query.conversation, &query.user);
             let summary = read::large_group_summary(reader, group, user, query.read_seq);
             let encoded = summary.map(|summary| summary.encoded());
