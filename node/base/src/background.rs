@@ -91,14 +91,15 @@ pub struct BackgroundRuntime {
 }
 
 impl BackgroundRuntime {
-    /// Starts half as many workers as the current runtime has.
+    /// Starts as many workers as the current runtime has. Their tasks may read the store, because
+    /// further threads for that would take turns on the cores, also while one holds a lock.
     ///
     /// # Errors
     /// The process has no free file descriptors.
     pub fn start(thread_name: &str) -> std::io::Result<Self> {
         let runtime = Builder::new_multi_thread()
             .thread_name(thread_name)
-            .worker_threads(Handle::current().metrics().num_workers().div_ceil(2))
+            .worker_threads(Handle::current().metrics().num_workers())
             .max_blocking_threads(BLOCKING_THREADS_MAX)
             .on_thread_start(|| lower_priority(RUNTIME_NICENESS))
             .enable_all()

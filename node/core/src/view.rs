@@ -15,7 +15,7 @@ pub trait ReadView {
     /// The value under `key`.
     fn get(&self, key: &[u8]) -> Option<Bytes>;
 
-    /// The values under `keys`, in their order. A store reads neighbouring keys faster this way, and
+    /// The values under `keys`, in their order. A store reads ascending keys faster this way, and
     /// [caches](crate::keys::is_cached) them for the next commands.
     fn get_many(&self, keys: &[&[u8]]) -> Vec<Option<Bytes>> {
         keys.iter().map(|key| self.get(key)).collect()

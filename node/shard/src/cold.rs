@@ -85,7 +85,7 @@ async fn tiered_answer(
         let (mut answer, missing, had) = if is_small {
             read()
         } else if let Some(background) = background {
-            background.spawn_blocking(read).await.map_err(failed)?
+            background.spawn(async { read() }).await.map_err(failed)?
         } else {
             tokio::task::spawn_blocking(read).await.map_err(failed)?
         };

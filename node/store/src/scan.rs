@@ -3,11 +3,17 @@
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
 
+use bytes::Bytes;
+
 use crate::engine::{Engine, PinnedSnapshot};
 
 /// Maximum number of keys over which an iterator steps to the next range, before it seeks. A seek
 /// searches each memtable and each file of level 0, and a step only moves one of them.
 const STEPS_BEFORE_SEEK: usize = 12;
+/// Minimum number of ascending keys of one slot and kind for which a scan is faster than lookups.
+const SCANNED_KEYS_MIN: usize = 12;
+/// Number of other keys that this scan may pass for each key that it has answered.
+const STEPS_PER_KEY: usize = 3;
 
 /// The keys to visit: those in `[from, to)`.
 #[derive(Clone, Copy)]
@@ -71,11 +77,7 @@ pub(crate) fn committed_ranges(
     iterator.seek_to_first();
     for &(from, to) in ranges {
         for _ in 0..STEPS_BEFORE_SEEK {
-            // Only keys of the same slot and kind are likely to be near.
-            if !iterator
-                .key()
-                .is_some_and(|key| key < from && key.get(..3) == from.get(..3))
-            {
+            if !iterator.key().is_some_and(|key| is_near_before(key, from)) {
                 break;
             }
             iterator.next();
@@ -93,6 +95,61 @@ pub(crate) fn committed_ranges(
     if let Err(error) = iterator.status() {
         engine.die("a scan", error);
     }
+}
+
+/// Whether a key is before another one, and has the same slot and kind. Few keys may be between them.
+fn is_near_before(key: &[u8], later: &[u8]) -> bool {
+    key < later && key.get(..3) == later.get(..3)
+}
+
+/// The committed values of keys. One scan answers neighbours, and the other keys are looked up.
+pub(crate) fn committed_values(engine: &Engine, keys: &[&[u8]]) -> Vec<Option<Bytes>> {
+    let (mut values, mut rest) = (Vec::with_capacity(keys.len()), Vec::new());
+    for run in keys.chunk_by(|key, next| is_near_before(key, next)) {
+        let end = values.len() + run.len();
+        if run.len() >= SCANNED_KEYS_MIN {
+            values.extend(first_values(engine, run));
+        }
+        rest.extend(values.len()..end);
+        values.resize(end, None);
+    }
+    if !rest.is_empty() {
+        for (at, value) in rest
+            .iter()
+            .zip(engine.get_many(rest.iter().map(|at| keys[*at])))
+        {
+            values[*at] = value;
+        }
+    }
+    values
+}
+
+/// Scans for the values of ascending keys. Stops early if too many other keys are between them.
+fn first_values(engine: &Engine, keys: &[&[u8]]) -> Vec<Option<Bytes>> {
+    let (mut values, mut steps) = (Vec::with_capacity(keys.len()), 0);
+    let (from, to, reverse) = (keys[0], &[keys[keys.len() - 1], &[0]].concat(), false);
+    let flow = committed(
+        engine,
+        None,
+        ScanRange { from, to, reverse },
+        &mut |key, value| {
+            while keys[values.len()] < key {
+                values.push(None);
+            }
+            if keys[values.len()] == key {
+                values.push(Some(Bytes::copy_from_slice(value)));
+            } else if steps < STEPS_PER_KEY * (values.len() + 1) {
+                steps += 1;
+            } else {
+                return ControlFlow::Break(());
+            }
+            ControlFlow::Continue(())
+        },
+    );
+    if flow.is_continue() {
+        values.resize(keys.len(), None);
+    }
+    values
 }
 
 /// Visits committed keys combined with the changes of a batch. `changed` has the changes in the

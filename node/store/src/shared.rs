@@ -31,7 +31,7 @@ use crate::engine::{self, Engine};
 use crate::error::StoreError;
 use crate::overlay::{Change, Overlay};
 use crate::record::{self, AppliedKey};
-use crate::scan::KeyChange;
+use crate::scan::{self, KeyChange};
 
 /// Bytes that the engine adds to each key and value in a write batch.
 const ENGINE_BYTES_PER_CHANGE: usize = 8;
@@ -239,9 +239,8 @@ impl Shared {
         if misses.is_empty() {
             return Some(values);
         }
-        let found = self
-            .engine
-            .get_many(misses.iter().map(|(at, ..)| keys[*at]));
+        let missed = Vec::from_iter(misses.iter().map(|(at, ..)| keys[*at]));
+        let found = scan::committed_values(&self.engine, &missed);
         self.engine.hit("store.before_cache_fill");
         let mut pending = None;
         for ((at, hash, lease), value) in misses.into_iter().zip(found) {

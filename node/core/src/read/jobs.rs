@@ -1,5 +1,6 @@
 //! Queries on the due jobs for notifications.
 
+use std::collections::BinaryHeap;
 use std::ops::ControlFlow;
 
 use super::{members_page, message, outbox_marker};
@@ -12,8 +13,8 @@ use crate::notifications::{
 };
 use crate::view::ReadView;
 
-/// The number of members after which a pass stores its progress.
-const MEMBERS_PAGE: usize = 1_024;
+/// The number of members after which a pass stores its progress. Each page scans all members.
+const MEMBERS_PAGE: usize = 8_192;
 
 /// The due jobs of one slot and priority.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -88,11 +89,8 @@ pub fn job_plan(view: &impl ReadView, job: &DueJob) -> Option<JobPlan> {
                 if !announcement.is_empty() {
                     let team = conversation.support_pair().map(|(team, _)| team);
                     let group = team.as_ref().unwrap_or(conversation);
-                    let page = members_page(view, group, after.as_ref(), MEMBERS_PAGE);
-                    next = page.next;
-                    // So most parts of a page have the users of only one shard.
-                    let mut users = Vec::from_iter(page.members.into_iter().map(|(user, _)| user));
-                    users.sort_by_cached_key(UserId::slot);
+                    let users;
+                    (users, next) = next_members(view, group, after.as_ref());
                     notify = Some(NotifyMembers {
                         conversation: conversation.clone(),
                         announcement: announcement.clone(),
@@ -114,6 +112,49 @@ pub fn job_plan(view: &impl ReadView, job: &DueJob) -> Option<JobPlan> {
         release,
         advance: AdvanceJob { job, step },
     })
+}
+
+/// A page of members, and its last one if more follow.
+///
+/// The members of a slot are together, because their records are neighbours in the store. The slots
+/// are in the order of their reversed bits, so that all shards have work from the start.
+fn next_members(
+    view: &impl ReadView,
+    group: &ConversationId,
+    after: Option<&UserId>,
+) -> (Vec<UserId>, Option<UserId>) {
+    let keys = ConversationKeys::new(group);
+    if group.is_posts() {
+        // An author may have too many followers to scan.
+        let page = members_page(view, group, after, MEMBERS_PAGE);
+        let users = page.members.into_iter().map(|(user, _)| user);
+        return (users.collect(), page.next);
+    }
+    if keys
+        .head()
+        .get(view)
+        .is_none_or(|head| head.member_count == 0)
+    {
+        return (Vec::new(), None);
+    }
+    let ranked = |user: UserId| (user.slot().0.reverse_bits(), user);
+    let (after, mut page, mut has_more) = (after.cloned().map(ranked), BinaryHeap::new(), false);
+    keys.members().all().for_each(view, |entry| {
+        let member = ranked(entry.id());
+        if Some(&member) <= after.as_ref() || !entry.record().is_current() {
+            return;
+        }
+        if page.len() < MEMBERS_PAGE {
+            return page.push(member);
+        }
+        has_more = true;
+        if let Some(mut last) = page.peek_mut().filter(|last| member < **last) {
+            *last = member;
+        }
+    });
+    let users = Vec::from_iter(page.into_sorted_vec().into_iter().map(|(_, user)| user));
+    let next = users.last().filter(|_| has_more).cloned();
+    (users, next)
 }
 
 /// Whether the fan-out has not reached an entry. The rows of members may then lack their joining.

@@ -88,7 +88,7 @@ impl Notifications {
         let (sources, active) = tokio::join!(self.sources(&all), self.active_devices(&all));
         let worker = self.clone();
         let decide = move || worker.decide(claims, all, sources, active);
-        let mut waiting = self.blocking(decide).await.unwrap_or_default();
+        let mut waiting = self.in_background(decide).await.unwrap_or_default();
         let deadline = Instant::now() + PERMIT_WAIT_MAX;
         let mut releases = self.context.providers.watch_releases();
         loop {
@@ -101,7 +101,7 @@ impl Notifications {
                 (ready, waiting)
             };
             let ready;
-            (ready, waiting) = self.blocking(reserve).await.unwrap_or_default();
+            (ready, waiting) = self.in_background(reserve).await.unwrap_or_default();
             if let Some(ready) = ready {
                 tokio::spawn(self.clone().begin(replica.clone(), ready));
             }
@@ -223,7 +223,7 @@ impl Notifications {
             return;
         };
         let worker = self.clone();
-        self.background.spawn_blocking(move || {
+        self.background.spawn(async move {
             let mut answers = reply.accepted.into_iter();
             let (badges, mut accepted) = (badges.counts(), Vec::with_capacity(answers.len()));
             for item in yielding(items) {
@@ -233,8 +233,7 @@ impl Notifications {
             }
             // In one task, all requests reach their connection before it writes. They share packets.
             let sends = accepted.into_iter().map(|send| worker.clone().send(send));
-            let sends = FuturesUnordered::from_iter(sends);
-            worker.background.spawn(sends.collect::<()>());
+            FuturesUnordered::from_iter(sends).collect::<()>().await;
         });
     }
 

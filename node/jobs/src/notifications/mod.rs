@@ -34,21 +34,22 @@ use carillon_base::clock;
 use carillon_base::error::Failure;
 use carillon_config::push::PushConfig;
 use carillon_core::decision::Delays;
-use carillon_core::notifications::{JobStep, Priority, Wakeup};
+use carillon_core::notifications::{DueJob, JobStep, Priority, Wakeup};
 use carillon_core::read::{self, JobPlan};
-use carillon_core::{ShardId, TimestampMs};
+use carillon_core::{ShardId, TimestampMs, UserId};
 use carillon_push::Providers;
 use carillon_routing::calls::PeerCalls;
 use carillon_routing::cluster::Cluster;
 use carillon_routing::router::Router;
 use carillon_routing::sessions::Sessions;
-use carillon_shard::Replica;
 use carillon_shard::events::ShardObserver;
 use carillon_shard::replicas::Replicas;
+use carillon_shard::{MemoizingView, Replica};
+use carillon_store::ShardReader;
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use self::due::{Claim, Room, ShardJobs};
@@ -59,9 +60,13 @@ use self::reports::Reports;
 /// Minimum time between two rounds. What becomes due meanwhile shares queries and log entries.
 const ROUND_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of jobs in a batch. Its shard applies nothing else during its command.
-const BATCH_JOBS_MAX: usize = 32;
+const BATCH_JOBS_MAX: usize = 64;
 /// Maximum number of members who are told at once, for the same reason.
-const TOLD_MEMBERS_MAX: usize = 32;
+const TOLD_MEMBERS_MAX: usize = 64;
+/// Number of members that a large group tells before it is the turn of other groups.
+const TURN_MEMBERS: usize = 1_024;
+/// Maximum number of large groups that have a page of their members in memory.
+const PAGES_MAX: usize = 64;
 /// Maximum number of running jobs of one priority on this node.
 const RUNNING_JOBS_MAX: usize = 1_024;
 /// Time limit for commands.
@@ -101,6 +106,7 @@ pub struct Notifications {
     /// The number of claims, for each of [`Priority::ALL`].
     running: [AtomicUsize; 3],
     pages: Mutex<PagePace>,
+    page_permits: Semaphore,
     early_retries: Mutex<EarlyRetries>,
     reports: Reports,
 }
@@ -128,6 +134,7 @@ impl Notifications {
             budget: Mutex::new(Budget::new(config.sends_per_s, now)),
             running: Default::default(),
             pages: Mutex::new(PagePace::new(config.sends_per_s, now)),
+            page_permits: Semaphore::new(PAGES_MAX),
             early_retries: Mutex::new(EarlyRetries::new(config.sends_per_s, now)),
             reports: Reports::default(),
         }))
@@ -196,7 +203,7 @@ impl Notifications {
             {
                 let (worker, reader) = (self.clone(), replica.reader().clone());
                 let claim = move || jobs.claim(&worker, &reader, priority, now, room);
-                let Some(claimed) = self.blocking(claim).await else {
+                let Some(claimed) = self.in_background(claim).await else {
                     return;
                 };
                 for claim in claimed.others {
@@ -231,12 +238,16 @@ impl Notifications {
     async fn run_job(self: Arc<Self>, replica: Arc<Replica>, claim: Claim) {
         let mut previous = None;
         while replica.is_active() && replica.reader().slots().contains(claim.job.slot) {
+            let _permit = match claim.job.due.priority {
+                Priority::Bulk => self.page_permits.acquire().await.ok(),
+                Priority::Direct | Priority::Group => None,
+            };
             let (reader, job) = (replica.reader().clone(), claim.job.clone());
-            let plan = self.blocking(move || read::job_plan(&reader, &job)).await;
+            let plan = self.in_background(move || read_plan(&reader, &job)).await;
             // The same plan again: another leader has moved the job.
             let Some(plan) = plan
                 .flatten()
-                .filter(|plan| previous.as_ref() != Some(plan))
+                .filter(|plan| previous.as_ref() != Some(&plan.advance))
             else {
                 return;
             };
@@ -249,7 +260,7 @@ impl Notifications {
             if !matches!(plan.advance.step, JobStep::Page { next: Some(_), .. }) {
                 return;
             }
-            previous = Some(plan);
+            previous = Some(plan.advance);
         }
     }
 
@@ -259,29 +270,31 @@ impl Notifications {
         let router = &self.context.router;
         if let Some(notify) = &plan.notify {
             let nodes = self.context.cluster.meta().map.nodes.len();
-            let parts = notify.users.chunks(TOLD_MEMBERS_MAX).map(|users| {
-                let mut at = Instant::now();
-                if notify.priority == Priority::Bulk {
-                    at = self.pages.lock().reserve(users.len(), nodes, at);
-                }
-                async move {
-                    sleep_until(at).await;
-                    let deadline = Instant::now() + COMMAND_TIMEOUT;
-                    router.notify_members(notify, users, deadline).await
-                }
-            });
-            try_join_all(Vec::from_iter(parts)).await?;
+            for turn in notify.users.chunks(TURN_MEMBERS) {
+                let parts = turn.chunks(TOLD_MEMBERS_MAX).map(|users| {
+                    let mut at = Instant::now();
+                    if notify.priority == Priority::Bulk {
+                        at = self.pages.lock().reserve(users.len(), nodes, at);
+                    }
+                    async move {
+                        sleep_until(at).await;
+                        let deadline = Instant::now() + COMMAND_TIMEOUT;
+                        router.notify_members(notify, users, deadline).await
+                    }
+                });
+                try_join_all(Vec::from_iter(parts)).await?;
+            }
         }
         let deadline = Instant::now() + COMMAND_TIMEOUT;
         router.advance_job(plan, deadline).await
     }
 
     /// Runs work that reads the store on a background thread. `None`: the node stops.
-    async fn blocking<T: Send + 'static>(
+    async fn in_background<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        self.background.spawn_blocking(work).await.ok()
+        self.background.spawn(async { work() }).await.ok()
     }
 }
 
@@ -307,6 +320,19 @@ impl ShardObserver for Notifications {
             self.wake.notify_one();
         }
     }
+}
+
+/// Reads the next step of a job. Sorts the members of each turn, so that most of its parts have those
+/// of only one shard.
+fn read_plan(reader: &ShardReader, job: &DueJob) -> Option<JobPlan> {
+    // This view yields its core during a long scan.
+    let mut plan = read::job_plan(&MemoizingView::new(reader), job)?;
+    if let Some(notify) = &mut plan.notify {
+        for turn in notify.users.chunks_mut(TURN_MEMBERS) {
+            turn.sort_by_cached_key(UserId::slot);
+        }
+    }
+    Some(plan)
 }
 
 /// The shard whose jobs of a priority have been due for the longest time.

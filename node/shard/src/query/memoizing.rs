@@ -12,9 +12,11 @@ use hashbrown::HashMap;
 /// Maximum size of the keys and values that a view holds. It passes further reads on.
 const MEMOIZED_BYTES_MAX: usize = 256 << 10;
 /// Numbers of keys and of ranges after which a prefetch yields its core. Otherwise Linux often takes
-/// the core only at its next tick. RocksDB reads at most 32 keys at once.
-const KEYS_PER_YIELD: usize = 32;
-const RANGES_PER_YIELD: usize = 4;
+/// the core only at its next tick.
+const KEYS_PER_YIELD: usize = 64;
+const RANGES_PER_YIELD: usize = 8;
+/// The same for the entries of a scan.
+const ENTRIES_PER_YIELD: usize = 256;
 
 /// The start, the end and the direction of a scan.
 type ScanRange = (Vec<u8>, Vec<u8>, bool);
@@ -119,7 +121,12 @@ impl<V: ReadView> ReadView for MemoizingView<'_, V> {
             return;
         }
         let mut entries = self.reserve(from.len() + to.len()).then(Vec::new);
+        let mut count = 0_usize;
         self.view.scan(from, to, reverse, &mut |key, value| {
+            count += 1;
+            if count.is_multiple_of(ENTRIES_PER_YIELD) {
+                std::thread::yield_now();
+            }
             let flow = f(key, value);
             entries.take_if(|_| flow.is_break() || !self.reserve(key.len() + value.len()));
             if let Some(entries) = &mut entries {
