@@ -182,6 +182,28 @@ mod tests {
     }
 
     #[test]
+    fn prefetch_hides_no_key_and_saves_reads_within_the_limit() {
+        for (value_bytes, fits) in [(1, true), (MEMOIZED_BYTES_MAX / 3, false)] {
+            let state = state(value_bytes);
+            let counted = CountingView::new(&state);
+            let view = MemoizingView::new(&counted);
+            let ranges = [(2, 4), (0, 1), (1, 2), (2, 4), (5, 9)];
+            view.prefetch_ranges(ranges.map(|(from, to)| (vec![from], vec![to])));
+            view.prefetch([3, 7, 1, 2].map(|key| vec![key]));
+            let (reads, mut found) = (counted.records_read(), Vec::new());
+            for (from, to) in ranges {
+                view.scan(&[from], &[to], false, &mut |key, value| {
+                    assert_eq!(view.get(key).as_deref(), Some(value));
+                    found.push(key[0]);
+                    ControlFlow::Continue(())
+                });
+            }
+            assert_eq!((found, view.get(&[7])), (vec![2, 3, 1, 2, 3], None));
+            assert_eq!(counted.records_read() == reads, fits);
+        }
+    }
+
+    #[test]
     fn only_reads_beyond_the_limit_are_repeated() {
         for (value_bytes, is_repeated) in [(1, false), (MEMOIZED_BYTES_MAX, true)] {
             let state = state(value_bytes);

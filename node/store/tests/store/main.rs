@@ -4,6 +4,7 @@ mod crash;
 mod flushes;
 mod memory_model;
 mod merges;
+mod races;
 mod reads;
 mod snapshots;
 mod splits;

@@ -98,6 +98,35 @@ fn scan_of_several_ranges_has_only_their_keys() {
 }
 
 #[test]
+fn read_of_many_keys_equals_single_reads_however_far_apart_they_are() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::open(&states::options(dir.path())).unwrap();
+    let mut shard = store.shard(SHARD, slots(10, 10)).unwrap();
+    let mut batch = shard.begin();
+    for id in (100..900).filter(|id| id % 3 > 0) {
+        batch.put(&key(id), &id.to_le_bytes());
+    }
+    batch.commit(b"1", clock(1)).unwrap();
+    store.flush().unwrap();
+    let reader = shard.reader();
+    for (first, step) in [
+        (0, 1),
+        (90, 1),
+        (200, 2),
+        (0, 7),
+        (101, 25),
+        (880, 1),
+        (500, 0),
+    ] {
+        let ids = (0..40).map(|index| first + index * step);
+        let keys = Vec::from_iter(ids.clone().chain(ids.clone().rev()).chain(ids).map(key));
+        let keys = Vec::from_iter(keys.iter().map(Vec::as_slice));
+        let expected = Vec::from_iter(keys.iter().map(|key| reader.get(key)));
+        assert_eq!(reader.get_many(&keys), expected, "from {first} by {step}");
+    }
+}
+
+#[test]
 fn caches_of_all_shards_stay_within_one_limit() {
     const CACHE_BYTES: usize = 256 << 10;
     let dir = tempfile::tempdir().unwrap();
