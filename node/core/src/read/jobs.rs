@@ -13,7 +13,7 @@ use crate::notifications::{
 };
 use crate::view::ReadView;
 
-/// The number of members after which a pass stores its progress. Each page scans all members.
+/// The number of members in a plan. A page of a group scans all its members.
 const MEMBERS_PAGE: usize = 8_192;
 
 /// The due jobs of one slot and priority.
@@ -125,7 +125,7 @@ fn next_members(
 ) -> (Vec<UserId>, Option<UserId>) {
     let keys = ConversationKeys::new(group);
     if group.is_posts() {
-        // An author may have too many followers to scan.
+        // An author may have too many followers to scan, so they are in the order of their ids.
         let page = members_page(view, group, after, MEMBERS_PAGE);
         let users = page.members.into_iter().map(|(user, _)| user);
         return (users.collect(), page.next);

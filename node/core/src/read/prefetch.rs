@@ -6,7 +6,7 @@
 use crate::ids::{ConversationId, UserId};
 use crate::keys::{ConversationKeys, KeyRange, UserKeys};
 use crate::notifications::{SourceQuery, Subject, SummaryQuery};
-use crate::records::SeqBlock;
+use crate::records::{NotificationRecord, SeqBlock};
 use crate::view::ReadView;
 
 /// The keys `[from, to)`.
@@ -25,12 +25,9 @@ pub fn member(user: &UserId, conversation: &ConversationId) -> [Vec<u8>; 3] {
     ]
 }
 
-/// For [`super::pending_notification`], and for the commands of its attempts. Reads the record.
-pub fn pending(view: &impl ReadView, user: &UserId, subject: &Subject) -> Vec<Vec<u8>> {
+/// For [`super::pending_notification`], and for the commands of its attempts.
+pub fn pending(user: &UserId, subject: &Subject, record: &NotificationRecord) -> Vec<Vec<u8>> {
     let keys = UserKeys::new(user);
-    let Some(record) = keys.notifications().get(view, subject) else {
-        return Vec::new();
-    };
     let mut all = vec![
         keys.push_devices().to_vec(),
         keys.settings().to_vec(),

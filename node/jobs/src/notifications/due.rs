@@ -134,7 +134,7 @@ impl ShardJobs {
                 self.note(next);
             }
         }
-        let (read_at, view) = (clock::now().max(now), prefetched(reader, &jobs));
+        let (read_at, view) = (clock::now().max(now), prefetched(reader, &jobs, room.sends));
         let mut found = Claimed::default();
         for job in yielding(jobs) {
             if room.sends == 0 {
@@ -224,17 +224,34 @@ fn notification(job: &DueJob) -> Option<(&UserId, &Subject)> {
     }
 }
 
-/// A view with the state of pending notifications. It reads their records first, so that each later
-/// change of that state also changes their versions.
-fn prefetched<'a, V: ReadView>(reader: &'a V, jobs: &[DueJob]) -> MemoizingView<'a, V> {
-    let (view, all) = (MemoizingView::new(reader), || {
-        jobs.iter().filter_map(notification)
-    });
-    view.prefetch(
-        all().map(|(user, subject)| UserKeys::new(user).notifications().key(subject).to_vec()),
+/// A view with the state of the first pending notifications, as far as they have this number of
+/// targets. It reads their records first, so that each later change also changes their versions.
+fn prefetched<'a, V: ReadView>(
+    reader: &'a V,
+    jobs: &[DueJob],
+    sends: usize,
+) -> MemoizingView<'a, V> {
+    let (view, all) = (
+        MemoizingView::new(reader),
+        jobs.iter().filter_map(notification),
     );
-    view.prefetch(all().flat_map(|(user, subject)| prefetch::pending(&view, user, subject)));
-    view.prefetch_ranges(all().map(|(user, _)| prefetch::devices(user)));
+    let key = |user: &UserId, subject: &Subject| UserKeys::new(user).notifications().key(subject);
+    view.prefetch(
+        all.clone()
+            .map(|(user, subject)| key(user, subject).to_vec()),
+    );
+    let (mut keys, mut ranges, mut targets) = (Vec::new(), Vec::new(), 0);
+    for (user, subject) in all {
+        if targets < sends
+            && let Some(record) = key(user, subject).get(&view)
+        {
+            targets += record.targets.len();
+            keys.extend(prefetch::pending(user, subject, &record));
+            ranges.push(prefetch::devices(user));
+        }
+    }
+    view.prefetch(keys);
+    view.prefetch_ranges(ranges);
     view
 }
 

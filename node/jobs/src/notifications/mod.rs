@@ -24,7 +24,7 @@ mod pace;
 mod payload;
 mod reports;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -45,7 +45,6 @@ use carillon_routing::sessions::Sessions;
 use carillon_shard::events::ShardObserver;
 use carillon_shard::replicas::Replicas;
 use carillon_shard::{MemoizingView, Replica};
-use carillon_store::ShardReader;
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -63,9 +62,11 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(20);
 const BATCH_JOBS_MAX: usize = 64;
 /// Maximum number of members who are told at once, for the same reason.
 const TOLD_MEMBERS_MAX: usize = 64;
-/// Number of members that a large group tells before it is the turn of other groups.
+/// Number of members that a large group tells before it stores its progress, and other groups have
+/// their turns.
 const TURN_MEMBERS: usize = 1_024;
-/// Maximum number of large groups that have a page of their members in memory.
+/// Maximum number of large groups that keep the later turns of a page in memory. The others read
+/// their members again for each turn.
 const PAGES_MAX: usize = 64;
 /// Maximum number of running jobs of one priority on this node.
 const RUNNING_JOBS_MAX: usize = 1_024;
@@ -107,6 +108,8 @@ pub struct Notifications {
     running: [AtomicUsize; 3],
     pages: Mutex<PagePace>,
     page_permits: Semaphore,
+    /// One large group at a time scans its members.
+    scan_permit: Semaphore,
     early_retries: Mutex<EarlyRetries>,
     reports: Reports,
 }
@@ -135,6 +138,7 @@ impl Notifications {
             running: Default::default(),
             pages: Mutex::new(PagePace::new(config.sends_per_s, now)),
             page_permits: Semaphore::new(PAGES_MAX),
+            scan_permit: Semaphore::new(1),
             early_retries: Mutex::new(EarlyRetries::new(config.sends_per_s, now)),
             reports: Reports::default(),
         }))
@@ -228,7 +232,7 @@ impl Notifications {
             jobs: RUNNING_JOBS_MAX.saturating_sub(running).min(BATCH_JOBS_MAX),
             sends: budget.available(),
         };
-        // Each batch has its own queries and log entries, so a large post waits for full ones.
+        // Each batch has its own queries and log entries, so a large post starts no small ones.
         let should_wait = priority == Priority::Bulk && !budget.has_saved(BATCH_JOBS_MAX);
         (!room.is_empty() && !should_wait).then_some(room)
     }
@@ -236,17 +240,22 @@ impl Notifications {
     /// Runs a job that is no pending notification. It goes through all pages of members, so that
     /// the other nodes need not wait for this node's sends.
     async fn run_job(self: Arc<Self>, replica: Arc<Replica>, claim: Claim) {
-        let mut previous = None;
+        let (mut previous, mut turns, mut _page_permit) = (None, VecDeque::new(), None);
         while replica.is_active() && replica.reader().slots().contains(claim.job.slot) {
-            let _permit = match claim.job.due.priority {
-                Priority::Bulk => self.page_permits.acquire().await.ok(),
-                Priority::Direct | Priority::Group => None,
-            };
-            let (reader, job) = (replica.reader().clone(), claim.job.clone());
-            let plan = self.in_background(move || read_plan(&reader, &job)).await;
+            if turns.is_empty() {
+                _page_permit = None;
+                turns = self
+                    .read_turns(&replica, &claim.job)
+                    .await
+                    .unwrap_or_default();
+                match (turns.len() > 1).then(|| self.page_permits.try_acquire()) {
+                    Some(Ok(permit)) => _page_permit = Some(permit),
+                    _ => turns.truncate(1),
+                }
+            }
             // The same plan again: another leader has moved the job.
-            let Some(plan) = plan
-                .flatten()
+            let Some(plan) = turns
+                .pop_front()
                 .filter(|plan| previous.as_ref() != Some(&plan.advance))
             else {
                 return;
@@ -264,26 +273,37 @@ impl Notifications {
         }
     }
 
+    /// Reads the next steps of a job. It may scan all members, so it takes none of the workers that
+    /// direct notifications need.
+    async fn read_turns(&self, replica: &Replica, job: &DueJob) -> Option<VecDeque<JobPlan>> {
+        let _permit = match job.due.priority {
+            Priority::Bulk => self.scan_permit.acquire().await.ok(),
+            Priority::Direct | Priority::Group => None,
+        };
+        let (reader, job) = (replica.reader().clone(), job.clone());
+        // This view yields its core during a long scan.
+        let read = move || read::job_plan(&MemoizingView::new(&reader), &job).map(turns);
+        self.background.spawn_blocking(read).await.ok()?
+    }
+
     /// Executes the commands of a plan. The members are told in small parts, each at its time, so
     /// that no shard applies many at once.
     async fn execute(&self, plan: &JobPlan) -> Result<(), Failure> {
         let router = &self.context.router;
         if let Some(notify) = &plan.notify {
             let nodes = self.context.cluster.meta().map.nodes.len();
-            for turn in notify.users.chunks(TURN_MEMBERS) {
-                let parts = turn.chunks(TOLD_MEMBERS_MAX).map(|users| {
-                    let mut at = Instant::now();
-                    if notify.priority == Priority::Bulk {
-                        at = self.pages.lock().reserve(users.len(), nodes, at);
-                    }
-                    async move {
-                        sleep_until(at).await;
-                        let deadline = Instant::now() + COMMAND_TIMEOUT;
-                        router.notify_members(notify, users, deadline).await
-                    }
-                });
-                try_join_all(Vec::from_iter(parts)).await?;
-            }
+            let parts = notify.users.chunks(TOLD_MEMBERS_MAX).map(|users| {
+                let mut at = Instant::now();
+                if notify.priority == Priority::Bulk {
+                    at = self.pages.lock().reserve(users.len(), nodes, at);
+                }
+                async move {
+                    sleep_until(at).await;
+                    let deadline = Instant::now() + COMMAND_TIMEOUT;
+                    router.notify_members(notify, users, deadline).await
+                }
+            });
+            try_join_all(Vec::from_iter(parts)).await?;
         }
         let deadline = Instant::now() + COMMAND_TIMEOUT;
         router.advance_job(plan, deadline).await
@@ -322,17 +342,34 @@ impl ShardObserver for Notifications {
     }
 }
 
-/// Reads the next step of a job. Sorts the members of each turn, so that most of its parts have those
-/// of only one shard.
-fn read_plan(reader: &ShardReader, job: &DueJob) -> Option<JobPlan> {
-    // This view yields its core during a long scan.
-    let mut plan = read::job_plan(&MemoizingView::new(reader), job)?;
-    if let Some(notify) = &mut plan.notify {
-        for turn in notify.users.chunks_mut(TURN_MEMBERS) {
-            turn.sort_by_cached_key(UserId::slot);
+/// Divides a page of members into plans of one turn each. Sorts the members of a turn, so that most of
+/// its parts have those of only one shard.
+fn turns(mut plan: JobPlan) -> VecDeque<JobPlan> {
+    let mut turns = VecDeque::new();
+    let users = plan
+        .notify
+        .as_mut()
+        .map(|notify| std::mem::take(&mut notify.users));
+    let mut rest = users.as_deref().unwrap_or_default();
+    loop {
+        let (mut turn, mut users) = (plan.clone(), std::mem::take(&mut rest));
+        if users.len() > TURN_MEMBERS
+            && let JobStep::Page { next, .. } = &mut turn.advance.step
+            && let JobStep::Page { after, .. } = &mut plan.advance.step
+        {
+            (users, rest) = users.split_at(TURN_MEMBERS);
+            *next = users.last().cloned();
+            after.clone_from(next);
+        }
+        if let Some(notify) = &mut turn.notify {
+            notify.users = users.to_vec();
+            notify.users.sort_by_cached_key(UserId::slot);
+        }
+        turns.push_back(turn);
+        if rest.is_empty() {
+            return turns;
         }
     }
-    Some(plan)
 }
 
 /// The shard whose jobs of a priority have been due for the longest time.
@@ -348,4 +385,61 @@ fn longest_due(shards: &[LedShard], priority: Priority, now: TimestampMs) -> Opt
 /// The time from one point to a later one; zero if it is not later.
 fn between(from: TimestampMs, to: TimestampMs) -> Duration {
     Duration::from_millis(u64::try_from(to.0.saturating_sub(from.0)).unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use carillon_core::ConversationId;
+    use carillon_core::command::{AdvanceJob, NotifyMembers};
+    use carillon_core::notifications::{Announcement, Due, Job};
+
+    use super::*;
+
+    fn page(after: Option<&UserId>, users: &[UserId], next: Option<&UserId>) -> JobPlan {
+        let (conversation, priority) = (
+            ConversationId::copied("news").expect("valid"),
+            Priority::Bulk,
+        );
+        let job = DueJob {
+            slot: conversation.slot(),
+            due: Due {
+                priority,
+                at: TimestampMs(1),
+            },
+            job: Job::Members(conversation.clone()),
+        };
+        let step = JobStep::Page {
+            announcement: Box::default(),
+            after: after.cloned(),
+            next: next.cloned(),
+        };
+        JobPlan {
+            notify: Some(NotifyMembers {
+                conversation,
+                announcement: Announcement::default(),
+                priority,
+                users: users.to_vec(),
+            }),
+            release: None,
+            advance: AdvanceJob { job, step },
+        }
+    }
+
+    #[test]
+    fn each_turn_stores_the_position_after_exactly_its_members() {
+        let user = |number| UserId::copied(&format!("u{number}")).expect("valid");
+        let (mut users, before) = (Vec::from_iter((1..=2 * TURN_MEMBERS).map(user)), user(0));
+        let found = turns(page(Some(&before), &users, None));
+        let (middle, (first, second)) = (user(TURN_MEMBERS), users.split_at_mut(TURN_MEMBERS));
+        first.sort_by_key(UserId::slot);
+        second.sort_by_key(UserId::slot);
+        assert!(
+            found
+                == [
+                    page(Some(&before), first, Some(&middle)),
+                    page(Some(&middle), second, None)
+                ]
+        );
+        assert_eq!(turns(page(None, &[], None)), [page(None, &[], None)]);
+    }
 }

@@ -90,7 +90,7 @@ impl PagePace {
     }
 
     /// Returns when some members may be told, in a cluster of this many nodes. Groups take turns,
-    /// since each reserves one page at a time.
+    /// since each reserves only a part of its members at a time.
     pub fn reserve(&mut self, members: usize, nodes: usize, now: Instant) -> Instant {
         let members_per_s = self.sends_per_s * nodes as f64 * MEMBERS_PER_SEND;
         let needed_s = members as f64 / members_per_s.max(MEMBERS_PER_S_MIN);
