@@ -248,16 +248,18 @@ impl Notifications {
                     .read_turns(&replica, &claim.job)
                     .await
                     .unwrap_or_default();
+                // The same page again: another leader has moved the job.
+                let first = turns.front().map(|plan| plan.advance.clone());
+                if first == previous {
+                    return;
+                }
+                previous = first;
                 match (turns.len() > 1).then(|| self.page_permits.try_acquire()) {
                     Some(Ok(permit)) => _page_permit = Some(permit),
                     _ => turns.truncate(1),
                 }
             }
-            // The same plan again: another leader has moved the job.
-            let Some(plan) = turns
-                .pop_front()
-                .filter(|plan| previous.as_ref() != Some(&plan.advance))
-            else {
+            let Some(plan) = turns.pop_front() else {
                 return;
             };
             if let Err(error) = self.execute(&plan).await {
@@ -269,7 +271,6 @@ impl Notifications {
             if !matches!(plan.advance.step, JobStep::Page { next: Some(_), .. }) {
                 return;
             }
-            previous = Some(plan.advance);
         }
     }
 
