@@ -21,6 +21,7 @@
 pub mod checksums;
 mod cold;
 pub mod conversation_list_cache;
+mod counting;
 mod deferral;
 mod ephemeral;
 pub mod events;
@@ -29,6 +30,7 @@ pub mod flush;
 mod invitees;
 pub mod load;
 pub mod machine;
+pub mod memoizing;
 pub mod merge;
 pub mod meta;
 pub mod proposal_batcher;
@@ -45,8 +47,6 @@ pub mod snapshot;
 pub mod snapshot_sends;
 mod subscribers;
 pub mod timers;
-
-pub use query::memoizing::MemoizingView;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};

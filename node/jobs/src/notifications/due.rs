@@ -14,7 +14,7 @@ use carillon_core::keys::{SlotKeys, UserKeys};
 use carillon_core::notifications::{Due, DueJob, Job, JobSchedule, Priority, Subject, Wakeup};
 use carillon_core::read::prefetch;
 use carillon_core::{ReadView, Slot, SlotRange, TimestampMs, UserId, read};
-use carillon_shard::MemoizingView;
+use carillon_shard::memoizing::MemoizingView;
 use carillon_store::ShardReader;
 use hashbrown::HashSet;
 use parking_lot::Mutex;

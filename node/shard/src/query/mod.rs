@@ -13,7 +13,6 @@ mod consent;
 mod contacts;
 mod conversation_list;
 mod conversations;
-mod counting;
 mod dead_letters;
 mod devices;
 mod feed;
@@ -25,7 +24,6 @@ mod invitations;
 mod join_requests;
 mod large;
 mod members;
-pub(crate) mod memoizing;
 mod messages;
 mod messages_by_sender;
 mod moderation;
@@ -52,7 +50,7 @@ use carillon_routing::query::{Answer, AnswerKind, Query, QueryError, TypedQuery}
 use carillon_routing::with_query;
 
 use crate::conversation_list_cache::ConversationListCache;
-use crate::query::counting::CountingView;
+use crate::counting::CountingView;
 pub use crate::query::resolve::lacks_messages;
 
 /// A query that a shard answers from its state.

@@ -18,7 +18,7 @@ use carillon_proto::v1::text_style::Style;
 use carillon_proto::v1::{attachment, message::Body};
 use carillon_proto::{internal, v1};
 
-use crate::query::memoizing::MemoizingView;
+use crate::memoizing::MemoizingView;
 use crate::query::{Answerable, QueryError};
 
 /// The maximum length of a notification's text, in bytes. A lock screen shows less.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use carillon_core::view::{ReadView, ScanCallback};
 
 /// A view that counts each lookup, and each record of a scan.
-pub(super) struct CountingView<'a, V> {
+pub(crate) struct CountingView<'a, V> {
     view: &'a V,
     records_read: Cell<u64>,
 }

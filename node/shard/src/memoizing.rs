@@ -146,7 +146,7 @@ mod tests {
     use carillon_core::view::View as _;
 
     use super::*;
-    use crate::query::counting::CountingView;
+    use crate::counting::CountingView;
 
     /// The state with the keys 1 to 3, whose values have this size.
     fn state(value_bytes: usize) -> MemoryView {
