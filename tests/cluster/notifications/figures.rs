@@ -165,6 +165,16 @@ fn cpu_s(cluster: &Cluster) -> Result<f64> {
     ids.map(|id| cluster.node(id).process()?.cpu_s()).sum()
 }
 
+/// Returns the time for which a hypervisor has withheld this machine's cores, in seconds. It delays
+/// acknowledgements, too. See proc_stat(5).
+fn steal_s() -> Result<f64> {
+    const TICKS_PER_S: f64 = 100.0;
+    let stat = std::fs::read_to_string("/proc/stat")?;
+    let ticks = stat.split_whitespace().nth(8);
+    let ticks: f64 = ticks.context("/proc/stat has no steal time")?.parse()?;
+    Ok(ticks / TICKS_PER_S)
+}
+
 /// Returns the memory of the node that uses the most, in MiB.
 fn memory_mib(cluster: &Cluster) -> Result<u64> {
     let mut most = 0;
@@ -185,8 +195,10 @@ async fn watch_memory(cluster: &Cluster, peak_mib: &Cell<u64>) -> Result<()> {
 /// Posts to the channel, and measures until `served` notifications are accepted.
 async fn post(setup: &Setup, senders: &Senders, served: usize) -> Result<()> {
     let phone = setup.target("bob", "phone", PROVIDERS[0]).await?;
+    let steal_at_start_s = steal_s()?;
     let before = senders.during(wait(BASELINE_FOR)).await?;
     before.print("before");
+    let steal_at_post_s = steal_s()?;
     let (posted, before_s) = (Instant::now(), cpu_s(&setup.cluster)?);
     setup.user(PUBLISHER)?.send(CHANNEL, text("news")).await?;
     senders.during(setup.wait_accepted(1, SERVED_LIMIT)).await?;
@@ -231,6 +243,11 @@ async fn post(setup: &Setup, senders: &Senders, served: usize) -> Result<()> {
         .div_duration_f64(before.percentile(99));
     let used_s = cpu_s(&setup.cluster)? - before_s;
     println!("p99 meanwhile / before: {factor:.2}; CPU time of all nodes: {used_s:.1} s");
+    println!(
+        "steal time: {:.1} s before, {:.1} s meanwhile",
+        steal_at_post_s - steal_at_start_s,
+        steal_s()? - steal_at_post_s
+    );
     Ok(())
 }
 
