@@ -91,8 +91,8 @@ impl<'a, V: ReadView> MemoizingView<'a, V> {
         }
     }
 
-    /// Takes this much of the limit, if it is left. The first refusal is final, so no read that is passed
-    /// on is followed by a memoized one that would then seem newer.
+    /// Takes this much of the limit, if it is left. After a failure nothing else is memoized: it would be
+    /// older than a repetition of the read that has failed here.
     fn reserve(&self, bytes: usize) -> bool {
         let rest = self.free_bytes.get().checked_sub(bytes);
         self.free_bytes.set(rest.unwrap_or(0));

@@ -6,12 +6,12 @@
 //! is durable only after a flush, and the Raft log has everything that a crash loses. A scan, a flush
 //! and a snapshot write the pending changes first. A point read looks into them instead.
 //!
-//! A write first freezes the changes, as RocksDB does with a memtable. A reader then writes them
+//! A write first seals the changes, as RocksDB does with a memtable. A reader then writes them
 //! without the shard's lock, so the next batch does not wait for it.
 //!
 //! Invariants: engine ≤ committed, and each is a whole number of batches. At most one write is
-//! frozen, so writes reach the engine in order. For every key in the record cache, cache = committed,
-//! unless the key has a pending write that is not frozen.
+//! sealed, so writes reach the engine in order. For every key in the record cache, cache = committed,
+//! unless the key has a pending write that is not sealed.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -63,18 +63,18 @@ pub(crate) struct Shared {
 pub(crate) struct PendingWrites {
     pub(crate) overlay: Overlay,
     /// The changes before those of `overlay`, until the engine has them.
-    frozen: Option<Arc<FrozenWrites>>,
+    sealed: Option<Arc<SealedWrites>>,
     /// The empty buffers of the last write, for the next `overlay`.
     spare: Overlay,
     pub(crate) cache: RefCell<RecordCache>,
     /// Values derived from the committed state, including pending writes.
     pub(crate) derived_cache: DerivedCache,
-    /// The encoded applied record of the last commit; empty if that commit is frozen or written.
+    /// The encoded applied record of the last commit; empty if that commit is sealed or written.
     pub(crate) record: BytesMut,
 }
 
 /// The changes of one write to the engine. The first thread that needs them there writes them.
-struct FrozenWrites {
+struct SealedWrites {
     overlay: Overlay,
     record: BytesMut,
     /// Locked during the write.
@@ -94,15 +94,15 @@ pub(crate) enum AtomicChange<'a> {
 impl PendingWrites {
     /// Returns the changed value of a key, or `Some(None)` if the key is deleted.
     pub(crate) fn get(&self, hash: u64, key: &[u8]) -> Option<Option<&[u8]>> {
-        let frozen = || self.frozen.as_ref()?.overlay.get(hash, key);
-        self.overlay.get(hash, key).or_else(frozen)
+        let sealed = || self.sealed.as_ref()?.overlay.get(hash, key);
+        self.overlay.get(hash, key).or_else(sealed)
     }
 
     /// Returns the last change of each key in `[from, to)`.
     pub(crate) fn changes(&self, from: &[u8], to: &[u8]) -> Vec<KeyChange<'_>> {
         let is_within = |change: &Change<'_>| from <= change.key && change.key < to;
         let is_last = |change: &Change<'_>| self.overlay.get(change.hash, change.key).is_none();
-        let older = self.frozen.iter().flat_map(|older| older.overlay.changes());
+        let older = self.sealed.iter().flat_map(|older| older.overlay.changes());
         let newer = self.overlay.changes().filter(is_within);
         let all = older.filter(is_within).filter(is_last).chain(newer);
         all.map(|change| (change.key, change.value)).collect()
@@ -138,7 +138,7 @@ impl Shared {
             has_pending: AtomicBool::new(false),
             pending: Mutex::new(PendingWrites {
                 overlay: Overlay::default(),
-                frozen: None,
+                sealed: None,
                 spare: Overlay::default(),
                 cache: RefCell::new(RecordCache::new(budget.clone())),
                 derived_cache: DerivedCache::new(budget.clone()),
@@ -168,7 +168,7 @@ impl Shared {
     }
 
     /// Marks the shard as merged. The engine already assigns its slots to the left neighbour. No write
-    /// may be frozen: it would restore the applied record.
+    /// may be sealed: it would restore the applied record.
     pub(crate) fn set_merged(&self, pending: &mut PendingWrites) {
         self.merged.store(true, Ordering::Release);
         pending.overlay.clear();
@@ -280,26 +280,26 @@ impl Shared {
         }
         let mut pending = self.pending.lock();
         self.finish_write(&mut pending)?;
-        // If another thread has frozen changes meanwhile, they have all commits before this call.
-        if pending.frozen.is_none() {
-            self.freeze(&mut pending)?;
+        // If another thread has sealed changes meanwhile, they have all commits before this call.
+        if pending.sealed.is_none() {
+            self.seal(&mut pending)?;
         }
         self.finish_write(&mut pending)
     }
 
-    /// Ensures that the engine has the frozen changes. Releases the lock meanwhile.
+    /// Ensures that the engine has the sealed changes. Releases the lock meanwhile.
     fn finish_write(&self, pending: &mut MutexGuard<'_, PendingWrites>) -> Result<(), StoreError> {
-        let Some(frozen) = pending.frozen.clone() else {
+        let Some(sealed) = pending.sealed.clone() else {
             return Ok(());
         };
-        MutexGuard::unlocked(pending, || self.write_frozen(&frozen, AtomicChange::None))?;
+        MutexGuard::unlocked(pending, || self.write_sealed(&sealed, AtomicChange::None))?;
         if pending
-            .frozen
+            .sealed
             .as_ref()
-            .is_some_and(|now| Arc::ptr_eq(now, &frozen))
+            .is_some_and(|now| Arc::ptr_eq(now, &sealed))
         {
-            drop(frozen);
-            self.drop_frozen(pending);
+            drop(sealed);
+            self.drop_sealed(pending);
         }
         Ok(())
     }
@@ -329,7 +329,7 @@ impl Shared {
         atomic_change: AtomicChange<'_>,
     ) -> Result<(), StoreError> {
         self.finish_write_locked(pending, AtomicChange::None)?;
-        self.freeze(pending)?;
+        self.seal(pending)?;
         self.finish_write_locked(pending, atomic_change)
     }
 
@@ -338,15 +338,15 @@ impl Shared {
         pending: &mut PendingWrites,
         atomic_change: AtomicChange<'_>,
     ) -> Result<(), StoreError> {
-        if let Some(frozen) = &pending.frozen {
-            self.write_frozen(frozen, atomic_change)?;
-            self.drop_frozen(pending);
+        if let Some(sealed) = &pending.sealed {
+            self.write_sealed(sealed, atomic_change)?;
+            self.drop_sealed(pending);
         }
         Ok(())
     }
 
-    /// Freezes the commits since the last write, if there are any. That write must have ended.
-    fn freeze(&self, pending: &mut PendingWrites) -> Result<(), StoreError> {
+    /// Seals the commits since the last write, if there are any. That write must have ended.
+    fn seal(&self, pending: &mut PendingWrites) -> Result<(), StoreError> {
         self.engine.check()?;
         if self.is_merged() {
             // The merged shard's Raft group runs for a short time after the merge. The entries that
@@ -361,7 +361,7 @@ impl Shared {
                 }
             }
             let next = std::mem::take(&mut pending.spare);
-            pending.frozen = Some(Arc::new(FrozenWrites {
+            pending.sealed = Some(Arc::new(SealedWrites {
                 overlay: std::mem::replace(&mut pending.overlay, next),
                 record: pending.record.split(),
                 is_written: Mutex::new(false),
@@ -370,12 +370,12 @@ impl Shared {
         Ok(())
     }
 
-    /// Removes the frozen changes once the engine has them.
-    fn drop_frozen(&self, pending: &mut PendingWrites) {
+    /// Removes the sealed changes once the engine has them.
+    fn drop_sealed(&self, pending: &mut PendingWrites) {
         let has_commits = !pending.record.is_empty();
-        if let Some(mut frozen) = pending.frozen.take().and_then(Arc::into_inner) {
-            frozen.overlay.clear();
-            pending.spare = frozen.overlay;
+        if let Some(mut sealed) = pending.sealed.take().and_then(Arc::into_inner) {
+            sealed.overlay.clear();
+            pending.spare = sealed.overlay;
             // So a shard needs a second buffer only for the commits during a write.
             if pending.overlay.len() == 0 {
                 std::mem::swap(&mut pending.overlay, &mut pending.spare);
@@ -384,20 +384,20 @@ impl Shared {
         self.has_pending.store(has_commits, Ordering::Release);
     }
 
-    fn write_frozen(
+    fn write_sealed(
         &self,
-        frozen: &FrozenWrites,
+        sealed: &SealedWrites,
         atomic_change: AtomicChange<'_>,
     ) -> Result<(), StoreError> {
-        let mut is_written = frozen.is_written.lock();
+        let mut is_written = sealed.is_written.lock();
         self.engine.check()?;
         if *is_written {
             return Ok(());
         }
         self.engine.hit("store.before_write");
-        let overlay = &frozen.overlay;
+        let overlay = &sealed.overlay;
         let bytes = overlay.bytes_len()
-            + frozen.record.len()
+            + sealed.record.len()
             + (overlay.len() + 2) * ENGINE_BYTES_PER_CHANGE;
         let mut writes = WriteBatch::with_capacity_bytes(bytes);
         for change in overlay.changes_near_key_order() {
@@ -406,7 +406,7 @@ impl Shared {
                 None => writes.delete(change.key),
             }
         }
-        writes.put(self.applied_key, &frozen.record);
+        writes.put(self.applied_key, &sealed.record);
         match atomic_change {
             AtomicChange::None => {}
             AtomicChange::Record(shard, record) => writes.put(record::applied_key(shard), record),
