@@ -28,7 +28,10 @@ else
 fi
 read -ra selection <<<"${SELECTION[$what]}"
 if [ "$what" = fuzz ]; then
-    export RUSTC_WORKSPACE_WRAPPER=$PWD/scripts/build/rustc-with-coverage.sh
+    # Cargo compiles everything again for another path of the wrapper. So the path depends on its text, not on the clone.
+    wrapper=scripts/build/rustc-with-coverage.sh
+    export RUSTC_WORKSPACE_WRAPPER=$CARGO_TARGET_DIR/fuzz/rustc-$(sha256sum <$wrapper | cut -c 1-16)
+    [ -x "$RUSTC_WORKSPACE_WRAPPER" ] || install -D $wrapper "$RUSTC_WORKSPACE_WRAPPER"
 fi
 run_cargo build --locked "${selection[@]}"
 if [ "$what" = fuzz ]; then

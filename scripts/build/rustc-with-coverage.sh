@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
 # Compiles a crate of the workspace with the coverage counters of libFuzzer. scripts/build/dev.sh gives it to cargo as
 # RUSTC_WORKSPACE_WRAPPER: so the output is beside that of other builds, and shares their dependencies.
-# Cargo does not notice changes of this file.
 set -euo pipefail
 
 # Build scripts and macros run without libFuzzer.
