@@ -63,11 +63,11 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(20);
 const BATCH_JOBS_MAX: usize = 64;
 /// Maximum number of members who are told at once, for the same reason.
 const TOLD_MEMBERS_MAX: usize = 64;
-/// Number of members that a large group tells before it stores its progress, and other groups have
-/// their turns.
-const TURN_MEMBERS: usize = 1_024;
-/// Maximum number of large groups that keep the later turns of a page in memory. The others read
-/// their members again for each turn.
+/// Number of members that a large group tells before it stores its progress, and lets other groups
+/// go on.
+const SUBPAGE_MEMBERS: usize = 1_024;
+/// Maximum number of large groups that keep the later subpages of a page in memory. The others read
+/// their members again for each subpage.
 const PAGES_MAX: usize = 64;
 /// Maximum number of running jobs of one priority on this node.
 const RUNNING_JOBS_MAX: usize = 1_024;
@@ -241,26 +241,26 @@ impl Notifications {
     /// Runs a job that is no pending notification. It goes through all pages of members, so that
     /// the other nodes need not wait for this node's sends.
     async fn run_job(self: Arc<Self>, replica: Arc<Replica>, claim: Claim) {
-        let (mut previous, mut turns, mut _page_permit) = (None, VecDeque::new(), None);
+        let (mut previous, mut subpages, mut _page_permit) = (None, VecDeque::new(), None);
         while replica.is_active() && replica.reader().slots().contains(claim.job.slot) {
-            if turns.is_empty() {
+            if subpages.is_empty() {
                 _page_permit = None;
-                turns = self
-                    .read_turns(&replica, &claim.job)
+                subpages = self
+                    .read_subpages(&replica, &claim.job)
                     .await
                     .unwrap_or_default();
                 // The same page again: another leader has moved the job.
-                let first = turns.front().map(|plan| plan.advance.clone());
+                let first = subpages.front().map(|plan| plan.advance.clone());
                 if first == previous {
                     return;
                 }
                 previous = first;
-                match (turns.len() > 1).then(|| self.page_permits.try_acquire()) {
+                match (subpages.len() > 1).then(|| self.page_permits.try_acquire()) {
                     Some(Ok(permit)) => _page_permit = Some(permit),
-                    _ => turns.truncate(1),
+                    _ => subpages.truncate(1),
                 }
             }
-            let Some(plan) = turns.pop_front() else {
+            let Some(plan) = subpages.pop_front() else {
                 return;
             };
             if let Err(error) = self.execute(&plan).await {
@@ -277,14 +277,14 @@ impl Notifications {
 
     /// Reads the next steps of a job. It may scan all members, so it takes none of the workers that
     /// direct notifications need.
-    async fn read_turns(&self, replica: &Replica, job: &DueJob) -> Option<VecDeque<JobPlan>> {
+    async fn read_subpages(&self, replica: &Replica, job: &DueJob) -> Option<VecDeque<JobPlan>> {
         let _permit = match job.due.priority {
             Priority::Bulk => self.scan_permit.acquire().await.ok(),
             Priority::Direct | Priority::Group => None,
         };
         let (reader, job) = (replica.reader().clone(), job.clone());
         // This view yields its core during a long scan.
-        let read = move || read::job_plan(&MemoizingView::new(&reader), &job).map(turns);
+        let read = move || read::job_plan(&MemoizingView::new(&reader), &job).map(subpages);
         self.background.spawn_blocking(read).await.ok()?
     }
 
@@ -344,32 +344,32 @@ impl ShardObserver for Notifications {
     }
 }
 
-/// Divides a page of members into plans of one turn each. Sorts the members of a turn, so that most of
-/// its parts have those of only one shard.
-fn turns(mut plan: JobPlan) -> VecDeque<JobPlan> {
-    let mut turns = VecDeque::new();
+/// Divides a page of members into plans of one subpage each. Sorts the members of a subpage, so
+/// that most of its parts have those of only one shard.
+fn subpages(mut plan: JobPlan) -> VecDeque<JobPlan> {
+    let mut subpages = VecDeque::new();
     let users = plan
         .notify
         .as_mut()
         .map(|notify| std::mem::take(&mut notify.users));
     let mut rest = users.as_deref().unwrap_or_default();
     loop {
-        let (mut turn, mut users) = (plan.clone(), std::mem::take(&mut rest));
-        if users.len() > TURN_MEMBERS
-            && let JobStep::Page { next, .. } = &mut turn.advance.step
+        let (mut subpage, mut users) = (plan.clone(), std::mem::take(&mut rest));
+        if users.len() > SUBPAGE_MEMBERS
+            && let JobStep::Page { next, .. } = &mut subpage.advance.step
             && let JobStep::Page { after, .. } = &mut plan.advance.step
         {
-            (users, rest) = users.split_at(TURN_MEMBERS);
+            (users, rest) = users.split_at(SUBPAGE_MEMBERS);
             *next = users.last().cloned();
             after.clone_from(next);
         }
-        if let Some(notify) = &mut turn.notify {
+        if let Some(notify) = &mut subpage.notify {
             notify.users = users.to_vec();
             notify.users.sort_by_cached_key(UserId::slot);
         }
-        turns.push_back(turn);
+        subpages.push_back(subpage);
         if rest.is_empty() {
-            return turns;
+            return subpages;
         }
     }
 }
@@ -428,11 +428,12 @@ mod tests {
     }
 
     #[test]
-    fn each_turn_stores_the_position_after_exactly_its_members() {
+    fn each_subpage_stores_the_position_after_exactly_its_members() {
         let user = |number| UserId::copied(&format!("u{number}")).expect("valid");
-        let (mut users, before) = (Vec::from_iter((1..=2 * TURN_MEMBERS).map(user)), user(0));
-        let found = turns(page(Some(&before), &users, None));
-        let (middle, (first, second)) = (user(TURN_MEMBERS), users.split_at_mut(TURN_MEMBERS));
+        let (mut users, before) = (Vec::from_iter((1..=2 * SUBPAGE_MEMBERS).map(user)), user(0));
+        let found = subpages(page(Some(&before), &users, None));
+        let (middle, (first, second)) =
+            (user(SUBPAGE_MEMBERS), users.split_at_mut(SUBPAGE_MEMBERS));
         first.sort_by_key(UserId::slot);
         second.sort_by_key(UserId::slot);
         assert!(
@@ -442,6 +443,6 @@ mod tests {
                     page(Some(&middle), second, None)
                 ]
         );
-        assert_eq!(turns(page(None, &[], None)), [page(None, &[], None)]);
+        assert_eq!(subpages(page(None, &[], None)), [page(None, &[], None)]);
     }
 }
