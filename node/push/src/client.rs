@@ -1,6 +1,7 @@
 //! The HTTP client for one upstream. It follows no redirect and uses no proxy.
 
 use std::error::Error;
+use std::io;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::path::Path;
 use std::pin::Pin;
@@ -15,10 +16,11 @@ use carillon_base::clock;
 use carillon_config::push::AllowedHosts;
 use carillon_proto::v1::push_result::Outcome;
 use http::{HeaderValue, Uri, header, request};
+use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::dns::Name;
+use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::CertificateDer;
@@ -195,7 +197,7 @@ impl Connector {
 }
 
 impl Service<Uri> for Connector {
-    type Response = MaybeHttpsStream<TokioIo<TcpStream>>;
+    type Response = Stream;
     type Error = BoxError;
     type Future = BoxFuture<Self::Response>;
 
@@ -204,15 +206,58 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let connecting: Self::Future = self.0.call(uri);
+        let connecting: BoxFuture<_> = self.0.call(uri);
         Box::pin(async move {
             match timeout(CONNECT_TIMEOUT, connecting).await {
-                Ok(connected) => connected,
+                Ok(connected) => connected.map(Stream),
                 Err(_) => Err(BoxError::from(format!(
                     "no connection within {CONNECT_TIMEOUT:?}"
                 ))),
             }
         })
+    }
+}
+
+/// A connection that yields its core before each read and write. Its task handles all requests of a batch
+/// in one poll, and the threads that serve clients would wait for that.
+///
+/// It has no vectored writes. With them, h2 writes each body of 256 bytes or more separately. Without
+/// them, it collects the bodies below 1 KiB.
+struct Stream(MaybeHttpsStream<TokioIo<TcpStream>>);
+
+impl Connection for Stream {
+    fn connected(&self) -> Connected {
+        self.0.connected()
+    }
+}
+
+impl Read for Stream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: ReadBufCursor<'_>,
+    ) -> Poll<io::Result<()>> {
+        std::thread::yield_now();
+        Pin::new(&mut self.0).poll_read(context, buffer)
+    }
+}
+
+impl Write for Stream {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        std::thread::yield_now();
+        Pin::new(&mut self.0).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(context)
     }
 }
 

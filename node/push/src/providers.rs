@@ -262,19 +262,26 @@ pub struct Permit {
 }
 
 impl Permit {
-    /// Cuts and encrypts a notification, which takes about 0.1 ms, and makes one attempt. Each request
-    /// has a timeout. The event of the webhook gets `history_generation`.
-    pub async fn send(
-        mut self,
+    /// Cuts and encrypts a notification, which takes about 0.1 ms, before it returns. The future makes
+    /// one attempt. Each request has a timeout. The event of the webhook gets `history_generation`.
+    pub fn send<'a>(
+        self,
         notification: &v1::Notification,
-        history_generation: &str,
+        history_generation: &'a str,
+    ) -> impl Future<Output = PushResult> + use<'a> {
+        let payload = Payload::new(&self.target.destination, notification);
+        self.send_payload(payload, notification.created_at_ms, history_generation)
+    }
+
+    async fn send_payload(
+        mut self,
+        payload: anyhow::Result<Payload>,
+        at_ms: i64,
+        generation: &str,
     ) -> PushResult {
         let at = clock::now();
-        let sent = match Payload::new(&self.target.destination, notification) {
-            Ok(payload) => {
-                self.attempt(payload, notification.created_at_ms, history_generation)
-                    .await
-            }
+        let sent = match payload {
+            Ok(payload) => self.attempt(payload, at_ms, generation).await,
             Err(error) => Err(SendError::rejected(format!(
                 "cannot encode the notification: {error:#}"
             ))),

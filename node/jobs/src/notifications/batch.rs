@@ -231,15 +231,18 @@ impl Notifications {
                 let claim = take_accepted(item, &mut answers, badge, &names, &mut accepted);
                 claim.finish(replica.reader());
             }
-            // In one task, all requests reach their connection before it writes. They share packets.
-            let sends = accepted.into_iter().map(|send| worker.clone().send(send));
+            let generation = worker.context.cluster.meta().history_generation();
+            // All are encrypted before the first request, so that the requests share packets.
+            let sends = accepted
+                .into_iter()
+                .map(|send| worker.send(send, &generation));
             FuturesUnordered::from_iter(sends).collect::<()>().await;
         });
     }
 
-    /// Encrypts and sends. Each payload needs a new key pair, which takes too long for the threads
-    /// that serve clients.
-    async fn send(self: Arc<Self>, accepted: AcceptedSend) {
+    /// Encrypts, and returns the future that sends. Each payload needs a new key pair, which takes too
+    /// long for the threads that serve clients.
+    fn send(&self, accepted: AcceptedSend, generation: &str) -> impl Future<Output = ()> {
         let AcceptedSend {
             outgoing,
             permit,
@@ -247,14 +250,18 @@ impl Notifications {
             entry,
         } = accepted;
         std::thread::yield_now();
-        let generation = self.context.cluster.meta().history_generation();
-        let result = permit.send(&content, &generation).await;
-        let address = &outgoing.target.destination.address;
-        self.context.metrics.count_sent(address, result.outcome);
-        if !outgoing.is_clear() {
-            decisions::record_result(entry, address, &result);
+        let request = Box::pin(permit.send(&content, generation));
+        async move {
+            std::thread::yield_now();
+            let result = request.await;
+            std::thread::yield_now();
+            let address = &outgoing.target.destination.address;
+            self.context.metrics.count_sent(address, result.outcome);
+            if !outgoing.is_clear() {
+                decisions::record_result(entry, address, &result);
+            }
+            self.reports.add(outgoing.report(result));
         }
-        self.reports.add(outgoing.report(result));
     }
 }
 

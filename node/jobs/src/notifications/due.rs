@@ -23,6 +23,8 @@ use super::Notifications;
 
 /// Maximum number of slots that are read for one batch. Most slots of a new leader have no job.
 const SLOTS_MAX: usize = 512;
+/// Number of jobs after which a scan yields its core.
+const JOBS_PER_YIELD: usize = 16;
 /// Time after which a slot is read again for a job that was claimed, in milliseconds.
 const RECHECK_MS: i64 = 100;
 
@@ -164,8 +166,12 @@ impl ShardJobs {
         limit: usize,
         claimed: &HashSet<Job>,
     ) -> read::DueJobs {
-        let has_skipped = Cell::new(false);
+        let (has_skipped, visited) = (Cell::new(false), Cell::new(0));
         let is_claimed = |job: &Job| {
+            // This includes the first job: the scan has just written the shard's buffered changes.
+            if visited.replace(visited.get() + 1) % JOBS_PER_YIELD == 0 {
+                std::thread::yield_now();
+            }
             let is_claimed = claimed.contains(job);
             has_skipped.set(has_skipped.get() || is_claimed);
             is_claimed

@@ -316,7 +316,13 @@ impl Notifications {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        self.background.spawn(async { work() }).await.ok()
+        let task = async {
+            std::thread::yield_now();
+            let result = work();
+            std::thread::yield_now();
+            result
+        };
+        self.background.spawn(task).await.ok()
     }
 }
 
