@@ -40,15 +40,15 @@ struct Counts {
 }
 
 /// The metrics of all nodes.
-struct Scrape(Vec<String>);
+pub(crate) struct Scrape(Vec<String>);
 
 impl Scrape {
-    async fn of(cluster: &Cluster) -> Result<Self> {
+    pub async fn of(cluster: &Cluster) -> Result<Self> {
         let ids = cluster.node_ids().into_iter();
         Ok(Self(try_join_all(ids.map(|id| cluster.metrics(id))).await?))
     }
 
-    fn sum(&self, sample: &str) -> Result<f64> {
+    pub fn sum(&self, sample: &str) -> Result<f64> {
         let lines = self.0.iter().flat_map(|text| text.lines());
         let values = lines.filter_map(|line| line.strip_prefix(sample)?.strip_prefix(' '));
         let values = values.filter_map(|value| value.parse::<f64>().ok());

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use carillon_client::{ConversationId, SentMessage, text};
 use carillon_core::UserId;
-use carillon_proto::v1::notification::Kind;
+use carillon_proto::v1::{ConversationKind, notification::Kind};
 use carillon_tests::eventually;
 use carillon_tests::harness::{ClockFault, ClusterOptions, is_simulated};
 use carillon_tests::push::{Answer, FakeDevice, FakeProviders, Provider};
@@ -16,6 +16,7 @@ use super::{
     CHANNEL, DELAY, NOTIFIED_LIMIT, PUBLISHER, QUIET, Setup, about, case, has_only, notified,
     summary,
 };
+use crate::counts::Scrape;
 
 /// Each node leads one shard.
 const SHARDS: u32 = 3;
@@ -23,6 +24,8 @@ const SHARDS: u32 = 3;
 const SENDS_PER_S: usize = 50;
 /// Each node needs 13 s for its part of these.
 const SUBSCRIBERS: usize = 2_000;
+/// Maximum number of log entries for a post that notifies one of them. To tell all takes over 30.
+const POST_ENTRIES_MAX: f64 = 20.0;
 /// More users on each node than a destination may have requests in flight at first.
 const HANGING_USERS: usize = 60;
 /// Enough users to be in both halves of each shard.
@@ -51,6 +54,8 @@ async fn notifications_survive_faults_and_bursts() -> Result<()> {
         .wait_preferred_leaders(OPERATION_LIMIT)
         .await?;
     let mut failures = vec![
+        // It comes first, because it counts all log entries.
+        case("members without targets cost no entry", no_targets(&setup)).await,
         case("a hanging provider delays no other", hanging(&setup)).await,
         case("a channel delays no direct message", burst(&setup)).await,
         case("pending notifications survive splits", splits(&setup)).await,
@@ -132,6 +137,38 @@ async fn hanging(setup: &Setup) -> Result<()> {
     working
         .iter()
         .try_for_each(|target| has_only(target, &once))
+}
+
+async fn no_targets(setup: &Setup) -> Result<()> {
+    let (owner, channel) = (setup.user(PUBLISHER)?, "letters");
+    let members = (0..SUBSCRIBERS).map(|number| UserId::copied(&format!("reader{number}")));
+    let mut members: Vec<UserId> = members.collect::<Result<_, _>>()?;
+    // A pass has this order, so the notification of the last member shows that it is nearly over.
+    members.sort_by_key(|user| user.slot().0.reverse_bits());
+    let last = members[SUBSCRIBERS - 1].as_str();
+    let phone = setup.target(last, "phone", Provider::Fcm).await?;
+    let (kind, ids) = (
+        ConversationKind::Channel,
+        members.iter().map(UserId::to_string),
+    );
+    owner
+        .create_conversation(kind, Some(channel.into()), channel, &[])
+        .await?;
+    owner.add_many_members(channel, ids, |_| {}).await?;
+    // The members join with entries of their own.
+    sleep(QUIET).await;
+    let entries = async || {
+        Scrape::of(&setup.cluster)
+            .await?
+            .sum("carillon_entries_proposed_total")
+    };
+    let before = entries().await?;
+    let post = owner.send(channel, text("news")).await?;
+    notified(&phone, &about(Kind::Message, &post), RETRIED_LIMIT).await?;
+    let count = entries().await? - before;
+    println!("the post took {count} entries");
+    ensure!(count <= POST_ENTRIES_MAX, "the post took {count} entries");
+    Ok(())
 }
 
 async fn burst(setup: &Setup) -> Result<()> {

@@ -5,6 +5,7 @@
 //! late and repeatedly.
 
 mod known_bugs;
+mod prefetch;
 mod sequences;
 mod world;
 
