@@ -48,7 +48,6 @@ use carillon_shard::memoizing::MemoizingView;
 use carillon_shard::replicas::Replicas;
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
-use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -120,15 +119,16 @@ type LedShard = (Arc<ShardJobs>, Arc<Replica>);
 
 impl Notifications {
     /// Creates the worker. It sends nothing before [`Self::run`].
-    ///
-    /// # Errors
-    /// It cannot start its threads.
-    pub fn new(config: &PushConfig, context: NotificationContext) -> std::io::Result<Arc<Self>> {
+    pub fn new(
+        config: &PushConfig,
+        context: NotificationContext,
+        background: BackgroundRuntime,
+    ) -> Arc<Self> {
         let millis = |delay: Duration| u32::try_from(delay.as_millis()).unwrap_or(u32::MAX);
         let now = Instant::now();
-        Ok(Arc::new(Self {
+        Arc::new(Self {
             context,
-            background: BackgroundRuntime::start("notifications")?,
+            background,
             delays: Delays {
                 delay_ms: millis(config.delay),
                 while_active_ms: millis(config.delay_while_active),
@@ -142,12 +142,7 @@ impl Notifications {
             scan_permit: Semaphore::new(1),
             early_retries: Mutex::new(EarlyRetries::new(config.sends_per_s, now)),
             reports: Reports::default(),
-        }))
-    }
-
-    /// The runtime whose threads have a low priority.
-    pub fn background(&self) -> Handle {
-        Handle::clone(&self.background)
+        })
     }
 
     /// Runs the due jobs until the node stops.

@@ -46,6 +46,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use carillon_base::background::BackgroundRuntime;
 use carillon_base::clock;
 use carillon_base::disk::{Disk, DiskMonitor};
 use carillon_base::http::bind;
@@ -462,6 +463,11 @@ impl Node {
         let providers = providers
             .transpose()
             .context("configuration section [push]")?;
+        let runtime = push
+            .map(|_| BackgroundRuntime::start("notifications"))
+            .transpose();
+        let runtime = runtime.context("cannot start the threads for notifications")?;
+        let background = runtime.as_deref().cloned();
         let gateway = Gateway::new(GatewayOptions {
             node_id: config.node(),
             limits: limits(&config)?,
@@ -481,7 +487,7 @@ impl Node {
             media: media.clone(),
             files: files.clone(),
             scheduler: scheduler(&config),
-            providers: providers.clone(),
+            providers: providers.clone().zip(background.clone()),
         });
         let cold = config.cold.as_ref();
         let cold = cold.map(|cold| {
@@ -507,7 +513,8 @@ impl Node {
         let webhooks = hooks
             .zip(webhook)
             .map(|(hooks, client)| Webhooks::new(hooks, client, context, webhook_metrics));
-        let notifications = push.zip(providers.clone()).map(|(push, providers)| {
+        let notifications = push.zip(providers.clone()).zip(runtime);
+        let notifications = notifications.map(|((push, providers), runtime)| {
             let context = NotificationContext {
                 providers,
                 replicas: replicas.clone(),
@@ -517,9 +524,8 @@ impl Node {
                 sessions: gateway.live(),
                 metrics: NotificationMetrics::register(&mut metrics),
             };
-            Notifications::new(push, context).context("cannot start the threads for notifications")
+            Notifications::new(push, context, runtime)
         });
-        let notifications = notifications.transpose()?;
         let observers = [
             webhooks
                 .clone()
@@ -557,7 +563,7 @@ impl Node {
                 disk_monitor: disk_monitor.clone(),
                 tracer,
                 observers,
-                background: notifications.as_ref().map(|worker| worker.background()),
+                background,
                 timers,
                 cold,
                 search,
