@@ -96,7 +96,7 @@ bench:
 
 bench-operations:
 	@scripts/build/release.sh --package carillon-node --package carillon-cli --package carillon-bench \
-		--package carillon-tests --example bucket --package carillon-search --example measure
+		--package carillon-tests --example bucket --package carillon-search-index --example measure
 	@scripts/test/bench-operations.sh
 
 generate:

@@ -29,24 +29,28 @@ LAYERS = {
             ["node/codec/derive"],
             ["node/codec"],
             ["node/core", "node/proto", "node/auth"],
-            ["node/formats"],
+            ["node/cold/format", "node/backup/format"],
         ],
     ),
     "replication and storage": (
         ["formats and contract"],
-        [["node/control", "node/log", "node/search"], ["node/store", "node/raft"]],
+        [["node/control", "node/log", "node/search/index"], ["node/store", "node/raft"]],
     ),
     "node and cluster": (
         ["replication and storage"],
-        [["node/config"], ["node/base"], ["node/routing"]],
+        [["node/config"], ["node/base"], ["node/routing"], ["node/worker"]],
     ),
     "chat": (
         ["node and cluster"],
-        [["node/services", "node/webhooks"], ["node/push"], ["node/shard", "node/gateway"]],
+        [
+            ["node/cold", "node/media", "node/webhooks"],
+            ["node/push", "node/search"],
+            ["node/shard", "node/gateway"],
+        ],
     ),
     "program": (
         ["chat"],
-        [["node/jobs"], ["node/peer"], ["node/admin"], ["node/console"], ["node/server"]],
+        [["node/backup"], ["node/peer"], ["node/admin"], ["node/console"], ["node/server"]],
     ),
     "clients and commands": (
         ["formats and contract"],

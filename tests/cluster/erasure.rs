@@ -8,12 +8,12 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use carillon_backup_format::{ChunkError, ChunkName, Content};
 use carillon_client::admin_proto as proto;
 use carillon_client::proto::attachment::Kind;
 use carillon_client::{AdminClient, BackendClient, Credentials, Range, attaching, text};
+use carillon_cold_format::Block;
 use carillon_core::SlotRange;
-use carillon_formats::backup::{ChunkError, ChunkName, Content};
-use carillon_formats::segment::Block;
 use carillon_proto::v1;
 use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterOptions, is_simulated};
@@ -63,7 +63,7 @@ fn has(file: &Path, said: &str) -> Result<bool> {
     let bytes = std::fs::read(file)?;
     let (mut found, said) = (false, said.as_bytes());
     let mut look = |value: &[u8]| found |= value.windows(said.len()).any(|part| part == said);
-    if let Ok(index) = carillon_formats::segment::check(&bytes) {
+    if let Ok(index) = carillon_cold_format::check(&bytes) {
         for place in index.blocks() {
             let at = place.at as usize;
             let block = Block::read(&bytes[at..at + place.size.bytes as usize], &place.size)?;

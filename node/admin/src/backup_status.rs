@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
+use carillon_backup::{BackupInfo, BackupStore, RecoveryWindow};
 use carillon_base::clock::now;
-use carillon_jobs::backup::{BackupInfo, BackupStore, RecoveryWindow};
 use carillon_proto::admin::{GetBackupStatusResponse, LogArchive};
 use carillon_proto::internal::BackupLocation;
 use tokio::time::{Instant, timeout};

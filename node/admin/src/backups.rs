@@ -3,15 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use carillon_base::clock;
-use carillon_base::error::{Failure, Reason};
-use carillon_config::address;
-use carillon_core::offloading::SegmentId;
-use carillon_jobs::backup::{
+use carillon_backup::BackupContext;
+use carillon_backup::{
     BackupCreation, BackupInfo, BackupRequest, BackupStore, DeletionResult, Outcome, Verification,
     make, repair,
 };
-use carillon_jobs::{JobContext, offload};
+use carillon_base::clock;
+use carillon_base::error::{Failure, Reason};
+use carillon_cold::worker::referred_to;
+use carillon_config::address;
+use carillon_core::offloading::SegmentId;
 use carillon_peer::NodeControl;
 use carillon_proto::admin::{
     Backup, CreateBackupRequest, CreateBackupResponse, DeleteBackupsRequest, DeleteBackupsResponse,
@@ -226,7 +227,7 @@ impl AdminService {
         let cluster = self.cluster_of(String::new())?;
         let cold = self.cold_tier()?.clone();
         let deadline = Instant::now() + COUNT_LIMIT;
-        let needed = offload::referred_to(&self.jobs.router, deadline).await?;
+        let needed = referred_to(&self.jobs.router, deadline).await?;
         let (answers, receiver) = mpsc::channel(ANSWERS_AHEAD);
         tokio::spawn(async move {
             let mut now = RepairSegmentsResponse {
@@ -278,7 +279,7 @@ impl AdminService {
 
 /// Creates a backup, and cancels it if the client disconnects.
 async fn created(
-    jobs: JobContext,
+    jobs: BackupContext,
     node: Arc<dyn NodeControl>,
     backup_store: BackupStore,
     cluster: String,

@@ -30,6 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_auth::caller::Caller;
+use carillon_backup::BackupContext;
 use carillon_base::clock::now;
 use carillon_base::console_links::LINK_TTL;
 use carillon_base::error::{Failure, Reason};
@@ -41,7 +42,6 @@ use carillon_control::map::{
 };
 use carillon_core::ids::{NodeId, ShardId};
 use carillon_gateway::Gateway;
-use carillon_jobs::JobContext;
 use carillon_peer::NodeControl;
 use carillon_proto::admin::admin_server::Admin;
 use carillon_proto::admin::replica_status::Role;
@@ -100,7 +100,7 @@ const META_TIMEOUT: Duration = Duration::from_secs(5);
 /// What the admin service works with.
 pub struct AdminContext {
     /// The context of the node's background jobs, with its replicas and the calls to other nodes.
-    pub jobs: JobContext,
+    pub jobs: BackupContext,
     /// The gateway, which has the users' accounts and files.
     pub gateway: Arc<Gateway>,
     /// This node as a whole, for its status.
@@ -111,7 +111,7 @@ pub struct AdminContext {
 
 /// The `carillon.admin.v1` service. Any node answers for the whole cluster.
 pub struct AdminService {
-    jobs: JobContext,
+    jobs: BackupContext,
     gateway: Arc<Gateway>,
     node: Arc<dyn NodeControl>,
     mode: Mode,

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_base::error::{Failure, Reason};
+use carillon_cold::ColdTier;
+use carillon_cold::worker;
 use carillon_core::ConversationId;
 use carillon_core::offloading::SegmentId;
-use carillon_jobs::offload;
 use carillon_proto::admin::{
     AbandonSegmentRequest, AbandonSegmentResponse, GetTiersResponse, LostRange, ShardTiers,
 };
 use carillon_proto::internal::{OffloadQuery, RehydrateQuery};
-use carillon_services::cold::ColdTier;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::Instant;
 use tonic::Status;
@@ -47,7 +47,7 @@ impl AdminService {
         }
         check_cluster_exists(&self.jobs.cluster.meta())?;
         let deadline = Instant::now() + COUNT_LIMIT;
-        for (first_slot, cold) in offload::shards(&self.jobs.router, None, deadline).await? {
+        for (first_slot, cold) in worker::shards(&self.jobs.router, None, deadline).await? {
             // A shard that was just split or merged counts for the shard that has its slots here.
             let shard = shards.range_mut(..=u32::from(first_slot.0)).next_back();
             if let Some((_, shard)) = shard {
@@ -98,7 +98,7 @@ impl AdminService {
         check_cluster_exists(&self.jobs.cluster.meta())?;
         check_primary(&self.jobs.cluster.meta())?;
         let router = &self.jobs.router;
-        let shards = offload::shards(router, Some(segment), Instant::now() + COUNT_LIMIT).await?;
+        let shards = worker::shards(router, Some(segment), Instant::now() + COUNT_LIMIT).await?;
         let ranges: Vec<_> = shards
             .into_iter()
             .flat_map(|(_, shard)| shard.ranges)

@@ -5,6 +5,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use carillon_backup::BackupContext;
+use carillon_backup::{copy_source_file, take_part};
 use carillon_base::{clock, recent_errors};
 use carillon_control::map::{
     JoinNode, JoinToken, Merge, MergeStep, MetaCommandError, NodeInfo, NodeJoined,
@@ -13,8 +15,6 @@ use carillon_control::map::{
 use carillon_control::placement::Zone;
 use carillon_core::command::BatchReader;
 use carillon_core::ids::{NodeId, ShardId};
-use carillon_jobs::JobContext;
-use carillon_jobs::backup::{copy_source_file, take_part};
 use carillon_proto::admin::{
     GetDrainRequest, GetDrainResponse, GetLoadRequest, GetLoadResponse, PlanPlacementRequest,
     PlanPlacementResponse, ReplicaChecksum,
@@ -74,7 +74,7 @@ pub struct PeerService {
     /// The node, for calls that concern the whole node.
     pub node: Arc<dyn NodeControl>,
     /// What this node's part in a backup works with.
-    pub jobs: JobContext,
+    pub jobs: BackupContext,
     /// The links to other nodes.
     pub peers: Arc<Peers>,
     /// Receives snapshots.

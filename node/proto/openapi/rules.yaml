@@ -47,8 +47,8 @@ types:
   sha256: {pattern: '[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]='}
   public_key: {pattern: 'B[A-P][A-Za-z0-9+/]{84}[AEIMQUYcgkosw048]=', format: p256-point}
   time: min=0 max=TIME_MS_MAX
-  query: max=search/src/query.rs:QUERY_CHARACTERS_MAX
-  name_query: max=services/src/search/names.rs:QUERY_CHARACTERS_MAX
+  query: max=search/index/src/query.rs:QUERY_CHARACTERS_MAX
+  name_query: max=search/src/names.rs:QUERY_CHARACTERS_MAX
   audit_reason: max=gateway/src/backend/messages.rs:REASON_BYTES_MAX
 
 messages:
@@ -145,7 +145,7 @@ messages:
     send_at_ms: any
   CancelScheduledMessageRequest: {client_message_id: required id}
   CreateUploadRequest:
-    mime_type: required mime_type max=services/src/media/headers.rs:MIME_TYPE_BYTES_MAX
+    mime_type: required mime_type max=media/src/headers.rs:MIME_TYPE_BYTES_MAX
     size_bytes: required max=config/src/media.rs:UPLOAD_BYTES_MAX
   GetMediaUrlsRequest: &media {urls: required media_url items=MEDIA_MAX}
 
@@ -169,7 +169,7 @@ messages:
       - -order=SEARCH_ORDER_ATTRIBUTE_ASCENDING,SEARCH_ORDER_ATTRIBUTE_DESCENDING -order_attribute
   SearchFilter: {kind: required, query: nonempty words query, sender_id: nonempty user_id}
   SearchFilters:
-    filters: required items=search/src/query.rs:FILTER_PARTS_MAX-1
+    filters: required items=search/index/src/query.rs:FILTER_PARTS_MAX-1
   AttributeFilter: {name: required, condition: required, equals: any, prefix: any, words: nonempty words}
   AttributeRange:
     gt: any

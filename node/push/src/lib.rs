@@ -1,7 +1,7 @@
 //! The clients of the providers of notifications: APNs, FCM, Web Push with UnifiedPush, and the
 //! webhook event `notification_created`.
 //!
-//! This crate makes single attempts. Its caller stores the pending notifications, and retries them.
+//! A provider makes single attempts. The [`worker`] finds the pending notifications, and retries them.
 //!
 //! Code map:
 //! - `providers`: [`Providers`], the entry point. `target`: the validation of push targets.
@@ -26,6 +26,7 @@ mod providers;
 mod target;
 mod web;
 mod webhook;
+pub mod worker;
 
 pub use crate::keys::KeyProblem;
 pub use crate::limiter::Wait;

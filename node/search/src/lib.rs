@@ -1,101 +1,336 @@
-//! The full-text index of a node's messages.
+//! Full-text search: an index of the messages of all replicas on this node.
 //!
-//! The index is derived data: if it is lost, the node reads the timelines again. It stores the
-//! positions of words and the values of attributes, but no texts. Callers read the messages of the hits and omit those that no
-//! longer exist.
+//! The index is derived from the shards' state. A low-priority thread ([`indexer`]) reads new
+//! messages shortly after they are applied. A shard's leader searches the index for a caller and
+//! then reads each message that it found. So a search never returns messages that were deleted,
+//! hidden or never visible to the caller, even if the index is old.
 //!
-//! [`open`] returns the only [`Writer`], and an [`Index`] for any number of searches. Invariant: a
-//! commit stores the messages and the caller's watermark atomically.
+//! Owner of the state: the directory `search/` of the data directory. If it is lost, the node
+//! rebuilds it.
 
 mod attributes;
-mod calendar;
-mod cursor;
-mod definition;
-mod directory;
-mod doc_ranges;
-mod fields;
-mod filter;
-mod highlight;
-mod letters;
-mod open;
-mod parse;
-mod parse_attribute;
-mod plan;
+mod backlog;
+mod changes;
+mod coverage;
+mod document;
+mod indexer;
+mod names;
+mod places;
 mod query;
-mod scope;
-mod search;
-mod segment;
-mod stems;
-mod tokenizer;
-mod top;
-mod values;
-mod word_segmenter;
-mod words;
-mod writer;
+mod watermark;
 
-use std::ops::RangeInclusive;
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
-pub use self::attributes::{Attribute, AttributeType, Attributes, KEYWORD_BYTES_MAX};
-pub use self::calendar::Calendar;
-pub use self::definition::{Definition, Part};
-pub use self::filter::{Comparison, Filter};
-pub use self::highlight::Snippet;
-pub use self::open::{OpenIndex, Options, open};
-pub use self::parse::QueryInput;
-pub use self::query::{
-    ContentKind, FILTER_DEPTH_MAX, FILTER_PARTS_MAX, PREFIX_CHARACTERS_MIN, QUERY_CHARACTERS_MAX,
-    QUERY_DEPTH_MAX, QUERY_WORDS_MAX, Query, QueryError, QueryLimitError,
+use carillon_core::Slot;
+pub use carillon_search_index::Attributes;
+use carillon_search_index::{
+    Definition, Index, Language, Options, Page, Part, Query, Scope, SearchError, SearchResults,
 };
-pub use self::scope::Scope;
-pub use self::search::{
-    HITS_MAX, Hit, Index, Order, PREFIX_WORDS_MAX, Page, SearchResults, TOP_CONVERSATIONS_MAX,
-};
-pub use self::stems::Language;
-pub use self::words::{WORD_BYTES_MAX, Word, words};
-pub use self::writer::Writer;
+use carillon_store::Store;
+use carillon_worker::LocalReplicas;
+use parking_lot::Mutex;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
+use prometheus_client::registry::{Registry, Unit};
+use tokio::sync::{oneshot, watch};
 
-/// A range of consecutive slots.
-pub type SlotRange = RangeInclusive<u16>;
+pub use crate::attributes::{check_attributes, declared_attributes};
+pub use crate::changes::Changes;
+use crate::changes::SenderErasure;
+use crate::coverage::Coverage;
+pub use crate::document::text_of;
+pub use crate::names::check_name_query;
+use crate::places::Places;
+pub use crate::places::{SearchPlace, SearchQueueFull};
+pub use crate::query::{parse_query, search_query};
+use carillon_cold::ColdTier;
+use carillon_config::SearchConfig;
 
-/// The searchable parts of a message.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Document {
-    /// The slot of its conversation.
-    pub slot: u16,
-    /// The id of the conversation.
-    pub conversation: String,
-    /// The message's seq in the conversation.
-    pub seq: u64,
-    /// The id of the sender.
-    pub sender: String,
-    /// The time at which the message was sent, in milliseconds since 1970.
-    pub sent_at_ms: i64,
-    /// All readable text of the message: its text, a caption, a forwarded text.
-    pub text: String,
-    /// The names of the attached files.
-    pub file_names: Vec<String>,
-    /// The kinds of content other than text.
-    pub has: Vec<ContentKind>,
-    /// Names and values, searched with `attr:name=value`. Those that the [`Definition`] declares
-    /// are also indexed by their type.
-    pub attributes: Vec<(String, String)>,
-    /// Of all users only its sender may find it: see [`Scope::for_reader`].
-    pub is_withheld: bool,
+const DIRECTORY: &str = "search";
+/// Maximum number of concurrent searches; others wait.
+const SEARCHES_CONCURRENT_MAX: usize = 2;
+/// Time limit of a search. A search that reaches it reports an incomplete result.
+const SEARCH_MAX: Duration = Duration::from_millis(1_500);
+/// The lag of the index above which searches report an incomplete result.
+const LAG_MAX: Duration = Duration::from_secs(10);
+/// Time limit for closing the index. If it is exceeded, the next start checks the index.
+const CLOSE_MAX: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Default)]
+struct Metrics {
+    indexed: Counter,
+    searches: Counter,
+    reindex_slots: Gauge,
+    reindex_entries: Counter,
 }
 
-/// Why an operation on the index failed.
-#[derive(Debug, thiserror::Error)]
-pub enum SearchError {
-    /// This process or another one has the index open.
-    #[error("the search index is already open")]
-    Busy,
-    /// The disk failed. After a failed write, drop the [`Writer`] and open the index again.
-    #[error("the search index failed: {0}")]
-    Failed(#[from] tantivy::TantivyError),
-    /// The directory cannot be created or emptied.
-    #[error("cannot prepare the directory of the search index: {0}")]
-    Directory(#[from] std::io::Error),
-    /// [`Page::after`] is no value of [`SearchResults::next`], or belongs to another query.
-    #[error("the page token belongs to another search; start again without it")]
-    Cursor,
+/// What the committed index lacks.
+#[derive(Debug, Default)]
+struct Progress {
+    /// The slots that lack messages.
+    gaps: BTreeSet<Slot>,
+    coverage: Coverage,
+    /// The number of slots in the index.
+    slots: usize,
+    reindex_error: Option<String>,
+}
+
+/// The progress of reading old messages again for a changed definition of the index.
+#[derive(Debug, Clone)]
+pub struct Reindexing {
+    /// What the old messages lack, such as `attribute price as number`.
+    pub parts: Vec<String>,
+    /// The share of the node's slots that is done, from 0 to 99.
+    pub percent: usize,
+    /// The number of timeline entries that were read since the node's start.
+    pub entries: u64,
+    /// Why the last attempt has failed.
+    pub error: Option<String>,
+}
+
+/// Reports the lag at each scrape, so that it also grows while the indexer gets no processor time.
+#[derive(Debug)]
+struct LagMetric(Arc<Changes>);
+
+impl Collector for LagMetric {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> std::fmt::Result {
+        let gauge = ConstGauge::new(self.0.lag().as_secs_f64());
+        gauge.encode(encoder.encode_descriptor(
+            "search_index_lag",
+            "Time for which the oldest change has waited for the search index, in seconds",
+            Some(&Unit::Seconds),
+            gauge.metric_type(),
+        )?)
+    }
+}
+
+/// Full-text search over the messages of this node's replicas.
+pub struct Search {
+    /// Empty until the index is open.
+    index: Arc<OnceLock<Index>>,
+    changes: Arc<Changes>,
+    /// The parts of the index's definition.
+    parts: Vec<Part>,
+    languages: Vec<Language>,
+    progress: Arc<Mutex<Progress>>,
+    places: Arc<Places>,
+    metrics: Arc<Metrics>,
+    /// True once the indexer's thread has ended.
+    closed: watch::Receiver<bool>,
+}
+
+impl Search {
+    /// Opens the index of a data directory and starts the indexer.
+    ///
+    /// # Errors
+    /// If the system cannot create a thread.
+    pub fn start(
+        config: &SearchConfig,
+        data_dir: &Path,
+        store: &Store,
+        shards: Arc<dyn LocalReplicas>,
+        cold: Option<Arc<ColdTier>>,
+        registry: &mut Registry,
+    ) -> anyhow::Result<Arc<Self>> {
+        let metrics = Arc::new(Metrics::default());
+        registry.register(
+            "search_messages_indexed",
+            "Messages added to the search index or updated in it",
+            metrics.indexed.clone(),
+        );
+        registry.register(
+            "searches",
+            "Searches in the index of this node",
+            metrics.searches.clone(),
+        );
+        registry.register(
+            "search_reindex_remaining_slots",
+            "Slots whose old messages the search index must still read for a changed definition",
+            metrics.reindex_slots.clone(),
+        );
+        registry.register(
+            "search_reindex_entries_read",
+            "Timeline entries that the search index has read again for a changed definition",
+            metrics.reindex_entries.clone(),
+        );
+        let names = config.languages.iter();
+        let languages: BTreeSet<_> = names.filter_map(|name| Language::named(name)).collect();
+        let languages = Vec::from_iter(languages);
+        let definition = Definition {
+            attributes: declared_attributes(Some(config)),
+            languages: languages.clone(),
+        };
+        let parts = definition.parts();
+        let options = Options {
+            memory_bytes: config.memory_bytes,
+            definition,
+            ..Options::default()
+        };
+        let changes = Arc::<Changes>::default();
+        registry.register_collector(Box::new(LagMetric(changes.clone())));
+        let (closes, closed) = watch::channel(false);
+        let index = Arc::<OnceLock<Index>>::default();
+        let progress = Arc::<Mutex<Progress>>::default();
+        let sources = indexer::Sources {
+            store: store.clone(),
+            shards,
+            cold,
+            changes: changes.clone(),
+            progress: progress.clone(),
+            metrics: metrics.clone(),
+        };
+        let directory = data_dir.join(DIRECTORY);
+        indexer::start(directory, options, sources, index.clone(), closes)?;
+        Ok(Arc::new(Self {
+            index,
+            changes,
+            parts,
+            languages,
+            progress,
+            places: Places::new(SEARCHES_CONCURRENT_MAX),
+            metrics,
+            closed,
+        }))
+    }
+
+    /// Records stored entries for the indexer.
+    pub fn changes(&self) -> &Arc<Changes> {
+        &self.changes
+    }
+
+    /// The languages whose word forms the index has.
+    pub fn languages(&self) -> &[Language] {
+        &self.languages
+    }
+
+    /// How far the index is behind the state.
+    pub fn lag(&self) -> Duration {
+        self.changes.lag()
+    }
+
+    /// The slots in which the index lacks messages, because their segments were lost.
+    pub fn slots_with_gaps(&self) -> BTreeSet<Slot> {
+        self.progress.lock().gaps.clone()
+    }
+
+    /// An attribute of the query that the index cannot answer for in the searched slots: this node
+    /// does not declare it so, or has not read their old messages yet. The index must be open.
+    pub fn unindexed_attribute(
+        &self,
+        query: &Query,
+        is_searched: impl Fn(Slot) -> bool,
+    ) -> Option<String> {
+        let progress = self.progress.lock();
+        let unindexed = query.attributes().into_iter().find(|attribute| {
+            let part = Part::Attribute((*attribute).clone());
+            progress.coverage.lacks(&part, &is_searched)
+        });
+        unindexed.map(|attribute| attribute.name.clone())
+    }
+
+    /// Whether old messages in the searched slots still lack a part that applies to all messages.
+    /// Any search may miss some of them.
+    pub fn lacks_general_part(&self, is_searched: impl Fn(Slot) -> bool) -> bool {
+        let progress = self.progress.lock();
+        let mut general = self.parts.iter().filter(|part| part.attribute().is_none());
+        general.any(|part| progress.coverage.lacks(part, &is_searched))
+    }
+
+    /// The progress of the reindexing, while there is one.
+    pub fn reindexing(&self) -> Option<Reindexing> {
+        let progress = self.progress.lock();
+        let remaining = progress.coverage.lacking_slots().len();
+        (remaining > 0).then(|| Reindexing {
+            parts: progress.coverage.lacking_parts(),
+            percent: 100 * progress.slots.saturating_sub(remaining) / progress.slots.max(1),
+            entries: self.metrics.reindex_entries.get(),
+            error: progress.reindex_error.clone(),
+        })
+    }
+
+    /// Whether the index is open. After a crash, opening it may take a while.
+    pub fn is_open(&self) -> bool {
+        self.index.get().is_some()
+    }
+
+    /// Waits until a user may search. Application backends search without a user id.
+    ///
+    /// # Errors
+    /// If too many searches of the user wait.
+    pub async fn place(&self, user_id: &str) -> Result<SearchPlace, SearchQueueFull> {
+        self.places.acquire(user_id).await
+    }
+
+    /// Searches the index. The result is not complete if the time runs out, or the index lags.
+    ///
+    /// # Errors
+    /// If the page position is invalid, the disk fails, or the index is not open.
+    pub async fn search(
+        &self,
+        place: SearchPlace,
+        query: Query,
+        scope: Scope,
+        page: Page,
+    ) -> Result<SearchResults, SearchError> {
+        self.metrics.searches.inc();
+        let index = self.index.get().cloned();
+        let index =
+            index.ok_or_else(|| std::io::Error::other("the search index is not open yet"))?;
+        let page = Page {
+            time_max: SEARCH_MAX,
+            ..page
+        };
+        let is_current = self.changes.lag() <= LAG_MAX;
+        let search = move || {
+            // The search runs on if its caller is cancelled.
+            let _place = place;
+            let mut results = index.search(&query, &scope, &page)?;
+            results.is_complete &= is_current;
+            Ok(results)
+        };
+        let result = tokio::task::spawn_blocking(search).await;
+        result.unwrap_or_else(|error| Err(std::io::Error::other(error).into()))
+    }
+
+    /// Removes all messages of an erased user from the index, and with `compacts` their words from
+    /// its files. New messages wait for the index meanwhile.
+    ///
+    /// # Errors
+    /// If the index cannot be updated.
+    pub async fn erase_sender(&self, sender: &str, compacts: bool) -> anyhow::Result<()> {
+        let (done, result) = oneshot::channel();
+        self.changes.request_erasure(SenderErasure {
+            sender: sender.to_owned(),
+            compacts,
+            done,
+        });
+        let mut closed = self.closed.clone();
+        let closes = async move {
+            let _ = closed.wait_for(|closed| *closed).await;
+        };
+        let result = tokio::select! {
+            result = result => result.ok(),
+            () = closes => None,
+        };
+        result.unwrap_or_else(|| {
+            Err(anyhow::anyhow!(
+                "the indexer has failed; see the node's log"
+            ))
+        })
+    }
+
+    /// Closes the index cleanly, so that the next start need not check it.
+    pub async fn close(&self) {
+        self.changes.end();
+        let mut closed = self.closed.clone();
+        let closed = closed.wait_for(|closed| *closed);
+        if tokio::time::timeout(CLOSE_MAX, closed).await.is_err() {
+            tracing::warn!("search index not closed in time; the next start checks it");
+        }
+    }
 }

@@ -1,234 +1,171 @@
-//! Search queries.
-//!
-//! A message must have all words of the query. `"several words"` matches them in this order, and
-//! `wor*` matches the start of a word. `OR`, `-word` or `NOT word`, and parentheses combine
-//! conditions. The filters are `from:ann`, `in:team`, `has:image`, `attr:order=42`,
-//! `attr:price>=10`, `before:2026-03-01`, `after:2026-03` and `on:today`. Any other text is searched
-//! as words.
+//! Parses searches. The gateway resolves the days in a query, such as `on:yesterday`, in the
+//! caller's time zone, and adds its own declarations of attributes. So all shards search for the
+//! same, also while nodes have different configurations.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
+use carillon_proto::internal::{DeclaredAttribute, QueryPeriod, SearchQuery};
+use carillon_proto::v1;
+use carillon_proto::v1::SearchOrder;
+use carillon_search_index::{
+    AttributeType, Attributes, Calendar, FILTER_DEPTH_MAX, FILTER_PARTS_MAX, QUERY_CHARACTERS_MAX,
+    QUERY_WORDS_MAX, Query, QueryError, QueryInput, QueryLimitError,
+};
 
-use crate::attributes::Attribute;
-use crate::stems::{Forms, Language, Stemmers};
-use crate::words::Word;
+use crate::attributes::filter_of;
+use carillon_base::error::{Failure, Reason};
 
-/// Maximum length of a query in characters.
-pub const QUERY_CHARACTERS_MAX: usize = 500;
-/// Maximum number of words and filters in a query. In scripts without spaces, each character counts
-/// as a word.
-pub const QUERY_WORDS_MAX: usize = 64;
-/// Maximum nesting depth of parentheses. Deeper ones are ignored.
-pub const QUERY_DEPTH_MAX: usize = 8;
-/// Maximum number of parts of a filter.
-pub const FILTER_PARTS_MAX: usize = 64;
-/// Maximum nesting depth of a filter.
-pub const FILTER_DEPTH_MAX: usize = 8;
-/// Minimum number of characters before a `*`. After fewer, the `*` is ignored.
-pub const PREFIX_CHARACTERS_MIN: usize = 2;
+/// Time zone of callers who name none.
+const TIME_ZONE_DEFAULT: &str = "UTC";
+/// Maximum number of characters of an unknown time zone in the error about it.
+const TIME_ZONE_CHARACTERS_SHOWN: usize = 64;
 
-/// A kind of content, as in `has:image`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum ContentKind {
-    /// A link.
-    Link,
-    /// A file that is none of the other kinds.
-    File,
-    /// An image.
-    Image,
-    /// A video.
-    Video,
-    /// An audio recording.
-    Audio,
-    /// A location.
-    Location,
-    /// A sticker.
-    Sticker,
-    /// A contact with name and number.
-    Contact,
-    /// A forwarded message.
-    Forward,
-}
-
-impl ContentKind {
-    /// All kinds with their names in queries.
-    pub const ALL: [(ContentKind, &'static str); 9] = [
-        (ContentKind::Link, "link"),
-        (ContentKind::File, "file"),
-        (ContentKind::Image, "image"),
-        (ContentKind::Video, "video"),
-        (ContentKind::Audio, "audio"),
-        (ContentKind::Location, "location"),
-        (ContentKind::Sticker, "sticker"),
-        (ContentKind::Contact, "contact"),
-        (ContentKind::Forward, "forward"),
-    ];
-
-    /// Returns the name after `has:`.
-    pub fn name(self) -> &'static str {
-        let names = Self::ALL.iter();
-        let mut names = names.filter(|(has, _)| *has == self);
-        names.next().map_or("", |(_, name)| name)
+/// Checks what a request searches for, and returns it as a query for the shards, without a scope
+/// and a page.
+///
+/// # Errors
+/// If the time zone is unknown, or the query, the filter or the order is invalid or too large.
+pub fn search_query(
+    request: &v1::SearchRequest,
+    attributes: &Attributes,
+    now_ms: i64,
+) -> Result<SearchQuery, Failure> {
+    let name = match request.time_zone.as_str() {
+        "" => TIME_ZONE_DEFAULT,
+        name => name,
+    };
+    let calendar = Calendar::new(name, now_ms).ok_or_else(|| unknown_time_zone(name))?;
+    let is_by_attribute = matches!(
+        request.order(),
+        SearchOrder::AttributeAscending | SearchOrder::AttributeDescending
+    );
+    if is_by_attribute == request.order_attribute.is_empty() {
+        let why = "order_attribute and an order by attribute need each other; set both or neither";
+        return Err(Failure::new(Reason::InvalidFilter, why));
     }
+    let declared = attributes.iter().map(|attribute| DeclaredAttribute {
+        name: attribute.name.clone(),
+        type_name: attribute.kind.name().to_owned(),
+    });
+    let mut query = SearchQuery {
+        query: request.query.clone(),
+        filter: request.filter.clone().map(Box::new),
+        order: request.order,
+        order_attribute: request.order_attribute.clone(),
+        attributes: declared.collect(),
+        ..SearchQuery::default()
+    };
+    let mut periods = Vec::new();
+    parse(&query, attributes, |typed| {
+        let period = calendar.period(typed)?;
+        periods.push(QueryPeriod {
+            text: typed.to_owned(),
+            start_ms: period.start,
+            end_ms: period.end,
+        });
+        Some(period)
+    })?;
+    query.periods = periods;
+    Ok(query)
 }
 
-/// A condition of a query.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Condition {
-    /// All of these conditions.
-    All(Vec<Condition>),
-    /// At least one of these conditions.
-    Any(Vec<Condition>),
-    /// The opposite of this condition.
-    Not(Box<Condition>),
-    /// These words in this order.
-    Words(Phrase),
-    /// The same, but the last word is only a prefix.
-    Prefix(Vec<Word>),
-    /// The sender's id.
-    From(String),
-    /// The conversation's id.
-    In(String),
-    /// The message has this kind of content.
-    Has(ContentKind),
-    /// The message has this attribute with exactly this value.
-    Attribute(String, String),
-    /// The key of the attribute's value is in this range.
-    Values(Attribute, Range<Vec<u8>>),
-    /// The attribute is a text with this word, or with one of its other forms.
-    AttributeWord(Attribute, String, Option<Forms>),
-    /// The message was sent in this period, in milliseconds since 1970.
-    Sent(Range<i64>),
+/// Parses a query that [`search_query`] has returned.
+///
+/// # Errors
+/// If the query is invalid.
+pub fn parse_query(query: &SearchQuery) -> Result<Query, Failure> {
+    let declared = query.attributes.iter();
+    let declared = declared.filter_map(|attribute| {
+        let kind = AttributeType::named(&attribute.type_name)?;
+        Some((attribute.name.clone(), kind))
+    });
+    parse(query, &declared.collect::<Attributes>(), |typed| {
+        let period = query.periods.iter().find(|period| period.text == typed)?;
+        Some(period.start_ms..period.end_ms)
+    })
 }
 
-/// Consecutive words.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Phrase {
-    /// The words, at least one.
-    pub words: Vec<Word>,
-    /// Whole words in scripts without spaces. Messages that have them are more relevant.
-    pub whole: Vec<Word>,
-    /// The other forms that match, if it is one word outside of quotes.
-    pub forms: Option<Forms>,
-}
-
-/// A parsed query, and the attribute by which its hits can be sorted.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Query(pub(crate) Condition, pub(crate) Option<Attribute>);
-
-impl Query {
-    /// Lets each word outside of quotes also match its other forms in these languages. The
-    /// [`Definition`](crate::Definition) of the index must have them.
-    #[must_use]
-    pub fn with_word_forms(mut self, languages: &[Language]) -> Self {
-        add_forms(&mut self.0, languages);
-        self
-    }
-
-    /// Returns the declarations with which the messages must have been indexed.
-    pub fn attributes(&self) -> BTreeSet<&Attribute> {
-        let (mut found, mut rest) = (BTreeSet::new(), vec![&self.0]);
-        while let Some(condition) = rest.pop() {
-            match condition {
-                Condition::All(several) | Condition::Any(several) => rest.extend(several),
-                Condition::Not(one) => rest.push(one),
-                Condition::Values(attribute, _) | Condition::AttributeWord(attribute, ..) => {
-                    found.insert(attribute);
-                }
-                _ => {}
-            }
+fn parse(
+    query: &SearchQuery,
+    attributes: &Attributes,
+    period: impl FnMut(&str) -> Option<std::ops::Range<i64>>,
+) -> Result<Query, Failure> {
+    let filter = query.filter.as_deref().map(filter_of).transpose()?;
+    let input = QueryInput {
+        text: &query.query,
+        filter: filter.as_ref(),
+        order_attribute: Some(query.order_attribute.as_str()).filter(|name| !name.is_empty()),
+    };
+    Query::new(input, attributes, period).map_err(|error| match &error {
+        QueryError::Limit(limit) => too_long(*limit),
+        QueryError::NotDeclared { name } => {
+            Failure::new(Reason::AttributeNotDeclared, error.to_string()).with("attribute", name)
         }
-        found
-    }
-
-    /// Whether a message with these attributes belongs where the hit with this
-    /// [`value`](crate::Hit::value) is. It does not if the index has not read its last edit yet.
-    pub fn is_in_order(&self, value: i128, attributes: &BTreeMap<String, String>) -> bool {
-        self.1.as_ref().is_none_or(|by| {
-            let present = attributes.get(&by.name);
-            present.and_then(|present| by.kind.ordinal(present)) == Some(value)
-        })
-    }
+        QueryError::Invalid(why) => Failure::new(Reason::InvalidFilter, why.as_str()),
+    })
 }
 
-fn add_forms(condition: &mut Condition, languages: &[Language]) {
-    match condition {
-        Condition::All(several) | Condition::Any(several) => {
-            for condition in several {
-                add_forms(condition, languages);
-            }
+fn unknown_time_zone(name: &str) -> Failure {
+    let shown: String = name.chars().take(TIME_ZONE_CHARACTERS_SHOWN).collect();
+    let why = format!("there is no time zone {shown:?}; use an IANA name, such as Europe/Berlin");
+    Failure::new(Reason::InvalidTimeZone, why)
+}
+
+fn too_long(error: QueryLimitError) -> Failure {
+    let (limit, max, actual) = match error {
+        QueryLimitError::Characters { actual } => {
+            ("query_characters_max", QUERY_CHARACTERS_MAX, actual)
         }
-        Condition::Not(one) => add_forms(one, languages),
-        Condition::Words(Phrase {
-            forms: Some(forms), ..
-        })
-        | Condition::AttributeWord(_, _, Some(forms)) => {
-            forms.stems = Stemmers::new(languages).stems(&forms.spelling);
-            forms.languages = languages.to_vec();
-        }
-        _ => {}
+        QueryLimitError::Words { actual } => ("query_words_max", QUERY_WORDS_MAX, actual),
+        QueryLimitError::FilterParts { actual } => ("filter_parts_max", FILTER_PARTS_MAX, actual),
+        QueryLimitError::FilterDepth { actual } => ("filter_depth_max", FILTER_DEPTH_MAX, actual),
+    };
+    Failure {
+        message: error.to_string(),
+        ..Failure::argument_limit(limit, max as u64, actual as u64)
     }
 }
 
-/// Whether the character is a quote. Phones insert typographic ones.
-pub(crate) fn is_quote(letter: char) -> bool {
-    "\"“”„".contains(letter)
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// Returns the text between quotes, and its length in bytes with them.
-pub(crate) fn quoted(text: &str) -> Option<(&str, usize)> {
-    let inner = text.strip_prefix(is_quote)?;
-    let begin = text.len() - inner.len();
-    let mut letters = inner.char_indices();
-    let (length, end) = letters.find(|(_, letter)| is_quote(*letter))?;
-    Some((&inner[..length], begin + length + end.len_utf8()))
-}
+    /// 15 January 2026, 12:00 UTC.
+    const WINTER_MS: i64 = 1_768_478_400_000;
+    const HOUR_MS: i64 = 3_600_000;
 
-/// Why a query is rejected. The text tells the caller what to write instead.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum QueryError {
-    /// The query is too large.
-    #[error(transparent)]
-    Limit(#[from] QueryLimitError),
-    /// A condition or the order needs the type of an attribute.
-    #[error(
-        "the attribute {name:?} is not declared; declare it in search.attributes of the cluster, or \
-         search for a whole value with the query attr:NAME=\"VALUE\""
-    )]
-    NotDeclared {
-        /// The start of its name.
-        name: String,
-    },
-    /// A condition on an attribute is malformed, or does not suit its type.
-    #[error("{0}")]
-    Invalid(String),
-}
+    fn typed(text: &str, time_zone: &str) -> Result<SearchQuery, Failure> {
+        let request = v1::SearchRequest {
+            query: text.to_owned(),
+            time_zone: time_zone.to_owned(),
+            ..v1::SearchRequest::default()
+        };
+        search_query(&request, &Attributes::default(), WINTER_MS)
+    }
 
-/// The limit that a query exceeds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum QueryLimitError {
-    /// The query has more than [`QUERY_CHARACTERS_MAX`] characters.
-    #[error("the query has {actual} characters; type at most {QUERY_CHARACTERS_MAX}")]
-    Characters {
-        /// The number of characters.
-        actual: usize,
-    },
-    /// The query has more than [`QUERY_WORDS_MAX`] words and filters.
-    #[error("the query has {actual} words; type at most {QUERY_WORDS_MAX}")]
-    Words {
-        /// The number of words and filters.
-        actual: usize,
-    },
-    /// The filter has more than [`FILTER_PARTS_MAX`] parts.
-    #[error("the filter has {actual} parts; use at most {FILTER_PARTS_MAX}")]
-    FilterParts {
-        /// The number of parts.
-        actual: usize,
-    },
-    /// The filter is nested deeper than [`FILTER_DEPTH_MAX`].
-    #[error("the filter is nested {actual} deep; use at most {FILTER_DEPTH_MAX} levels")]
-    FilterDepth {
-        /// The number of levels.
-        actual: usize,
-    },
+    #[test]
+    fn periods_are_those_of_the_time_zone() {
+        let text = "on:2026-07-01 -after:yesterday on:soon";
+        let utc = typed(text, "").expect("UTC");
+        let days = utc.periods.iter().map(|period| period.text.as_str());
+        assert_eq!(Vec::from_iter(days), ["2026-07-01", "yesterday"]);
+        let berlin = typed(text, "Europe/Berlin").expect("a time zone");
+        let ahead = |at: usize| utc.periods[at].start_ms - berlin.periods[at].start_ms;
+        assert_eq!([ahead(0), ahead(1)], [2 * HOUR_MS, HOUR_MS]);
+        assert_ne!(parse_query(&berlin).ok(), parse_query(&utc).ok());
+    }
+
+    #[test]
+    fn errors_name_time_zone_and_limit() {
+        let unknown = typed("a", "Europe/Atlantis");
+        let unknown = unknown.expect_err("no such time zone");
+        assert_eq!(unknown.reason, Reason::InvalidTimeZone);
+        assert!(unknown.message.contains("Europe/Atlantis"), "{unknown}");
+        for (text, limit) in [
+            ("a".repeat(501), "query_characters_max"),
+            ("a ".repeat(65), "query_words_max"),
+        ] {
+            let failure = typed(&text, "").expect_err("too long");
+            assert_eq!(failure.reason, Reason::TooLarge);
+            assert_eq!(failure.metadata[0], ("limit", limit.to_owned()));
+        }
+    }
 }

@@ -19,9 +19,9 @@ use tokio::time::Instant;
 
 use crate::conversation_list_cache::ConversationListCache;
 use crate::{READ_INDEX_TIMEOUT, Replica, Services};
+use carillon_cold::{ColdError, ColdTier};
 use carillon_routing::operation::AttemptError;
 use carillon_routing::query::{Answer, AnswerKind, Query};
-use carillon_services::cold::{ColdError, ColdTier};
 
 /// Maximum number of rounds in which a query reads further ranges from the cold tier. A page of the
 /// longest messages needs fewer.

@@ -16,7 +16,7 @@ use carillon_core::view::ReadView;
 use quick_cache::sync::Cache;
 use quick_cache::{OptionsBuilder, Weighter};
 
-use crate::memoizing::MemoizingView;
+use carillon_worker::MemoizingView;
 
 /// Memory of one conversation in a list.
 const ROW_BYTES: usize = 300;

@@ -21,16 +21,13 @@
 pub mod checksums;
 mod cold;
 pub mod conversation_list_cache;
-mod counting;
 mod deferral;
 mod ephemeral;
-pub mod events;
 pub mod fanout;
 pub mod flush;
 mod invitees;
 pub mod load;
 pub mod machine;
-pub mod memoizing;
 pub mod merge;
 pub mod meta;
 pub mod proposal_batcher;
@@ -66,7 +63,6 @@ use tokio::sync::{Notify, watch};
 
 use crate::checksums::Checksums;
 use crate::conversation_list_cache::ConversationListCache;
-use crate::events::Observers;
 use crate::fanout::Fanout;
 use crate::load::{Load, LoadCounter};
 use crate::machine::MachineEnded;
@@ -81,13 +77,14 @@ use carillon_base::disk::DiskMonitor;
 use carillon_base::leader_epoch::LeaderEpoch;
 use carillon_base::metrics::NodeMetrics;
 use carillon_base::trace::Tracer;
+use carillon_cold::ColdTier;
 use carillon_config::RaftConfig;
 use carillon_routing::cluster::Cluster;
 use carillon_routing::operation::Route;
 use carillon_routing::router::Router;
 use carillon_routing::sessions::Sessions;
-use carillon_services::cold::ColdTier;
-use carillon_services::search::{Changes, Search};
+use carillon_search::{Changes, Search};
+use carillon_worker::Observers;
 
 /// Number of conversations that are read from the outbox at once.
 const OUTBOX_PAGE: usize = 1_000;

@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use carillon_base::leader_epoch::LeaderEpoch;
+use carillon_core::read::UnreadRows;
 use carillon_core::{ConversationId, NodeId, ShardId, UserId};
 use carillon_routing::local::{LocalShards, RequestSource};
 use carillon_routing::operation::{AttemptError, Payload, Route};
-use carillon_services::search::ShardReaders;
 use carillon_store::ShardReader;
+use carillon_worker::{LocalReplica, LocalReplicas};
 use parking_lot::RwLock;
 
 use crate::Replica;
@@ -83,10 +84,41 @@ impl LocalShards for Replicas {
     }
 }
 
-impl ShardReaders for Replicas {
-    fn readers(&self) -> Vec<ShardReader> {
-        let replicas = self.replicas.read();
-        let readers = replicas.values().map(|replica| replica.reader().clone());
-        readers.collect()
+impl LocalReplicas for Replicas {
+    fn get(&self, shard: ShardId) -> Option<Arc<dyn LocalReplica>> {
+        Some(Replicas::get(self, shard)?)
+    }
+
+    fn all(&self) -> Vec<Arc<dyn LocalReplica>> {
+        Replicas::all(self)
+            .into_iter()
+            .map(|replica| replica as _)
+            .collect()
+    }
+}
+
+impl LocalReplica for Replica {
+    fn shard(&self) -> ShardId {
+        self.shard
+    }
+
+    fn reader(&self) -> &ShardReader {
+        &self.reader
+    }
+
+    fn is_active(&self) -> bool {
+        Replica::is_active(self)
+    }
+
+    fn may_be_online(&self, user: &UserId) -> bool {
+        Replica::may_be_online(self, user)
+    }
+
+    fn unread_rows(&self, user: &UserId) -> UnreadRows {
+        self.lists().unread_rows(&self.reader, user)
+    }
+
+    fn unread_rows_of_all(&self, users: &[&UserId]) -> Vec<UnreadRows> {
+        self.lists().unread_rows_of_all(&self.reader, users)
     }
 }

@@ -12,12 +12,12 @@ use carillon_proto::internal::{
     MessageRef, MessagesByRefQuery, SearchAnswer, SearchHit, SearchQuery, SearchRank,
 };
 use carillon_proto::v1;
-use carillon_search::{Hit, Order, Page, Scope, SearchError};
+use carillon_search_index::{Hit, Order, Page, Scope, SearchError};
 
 use crate::{READ_INDEX_TIMEOUT, Replica};
 use carillon_routing::operation::AttemptError;
 use carillon_routing::query::{Answer, AnswerKind, Query, QueryError};
-use carillon_services::search::{parse_query, text_of};
+use carillon_search::{parse_query, text_of};
 
 /// Maximum length of a snippet, in characters.
 const SNIPPET_CHARACTERS_MAX: usize = 160;

@@ -8,9 +8,8 @@
 //!   fail. [`verdict`]: one request and its response.
 //! - [`transient`]: events that are sent once and not stored, such as read positions.
 //!
-//! The gateway asks for reviews and sends transient events. `carillon_jobs::webhooks` sends the
-//! events of stored messages, and `carillon-push` those of notifications. This crate uses only
-//! `carillon-config`, `carillon-base` and the libraries below.
+//! The gateway asks for reviews and sends transient events. `crate::worker` sends the
+//! events of stored messages, and `carillon-push` those of notifications.
 
 mod breaker;
 pub mod client;
@@ -20,3 +19,4 @@ mod probe;
 pub mod review;
 pub mod transient;
 mod verdict;
+pub mod worker;

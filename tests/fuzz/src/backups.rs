@@ -3,11 +3,11 @@
 use std::fmt::Debug;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use carillon_core::SlotRange;
-use carillon_formats::backup::{
+use carillon_backup_format::{
     Checkpoint, ChunkError, ChunkLocation, ChunkName, Content, Cutter, Manifest, Part, Segment,
     ShardCheckpoint, ShardLogPosition, cover_all_slots, entry_of,
 };
+use carillon_core::SlotRange;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

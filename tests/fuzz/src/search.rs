@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
-use carillon_search::{
+use carillon_search_index::{
     Calendar, ContentKind, Document, Index, Options, Order, Page, Query, Scope, SearchError,
     WORD_BYTES_MAX, open, words,
 };

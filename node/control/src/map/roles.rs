@@ -1,6 +1,6 @@
 //! The role of a cluster: a standby of another one, primary, or demoted for a switchover.
 //!
-//! The meta group stores the current step, and its leader executes it (`carillon-jobs`). Every step
+//! The meta group stores the current step, and its leader executes it (`carillon-backup`). Every step
 //! may be repeated, and has its own [`RoleEpoch`], so shards ignore the commands of earlier steps.
 //!
 //! Invariants: one shard of a standby has all slots of a shard of its source; shards replay towards

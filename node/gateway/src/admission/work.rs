@@ -20,7 +20,7 @@ use carillon_core::UserId;
 use carillon_proto::methods::Method;
 use carillon_proto::{USER_METADATA_KEY, v1};
 use carillon_routing::query::QueryWork;
-use carillon_services::search::text_of;
+use carillon_search::text_of;
 use hashbrown::HashMap;
 use http::HeaderMap;
 use parking_lot::Mutex;

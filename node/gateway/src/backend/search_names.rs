@@ -23,7 +23,7 @@ use carillon_base::error::Failure;
 use carillon_base::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_DEFAULT};
 use carillon_base::pages::{invalid_page_token, page_entries};
 use carillon_base::security::denied;
-use carillon_services::search::check_name_query;
+use carillon_search::check_name_query;
 
 /// Slots that are searched at the same time.
 const SLOTS_CONCURRENT_MAX: usize = 16;

@@ -12,7 +12,7 @@ use carillon_core::settings::AvatarUrl;
 use crate::intake::{Intake, content};
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::MEDIA_MAX;
-use carillon_services::media::{Media, ReferencedFile};
+use carillon_media::{Media, ReferencedFile};
 
 const _: () = assert!(
     MEDIA_MAX <= CONTENT_FILES_MAX,

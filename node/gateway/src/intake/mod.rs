@@ -57,9 +57,9 @@ use carillon_base::error::Failure;
 use carillon_config::ReviewKind;
 use carillon_core::files::{CONTENT_FILES_MAX, named_files};
 use carillon_core::{CommandError, UserId};
+use carillon_media::{Files, Media};
 use carillon_proto::v1;
-use carillon_services::media::{Files, Media};
-use carillon_services::search::{Attributes, check_attributes};
+use carillon_search::{Attributes, check_attributes};
 use carillon_webhooks::review::Review;
 use prost::Message as _;
 

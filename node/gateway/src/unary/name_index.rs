@@ -10,7 +10,7 @@ use carillon_core::names::NameQuery;
 use carillon_core::{ConversationId, Slot, UserId};
 use carillon_proto::internal::{self, NameIndex, NameSearch};
 use carillon_proto::v1;
-use carillon_services::search::check_name_query;
+use carillon_search::check_name_query;
 
 use crate::admission::work::{self, FOUND_PROFILE_PRICE};
 use crate::name_index::{MemberPosition, RankedPosition};

@@ -14,7 +14,7 @@ use crate::unary::Call;
 use carillon_base::clock::now;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::pages::{invalid_page_token, page_entries};
-use carillon_services::search::search_query;
+use carillon_search::search_query;
 
 /// Default number of hits on a page.
 const HITS_DEFAULT: u32 = 20;

@@ -13,7 +13,7 @@ use crate::unary::page_token::{CONVERSATION_MATCHES, MatchPosition};
 use carillon_base::error::Failure;
 use carillon_base::limits::{PAGE_BYTES_MAX, USERS_MAX};
 use carillon_base::pages::page_entries;
-use carillon_services::search::check_name_query;
+use carillon_search::check_name_query;
 
 /// Default number of conversations on a page.
 const MATCHES_DEFAULT: u32 = 20;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_base::clock::now;
-use carillon_core::offloading::SegmentId;
-use carillon_jobs::offload::{
+use carillon_cold::ColdTier;
+use carillon_cold::worker::{
     Offloader, OffloaderContext, SegmentCollector, find_damaged_segments, find_missing_segments,
     watch_cold_tier,
 };
-use carillon_services::cold::ColdTier;
+use carillon_core::offloading::SegmentId;
 use tokio::time::{Instant, interval_at};
 
 use crate::node::Node;
@@ -28,7 +28,7 @@ impl Node {
         let context = OffloaderContext {
             replicas: self.replicas().clone(),
             router: self.services.router.clone(),
-            flusher: self.flusher.clone(),
+            store: self.store.clone(),
             webhooks_enabled: self.services.batch_context().webhooks.entries,
         };
         tokio::spawn(Offloader::new(cold.clone(), context).run());

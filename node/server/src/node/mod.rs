@@ -46,6 +46,8 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use carillon_backup::BackupContext;
+use carillon_backup::{Archive, run_log_archiver, run_roles};
 use carillon_base::background::BackgroundRuntime;
 use carillon_base::clock;
 use carillon_base::disk::{Disk, DiskMonitor};
@@ -54,6 +56,7 @@ use carillon_base::metrics::{ConnectionMetrics, MetricsPage, NodeMetrics, ScrubM
 use carillon_base::overload::OverloadMonitor;
 use carillon_base::security::Security;
 use carillon_base::trace::Tracer;
+use carillon_cold::ColdTier;
 use carillon_config::reserve::Reserve;
 use carillon_config::{Config, Mode};
 use carillon_control::controller::Blocker;
@@ -63,14 +66,12 @@ use carillon_control::streams::{NodeReport, Scheduler};
 use carillon_core::ids::{NodeId, ShardId};
 use carillon_gateway::limits::Limits;
 use carillon_gateway::{Features, Gateway, GatewayMetrics, GatewayOptions};
-use carillon_jobs::JobContext;
-use carillon_jobs::backup::{Archive, run_log_archiver, run_roles};
-use carillon_jobs::notifications::{NotificationContext, NotificationMetrics, Notifications};
-use carillon_jobs::webhooks::{WebhookMetrics, Webhooks};
+use carillon_media::{Files, Media};
 use carillon_peer::Peers;
 use carillon_proto::admin::PlacementSummary;
 use carillon_proto::internal::BackupLocation;
 use carillon_push::Providers;
+use carillon_push::worker::{NotificationContext, NotificationMetrics, Notifications};
 use carillon_raft::{Group, GroupRegistry, LINK_BUFFER_BYTES_DEFAULT, Links};
 use carillon_routing::calls::PeerCalls;
 use carillon_routing::cluster::Cluster;
@@ -78,12 +79,9 @@ use carillon_routing::dial::Dialer;
 use carillon_routing::identity::Identity;
 use carillon_routing::router::Router;
 use carillon_routing::watermarks::Watermarks;
-use carillon_services::cold::ColdTier;
-use carillon_services::media::{Files, Media};
-use carillon_services::search::{Search, declared_attributes};
+use carillon_search::{Search, declared_attributes};
 use carillon_shard::Services;
 use carillon_shard::conversation_list_cache::ConversationListCache;
-use carillon_shard::events::{Observers, ShardObserver};
 use carillon_shard::fanout::Fanout;
 use carillon_shard::flush::{self, Flusher, NodeLog};
 use carillon_shard::proposal_batcher::ProposalBatcher;
@@ -95,6 +93,8 @@ use carillon_store::Store;
 use carillon_webhooks::client::WebhookClient;
 use carillon_webhooks::review::Review;
 use carillon_webhooks::transient::TransientEvents;
+use carillon_webhooks::worker::{WebhookMetrics, Webhooks};
+use carillon_worker::{Observers, ShardObserver};
 use futures_util::future::LocalBoxFuture;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
@@ -509,10 +509,16 @@ impl Node {
             .map(|archive| archive.store.clone());
         let archive = Archive::new(archive_store, cluster.clone(), &mut metrics);
         let webhook_metrics = WebhookMetrics::register(&mut metrics);
-        let context = (replicas.clone(), router.clone(), cluster.clone());
-        let webhooks = hooks
-            .zip(webhook)
-            .map(|(hooks, client)| Webhooks::new(hooks, client, context, webhook_metrics));
+        let webhooks = hooks.zip(webhook).map(|(hooks, client)| {
+            Webhooks::new(
+                hooks,
+                client,
+                replicas.clone(),
+                router.clone(),
+                cluster.clone(),
+                webhook_metrics,
+            )
+        });
         let notifications = push.zip(providers.clone()).zip(runtime);
         let notifications = notifications.map(|((push, providers), runtime)| {
             let context = NotificationContext {
@@ -616,8 +622,8 @@ impl Node {
     }
 
     /// What the background jobs of this node work with.
-    fn job_context(&self) -> JobContext {
-        JobContext {
+    fn job_context(&self) -> BackupContext {
+        BackupContext {
             cluster: self.services.cluster.clone(),
             router: self.services.router.clone(),
             replicas: self.services.replicas.clone(),

@@ -21,7 +21,6 @@ use carillon_control::map::{
 };
 use carillon_core::ids::{NodeId, ReplicaId, SLOTS, ShardId, Slot, SlotRange};
 use carillon_core::merge::MergeState;
-use carillon_jobs::backup;
 use carillon_log::GroupId;
 use carillon_raft::{Group, Machine, RaftReplica, SnapshotSender};
 use carillon_routing::convert::raft_replica;
@@ -116,7 +115,8 @@ impl Node {
         // A standby begins with the shards of its source.
         let (source, slots) = match &self.config.restore {
             Some(restore) if restore.standby => {
-                let (source, slots) = backup::wait_for_source(&self.job_context(), restore).await;
+                let (source, slots) =
+                    carillon_backup::wait_for_source(&self.job_context(), restore).await;
                 (Some(source), slots)
             }
             _ => (None, Vec::new()),
@@ -141,7 +141,9 @@ impl Node {
             Some(restore) => {
                 let scratch = self.snapshots.join("point");
                 let has_cold_tier = self.services.cold.is_some();
-                match backup::resolve_backup(restore, version, has_cold_tier, &scratch).await {
+                match carillon_backup::resolve_backup(restore, version, has_cold_tier, &scratch)
+                    .await
+                {
                     Ok(restored_from) => Some(restored_from),
                     Err(error) => die(&format!(
                         "cannot restore the cluster from a backup: {error:#}"

@@ -7,10 +7,10 @@
 
 use std::time::Duration;
 
+use carillon_backup::{RestoredState, fetch};
 use carillon_control::map::{MetaState, RestoredFrom};
 use carillon_core::ids::ShardId;
 use carillon_core::merge::MergeState;
-use carillon_jobs::backup::{RestoredState, fetch};
 use carillon_log::failpoint;
 use carillon_raft::{AppliedRecord, RaftReplica};
 use carillon_store::{ShardStore, StoreError};

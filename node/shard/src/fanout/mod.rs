@@ -27,13 +27,13 @@ pub use batch::DeliverBatch;
 use state::{FanoutState, Recipients, Source};
 
 use crate::deferral::{Deferral, LiveUsage, SHORT_INTERVAL_DIVISOR};
-use crate::events::Observers;
 use crate::replicas::Replicas;
 use carillon_base::clock;
 use carillon_routing::cluster::{Cluster, Routing};
 use carillon_routing::operation::{DeliverSink, OperationError};
 use carillon_routing::pushes::{LiveMessage, Push};
 use carillon_routing::router::Router;
+use carillon_worker::Observers;
 
 /// Minimum time between two updates of the outbox. A crash in between only repeats deliveries.
 const ADVANCE_INTERVAL: Duration = Duration::from_millis(250);

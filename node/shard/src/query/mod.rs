@@ -50,8 +50,8 @@ use carillon_routing::query::{Answer, AnswerKind, Query, QueryError, TypedQuery}
 use carillon_routing::with_query;
 
 use crate::conversation_list_cache::ConversationListCache;
-use crate::counting::CountingView;
 pub use crate::query::resolve::lacks_messages;
+use carillon_worker::CountingView;
 
 /// A query that a shard answers from its state.
 trait Answerable: TypedQuery {

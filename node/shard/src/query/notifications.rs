@@ -18,8 +18,8 @@ use carillon_proto::v1::text_style::Style;
 use carillon_proto::v1::{attachment, message::Body};
 use carillon_proto::{internal, v1};
 
-use crate::memoizing::MemoizingView;
 use crate::query::{Answerable, QueryError};
+use carillon_worker::MemoizingView;
 
 /// The maximum length of a notification's text, in bytes. A lock screen shows less.
 const TEXT_BYTES_MAX: usize = 1_000;

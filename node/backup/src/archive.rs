@@ -1,0 +1,332 @@
+//! The log archive on a node: copies the log entries of the shards that it leads to the object
+//! store.
+//!
+//! Owner of the state: the archived position of each shard's log, as far as this node was told.
+//! Invariant: later entries stay in the log on this node, so that the next leader can copy them,
+//! unless the disk is nearly full.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use carillon_backup_format::{Chunk, Cutter, entry_key};
+use carillon_base::clock::now;
+use carillon_base::failing::FailureStreak;
+use carillon_core::command::offloaded;
+use carillon_core::ids::ShardId;
+use carillon_core::offloading::SegmentId;
+use carillon_log::failpoint;
+use carillon_proto::internal::{BackupArchived, ShardLogIndex, TakeCheckpoint};
+use carillon_routing::cluster::Cluster;
+use carillon_shard::ReplicaCheckpoint;
+use carillon_shard::flush::LogRetention;
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use object_store::ObjectStoreExt as _;
+use parking_lot::Mutex;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+use tokio::sync::{Notify, mpsc, oneshot};
+use tokio_stream::wrappers::ReceiverStream;
+
+use crate::BackupContext;
+use crate::log_archiver::checkpoint_directory;
+use crate::{BackupStore, LOG, SEGMENTS};
+
+/// Maximum number of files that wait to be copied, each of a few megabytes.
+const FILES_AHEAD: usize = 1;
+/// Maximum number of files that are copied at the same time.
+const COPIES_CONCURRENT_MAX: usize = 2;
+
+/// Copies the Raft logs of the shards that this node leads to the log archive.
+pub struct Archive {
+    /// The URL of the archive's store, if log archiving is configured.
+    pub(super) store: Option<String>,
+    cluster: Arc<Cluster>,
+    archived_through: Mutex<HashMap<ShardId, u64>>,
+    /// The store, which keeps its connections between checkpoints.
+    backup_store: Mutex<Option<(String, BackupStore)>>,
+    /// See the metric `archive_lag_seconds`.
+    pub(super) lag_s: Gauge,
+    /// See the metric `standby_lag_seconds`.
+    pub(super) standby_lag_s: Gauge,
+    /// When the archive was last complete, in milliseconds since 1970, while this node writes it.
+    pub(super) complete_at_ms: Mutex<Option<i64>>,
+    pub(super) checkpoints: FailureStreak,
+    pub(super) base_backups: FailureStreak,
+    /// The steps of a standby or a demotion.
+    pub(super) role_steps: FailureStreak,
+    /// Why a new standby has not found its source yet.
+    pub(super) source_error: Mutex<Option<String>>,
+    /// The callers that wait for a checkpoint which has not begun.
+    pub(super) requests: Mutex<Vec<oneshot::Sender<Result<(), String>>>>,
+    pub(super) requested: Notify,
+}
+
+impl Archive {
+    /// Creates the state. `store`: the URL of the archive's store, if log archiving is configured.
+    pub fn new(store: Option<String>, cluster: Arc<Cluster>, registry: &mut Registry) -> Arc<Self> {
+        let lag_s = Gauge::default();
+        registry.register(
+            "archive_lag_seconds",
+            "Age of the last checkpoint in the archive, in seconds, on the node that writes it; else 0",
+            lag_s.clone(),
+        );
+        let standby_lag_s = Gauge::default();
+        registry.register(
+            "standby_lag_seconds",
+            "Age of the checkpoint that all shards of this standby have replayed, in seconds; else 0",
+            standby_lag_s.clone(),
+        );
+        Arc::new(Self {
+            standby_lag_s,
+            store,
+            cluster,
+            archived_through: Mutex::default(),
+            backup_store: Mutex::default(),
+            lag_s,
+            complete_at_ms: Mutex::default(),
+            checkpoints: FailureStreak::default(),
+            base_backups: FailureStreak::default(),
+            role_steps: FailureStreak::default(),
+            source_error: Mutex::default(),
+            requests: Mutex::default(),
+            requested: Notify::new(),
+        })
+    }
+
+    /// The URL of the archive's store, if log archiving is configured.
+    pub fn store(&self) -> Option<&str> {
+        self.store.as_deref()
+    }
+
+    /// The age of the last checkpoint, if this node writes the archive.
+    pub fn lag(&self) -> Option<Duration> {
+        let lag_ms = now().0.saturating_sub((*self.complete_at_ms.lock())?);
+        Some(Duration::from_millis(lag_ms.max(0) as u64))
+    }
+
+    /// The last error, if checkpoints or base backups keep failing.
+    pub fn error(&self) -> Option<String> {
+        let of_backups = || {
+            self.base_backups
+                .error()
+                .map(|error| format!("base backup: {error}"))
+        };
+        self.checkpoints.error().or_else(of_backups)
+    }
+
+    /// The last error, if this node runs the steps of a standby or a demotion, and they keep
+    /// failing.
+    pub fn role_error(&self) -> Option<String> {
+        self.role_steps.error()
+    }
+
+    /// Why this node cannot create a standby, from the first attempt on.
+    pub fn source_error(&self) -> Option<String> {
+        self.source_error.lock().clone()
+    }
+
+    /// Whether checkpoints have been failing for some seconds.
+    pub fn is_failing(&self) -> bool {
+        self.checkpoints.error().is_some()
+    }
+
+    /// Whether the cluster writes a log archive. A standby begins its own with its promotion.
+    pub fn is_on(&self) -> bool {
+        self.store.is_some() && !self.cluster.meta().is_standby()
+    }
+
+    /// Waits until the archive, if there is one, has everything that is committed now. This node
+    /// must lead the meta group.
+    ///
+    /// # Errors
+    /// When the checkpoint fails.
+    pub async fn checkpoint_now(&self) -> anyhow::Result<()> {
+        if !self.is_on() {
+            return Ok(());
+        }
+        let (sender, receiver) = oneshot::channel();
+        {
+            let mut requests = self.requests.lock();
+            requests.retain(|request| !request.is_closed());
+            requests.push(sender);
+        }
+        self.requested.notify_one();
+        let taken = receiver.await;
+        let taken = taken.context("this node no longer leads the meta group")?;
+        taken.map_err(anyhow::Error::msg)
+    }
+
+    fn set_archived(&self, archived: &[ShardLogIndex]) {
+        let archived_through = archived
+            .iter()
+            .map(|shard| (ShardId(shard.shard_id), shard.index));
+        *self.archived_through.lock() = archived_through.collect();
+    }
+
+    pub(super) fn backup_store(&self, store: &str) -> anyhow::Result<BackupStore> {
+        let mut open = self.backup_store.lock();
+        if let Some((url, backup_store)) = &*open
+            && url == store
+        {
+            return Ok(backup_store.clone());
+        }
+        let backup_store = BackupStore::open(store)?;
+        *open = Some((store.to_owned(), backup_store.clone()));
+        Ok(backup_store)
+    }
+}
+
+impl LogRetention for Archive {
+    fn needed_after(&self, shard: ShardId) -> u64 {
+        if self.is_on() {
+            self.archived_through
+                .lock()
+                .get(&shard)
+                .copied()
+                .unwrap_or(0)
+        } else {
+            u64::MAX
+        }
+    }
+}
+
+/// Copies the log entries of the shards from the last checkpoint to this one.
+///
+/// # Errors
+/// The reason, for the node that runs the log archiver. The next checkpoint includes everything.
+pub async fn archive_logs(
+    context: &BackupContext,
+    mut checkpoints: Vec<ReplicaCheckpoint>,
+    request: TakeCheckpoint,
+) -> anyhow::Result<BackupArchived> {
+    context.archive.set_archived(&request.archived);
+    let copier = LogCopier {
+        backup_store: context.archive.backup_store(&request.store)?,
+        cluster: context.cluster.meta().cluster_id.clone(),
+        at_ms: request.taken_at_ms,
+    };
+    // Keys are ordered by slot.
+    checkpoints.sort_by_key(|shard| shard.slots.first);
+    let archived: HashMap<u32, u64> = request
+        .archived
+        .iter()
+        .map(|shard| (shard.shard_id, shard.index))
+        .collect();
+    let logs = checkpoints.into_iter().map(|checkpoint| Log {
+        after: match archived.get(&checkpoint.replica.shard().0) {
+            Some(index) => *index,
+            None if archived.is_empty() => checkpoint.index,
+            // The shard was created after the last checkpoint.
+            None => 0,
+        },
+        checkpoint,
+    });
+    let logs = logs.collect();
+    let (sender, cut) = mpsc::channel(FILES_AHEAD);
+    let cutting = tokio::task::spawn_blocking(move || cut_up(logs, &sender));
+    let files: Vec<(String, u64)> = ReceiverStream::new(cut)
+        .map(|chunk| copier.file(chunk))
+        .buffered(COPIES_CONCURRENT_MAX)
+        .try_collect()
+        .await?;
+    let contents = cutting.await??;
+    for segment in contents.segments {
+        copier.segment(context, segment).await?;
+    }
+    failpoint::hit("archive.copied");
+    Ok(BackupArchived {
+        bytes: files.iter().map(|(_, bytes)| bytes).sum(),
+        files: files.into_iter().map(|(name, _)| name).collect(),
+        has_gap: contents.has_gap,
+    })
+}
+
+struct LogCopier {
+    backup_store: BackupStore,
+    cluster: String,
+    at_ms: i64,
+}
+
+impl LogCopier {
+    async fn file(&self, chunk: Chunk) -> anyhow::Result<(String, u64)> {
+        let name = chunk.name.to_string();
+        let stored = tokio::task::spawn_blocking(move || chunk.stored()).await?;
+        let bytes = stored.len() as u64;
+        let directory = checkpoint_directory(&self.cluster, self.at_ms);
+        let path = self
+            .backup_store
+            .path(&directory.each_ref().map(String::as_str));
+        self.backup_store
+            .write(&path.join(name.as_str()), stored)
+            .await?;
+        Ok((name, bytes))
+    }
+
+    /// Copies a segment that the log refers to, unless the archive has it.
+    async fn segment(&self, context: &BackupContext, segment: SegmentId) -> anyhow::Result<()> {
+        let name = segment.to_string();
+        let path = self
+            .backup_store
+            .path(&[&self.cluster, LOG, SEGMENTS, &name]);
+        if self.backup_store.store.head(&path).await.is_ok() {
+            return Ok(());
+        }
+        let cold = context.cold.as_ref();
+        let cold = cold.context(
+            "the log refers to the cold tier, but [cold] is not configured on this node",
+        )?;
+        match cold.whole(segment).await {
+            // All later entries must not wait for a segment that is gone.
+            Err(error) if error.is_loss() => Ok(()),
+            whole => self.backup_store.write(&path, whole?).await,
+        }
+    }
+}
+
+/// The log entries of a shard after an index.
+struct Log {
+    checkpoint: ReplicaCheckpoint,
+    after: u64,
+}
+
+#[derive(Default)]
+struct LogContents {
+    segments: BTreeSet<SegmentId>,
+    /// Whether needed entries were already purged.
+    has_gap: bool,
+}
+
+/// Splits the entries of all logs into chunks.
+fn cut_up(logs: Vec<Log>, chunks: &mpsc::Sender<Chunk>) -> anyhow::Result<LogContents> {
+    let send = |chunk| {
+        chunks
+            .blocking_send(chunk)
+            .context("copying the chunks was cancelled")
+    };
+    let (mut cutter, mut contents) = (Cutter::default(), LogContents::default());
+    for Log { checkpoint, after } in logs {
+        let (shard, first_slot) = (checkpoint.replica.shard(), checkpoint.slots.first);
+        let mut next = after + 1;
+        while next <= checkpoint.index {
+            let Some(entries) = checkpoint.replica.group().entries(next, checkpoint.index)? else {
+                tracing::warn!(
+                    shard = shard.0,
+                    index = next,
+                    "log entry already purged; the archive has a gap"
+                );
+                contents.has_gap = true;
+                break;
+            };
+            next = entries.next;
+            for (index, payload) in entries.payloads {
+                contents.segments.extend(offloaded(payload.clone())?);
+                let key = entry_key(first_slot, shard, index);
+                cutter.push(&key, &payload).map_or(Ok(()), send)?;
+            }
+        }
+    }
+    cutter.end().map_or(Ok(()), send)?;
+    Ok(contents)
+}

@@ -1,0 +1,218 @@
+//! Lists and deletes backups.
+
+use std::collections::HashSet;
+
+use anyhow::Context as _;
+use bytes::Bytes;
+use carillon_backup_format::Manifest;
+use carillon_base::clock::now;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use object_store::path::Path;
+use object_store::{ObjectMeta, ObjectStoreExt as _};
+
+use crate::verifier::files_of;
+use crate::{
+    BackupStore, DELETED, DEMOTIONS, HEARTBEAT_TIMEOUT, IN_PROGRESS, LOG, MANIFEST, VERIFIED,
+    Verification,
+};
+
+/// A backup, which may be unfinished.
+#[derive(Debug, Clone)]
+pub struct BackupInfo {
+    /// The id of its cluster.
+    pub cluster: String,
+    /// The name of the backup.
+    pub name: String,
+    /// The manifest; `None` while the backup is unfinished.
+    pub manifest: Option<Manifest>,
+    /// What is known about its files.
+    pub verification: Verification,
+}
+
+/// The result of a deletion.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct DeletionResult {
+    /// Number of deleted files.
+    pub files: u64,
+    /// Whether unneeded files remain because a backup is running.
+    pub cleanup_deferred: bool,
+}
+
+impl BackupStore {
+    /// All backups, ordered by cluster and name.
+    ///
+    /// # Errors
+    /// When the store does not answer, or a file in it is damaged.
+    pub async fn list(&self) -> anyhow::Result<Vec<BackupInfo>> {
+        let mut backups = Vec::new();
+        for cluster in self.directories(&[]).await? {
+            for name in self.directories(&[&cluster]).await? {
+                let manifest = self.manifest(&cluster, &name).await?;
+                // A backup with a damaged manifest is listed as unfinished.
+                if manifest.is_some()
+                    || self.is_in_progress(&cluster, &name).await?.is_some()
+                    || self.has_manifest(&cluster, &name).await?
+                {
+                    backups.push(BackupInfo {
+                        verification: self.verification(&cluster, &name).await?,
+                        cluster: cluster.clone(),
+                        name,
+                        manifest,
+                    });
+                }
+            }
+        }
+        Ok(backups)
+    }
+
+    /// The newest completed backup of a cluster that is not known to be damaged.
+    ///
+    /// # Errors
+    /// When the store does not answer, or a file in it is damaged.
+    pub async fn newest_undamaged(&self, cluster: &str) -> anyhow::Result<Option<BackupInfo>> {
+        let Some((name, manifest)) = self.undamaged(cluster).await?.pop() else {
+            return Ok(None);
+        };
+        Ok(Some(BackupInfo {
+            verification: self.verification(cluster, &name).await?,
+            cluster: cluster.to_owned(),
+            name,
+            manifest: Some(manifest),
+        }))
+    }
+
+    /// Whether an unfinished backup is running (true) or was abandoned (false). `None` if there is
+    /// none.
+    async fn is_in_progress(&self, cluster: &str, name: &str) -> anyhow::Result<Option<bool>> {
+        let path = self.path(&[cluster, name, IN_PROGRESS]);
+        match self.store.head(&path).await {
+            Ok(file) => {
+                let age_ms = now()
+                    .0
+                    .saturating_sub(file.last_modified.timestamp_millis());
+                Ok(Some(
+                    i128::from(age_ms) < HEARTBEAT_TIMEOUT.as_millis() as i128,
+                ))
+            }
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            Err(error) => {
+                Err(error).with_context(|| format!("cannot read the attributes of {path}"))
+            }
+        }
+    }
+
+    /// Marks an unfinished backup as abandoned.
+    ///
+    /// # Errors
+    /// When the store does not answer.
+    pub async fn abandon(&self, cluster: &str, name: &str) -> anyhow::Result<()> {
+        self.remove(&self.path(&[cluster, name, IN_PROGRESS])).await
+    }
+
+    /// Whether a backup has a manifest, which may be damaged.
+    async fn has_manifest(&self, cluster: &str, name: &str) -> anyhow::Result<bool> {
+        Ok(self
+            .read(&self.path(&[cluster, name, MANIFEST]))
+            .await?
+            .is_some())
+    }
+
+    /// Whether a backup with this name was completed, even if it was deleted since.
+    ///
+    /// # Errors
+    /// When the store does not answer.
+    pub async fn is_name_used(&self, cluster: &str, name: &str) -> anyhow::Result<bool> {
+        // A deletion writes the second file before it deletes the first.
+        Ok(self.has_manifest(cluster, name).await?
+            || self
+                .read(&self.path(&[cluster, DELETED, name]))
+                .await?
+                .is_some())
+    }
+
+    /// Deletes backups of a cluster, and the files that no remaining backup refers to.
+    ///
+    /// # Errors
+    /// When the store does not answer. Some files may already be deleted. The call may be repeated.
+    pub async fn delete(&self, cluster: &str, names: &[String]) -> anyhow::Result<DeletionResult> {
+        for name in names {
+            if self.has_manifest(cluster, name).await? {
+                self.write(&self.path(&[cluster, DELETED, name]), Bytes::new())
+                    .await?;
+            }
+            // Delete the manifest first: without it the backup no longer exists.
+            self.remove(&self.path(&[cluster, name, MANIFEST])).await?;
+            self.abandon(cluster, name).await?;
+        }
+        // A backup that starts after this uses only files that a manifest refers to.
+        let files = self.files(&[cluster]).await?;
+        let mut needed: HashSet<Path> = HashSet::new();
+        let mut oldest_ms = i64::MAX;
+        // An older backup may have the last copy of a segment that a later one lacks.
+        let mut lost_segments = HashSet::new();
+        for name in self.directories(&[cluster]).await? {
+            if self.is_in_progress(cluster, &name).await? == Some(true) {
+                return Ok(DeletionResult {
+                    files: 0,
+                    cleanup_deferred: true,
+                });
+            }
+            needed.insert(self.path(&[cluster, &name, MANIFEST]));
+            let Some(manifest) = self.manifest(cluster, &name).await? else {
+                continue;
+            };
+            lost_segments.extend(manifest.lost_segments.iter().cloned());
+            if manifest.is_archive_base {
+                oldest_ms = oldest_ms.min(manifest.at_ms);
+            }
+            needed.insert(self.path(&[cluster, &name, VERIFIED]));
+            for &slots in &manifest.parts {
+                let path = self.part_path(cluster, &name, manifest.at_ms, slots);
+                // A backup that has lost this list must not keep all later ones from being deleted.
+                let part = self.read_intact_json(&path).await?;
+                needed.insert(path);
+                for file in files_of(part.as_slice()) {
+                    needed.extend([
+                        self.file_path(cluster, &file),
+                        self.damage_path(cluster, &file),
+                    ]);
+                }
+            }
+        }
+        let permanent = [DELETED, DEMOTIONS].map(|directory| self.path(&[cluster, directory]));
+        // Keep the log archive from the oldest remaining base backup on.
+        let log = self.path(&[cluster, LOG]);
+        let checkpoint_ms = |file: &ObjectMeta| {
+            let mut below = file.location.prefix_match(&log)?;
+            below.nth(1)?.as_ref().parse::<i64>().ok()
+        };
+        // Also keep the checkpoint before it, which says since when the archive has no gap.
+        let before = files.iter().filter_map(checkpoint_ms);
+        let before = before.filter(|at_ms| *at_ms <= oldest_ms).max();
+        let is_needed_by_archive = |file: &ObjectMeta| match checkpoint_ms(file) {
+            Some(at_ms) => oldest_ms < i64::MAX && Some(at_ms) >= before,
+            // Segments count by their upload time.
+            None => {
+                file.location.prefix_matches(&log)
+                    && file.last_modified.timestamp_millis() >= oldest_ms
+            }
+        };
+        let unneeded: Vec<_> = files
+            .into_iter()
+            .filter(|file| !needed.contains(&file.location) && !is_needed_by_archive(file))
+            .filter(|file| {
+                !permanent
+                    .iter()
+                    .any(|directory| file.location.prefix_matches(directory))
+            })
+            .filter(|file| !lost_segments.contains(file.location.filename().unwrap_or_default()))
+            .map(|file| Ok(file.location))
+            .collect();
+        let deleted = self.store.delete_stream(stream::iter(unneeded).boxed());
+        let deleted: Vec<Path> = deleted.try_collect().await?;
+        Ok(DeletionResult {
+            files: deleted.len() as u64,
+            cleanup_deferred: false,
+        })
+    }
+}

@@ -1,0 +1,290 @@
+//! Copies snapshots of shards, and the segments that they refer to, to a backup store. Files that
+//! the store already has are not copied again. A segment that is lost stops no backup: the backup
+//! names it.
+//!
+//! Owner of the state: the progress, and the names of the existing files.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use bytes::Bytes;
+use carillon_backup_format::{
+    Chunk, ChunkLocation, Cutter, FORMAT, Part, Segment, ShardLogPosition,
+};
+use carillon_base::clock::ago;
+use carillon_cold::ColdTier;
+use carillon_core::offloading::SegmentId;
+use carillon_core::read;
+use carillon_log::failpoint;
+use carillon_proto::internal::{BackupCopy, BackupProgress};
+use carillon_store::{ShardSnapshot, StoreError};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
+use tokio_stream::wrappers::ReceiverStream;
+
+use crate::verifier::files_of;
+use crate::{BackupStore, LOG, SEGMENTS, STATE};
+
+/// Maximum number of chunks that wait to be copied, each of a few megabytes.
+const CHUNKS_AHEAD: usize = 1;
+/// Maximum number of files that are copied at the same time.
+const COPIES_CONCURRENT_MAX: usize = 2;
+
+/// Existing files by name, with the backup that has them and their size.
+type KnownFiles = HashMap<String, (String, u64)>;
+
+/// The stores for copying a cluster.
+pub(super) struct Source {
+    /// The target store.
+    pub backup_store: BackupStore,
+    /// The id of the cluster.
+    pub cluster: String,
+    pub segments: SegmentSource,
+}
+
+/// Where the segments come from that the target store does not have.
+pub(super) enum SegmentSource {
+    /// The cold tier of this node, if it has one.
+    ColdTier(Option<Arc<ColdTier>>),
+    /// Nowhere: the state is replayed from the log archive, which had all that were not lost.
+    None,
+}
+
+pub(super) struct Copier {
+    backup_store: BackupStore,
+    cluster: String,
+    name: String,
+    at_ms: i64,
+    source: SegmentSource,
+    chunks: KnownFiles,
+    segments: Mutex<KnownFiles>,
+    bytes_per_s: u64,
+    /// When the next file may be uploaded.
+    leaves: Mutex<Instant>,
+    slots: AtomicU64,
+    bytes: AtomicU64,
+    new_bytes: AtomicU64,
+}
+
+impl Copier {
+    /// Finds the existing files. Ignores `command.store`.
+    pub async fn new(
+        from: Source,
+        command: BackupCopy,
+        snapshots: &[ShardSnapshot],
+    ) -> anyhow::Result<Self> {
+        let Source {
+            backup_store,
+            cluster,
+            segments: source,
+        } = from;
+        let (mut chunks, mut segments) = (KnownFiles::new(), KnownFiles::new());
+        let mut know = |kind, name, owner: &str, bytes| {
+            let known = if kind == STATE {
+                &mut chunks
+            } else {
+                &mut segments
+            };
+            known.entry(name).or_insert((owner.to_owned(), bytes));
+        };
+        let base = match command.base.as_str() {
+            "" => None,
+            base => backup_store.manifest(&cluster, base).await?,
+        };
+        if let Some(base) = base {
+            let is_here = |&(first, last): &(u16, u16)| {
+                let mut ours = snapshots.iter().map(ShardSnapshot::slots);
+                ours.any(|ours| first <= ours.last.0 && ours.first.0 <= last)
+            };
+            let mut parts = Vec::new();
+            for &slots in base.parts.iter().filter(|slots| is_here(slots)) {
+                let path = backup_store.part_path(&cluster, &command.base, base.at_ms, slots);
+                // Without the list, its files are copied again.
+                parts.extend(backup_store.read_intact_json::<Part>(&path).await?);
+            }
+            let files = files_of(&parts);
+            let unusable = backup_store.unusable(&cluster, &files).await?;
+            for file in files.difference(&unusable) {
+                know(file.kind, file.name.clone(), &file.owner, file.bytes);
+            }
+        }
+        // Also use the files of an interrupted attempt, and those of the log archive.
+        for (owner, kind) in [
+            (command.name.as_str(), STATE),
+            (&command.name, SEGMENTS),
+            (LOG, SEGMENTS),
+        ] {
+            for (name, bytes) in backup_store.usable_files(&cluster, owner, kind).await? {
+                know(kind, name, owner, bytes);
+            }
+        }
+        Ok(Self {
+            backup_store,
+            cluster,
+            name: command.name,
+            at_ms: command.taken_at_ms,
+            source,
+            chunks,
+            segments: Mutex::new(segments),
+            bytes_per_s: command.bytes_per_s.max(1),
+            leaves: Mutex::new(Instant::now()),
+            slots: AtomicU64::default(),
+            bytes: AtomicU64::default(),
+            new_bytes: AtomicU64::default(),
+        })
+    }
+
+    /// The number of copied slots and bytes.
+    pub fn progress(&self) -> BackupProgress {
+        BackupProgress {
+            slots: self.slots.load(Ordering::Relaxed) as u32,
+            bytes: self.bytes.load(Ordering::Relaxed),
+            new_bytes: self.new_bytes.load(Ordering::Relaxed),
+        }
+    }
+
+    /// Copies a shard's state, and the segments that it refers to.
+    pub async fn shard(
+        &self,
+        snapshot: ShardSnapshot,
+        log: Option<ShardLogPosition>,
+    ) -> anyhow::Result<()> {
+        let (slots, clock) = (snapshot.slots(), snapshot.clock());
+        let (sender, cut) = mpsc::channel(CHUNKS_AHEAD);
+        let cutting = tokio::task::spawn_blocking(move || cut_up(&snapshot, &sender));
+        let chunks = ReceiverStream::new(cut)
+            .map(|chunk| self.chunk(chunk))
+            .buffered(COPIES_CONCURRENT_MAX)
+            .try_collect();
+        // An error here also ends the other task.
+        let chunks = chunks.await?;
+        let needed = cutting.await??;
+        let copies = stream::iter(needed.clone())
+            .map(|segment| self.segment(segment))
+            .buffered(COPIES_CONCURRENT_MAX);
+        let copies: Vec<Option<Segment>> = copies.try_collect().await?;
+        let lost = needed
+            .iter()
+            .zip(&copies)
+            .filter(|(_, copy)| copy.is_none());
+        let part = Part {
+            format: FORMAT,
+            first_slot: slots.first.0,
+            last_slot: slots.last.0,
+            log,
+            clock: clock.into(),
+            chunks,
+            lost_segments: lost.map(|(segment, _)| segment.to_string()).collect(),
+            segments: copies.into_iter().flatten().collect(),
+        };
+        let range = (part.first_slot, part.last_slot);
+        let path = self
+            .backup_store
+            .part_path(&self.cluster, &self.name, self.at_ms, range);
+        self.backup_store.write_json(&path, &part).await?;
+        failpoint::hit("backup.part");
+        let copied = slots.slots().count() as u64;
+        self.slots.fetch_add(copied, Ordering::Relaxed);
+        Ok(())
+    }
+
+    async fn chunk(&self, chunk: Chunk) -> anyhow::Result<ChunkLocation> {
+        let (name, slots, keys) = (chunk.name.to_string(), chunk.slots, chunk.keys);
+        let (backup, bytes) = match self.chunks.get(&name) {
+            Some((backup, bytes)) => (backup.clone(), *bytes),
+            None => {
+                let stored = tokio::task::spawn_blocking(move || chunk.stored()).await?;
+                failpoint::hit("backup.chunk");
+                (self.name.clone(), self.copy(STATE, &name, stored).await?)
+            }
+        };
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        Ok(ChunkLocation {
+            name,
+            backup,
+            first_slot: slots.first.0,
+            last_slot: slots.last.0,
+            keys,
+            bytes,
+        })
+    }
+
+    /// Returns `None` if the segment is lost.
+    async fn segment(&self, segment: SegmentId) -> anyhow::Result<Option<Segment>> {
+        let name = segment.to_string();
+        let known = self.segments.lock().get(&name).cloned();
+        let (backup, bytes) = match known {
+            Some(known) => known,
+            None => {
+                let SegmentSource::ColdTier(cold) = &self.source else {
+                    return Ok(None);
+                };
+                let cold = cold.as_ref().context(
+                    "the shard refers to the cold tier, but [cold] is not configured on this node",
+                )?;
+                let whole = match cold.whole(segment).await {
+                    // Later the segment may have been compacted and deleted, with nothing lost.
+                    Err(error)
+                        if error.is_loss() && ago(cold.config().orphan_ttl).0 < self.at_ms =>
+                    {
+                        return Ok(None);
+                    }
+                    whole => whole?,
+                };
+                let bytes = self.copy(SEGMENTS, &name, whole).await?;
+                let here = (self.name.clone(), bytes);
+                // Shards from a split have segments in common.
+                self.segments.lock().insert(name.clone(), here.clone());
+                here
+            }
+        };
+        self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        Ok(Some(Segment {
+            name,
+            backup,
+            bytes,
+        }))
+    }
+
+    async fn copy(&self, kind: &str, name: &str, bytes: Bytes) -> anyhow::Result<u64> {
+        let length = bytes.len() as u64;
+        let leaves = {
+            let mut next = self.leaves.lock();
+            let duration = Duration::from_secs_f64(length as f64 / self.bytes_per_s as f64);
+            let leaves = (*next).max(Instant::now());
+            *next = leaves + duration;
+            leaves
+        };
+        sleep_until(leaves).await;
+        let path = self
+            .backup_store
+            .path(&[&self.cluster, &self.name, kind, name]);
+        self.backup_store.write(&path, bytes).await?;
+        self.new_bytes.fetch_add(length, Ordering::Relaxed);
+        Ok(length)
+    }
+}
+
+/// Splits a shard's state into chunks, and returns the segments that it refers to.
+fn cut_up(
+    snapshot: &ShardSnapshot,
+    chunks: &mpsc::Sender<Chunk>,
+) -> Result<BTreeSet<SegmentId>, StoreError> {
+    let send = |chunk| {
+        let sent = chunks.blocking_send(chunk);
+        sent.map_err(|_| StoreError::Cancelled(snapshot.id()))
+    };
+    let mut cutter = Cutter::default();
+    snapshot.each(&mut |key, value| cutter.push(key, value).map_or(Ok(()), send))?;
+    cutter.end().map_or(Ok(()), send)?;
+    let mut segments = BTreeSet::new();
+    read::each_offloaded(snapshot.reader(), snapshot.slots(), &mut |range, _| {
+        segments.insert(range.location.segment);
+    });
+    Ok(segments)
+}

@@ -1,0 +1,304 @@
+//! Backups: the state of all shards at one point in time, and the segments that it refers to, as
+//! files in an object store. `carillon_backup_format` defines the files.
+//!
+//! One node makes a backup ([`maker`]), and each node takes part with the shards that it leads
+//! ([`participant`], [`copier`]). Any node can list and delete backups ([`catalog`]), and verify
+//! them ([`verifier`]). A new
+//! cluster can start from a backup ([`resolver`], [`restorer`]), and the cold tier can get damaged
+//! segments back from one ([`repair`](mod@repair)).
+//!
+//! The log archive continuously gets all changes: one node runs it ([`log_archiver`]), and each
+//! node copies the log entries of its shards ([`archive`]). Both together give a backup of any
+//! point in time ([`point_in_time`], [`replay`]).
+//!
+//! A standby replays the archive of another cluster until it is promoted ([`standby`],
+//! [`source_files`]). For a switchover that cluster is demoted first ([`demotion`]). The leader of
+//! the meta group runs both ([`roles`]) through commands to the shards ([`role_steps`]).
+//!
+//! Has no state. Invariants: a backup gets a manifest only when all files that it refers to exist;
+//! files that a manifest refers to are not deleted, nor is any file during a backup; the name of a
+//! completed backup is never used again.
+
+mod archive;
+mod catalog;
+mod copier;
+mod demotion;
+mod log_archiver;
+mod maker;
+mod participant;
+mod point_in_time;
+mod repair;
+mod replay;
+mod resolver;
+mod restorer;
+mod role_steps;
+mod roles;
+mod source_files;
+mod standby;
+mod verifier;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use bytes::Bytes;
+use carillon_backup_format::{FORMAT, Manifest, Part};
+use carillon_base::objects;
+use carillon_cold::ColdTier;
+use carillon_routing::calls::PeerCalls;
+use carillon_routing::cluster::Cluster;
+use carillon_routing::identity::Identity;
+use carillon_routing::router::Router;
+use carillon_shard::replicas::Replicas;
+use futures_util::TryStreamExt as _;
+use object_store::path::Path;
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+pub use crate::archive::Archive;
+pub use crate::catalog::{BackupInfo, DeletionResult};
+pub use crate::log_archiver::{RecoveryWindow, run_log_archiver};
+pub use crate::maker::{BackupCreation, BackupRequest, make};
+pub use crate::participant::take_part;
+pub use crate::repair::{Outcome, repair};
+pub use crate::resolver::{check_restore, resolve_backup};
+pub use crate::restorer::{RestoredState, fetch};
+pub use crate::roles::{run_roles, wait_for_source};
+pub use crate::source_files::copy_source_file;
+
+const MANIFEST: &str = "manifest.json";
+const IN_PROGRESS: &str = "making.json";
+/// The [`Verification`] of a backup.
+const VERIFIED: &str = "verification.json";
+/// The directory of a backup with an empty file for each of its files that was found damaged.
+const DAMAGED: &str = "damaged";
+/// The directory with an empty file for each deleted backup. No backup can have this name.
+const DELETED: &str = "_deleted";
+/// The directory with the claim of each demotion's final checkpoints. No backup can have this name.
+const DEMOTIONS: &str = "_demotions";
+const SLOTS: &str = "slots";
+const STATE: &str = "state";
+const SEGMENTS: &str = "segments";
+/// The directory of the log archive. No backup can have this name.
+const LOG: &str = "_log";
+/// Interval at which a running backup refreshes its marker file.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5 * 60);
+/// A backup counts as abandoned if its marker file is older than this.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+
+/// What backups, the log archive and standbys work with.
+#[derive(Clone)]
+pub struct BackupContext {
+    /// The cluster as this node knows it.
+    pub cluster: Arc<Cluster>,
+    /// The router for operations of this node.
+    pub router: Arc<Router>,
+    /// The replicas of this node.
+    pub replicas: Arc<Replicas>,
+    /// The clients for calls to other nodes.
+    pub calls: Arc<PeerCalls>,
+    /// The identity of this node.
+    pub identity: Arc<Identity>,
+    /// The cold tier, if one is configured.
+    pub cold: Option<Arc<ColdTier>>,
+    /// Whether clients can upload files.
+    pub has_uploads: bool,
+    /// The log archive's progress for the shards of this node.
+    pub archive: Arc<Archive>,
+}
+
+/// What is known about the files of a backup.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verification {
+    /// No verification has read the files, and no damage is known.
+    #[default]
+    Unverified,
+    /// All files were read and found intact.
+    Intact {
+        /// When, in milliseconds since 1970.
+        at_ms: i64,
+    },
+    /// Files are missing or damaged.
+    Damaged,
+}
+
+/// The directory of the parts of one attempt. An earlier attempt may have left others.
+fn part_directory<'a>(cluster: &'a str, name: &'a str, at_ms: &'a str) -> [&'a str; 4] {
+    [cluster, name, SLOTS, at_ms]
+}
+
+/// An object store with backups.
+#[derive(Clone)]
+pub struct BackupStore {
+    store: Arc<dyn ObjectStore>,
+    prefix: Path,
+}
+
+impl BackupStore {
+    /// Opens the store at a URL.
+    ///
+    /// # Errors
+    /// When the directory cannot be used, or an environment variable is invalid.
+    pub fn open(store: &str) -> anyhow::Result<Self> {
+        let purposes = [objects::COLD_VARIABLES, objects::BACKUP_VARIABLES];
+        let opened = objects::open(store, &purposes);
+        let (store, prefix) = opened.with_context(|| format!("cannot open {store}"))?;
+        Ok(Self { store, prefix })
+    }
+
+    fn path(&self, parts: &[&str]) -> Path {
+        let own = parts.iter().map(|part| (*part).into());
+        self.prefix.parts().chain(own).collect()
+    }
+
+    /// Reads a file; `None` if it does not exist.
+    async fn read(&self, path: &Path) -> anyhow::Result<Option<Bytes>> {
+        let reading = async { self.store.get(path).await?.bytes().await };
+        match reading.await {
+            Ok(bytes) => Ok(Some(bytes)),
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            Err(error) => Err(error).with_context(|| format!("cannot read {path}")),
+        }
+    }
+
+    async fn read_json<T: DeserializeOwned>(&self, path: &Path) -> anyhow::Result<Option<T>> {
+        let Some(bytes) = self.read(path).await? else {
+            return Ok(None);
+        };
+        let value = serde_json::from_slice(&bytes);
+        value
+            .map(Some)
+            .with_context(|| format!("{path} is damaged"))
+    }
+
+    /// Like [`Self::read_json`], but a file that is no JSON counts as missing: one damaged backup must
+    /// not stop the work on all others. JSON of another shape may be from a later release.
+    async fn read_intact_json<T: DeserializeOwned>(
+        &self,
+        path: &Path,
+    ) -> anyhow::Result<Option<T>> {
+        let is_damage = |error: &serde_json::Error| !error.is_data();
+        match self.read_json(path).await {
+            Err(error) if error.downcast_ref().is_some_and(is_damage) => {
+                tracing::warn!(%path, "a file of a backup is damaged; delete that backup");
+                Ok(None)
+            }
+            read => read,
+        }
+    }
+
+    async fn write(&self, path: &Path, bytes: Bytes) -> anyhow::Result<()> {
+        let written = self.store.put(path, bytes.into()).await;
+        written.with_context(|| format!("cannot write {path}"))?;
+        Ok(())
+    }
+
+    /// Deletes a file, if it exists.
+    async fn remove(&self, path: &Path) -> anyhow::Result<()> {
+        match self.store.delete(path).await {
+            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+            Err(error) => Err(error).with_context(|| format!("cannot delete {path}")),
+        }
+    }
+
+    async fn write_json(&self, path: &Path, value: &impl Serialize) -> anyhow::Result<()> {
+        self.write(path, serde_json::to_vec_pretty(value)?.into())
+            .await
+    }
+
+    /// The manifest of a backup; `None` if the backup does not exist or is unfinished, or if the
+    /// manifest is damaged.
+    ///
+    /// # Errors
+    /// When the store does not answer, or a later release wrote the manifest.
+    pub async fn manifest(&self, cluster: &str, name: &str) -> anyhow::Result<Option<Manifest>> {
+        let path = self.path(&[cluster, name, MANIFEST]);
+        let manifest: Option<Manifest> = self.read_intact_json(&path).await?;
+        if let Some(manifest) = &manifest {
+            anyhow::ensure!(
+                manifest.format == FORMAT,
+                "{path} has format {}, but this release reads format {FORMAT}; use a later release",
+                manifest.format
+            );
+        }
+        Ok(manifest)
+    }
+
+    fn part_path(&self, cluster: &str, name: &str, at_ms: i64, slots: (u16, u16)) -> Path {
+        let (at, file) = (at_ms.to_string(), format!("{}-{}.json", slots.0, slots.1));
+        let [a, b, c, d] = part_directory(cluster, name, &at);
+        self.path(&[a, b, c, d, &file])
+    }
+
+    /// One part of a completed backup.
+    async fn part(
+        &self,
+        manifest: &Manifest,
+        name: &str,
+        slots: (u16, u16),
+    ) -> anyhow::Result<Part> {
+        let path = self.part_path(&manifest.cluster_id, name, manifest.at_ms, slots);
+        let part = self.read_intact_json(&path).await?;
+        part.with_context(|| format!("{path} is missing or damaged"))
+    }
+
+    /// The completed backups of a cluster, oldest first.
+    async fn done(&self, cluster: &str) -> anyhow::Result<Vec<(String, Manifest)>> {
+        let mut done = Vec::new();
+        for name in self.directories(&[cluster]).await? {
+            let manifest = self.manifest(cluster, &name).await?;
+            done.extend(manifest.map(|manifest| (name, manifest)));
+        }
+        // The names do not have to contain the time.
+        done.sort_by_key(|(_, manifest)| manifest.at_ms);
+        Ok(done)
+    }
+
+    /// What is known about the files of a backup.
+    async fn verification(&self, cluster: &str, name: &str) -> anyhow::Result<Verification> {
+        let path = self.path(&[cluster, name, VERIFIED]);
+        Ok(self.read_intact_json(&path).await?.unwrap_or_default())
+    }
+
+    /// Like [`Self::done`], without the backups that are known to be damaged.
+    async fn undamaged(&self, cluster: &str) -> anyhow::Result<Vec<(String, Manifest)>> {
+        let mut undamaged = Vec::new();
+        for (name, manifest) in self.done(cluster).await? {
+            if self.verification(cluster, &name).await? != Verification::Damaged {
+                undamaged.push((name, manifest));
+            }
+        }
+        Ok(undamaged)
+    }
+
+    /// The newest undamaged backup after a time from which the log archive can continue.
+    async fn base_after(
+        &self,
+        cluster: &str,
+        after_ms: i64,
+    ) -> anyhow::Result<Option<(String, Manifest)>> {
+        let mut backups = self.undamaged(cluster).await?;
+        backups.retain(|(_, backup)| backup.is_archive_base && backup.at_ms > after_ms);
+        Ok(backups.pop())
+    }
+
+    /// All files below a directory.
+    async fn files(&self, parts: &[&str]) -> anyhow::Result<Vec<ObjectMeta>> {
+        let directory = self.path(parts);
+        let files = self.store.list(Some(&directory)).try_collect().await;
+        files.with_context(|| format!("cannot list {directory}"))
+    }
+
+    /// The sorted names of the directories in a directory.
+    async fn directories(&self, parts: &[&str]) -> anyhow::Result<Vec<String>> {
+        let directory = self.path(parts);
+        let found = self.store.list_with_delimiter(Some(&directory)).await;
+        let found = found.with_context(|| format!("cannot list {directory}"))?;
+        let names = found.common_prefixes.iter().filter_map(Path::filename);
+        let mut names: Vec<String> = names.map(str::to_owned).collect();
+        names.sort_unstable();
+        Ok(names)
+    }
+}

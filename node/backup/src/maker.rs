@@ -1,0 +1,343 @@
+//! Creates a backup: pauses all shards, takes a snapshot of each, and lets each node copy the
+//! shards that it leads.
+//!
+//! Nothing changes in the cluster between the time when the last shard is paused and the time when
+//! the first one continues. The backup has the state of that moment. So inboxes and conversations
+//! match, and clocks need not agree.
+//!
+//! Owner of the state: the running backup. It ends with the call. Copied files stay, and a backup
+//! with the same name uses them.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, ensure};
+use carillon_backup_format::{FORMAT, Manifest, Part};
+use carillon_base::clock::now;
+use carillon_control::map::NodeState;
+use carillon_core::TimestampMs;
+use carillon_core::ids::NodeId;
+use carillon_log::failpoint;
+use carillon_proto::internal::backup_command::Command;
+use carillon_proto::internal::backup_event::Event;
+use carillon_proto::internal::{
+    BackupCommand, BackupCopy, BackupEvent, BackupProgress, PauseProposals, TakeSnapshot,
+};
+use futures_util::future::{join_all, try_join_all};
+use object_store::{ObjectStoreExt as _, PutMode};
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, interval, sleep, timeout};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Streaming;
+
+use crate::BackupContext;
+use crate::{BackupStore, HEARTBEAT_INTERVAL, IN_PROGRESS, MANIFEST};
+
+/// Timeout for reaching a node. Other nodes lead the shards of an unreachable one, or will soon.
+const REACH_MAX: Duration = Duration::from_secs(2);
+/// Timeout of the steps during which shards are paused.
+pub(super) const STEP_MAX: Duration = Duration::from_secs(1);
+/// Maximum number of attempts to find all shards with a leader at the same time.
+const SNAPSHOT_ATTEMPTS_MAX: u32 = 20;
+/// Delay between these attempts.
+const SNAPSHOT_RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Interval between progress reports.
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+/// Timeout for the next event of a node.
+pub(super) const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The parameters of a backup.
+#[derive(Debug, Clone)]
+pub struct BackupRequest {
+    /// The object store, as a URL.
+    pub store: String,
+    /// The name of the backup.
+    pub name: String,
+    /// Maximum average upload rate of each node, in bytes per second.
+    pub bytes_per_s: u64,
+    /// Whether the log archive creates the backup, and deletes it when it has expired.
+    pub is_automatic: bool,
+}
+
+/// The progress of a backup.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct BackupCreation {
+    /// Number of copied slots.
+    pub slots: u32,
+    /// Size of the backup's files so far, in bytes.
+    pub bytes: u64,
+    /// Size of the files that had to be copied, in bytes.
+    pub new_bytes: u64,
+}
+
+/// A node that takes part in a backup. Dropping this ends its part.
+pub(super) struct Participant {
+    node: NodeId,
+    commands: mpsc::Sender<BackupCommand>,
+    events: Streaming<BackupEvent>,
+}
+
+impl Participant {
+    async fn open(context: &BackupContext, id: NodeId) -> anyhow::Result<Self> {
+        let mut client = context.calls.client(id)?;
+        let (commands, receiver) = mpsc::channel(1);
+        let events = client.backup(ReceiverStream::new(receiver));
+        let events = timeout(REACH_MAX, events).await??.into_inner();
+        Ok(Self {
+            node: id,
+            commands,
+            events,
+        })
+    }
+
+    async fn send(&self, command: Command) -> anyhow::Result<()> {
+        let command = BackupCommand {
+            command: Some(command),
+        };
+        let sent = self.commands.send(command).await;
+        sent.with_context(|| format!("node {} has disconnected", self.node))
+    }
+
+    /// The content of the node's next event. `select` returns it, or an event of another kind as the
+    /// error.
+    pub async fn event<T>(
+        &mut self,
+        within: Duration,
+        select: impl FnOnce(Event) -> Result<T, Event>,
+    ) -> anyhow::Result<T> {
+        let event = timeout(within, self.events.message()).await;
+        let event = event.with_context(|| format!("node {} does not answer", self.node))?;
+        let event =
+            event.map_err(|status| anyhow!("node {} failed: {}", self.node, status.message()))?;
+        let event = event.and_then(|event| event.event);
+        let event = event.with_context(|| format!("node {} closed the stream", self.node))?;
+        select(event)
+            .map_err(|other| anyhow!("unexpected event from node {}: {other:?}", self.node))
+    }
+}
+
+/// Creates a backup, and reports the progress to `reporter`.
+///
+/// # Errors
+/// The cause. Another call with the same name continues from there.
+pub async fn make(
+    context: &BackupContext,
+    request: &BackupRequest,
+    reporter: &mpsc::Sender<BackupCreation>,
+) -> anyhow::Result<Manifest> {
+    let (backup_store, meta) = (BackupStore::open(&request.store)?, context.cluster.meta());
+    let (cluster, name) = (meta.cluster_id.as_str(), request.name.as_str());
+    let in_progress = backup_store.path(&[cluster, name, IN_PROGRESS]);
+    let record = serde_json::json!({"since_ms": now().0});
+    let refresh = || backup_store.write_json(&in_progress, &record);
+    // Do this before reading the existing files: from now on none of them is deleted.
+    refresh().await?;
+    let base = backup_store.newest(cluster).await?;
+    let ClusterSnapshot {
+        mut parts,
+        slots,
+        at,
+        pause,
+    } = snapshot_all(context).await?;
+    tracing::info!(name, nodes = parts.len(), ?base, paused = ?pause, "backup started");
+    let copy = BackupCopy {
+        store: request.store.clone(),
+        name: request.name.clone(),
+        base: base.unwrap_or_default(),
+        bytes_per_s: request.bytes_per_s,
+        taken_at_ms: at.0,
+    };
+    send_all(&parts, &Command::Copy(copy)).await?;
+    let progress = Mutex::new(vec![BackupProgress::default(); parts.len()]);
+    let copies = parts.iter_mut().enumerate().map(async |(index, part)| {
+        loop {
+            let copied = part.event(REPORT_TIMEOUT, |event| match event {
+                Event::Progress(now) => Ok(Some(now)),
+                Event::Copied(_) => Ok(None),
+                other => Err(other),
+            });
+            match copied.await? {
+                Some(now) => progress.lock()[index] = now,
+                None => return anyhow::Ok(()),
+            }
+        }
+    });
+    let mut copies = std::pin::pin!(try_join_all(copies));
+    let (mut refreshed_at, mut tick) = (Instant::now(), interval(REPORT_INTERVAL));
+    loop {
+        tokio::select! {
+            copied = &mut copies => {
+                copied?;
+                break;
+            }
+            _ = tick.tick() => {
+                // If the caller is slow, drop this progress report.
+                let _ = reporter.try_send(sum(&progress.lock()));
+                if refreshed_at.elapsed() >= HEARTBEAT_INTERVAL {
+                    refreshed_at = Instant::now();
+                    refresh().await?;
+                }
+            }
+        }
+    }
+    let _ = reporter.try_send(sum(&progress.lock()));
+    failpoint::hit("backup.copied");
+    let manifest = Manifest {
+        format: FORMAT,
+        cluster_id: meta.cluster_id.clone(),
+        cluster_name: meta.cluster_name.clone(),
+        cluster_version: meta.cluster_version.0,
+        release: env!("CARGO_PKG_VERSION").to_owned(),
+        at_ms: at.0,
+        done_ms: now().0,
+        is_archive_base: true,
+        is_automatic: request.is_automatic,
+        omits_uploads: context.has_uploads,
+        ..Manifest::default()
+    };
+    let manifest = backup_store.complete(manifest, name, &slots).await?;
+    backup_store.store.delete(&in_progress).await?;
+    backup_store
+        .record_damaged_backups(&manifest.cluster_id)
+        .await;
+    tracing::info!(
+        name,
+        bytes = manifest.state_bytes + manifest.segment_bytes,
+        new_bytes = manifest.new_bytes,
+        "backup completed"
+    );
+    Ok(manifest)
+}
+
+fn sum(progress: &[BackupProgress]) -> BackupCreation {
+    progress
+        .iter()
+        .fold(BackupCreation::default(), |sum, one| BackupCreation {
+            slots: sum.slots + one.slots,
+            bytes: sum.bytes + one.bytes,
+            new_bytes: sum.new_bytes + one.new_bytes,
+        })
+}
+
+/// Snapshots of all shards at the same point in time.
+struct ClusterSnapshot {
+    parts: Vec<Participant>,
+    /// The slots of each shard.
+    slots: Vec<(u16, u16)>,
+    at: TimestampMs,
+    /// Maximum pause of the shards.
+    pause: Duration,
+}
+
+/// Takes snapshots of all shards at the same point in time.
+async fn snapshot_all(context: &BackupContext) -> anyhow::Result<ClusterSnapshot> {
+    let mut tries = 0;
+    loop {
+        tries += 1;
+        match try_snapshot_all(context).await {
+            Ok(snapshots) => return Ok(snapshots),
+            // For example during a split, or after a shard has lost its leader.
+            Err(error) if tries < SNAPSHOT_ATTEMPTS_MAX => {
+                tracing::debug!(error = %format!("{error:#}"), "cannot take a snapshot of all shards; will retry");
+                sleep(SNAPSHOT_RETRY_DELAY).await;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+pub(super) async fn send_all(parts: &[Participant], command: &Command) -> anyhow::Result<()> {
+    let sent = parts.iter().map(|part| part.send(command.clone()));
+    try_join_all(sent).await.map(drop)
+}
+
+/// Pauses all shards. They continue when they are told to, or when the result is dropped.
+pub(super) async fn pause_all(context: &BackupContext) -> anyhow::Result<Vec<Participant>> {
+    let meta = context.cluster.meta();
+    let present = meta.map.nodes.iter().map(|node| node.node_id);
+    let present = present.filter(|node| meta.node_state(*node) != Some(NodeState::Lost));
+    let opened = join_all(present.map(|id| Participant::open(context, id))).await;
+    // If an unreachable node still leads shards, the check for missing shards fails later.
+    let mut parts: Vec<Participant> = opened.into_iter().filter_map(Result::ok).collect();
+    send_all(&parts, &Command::PauseProposals(PauseProposals {})).await?;
+    let paused = parts.iter_mut().map(|part| {
+        part.event(STEP_MAX, |event| match event {
+            Event::ProposalsPaused(_) => Ok(()),
+            other => Err(other),
+        })
+    });
+    try_join_all(paused).await?;
+    Ok(parts)
+}
+
+async fn try_snapshot_all(context: &BackupContext) -> anyhow::Result<ClusterSnapshot> {
+    let began = Instant::now();
+    let mut parts = pause_all(context).await?;
+    // All shards are paused now.
+    let at = now();
+    send_all(&parts, &Command::TakeSnapshot(TakeSnapshot {})).await?;
+    let snapshots = parts.iter_mut().map(|part| {
+        part.event(STEP_MAX, |event| match event {
+            Event::SnapshotTaken(snapshots) => Ok(snapshots.slots),
+            other => Err(other),
+        })
+    });
+    let slots = try_join_all(snapshots).await?;
+    let pause = began.elapsed();
+    let slots = slots.iter().flatten().map(|slots| Part {
+        first_slot: slots.first as u16,
+        last_slot: slots.last as u16,
+        ..Part::default()
+    });
+    let mut all = Manifest::default();
+    all.summarize("", &slots.collect::<Vec<_>>());
+    ensure!(
+        all.is_complete(),
+        "some shards have no leader: only slots {:?} have one; run `carillon admin shards`",
+        all.parts
+    );
+    Ok(ClusterSnapshot {
+        parts,
+        slots: all.parts,
+        at,
+        pause,
+    })
+}
+
+impl BackupStore {
+    /// The newest completed backup of a cluster.
+    async fn newest(&self, cluster: &str) -> anyhow::Result<Option<String>> {
+        Ok(self.done(cluster).await?.pop().map(|(name, _)| name))
+    }
+
+    /// Checks that all files of these slots exist, and writes the manifest.
+    pub(super) async fn complete(
+        &self,
+        mut manifest: Manifest,
+        name: &str,
+        slots: &[(u16, u16)],
+    ) -> anyhow::Result<Manifest> {
+        let cluster = manifest.cluster_id.clone();
+        let mut parts = Vec::new();
+        for slots in slots {
+            parts.push(self.part(&manifest, name, *slots).await?);
+        }
+        manifest.summarize(name, &parts);
+        ensure!(manifest.is_complete(), "some slots were not copied");
+        self.check_files(&manifest, name).await?;
+        let path = self.path(&[&cluster, name, MANIFEST]);
+        let bytes = serde_json::to_vec_pretty(&manifest)?;
+        // Of two concurrent backups with one name, only the first gets it.
+        let once = PutMode::Create.into();
+        match self.store.put_opts(&path, bytes.into(), once).await {
+            Ok(_) => Ok(manifest),
+            // A retry of the write finds the file, too.
+            Err(object_store::Error::AlreadyExists { .. }) => {
+                let first = self.manifest(&cluster, name).await?;
+                let first = first.filter(|first| first.at_ms == manifest.at_ms);
+                first.with_context(|| format!("another backup has got the name {name} meanwhile"))
+            }
+            Err(error) => Err(error).with_context(|| format!("cannot write {path}")),
+        }
+    }
+}

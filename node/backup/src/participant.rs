@@ -1,0 +1,184 @@
+//! A node's part in a backup or a checkpoint of the log archive: pauses the shards that it leads,
+//! and copies them when the other nodes have paused theirs, too.
+//!
+//! Owner of the state: the pauses and the snapshots of the shards. Until a snapshot is copied, the
+//! store keeps data that was deleted since. Everything ends with the call.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use carillon_backup_format::ShardLogPosition;
+use carillon_control::map::META_SHARD;
+use carillon_core::SlotRange;
+use carillon_proto::internal::backup_command::Command;
+use carillon_proto::internal::backup_event::Event;
+use carillon_proto::internal::{
+    BackupCommand, BackupCopied, BackupEvent, BackupSlots, CheckpointShard, CheckpointTaken,
+    ProposalsPaused, SnapshotTaken,
+};
+use carillon_raft::AppliedRecord;
+use carillon_shard::{ProposalPause, ReplicaCheckpoint};
+use carillon_store::ShardSnapshot;
+use futures_util::future::join_all;
+use tokio::sync::mpsc;
+use tokio::time::{interval, timeout};
+use tonic::{Status, Streaming};
+
+use crate::BackupContext;
+use crate::BackupStore;
+use crate::archive::archive_logs;
+use crate::copier::{Copier, SegmentSource, Source};
+
+/// Maximum pause of the shards in each of two steps. Clients that send wait meanwhile.
+const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// Timeout for the next command.
+const NEXT_COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+/// Interval between progress reports.
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Sends events to the node that makes the backup.
+pub type EventSender = mpsc::Sender<Result<BackupEvent, Status>>;
+
+/// Executes the commands of the node that makes the backup, until it is done or the call ends.
+///
+/// # Errors
+/// The reason, for the node that makes the backup.
+pub async fn take_part(
+    context: BackupContext,
+    mut commands: Streaming<BackupCommand>,
+    events: EventSender,
+) -> anyhow::Result<()> {
+    let Command::PauseProposals(_) = next(&mut commands, NEXT_COMMAND_TIMEOUT).await? else {
+        bail!("the first command must be PauseProposals");
+    };
+    let pauses = pause_proposals(&context).await?;
+    send_event(&events, Event::ProposalsPaused(ProposalsPaused {})).await?;
+    match next(&mut commands, PAUSE_MAX).await? {
+        Command::TakeSnapshot(_) => {}
+        Command::TakeCheckpoint(request) => {
+            let checkpoints = take_checkpoint(pauses, &events).await?;
+            // Copying starts only if all shards have a leader.
+            let Command::Copy(_) = next(&mut commands, NEXT_COMMAND_TIMEOUT).await? else {
+                bail!("the command after a checkpoint must be Copy");
+            };
+            let archived = archive_logs(&context, checkpoints, request).await?;
+            return send_event(&events, Event::Archived(archived)).await;
+        }
+        _ => bail!("the command after a pause must be TakeSnapshot or TakeCheckpoint"),
+    }
+    let results = timeout(
+        PAUSE_MAX,
+        join_all(pauses.into_iter().map(ProposalPause::snapshot)),
+    );
+    let results = results.await.context("a shard has no quorum")?;
+    // Shards with a new leader are missing here. The node that makes the backup detects that.
+    let snapshots: Vec<ShardSnapshot> = results.into_iter().flatten().collect();
+    let slots = snapshots.iter().map(|snapshot| {
+        let SlotRange { first, last } = snapshot.slots();
+        BackupSlots {
+            first: first.0.into(),
+            last: last.0.into(),
+        }
+    });
+    let slots = slots.collect();
+    send_event(&events, Event::SnapshotTaken(SnapshotTaken { slots })).await?;
+    let Command::Copy(command) = next(&mut commands, NEXT_COMMAND_TIMEOUT).await? else {
+        bail!("the command after a snapshot must be Copy");
+    };
+    let from = Source {
+        backup_store: BackupStore::open(&command.store)?,
+        cluster: context.cluster.meta().cluster_id.clone(),
+        segments: SegmentSource::ColdTier(context.cold.clone()),
+    };
+    let copier = Copier::new(from, command, &snapshots).await?;
+    let copying = async {
+        for snapshot in snapshots {
+            let log = log_position(&snapshot)?;
+            copier.shard(snapshot, Some(log)).await?;
+        }
+        anyhow::Ok(())
+    };
+    let mut copying = std::pin::pin!(copying);
+    let mut progress = interval(REPORT_INTERVAL);
+    loop {
+        tokio::select! {
+            copied = &mut copying => {
+                copied?;
+                break;
+            }
+            _ = progress.tick() => send_event(&events, Event::Progress(copier.progress())).await?,
+        }
+    }
+    send_event(&events, Event::Progress(copier.progress())).await?;
+    send_event(&events, Event::Copied(BackupCopied {})).await
+}
+
+async fn next(
+    commands: &mut Streaming<BackupCommand>,
+    within: Duration,
+) -> anyhow::Result<Command> {
+    let command = timeout(within, commands.message()).await;
+    let command = command.with_context(|| format!("no command within {within:?}"))??;
+    command
+        .and_then(|command| command.command)
+        .context("the command stream was closed")
+}
+
+async fn send_event(events: &EventSender, event: Event) -> anyhow::Result<()> {
+    let event = BackupEvent { event: Some(event) };
+    let sent = events.send(Ok(event)).await;
+    sent.context("the node that makes the backup has disconnected")
+}
+
+/// Pauses the proposals of all shards that this node leads.
+async fn pause_proposals(context: &BackupContext) -> anyhow::Result<Vec<ProposalPause>> {
+    let replicas = context.replicas.all();
+    let shards = replicas
+        .iter()
+        .filter(|replica| replica.shard() != META_SHARD);
+    let pauses = timeout(PAUSE_MAX, join_all(shards.map(|replica| replica.pause())));
+    let pauses = pauses
+        .await
+        .context("proposed entries were not applied in time")?;
+    Ok(pauses.into_iter().flatten().collect())
+}
+
+/// Records the positions of the paused shards, and ends the pauses.
+///
+/// # Errors
+/// The reason, for the node that runs the log archiver.
+async fn take_checkpoint(
+    pauses: Vec<ProposalPause>,
+    events: &EventSender,
+) -> anyhow::Result<Vec<ReplicaCheckpoint>> {
+    let checkpoints = timeout(
+        PAUSE_MAX,
+        join_all(pauses.into_iter().map(ProposalPause::checkpoint)),
+    );
+    let checkpoints = checkpoints.await.context("a shard has no quorum")?;
+    // Shards with a new leader are missing here. The log archiver detects that.
+    let checkpoints: Vec<ReplicaCheckpoint> = checkpoints.into_iter().flatten().collect();
+    let shards = checkpoints.iter().map(|shard| CheckpointShard {
+        shard_id: shard.replica.shard().0,
+        slots: Some(BackupSlots {
+            first: shard.slots.first.0.into(),
+            last: shard.slots.last.0.into(),
+        }),
+        index: shard.index,
+        is_prepared: shard.is_prepared,
+    });
+    let shards = shards.collect();
+    send_event(events, Event::CheckpointTaken(CheckpointTaken { shards })).await?;
+    Ok(checkpoints)
+}
+
+/// The log position of a local shard.
+fn log_position(snapshot: &ShardSnapshot) -> anyhow::Result<ShardLogPosition> {
+    let applied = snapshot.applied().cloned().unwrap_or_default();
+    let applied = AppliedRecord::decode(applied)?.position();
+    Ok(ShardLogPosition {
+        shard: snapshot.id().0,
+        index: applied.map_or(0, |applied| applied.index),
+        merges: snapshot.merges().into(),
+    })
+}

@@ -1,0 +1,292 @@
+//! Creates a backup of a past point in time, from the last base backup before it and the log
+//! archive.
+//!
+//! Owner of the state: a copy of the cluster's state in the caller's directory, until the backup is
+//! complete. After an interruption, the next call uses the files that already exist in the store.
+
+use std::path::Path;
+use std::time::Instant;
+
+use anyhow::{Context as _, bail};
+use bytes::Bytes;
+use carillon_backup_format::{Checkpoint, ChunkName, Content, FORMAT, Manifest, Part};
+use carillon_base::clock::now;
+use carillon_core::SlotRange;
+use carillon_core::slots::Slot;
+use carillon_log::failpoint;
+use carillon_proto::internal::BackupCopy;
+use carillon_store::{ShardSnapshot, SnapshotFile};
+use futures_util::{StreamExt as _, stream};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+
+use crate::BackupStore;
+use crate::copier::{Copier, SegmentSource, Source};
+use crate::log_archiver::{checkpoint_directory, name_of};
+use crate::replay::Replay;
+use crate::restorer::fetch_state;
+
+/// Maximum number of files that are fetched at the same time.
+const FETCHES_CONCURRENT_MAX: usize = 8;
+/// Maximum number of steps that wait for the previous one.
+const STEPS_AHEAD: usize = 1;
+
+/// A step of the replay.
+enum Step {
+    Begin(Box<Part>, Vec<SnapshotFile>),
+    Apply(ChunkName, Bytes),
+}
+
+/// Returns the name and the manifest of the base backup for a point in time, and the checkpoints
+/// from there to that time.
+///
+/// # Errors
+/// When the archive does not cover that time, or the store does not answer.
+pub(super) async fn find_base(
+    backup_store: &BackupStore,
+    cluster: &str,
+    base: Option<&str>,
+    through_ms: i64,
+) -> anyhow::Result<(String, Manifest, Vec<Checkpoint>)> {
+    let target = name_of(through_ms);
+    let mut done = backup_store.done(cluster).await?;
+    let first = done.first().map(|(_, backup)| name_of(backup.at_ms));
+    done.retain(|(name, backup)| {
+        let is_meant = base.is_none_or(|base| base == name);
+        is_meant && backup.is_archive_base && backup.at_ms <= through_ms
+    });
+    // A damaged one is the last resort: its files may have returned.
+    let undamaged = backup_store.undamaged(cluster).await?;
+    done.sort_by_key(|(name, _)| undamaged.iter().any(|(other, _)| other == name));
+    let Some((base_name, base)) = done.pop() else {
+        bail!(
+            "there is no base backup before {target}; oldest backup: {}",
+            first.as_deref().unwrap_or("none")
+        );
+    };
+    let checkpoints = backup_store
+        .checkpoints(cluster, base.at_ms, through_ms)
+        .await?;
+    if let Some(gap) = checkpoints
+        .iter()
+        .find(|checkpoint| checkpoint.complete_since_ms > base.at_ms)
+    {
+        bail!(
+            "the log archive has a gap between backup {base_name} and {target}: it is complete only since {}",
+            name_of(gap.complete_since_ms)
+        );
+    }
+    Ok((base_name, base, checkpoints))
+}
+
+/// Creates a backup of the last checkpoint through `through_ms`, unless it exists, and returns its
+/// name. `base` is the base backup; by default the newest one before that time. `scratch` is
+/// deleted before and after.
+///
+/// # Errors
+/// When the archive does not cover that time, the store does not answer, or the disk is too small.
+pub async fn create_backup_at(
+    backup_store: &BackupStore,
+    cluster: &str,
+    base: Option<&str>,
+    through_ms: i64,
+    scratch: &Path,
+) -> anyhow::Result<String> {
+    let (base_name, base, checkpoints) = find_base(backup_store, cluster, base, through_ms).await?;
+    backup_store.check_files(&base, &base_name).await?;
+    let Some(last) = checkpoints.last() else {
+        return Ok(base_name);
+    };
+    let name = format!("{}-point", name_of(last.at_ms));
+    if backup_store.manifest(cluster, &name).await?.is_some() {
+        return Ok(name);
+    }
+    let began = Instant::now();
+    let checkpoint_count = checkpoints.len();
+    tracing::info!(
+        base = base_name,
+        checkpoints = checkpoint_count,
+        name,
+        "creating a backup for point-in-time recovery"
+    );
+    clear(scratch).await?;
+    let created = async {
+        let from = (base_name.as_str(), &base);
+        let log_replay = LogReplay::begin(backup_store, from, scratch).await?;
+        let replayed = log_replay.replay_through(&checkpoints).await;
+        // If the replay ended because of an error, this returns it.
+        let snapshots = log_replay.end().await?;
+        replayed?;
+        write_backup(backup_store, from, last, &name, snapshots).await
+    };
+    let created = created.await;
+    remove(scratch).await?;
+    let bytes = created?.state_bytes;
+    tracing::info!(
+        name,
+        bytes,
+        elapsed_ms = began.elapsed().as_millis() as u64,
+        "created the backup for point-in-time recovery"
+    );
+    Ok(name)
+}
+
+/// Creates an empty directory. Deletes it first if it exists.
+async fn clear(scratch: &Path) -> anyhow::Result<()> {
+    remove(scratch).await?;
+    let created = tokio::fs::create_dir_all(scratch).await;
+    created.context("cannot create the directory for the replay")
+}
+
+async fn remove(scratch: &Path) -> anyhow::Result<()> {
+    match tokio::fs::remove_dir_all(scratch).await {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
+        _ => Ok(()),
+    }
+}
+
+/// Replays log entries on a thread of its own, in the caller's directory.
+struct LogReplay {
+    steps: mpsc::Sender<Step>,
+    replaying: JoinHandle<anyhow::Result<Vec<ShardSnapshot>>>,
+    backup_store: BackupStore,
+    cluster: String,
+}
+
+impl LogReplay {
+    /// Starts from a backup. `scratch` must be an empty directory.
+    pub async fn begin(
+        backup_store: &BackupStore,
+        (base_name, base): (&str, &Manifest),
+        scratch: &Path,
+    ) -> anyhow::Result<Self> {
+        let mut replay = Replay::open(scratch)?;
+        let (steps, mut next) = mpsc::channel(STEPS_AHEAD);
+        let replaying = tokio::task::spawn_blocking(move || {
+            while let Some(step) = next.blocking_recv() {
+                match step {
+                    Step::Begin(part, files) => replay.begin(&part, &files)?,
+                    Step::Apply(name, stored) => {
+                        let entries = Content::read(&name, &stored);
+                        replay.apply(&entries.with_context(|| format!("{name} is damaged"))?)?;
+                    }
+                }
+            }
+            replay.end()
+        });
+        let log_replay = Self {
+            steps,
+            replaying,
+            backup_store: backup_store.clone(),
+            cluster: base.cluster_id.clone(),
+        };
+        for &range in &base.parts {
+            let part = backup_store.part(base, base_name, range).await?;
+            let slots = SlotRange {
+                first: Slot(part.first_slot),
+                last: Slot(part.last_slot),
+            };
+            let chunks = backup_store.chunks_of(&log_replay.cluster, &part.chunks)?;
+            let directory = scratch.join(format!("slots-{}", range.0));
+            let files = fetch_state(backup_store, chunks, slots, &directory, |_| true).await?;
+            log_replay
+                .send_step(Step::Begin(Box::new(part), files))
+                .await;
+        }
+        failpoint::hit("replay.begun");
+        Ok(log_replay)
+    }
+
+    /// Sends a step to the replay. Returns false if it has ended; [`LogReplay::end`] returns the
+    /// reason.
+    async fn send_step(&self, step: Step) -> bool {
+        self.steps.send(step).await.is_ok()
+    }
+
+    /// Replays the log entries through these checkpoints, which must follow the replayed ones.
+    ///
+    /// # Errors
+    /// When the store does not answer.
+    pub async fn replay_through(&self, checkpoints: &[Checkpoint]) -> anyhow::Result<()> {
+        let mut files = Vec::new();
+        for checkpoint in checkpoints {
+            let directory = checkpoint_directory(&self.cluster, checkpoint.at_ms);
+            let directory = self
+                .backup_store
+                .path(&directory.each_ref().map(String::as_str));
+            for name in &checkpoint.files {
+                let chunk =
+                    ChunkName::parse(name).context("invalid file name in the log archive")?;
+                files.push((directory.clone().join(name.as_str()), chunk));
+            }
+        }
+        let fetched = stream::iter(files)
+            .map(async |(path, chunk)| {
+                let bytes = self.backup_store.read(&path).await?;
+                let bytes = bytes.with_context(|| format!("{path} is missing"))?;
+                anyhow::Ok(Step::Apply(chunk, bytes))
+            })
+            .buffered(FETCHES_CONCURRENT_MAX);
+        let mut fetched = std::pin::pin!(fetched);
+        while let Some(step) = fetched.next().await {
+            if !self.send_step(step?).await {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the replay, and returns snapshots of all shards.
+    ///
+    /// # Errors
+    /// When an entry could not be replayed.
+    pub async fn end(self) -> anyhow::Result<Vec<ShardSnapshot>> {
+        drop(self.steps);
+        let snapshots = self.replaying.await??;
+        failpoint::hit("replay.ended");
+        Ok(snapshots)
+    }
+}
+
+/// Writes the replayed state at a checkpoint as a backup. `base` is another backup with most of the
+/// files.
+async fn write_backup(
+    backup_store: &BackupStore,
+    (base_name, base): (&str, &Manifest),
+    last: &Checkpoint,
+    name: &str,
+    snapshots: Vec<ShardSnapshot>,
+) -> anyhow::Result<Manifest> {
+    let order = BackupCopy {
+        store: String::new(),
+        name: name.to_owned(),
+        base: base_name.to_owned(),
+        bytes_per_s: u64::MAX,
+        taken_at_ms: last.at_ms,
+    };
+    let from = Source {
+        backup_store: backup_store.clone(),
+        cluster: base.cluster_id.clone(),
+        segments: SegmentSource::None,
+    };
+    let copier = Copier::new(from, order, &snapshots).await?;
+    let slots = snapshots.iter().map(ShardSnapshot::slots);
+    let mut slots: Vec<(u16, u16)> = slots.map(|slots| (slots.first.0, slots.last.0)).collect();
+    slots.sort_unstable();
+    for snapshot in snapshots {
+        copier.shard(snapshot, None).await?;
+    }
+    let manifest = Manifest {
+        format: FORMAT,
+        cluster_version: last.cluster_version,
+        release: env!("CARGO_PKG_VERSION").to_owned(),
+        at_ms: last.at_ms,
+        done_ms: now().0,
+        is_archive_base: false,
+        is_automatic: true,
+        ..base.clone()
+    };
+    let manifest = backup_store.complete(manifest, name, &slots).await?;
+    failpoint::hit("replay.stored");
+    Ok(manifest)
+}

@@ -1,0 +1,160 @@
+//! Finds the backup from which a new cluster starts.
+//!
+//! Has no state.
+
+use std::path::Path;
+
+use anyhow::{Context as _, ensure};
+use carillon_backup_format::Manifest;
+use carillon_config::RestoreConfig;
+use carillon_control::map::{ClusterVersion, RestoredFrom};
+
+use crate::log_archiver::name_of;
+use crate::point_in_time::{create_backup_at, find_base};
+use crate::{BackupInfo, BackupStore};
+
+/// How long before the configured point in time the log archive may end, for [`check_restore`].
+const TARGET_DISTANCE_MS_MAX: i64 = 60_000;
+
+/// Finds the configured backup, and checks that a cluster at this version can use it. If a point in
+/// time is configured, first creates a backup of it, in the directory `scratch`.
+///
+/// # Errors
+/// When the configuration is ambiguous, there is no such backup, or the cluster cannot use it. The
+/// message is for the operator.
+pub async fn resolve_backup(
+    config: &RestoreConfig,
+    version: ClusterVersion,
+    has_cold_tier: bool,
+    scratch: &Path,
+) -> anyhow::Result<RestoredFrom> {
+    let backup_store = BackupStore::open(&config.store)?;
+    let (cluster, mut name, mut manifest) = find(&backup_store, config).await?;
+    if let Some(at_ms) = target_ms(config)? {
+        let base = configured_backup(config).map(|(_, name)| name);
+        name = create_backup_at(&backup_store, &cluster, base, at_ms, scratch).await?;
+        let reached = backup_store.manifest(&cluster, &name).await?;
+        manifest = reached.context("the backup for the point in time was deleted")?;
+    }
+    check(&name, &manifest, version, has_cold_tier)?;
+    backup_store.check_files(&manifest, &name).await?;
+    Ok(RestoredFrom {
+        store: config.store.clone(),
+        backup: format!("{cluster}/{name}"),
+        is_standby: false,
+    })
+}
+
+/// Checks that [`resolve_backup`] would find the backup, and that the log archive reaches the
+/// configured point in time. With `disk_bytes`, also checks that one such disk is as large as the
+/// backup's state. Then reads and verifies all files that the restore needs.
+///
+/// # Errors
+/// As [`resolve_backup`].
+pub async fn check_restore(
+    config: &RestoreConfig,
+    version: ClusterVersion,
+    has_cold_tier: bool,
+    disk_bytes: Option<u64>,
+) -> anyhow::Result<()> {
+    let backup_store = BackupStore::open(&config.store)?;
+    let (cluster, mut name, mut manifest) = find(&backup_store, config).await?;
+    let mut checkpoints = Vec::new();
+    if let Some(at_ms) = target_ms(config)? {
+        let base = configured_backup(config).map(|(_, name)| name);
+        (name, manifest, checkpoints) = find_base(&backup_store, &cluster, base, at_ms).await?;
+        let reached_ms = checkpoints.last().map_or(manifest.at_ms, |last| last.at_ms);
+        ensure!(
+            at_ms - reached_ms <= TARGET_DISTANCE_MS_MAX,
+            "the log archive has nothing between {} and target_time; to accept that loss, set target_time to a second after that",
+            name_of(reached_ms)
+        );
+    }
+    if let Some(disk_bytes) = disk_bytes {
+        ensure!(
+            manifest.state_bytes <= disk_bytes,
+            "backup {name} has {} MiB, and a node's disk only {} MiB: use larger disks",
+            manifest.state_bytes.div_ceil(1 << 20),
+            disk_bytes >> 20
+        );
+    }
+    check(&name, &manifest, version, has_cold_tier)?;
+    backup_store
+        .ensure_intact(&manifest, &name, &checkpoints)
+        .await
+}
+
+/// The cluster, the name and the manifest of the configured backup, or of the newest one.
+async fn find(
+    backup_store: &BackupStore,
+    config: &RestoreConfig,
+) -> anyhow::Result<(String, String, Manifest)> {
+    let store = &config.store;
+    let Some((cluster, name)) = configured_backup(config) else {
+        return backup_store.newest_of_all(store).await;
+    };
+    let manifest = backup_store.manifest(cluster, name).await?;
+    let manifest = manifest.with_context(|| format!("{store} has no backup {cluster}/{name}"))?;
+    Ok((cluster.to_owned(), name.to_owned(), manifest))
+}
+
+fn target_ms(config: &RestoreConfig) -> anyhow::Result<Option<i64>> {
+    let since_epoch = config
+        .target_time
+        .map(|at| at.duration_since(std::time::UNIX_EPOCH));
+    Ok(since_epoch.transpose()?.map(|time| time.as_millis() as i64))
+}
+
+/// The cluster and the name of the configured backup.
+pub(super) fn configured_backup(config: &RestoreConfig) -> Option<(&str, &str)> {
+    config.backup.as_deref()?.split_once('/')
+}
+
+/// Checks that a cluster at this version can use a backup.
+pub(super) fn check(
+    name: &str,
+    manifest: &Manifest,
+    version: ClusterVersion,
+    has_cold_tier: bool,
+) -> anyhow::Result<()> {
+    let version_then = ClusterVersion(manifest.cluster_version);
+    ensure!(
+        version_then <= version,
+        "backup {name} needs cluster version {version_then}, but the new cluster would have version {version}: install a later release on all nodes"
+    );
+    ensure!(
+        has_cold_tier || manifest.segments == 0,
+        "backup {name} has messages of the cold tier: configure [cold] on all nodes"
+    );
+    Ok(())
+}
+
+impl BackupStore {
+    /// The newest backup, if all backups belong to one cluster: the cluster, the name, and the
+    /// manifest.
+    pub(super) async fn newest_of_all(
+        &self,
+        store: &str,
+    ) -> anyhow::Result<(String, String, Manifest)> {
+        let all = self.list().await?.into_iter();
+        let done = all.filter_map(
+            |BackupInfo {
+                 cluster,
+                 name,
+                 manifest,
+                 ..
+             }| { Some((cluster, name, manifest?)) },
+        );
+        let mut done: Vec<_> = done.collect();
+        // The names do not have to contain the time.
+        done.sort_by_key(|(_, _, manifest)| manifest.at_ms);
+        let newest = done.pop();
+        let newest = newest.with_context(|| format!("{store} has no backup"))?;
+        let one = done.iter().all(|(cluster, ..)| *cluster == newest.0);
+        ensure!(
+            one,
+            "{store} has backups of several clusters: select one with restore.backup = \"CLUSTER/NAME\""
+        );
+        Ok(newest)
+    }
+}

@@ -1,0 +1,226 @@
+//! Restores a new cluster from a backup: each initial replica of a shard fetches the state of its
+//! slots before its Raft group starts. The cluster may have other shards than the backup, because
+//! the keys are found by slot.
+//!
+//! Owner of the state: the downloaded files in the caller's directory. Invariant: all replicas of a
+//! shard start with the same keys, because a backup never changes.
+
+use std::path::Path;
+
+use anyhow::{Context as _, ensure};
+use bytes::Bytes;
+use carillon_backup_format::{ChunkError, ChunkLocation, ChunkName, Content, Manifest, Segment};
+use carillon_cold::ColdTier;
+use carillon_control::map::RestoredFrom;
+use carillon_core::SlotRange;
+use carillon_core::keys::{ROLE, kind_of};
+use carillon_core::offloading::SegmentId;
+use carillon_core::records::ShardClock;
+use carillon_store::{SnapshotFile, StateFiles, StoreError};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use object_store::ObjectStoreExt as _;
+use tokio::sync::mpsc;
+
+use crate::{BackupStore, LOG, SEGMENTS, STATE};
+
+/// Maximum number of files that are fetched at the same time.
+const FETCHES_CONCURRENT_MAX: usize = 4;
+/// Target size of a state file.
+const FILE_BYTES_TARGET: u64 = 64 << 20;
+
+/// The initial state of a restored shard.
+pub struct RestoredState {
+    /// The files with the state.
+    pub files: Vec<SnapshotFile>,
+    /// All message ids that were ever assigned are before this.
+    pub clock: ShardClock,
+}
+
+/// Fetches the state of some slots into files in `directory`, and copies the segments that it
+/// refers to into the cold tier. `share`: the index of this replica among those that restore the
+/// same slots, and their number.
+///
+/// # Errors
+/// When the store does not answer, or the backup is damaged. Then no state files remain.
+pub async fn fetch(
+    from: &RestoredFrom,
+    slots: SlotRange,
+    directory: &Path,
+    cold: Option<&ColdTier>,
+    share: (usize, usize),
+) -> anyhow::Result<RestoredState> {
+    let backup_store = BackupStore::open(&from.store)?;
+    let named = from.backup.split_once('/');
+    let (cluster, name) = named.context("the backup must be named CLUSTER/NAME")?;
+    let manifest = backup_store.manifest(cluster, name).await?;
+    let manifest = manifest.with_context(|| format!("backup {name} was deleted"))?;
+    let (chunks, segments) = backup_store.overlapping(&manifest, name, slots).await?;
+    let files = fetch_state(&backup_store, chunks, slots, directory, is_restored).await?;
+    if !segments.is_empty() {
+        let cold = cold.context("the backup has messages of the cold tier: configure [cold]")?;
+        backup_store
+            .restore_segments(cluster, segments, cold, share)
+            .await?;
+    }
+    Ok(RestoredState {
+        files,
+        clock: manifest.clock.into(),
+    })
+}
+
+/// Whether a new cluster gets a key. It accepts writes, even if the backup is of a demoted cluster.
+fn is_restored(key: &[u8]) -> bool {
+    kind_of(key) != Some(ROLE)
+}
+
+/// Fetches the wanted keys of some slots from chunks into files in `directory`, which this creates.
+pub(super) async fn fetch_state(
+    backup_store: &BackupStore,
+    chunks: Chunks,
+    slots: SlotRange,
+    directory: &Path,
+    is_wanted: fn(&[u8]) -> bool,
+) -> anyhow::Result<Vec<SnapshotFile>> {
+    let fetched = stream::iter(chunks)
+        .map(async |(path, chunk)| {
+            let bytes = backup_store.read(&path).await?;
+            let bytes = bytes.with_context(|| format!("{path} is missing"))?;
+            anyhow::Ok((chunk, bytes))
+        })
+        .buffered(FETCHES_CONCURRENT_MAX);
+    let (sender, mut chunks) = mpsc::channel::<(ChunkName, Bytes)>(1);
+    let mut files = StateFiles::create(directory, FILE_BYTES_TARGET)?;
+    let writing = tokio::task::spawn_blocking(move || {
+        while let Some((name, stored)) = chunks.blocking_recv() {
+            let content = Content::read(&name, &stored);
+            let content = content.with_context(|| format!("chunk {name} is damaged"))?;
+            content.each::<WriteChunkError>(slots, &mut |key, value| {
+                if is_wanted(key) {
+                    files.put(key, value)?;
+                }
+                Ok(())
+            })?;
+        }
+        anyhow::Ok(files)
+    });
+    let mut fetched = std::pin::pin!(fetched);
+    while let Some(chunk) = fetched.try_next().await? {
+        // The writing task returns its own error.
+        if sender.send(chunk).await.is_err() {
+            break;
+        }
+    }
+    drop(sender);
+    let files = writing.await??;
+    Ok(tokio::task::spawn_blocking(move || files.finish()).await??)
+}
+
+#[derive(Debug, thiserror::Error)]
+enum WriteChunkError {
+    #[error(transparent)]
+    Damaged(#[from] ChunkError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+/// The paths and names of chunks, in key order.
+pub(super) type Chunks = Vec<(object_store::path::Path, ChunkName)>;
+
+impl BackupStore {
+    pub(super) fn chunks_of(
+        &self,
+        cluster: &str,
+        chunks: &[ChunkLocation],
+    ) -> anyhow::Result<Chunks> {
+        let each = |chunk: &ChunkLocation| {
+            let path = self.path(&[cluster, &chunk.backup, STATE, &chunk.name]);
+            let named = ChunkName::parse(&chunk.name);
+            Ok((path, named.context("invalid chunk name in the backup")?))
+        };
+        chunks.iter().map(each).collect()
+    }
+
+    /// The chunks with keys of some slots, in key order, and all segments of their parts.
+    async fn overlapping(
+        &self,
+        manifest: &Manifest,
+        name: &str,
+        slots: SlotRange,
+    ) -> anyhow::Result<(Chunks, Vec<Segment>)> {
+        let cluster = manifest.cluster_id.as_str();
+        let overlaps = |first: u16, last: u16| first <= slots.last.0 && slots.first.0 <= last;
+        let (mut chunks, mut segments) = (Chunks::new(), Vec::new());
+        for &range in &manifest.parts {
+            if !overlaps(range.0, range.1) {
+                continue;
+            }
+            let mut part = self.part(manifest, name, range).await?;
+            part.chunks
+                .retain(|chunk| overlaps(chunk.first_slot, chunk.last_slot));
+            chunks.extend(self.chunks_of(cluster, &part.chunks)?);
+            segments.extend(part.segments);
+        }
+        Ok((chunks, segments))
+    }
+
+    /// A segment in the log archive; `None` if the archive does not have it.
+    pub(super) async fn archived(
+        &self,
+        cluster: &str,
+        segment: SegmentId,
+    ) -> anyhow::Result<Option<Segment>> {
+        let name = segment.to_string();
+        let path = self.path(&[cluster, LOG, SEGMENTS, &name]);
+        match self.store.head(&path).await {
+            Ok(file) => Ok(Some(Segment {
+                bytes: file.size,
+                backup: LOG.to_owned(),
+                name,
+            })),
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            Err(error) => Err(error).with_context(|| format!("cannot read {path}")),
+        }
+    }
+
+    /// Copies a segment into the cold tier, unless it is there. Returns false if the backup store
+    /// does not have it.
+    pub(super) async fn restore_segment(
+        &self,
+        cluster: &str,
+        segment: &Segment,
+        cold: &ColdTier,
+    ) -> anyhow::Result<bool> {
+        let id = SegmentId::parse(&segment.name).context("invalid segment name in the backup")?;
+        if cold.has(id, segment.bytes).await? {
+            return Ok(true);
+        }
+        let path = self.path(&[cluster, &segment.backup, SEGMENTS, &segment.name]);
+        let Some(bytes) = self.read(&path).await? else {
+            return Ok(false);
+        };
+        cold.put(id, bytes).await?;
+        Ok(true)
+    }
+
+    /// Copies missing segments into the cold tier.
+    async fn restore_segments(
+        &self,
+        cluster: &str,
+        mut segments: Vec<Segment>,
+        cold: &ColdTier,
+        (which, of): (usize, usize),
+    ) -> anyhow::Result<()> {
+        // Each replica starts with other segments, and skips those that another one has copied.
+        let first = segments.len() * which / of.max(1);
+        segments.rotate_left(first);
+        let copies = stream::iter(segments).map(async |segment| {
+            let is_there = self.restore_segment(cluster, &segment, cold).await?;
+            ensure!(is_there, "segment {} is missing", segment.name);
+            Ok(())
+        });
+        copies
+            .buffer_unordered(FETCHES_CONCURRENT_MAX)
+            .try_collect::<()>()
+            .await
+    }
+}

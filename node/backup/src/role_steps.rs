@@ -1,0 +1,124 @@
+//! What standbys and demotions share: steps in the shards, and the claim of a final checkpoint.
+//!
+//! Has no state. Invariant: the claim of a demotion is written once, so only one cluster continues
+//! after it.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use carillon_control::map::{MetaState, TypedMetaCommand};
+use carillon_core::SlotRange;
+use carillon_core::command::{RoleStep, RunRoleStep};
+use carillon_core::records::{RoleEpoch, ShardClock};
+use carillon_core::reply::RoleProgress;
+use carillon_routing::router::Router;
+use futures_util::future::try_join_all;
+use object_store::PutMode;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use crate::{BackupStore, DEMOTIONS};
+
+/// Timeout of one command to a shard or the meta group.
+pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A standby cannot continue from its position. Unlike after other errors, a base backup helps.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct NeedsBackup(pub String);
+
+/// Runs a step in the shard that has these slots, until it is complete. Returns the shard's clock.
+pub(super) async fn run_in_shard(
+    router: &Router,
+    slots: SlotRange,
+    epoch: RoleEpoch,
+    step: RoleStep,
+) -> anyhow::Result<ShardClock> {
+    let mut command = RunRoleStep { slots, epoch, step };
+    loop {
+        let deadline = Instant::now() + COMMAND_TIMEOUT;
+        match router.command_at(slots.first, &command, deadline).await?? {
+            RoleProgress::Done { clock } => return Ok(clock),
+            RoleProgress::Partial { from: next } => {
+                if let RoleStep::Clear { from } | RoleStep::Discard { from } = &mut command.step {
+                    *from = next;
+                }
+            }
+            RoleProgress::Outdated => {
+                bail!("the shard of slots {slots} has other slots or is at a later step")
+            }
+            RoleProgress::Diverged => {
+                let why = format!("the log archive does not fit the state of slots {slots}");
+                return Err(NeedsBackup(why).into());
+            }
+        }
+    }
+}
+
+/// Runs a step in all shards, with the current epoch. Returns a clock after those of all shards.
+pub(super) async fn run_in_all(
+    router: &Router,
+    meta: &MetaState,
+    step: impl Fn(SlotRange) -> RoleStep,
+) -> anyhow::Result<ShardClock> {
+    let mut runs = Vec::new();
+    for shard in &meta.map.shards {
+        let slots = shard.slots;
+        runs.push(run_in_shard(router, slots, meta.role_epoch, step(slots)));
+    }
+    let clocks = try_join_all(runs).await?.into_iter();
+    Ok(clocks.fold(ShardClock::default(), ShardClock::after))
+}
+
+/// Executes a command in the meta group.
+pub(super) async fn propose(router: &Router, command: impl TypedMetaCommand) -> anyhow::Result<()> {
+    let deadline = Instant::now() + COMMAND_TIMEOUT;
+    router.meta(command, deadline).await??;
+    Ok(())
+}
+
+/// The content of a claim's file.
+#[derive(Deserialize, Serialize)]
+struct Claim {
+    /// The cluster that accepts writes after the demotion: a standby, or the demoted one.
+    cluster_id: String,
+}
+
+impl BackupStore {
+    fn claim_path(&self, cluster: &str, demotion: RoleEpoch) -> object_store::path::Path {
+        self.path(&[cluster, DEMOTIONS, &format!("{}.json", demotion.0)])
+    }
+
+    /// The cluster that has claimed the final checkpoints of a demotion of `cluster`.
+    pub(super) async fn claimant(
+        &self,
+        cluster: &str,
+        demotion: RoleEpoch,
+    ) -> anyhow::Result<Option<String>> {
+        let path = self.claim_path(cluster, demotion);
+        let claim: Option<Claim> = self.read_json(&path).await?;
+        Ok(claim.map(|claim| claim.cluster_id))
+    }
+
+    /// Claims these checkpoints for the cluster `me`. Returns the cluster whose claim came first.
+    pub(super) async fn claim(
+        &self,
+        cluster: &str,
+        demotion: RoleEpoch,
+        me: &str,
+    ) -> anyhow::Result<String> {
+        let path = self.claim_path(cluster, demotion);
+        let cluster_id = me.to_owned();
+        let bytes = serde_json::to_vec_pretty(&Claim { cluster_id })?;
+        let once = PutMode::Create.into();
+        match self.store.put_opts(&path, bytes.into(), once).await {
+            Ok(_) => Ok(me.to_owned()),
+            // A retry of the write finds the file, too.
+            Err(object_store::Error::AlreadyExists { .. }) => {
+                let first = self.claimant(cluster, demotion).await?;
+                first.with_context(|| format!("{path} is being written"))
+            }
+            Err(error) => Err(error).with_context(|| format!("cannot write {path}")),
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Runs the steps of a standby or a demotion while this node leads the meta group.
+//!
+//! Has no state: the meta group has the step, so the next leader repeats it and continues.
+
+use std::time::Duration;
+
+use anyhow::Context as _;
+use carillon_base::clock::now;
+use carillon_config::RestoreConfig;
+use carillon_control::map::{META_SHARD, MetaState, PromotionMode, RestoredFrom};
+use carillon_core::{Slot, SlotRange};
+use tokio::time::{sleep, timeout};
+
+use crate::BackupContext;
+use crate::resolver::configured_backup;
+use crate::standby::{FailoverTimer, Follower};
+use crate::{BackupStore, demotion};
+
+/// Interval between checks of the archive and of the leadership, and between the first retries.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Delay before a retry of a step that keeps failing.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// Maximum length of a shown error, in characters. Object stores may answer with whole pages.
+const ERROR_CHARS_MAX: usize = 1_024;
+
+/// Waits until the configured archive has a base backup. Returns it with the slots of its shards,
+/// with which the standby is created.
+pub async fn wait_for_source(
+    context: &BackupContext,
+    config: &RestoreConfig,
+) -> (RestoredFrom, Vec<SlotRange>) {
+    loop {
+        let found = find_source(config).await;
+        let delay = record(context, &found);
+        let error = found.as_ref().err().map(|error| format!("{error:#}"));
+        *context.archive.source_error.lock() =
+            error.map(|error| error.chars().take(ERROR_CHARS_MAX).collect());
+        match found {
+            Ok(found) => return found,
+            Err(_) => sleep(delay).await,
+        }
+    }
+}
+
+async fn find_source(config: &RestoreConfig) -> anyhow::Result<(RestoredFrom, Vec<SlotRange>)> {
+    let backup_store = BackupStore::open(&config.store)?;
+    let source = match configured_backup(config) {
+        Some((source, _)) => source.to_owned(),
+        None => backup_store.newest_of_all(&config.store).await?.0,
+    };
+    let base = backup_store.base_after(&source, 0).await?;
+    let (name, manifest) =
+        base.with_context(|| format!("the log archive of {source} has no base backup yet"))?;
+    let from = RestoredFrom {
+        store: config.store.clone(),
+        backup: format!("{source}/{name}"),
+        is_standby: true,
+    };
+    let slots = manifest.parts.iter().map(|&(first, last)| SlotRange {
+        first: Slot(first),
+        last: Slot(last),
+    });
+    Ok((from, slots.collect()))
+}
+
+/// Records the result of an attempt, and returns the delay before the next one.
+fn record<T>(context: &BackupContext, result: &anyhow::Result<T>) -> Duration {
+    let streak = &context.archive.role_steps;
+    // A problem shows the later errors.
+    if let Err(error) = result
+        && !streak.has_begun()
+    {
+        let error = format!("{error:#}");
+        tracing::warn!(
+            error,
+            "step of the standby or the demotion failed; will retry"
+        );
+    }
+    streak.record(result);
+    streak.error().map_or(CHECK_INTERVAL, |_| RETRY_DELAY)
+}
+
+/// Runs standbys and demotions, and exports the lag of a standby, until the node stops.
+pub async fn run_roles(context: BackupContext) {
+    tokio::join!(run_steps(&context), export_lag(&context));
+}
+
+async fn run_steps(context: &BackupContext) {
+    let mut changes = context.cluster.watch_meta();
+    let mut timer = FailoverTimer::default();
+    loop {
+        let meta = changes.borrow_and_update().clone();
+        let group = context.replicas.get(META_SHARD);
+        let is_leader = group.is_some_and(|group| group.is_leader());
+        if !is_leader || !meta.is_read_only() {
+            timer = FailoverTimer::default();
+            if meta.exists() {
+                context.archive.role_steps.end();
+            }
+            context.cluster.until_read_only(true).await;
+            sleep(CHECK_INTERVAL / 4).await;
+            continue;
+        }
+        let done = tokio::select! {
+            done = run_step(context, &meta, &timer) => done,
+            // The step is done, an operator has cancelled it, or another node leads.
+            () = until_next_step(context, &meta) => Ok(()),
+        };
+        let mut delay = record(context, &done);
+        let promotion = meta.standby.as_ref().and_then(|standby| standby.promotion);
+        if promotion == Some(PromotionMode::Failover) {
+            delay = CHECK_INTERVAL;
+        }
+        // The step is retried in both cases.
+        let _ = timeout(delay, changes.changed()).await;
+    }
+}
+
+async fn run_step(
+    context: &BackupContext,
+    meta: &MetaState,
+    timer: &FailoverTimer,
+) -> anyhow::Result<()> {
+    match (&meta.standby, &meta.demotion) {
+        (Some(standby), _) => Follower::new(context, meta, standby, timer).advance().await,
+        (None, Some(running)) => demotion::advance(context, meta, running).await,
+        (None, None) => Ok(()),
+    }
+}
+
+async fn until_next_step(context: &BackupContext, meta: &MetaState) {
+    let mut changes = context.cluster.watch_meta();
+    let next = changes.wait_for(|now| now.role_epoch != meta.role_epoch);
+    // This fails only without a sender, and the cluster has it.
+    let _ = next.await;
+}
+
+async fn export_lag(context: &BackupContext) {
+    loop {
+        let meta = context.cluster.meta();
+        let standby = meta.standby.as_ref();
+        let through =
+            standby.map(|standby| standby.replayed_through.unwrap_or(standby.position.at));
+        let through = through.filter(|through| through.0 > 0);
+        let lag_ms = through.map_or(0, |through| (now().0 - through.0).max(0));
+        context.archive.standby_lag_s.set(lag_ms / 1000);
+        if !meta.is_read_only() {
+            context.cluster.until_read_only(true).await;
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+}

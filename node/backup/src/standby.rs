@@ -1,0 +1,598 @@
+//! The steps of a standby, on the leader of its meta group: loads a base backup of the source,
+//! follows its log archive in rounds, and promotes the cluster.
+//!
+//! A round stages the entries of some checkpoints in the shards, and copies their segments. Then the
+//! meta group commits the last checkpoint as the position, and the shards replay through it. So all
+//! shards can reach the position without the archive, and none passes it.
+//!
+//! Has no state except the [`FailoverTimer`]. Invariant: the cold tier has all segments of the
+//! position that the archive had.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::AtomicUsize;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail, ensure};
+use bytes::Bytes;
+use carillon_backup_format::{Checkpoint, Manifest, Part, Segment};
+use carillon_base::clock::now;
+use carillon_control::map::{
+    MetaState, PromotionMode, PublishFilters, SourceCheckpoint, Standby, StandbyStep, UpdateStandby,
+};
+use carillon_core::command::RoleStep;
+use carillon_core::keys::SlotKeys;
+use carillon_core::offloading::SegmentId;
+use carillon_core::records::{
+    FILTERS_SLOT, FiltersRecord, Record as _, RoleEpoch, SourcePosition, SourceShard,
+};
+use carillon_core::{ShardId, Slot, SlotRange, TimestampMs};
+use carillon_log::failpoint;
+use carillon_proto::internal::{
+    CopySourceFileRequest, FiltersAnswer, FiltersQuery, SourceFileKind,
+};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+
+use crate::BackupContext;
+use crate::BackupStore;
+use crate::log_archiver::name_of;
+use crate::resolver::check;
+use crate::role_steps::{COMMAND_TIMEOUT, NeedsBackup, propose, run_in_all, run_in_shard};
+use crate::source_files::copy_on_next_node;
+
+/// Maximum number of checkpoints in a round.
+const ROUND_CHECKPOINTS_MAX: usize = 64;
+/// The stored size at which a round gets no further checkpoints, in bytes.
+const ROUND_BYTES_MAX: u64 = 64 << 20;
+/// Maximum number of files that are copied at the same time, for each reachable node.
+const COPIES_PER_NODE_MAX: usize = 2;
+/// A failover stops waiting for the archive after this time without progress.
+const FAILOVER_STALL_MAX: Duration = Duration::from_secs(10);
+/// Maximum time for which a failover waits for a merge that the next checkpoint needs, in
+/// milliseconds.
+const FAILOVER_MERGE_MS_MAX: i64 = 60_000;
+/// Interval between checks of the failover's progress.
+const FAILOVER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// When this node first saw the request for a failover, and the last progress since.
+#[derive(Default)]
+pub(super) struct FailoverTimer(Mutex<Option<(TimestampMs, Instant)>>);
+
+impl FailoverTimer {
+    /// Starts the timer unless it runs, or stops it. Returns its values.
+    fn update(&self, is_requested: bool) -> Option<(TimestampMs, Instant)> {
+        let mut timer = self.0.lock();
+        *timer = is_requested.then(|| timer.unwrap_or_else(|| (now(), Instant::now())));
+        *timer
+    }
+
+    fn record_progress(&self) {
+        if let Some((_, progress_at)) = &mut *self.0.lock() {
+            *progress_at = Instant::now();
+        }
+    }
+}
+
+/// What follows a step.
+enum Next {
+    /// The step continues later.
+    Wait,
+    Step(StandbyStep),
+    /// A step that brings the shards to another position.
+    StepTo(StandbyStep, SourceCheckpoint),
+    Promoted,
+}
+
+const FAILOVER: Next = Next::Step(StandbyStep::Promoting { is_lossless: false });
+const STAGING: Next = Next::Step(StandbyStep::Staging { merged: Vec::new() });
+
+/// Executes one step of a standby.
+pub(super) struct Follower<'a> {
+    context: &'a BackupContext,
+    meta: &'a MetaState,
+    standby: &'a Standby,
+    source: &'a str,
+    timer: &'a FailoverTimer,
+    turns: AtomicUsize,
+}
+
+impl<'a> Follower<'a> {
+    pub fn new(
+        context: &'a BackupContext,
+        meta: &'a MetaState,
+        standby: &'a Standby,
+        timer: &'a FailoverTimer,
+    ) -> Self {
+        Self {
+            context,
+            meta,
+            standby,
+            source: &standby.source_cluster_id,
+            timer,
+            turns: AtomicUsize::new(rand::random::<u16>().into()),
+        }
+    }
+
+    /// Executes the current step, and advances the standby if the step is done.
+    pub async fn advance(&self) -> anyhow::Result<()> {
+        let next = tokio::select! {
+            biased;
+            () = self.until_failover_stalls() => {
+                tracing::warn!("failover gets no further checkpoint; promoting at the last one");
+                FAILOVER
+            }
+            next = self.run_step() => next?,
+        };
+        let (step, position) = match next {
+            Next::Wait => return Ok(()),
+            Next::Step(step) => (Some(step), None),
+            Next::StepTo(step, position) => (Some(step), Some(position)),
+            Next::Promoted => (None, None),
+        };
+        if matches!(
+            step,
+            Some(StandbyStep::Replaying | StandbyStep::Staging { .. })
+        ) {
+            tracing::debug!(next = ?step, "step of the standby done");
+        } else {
+            tracing::info!(next = ?step, "step of the standby done");
+        }
+        self.update(step, position).await
+    }
+
+    async fn update(
+        &self,
+        step: Option<StandbyStep>,
+        position: Option<SourceCheckpoint>,
+    ) -> anyhow::Result<()> {
+        self.timer.record_progress();
+        let command = UpdateStandby {
+            epoch: self.meta.role_epoch,
+            step,
+            position,
+            at: now(),
+        };
+        propose(&self.context.router, command).await
+    }
+
+    /// Returns when a failover is requested, the step waits for the archive, and that makes no
+    /// progress.
+    async fn until_failover_stalls(&self) {
+        use StandbyStep::{AwaitingBackup, Claiming, Staging};
+        let is_at_position = self.standby.replayed_through.is_some()
+            && matches!(
+                self.standby.step,
+                AwaitingBackup { .. } | Staging { .. } | Claiming
+            );
+        let cluster = &self.context.cluster;
+        let has_leader = |shard: ShardId| {
+            let leader = cluster.leader(shard);
+            leader.is_some_and(|leader| cluster.is_up(leader.node))
+        };
+        loop {
+            let meta = cluster.meta();
+            if let Some((requested_at, progress_at)) = self.timer.update(is_failover(&meta)) {
+                let is_merging =
+                    !meta.merges.is_empty() && now().0 - requested_at.0 < FAILOVER_MERGE_MS_MAX;
+                // Without all shards, the promotion would not be done earlier.
+                let is_whole = meta
+                    .map
+                    .shards
+                    .iter()
+                    .all(|shard| has_leader(shard.shard_id));
+                if !is_at_position || is_merging || !is_whole {
+                    self.timer.record_progress();
+                } else if progress_at.elapsed() >= FAILOVER_STALL_MAX {
+                    return;
+                }
+            }
+            sleep(FAILOVER_CHECK_INTERVAL).await;
+        }
+    }
+
+    async fn run_step(&self) -> anyhow::Result<Next> {
+        let (router, meta, standby) = (&self.context.router, self.meta, self.standby);
+        let awaiting = |after| Next::Step(StandbyStep::AwaitingBackup { after });
+        let next = match &standby.step {
+            StandbyStep::Promoting { .. } => return self.promote().await,
+            StandbyStep::AwaitingBackup { after } => {
+                return self.next_base(*after, "the standby cannot replay").await;
+            }
+            // Recovered shards may have lost entries.
+            _ if standby.rewound_at != meta.rewound_at => return Ok(awaiting(TimestampMs(0))),
+            StandbyStep::Staging { merged } => {
+                return match self.stage(merged).await {
+                    // The position stays valid, and a missing file may return.
+                    Err(error) if error.is::<NeedsBackup>() => {
+                        let why = error.to_string();
+                        self.next_base(standby.position.at, &why).await
+                    }
+                    next => next,
+                };
+            }
+            StandbyStep::Clearing { .. } if !meta.fits_source() => Ok(Next::Wait),
+            StandbyStep::Clearing { backup } => {
+                run_in_all(router, meta, |_| RoleStep::Clear { from: Bytes::new() }).await?;
+                let backup = backup.clone();
+                Ok(Next::Step(StandbyStep::Loading { backup, parts: 0 }))
+            }
+            StandbyStep::Loading { backup, parts } => self.load(backup, *parts).await,
+            StandbyStep::Replaying => self.replay().await,
+            StandbyStep::Claiming => self.claim().await,
+        };
+        match next {
+            Err(error) if error.is::<NeedsBackup>() => {
+                tracing::error!(%error, "standby cannot continue; it needs a later base backup");
+                Ok(awaiting(standby.position.at))
+            }
+            next => next,
+        }
+    }
+
+    fn backup_store(&self) -> anyhow::Result<BackupStore> {
+        self.context.archive.backup_store(&self.standby.store)
+    }
+
+    /// Selects the newest base backup after a time. `why` says why the standby needs one.
+    async fn next_base(&self, after: TimestampMs, why: &str) -> anyhow::Result<Next> {
+        let (backup_store, source) = (self.backup_store()?, self.source);
+        let Some((name, manifest)) = backup_store.base_after(source, after.0).await? else {
+            let meanwhile = match self.standby.replayed_through {
+                Some(at) => format!(
+                    "Until then a failover has the data through {}",
+                    name_of(at.0)
+                ),
+                None => "Until then it cannot be promoted".to_owned(),
+            };
+            bail!(
+                "{why}. It loads the next base backup of cluster {source}; to create one now, run \
+                 `carillon admin backup create` there, with the archive's store. {meanwhile}"
+            );
+        };
+        let has_cold_tier = self.context.cold.is_some();
+        check(&name, &manifest, self.meta.cluster_version, has_cold_tier)?;
+        // The current state is deleted next.
+        backup_store.check_files(&manifest, &name).await?;
+        let mut shards = Vec::new();
+        for &slots in &manifest.parts {
+            let part = backup_store.part(&manifest, &name, slots).await?;
+            shards.push(source_shard(&part)?.position);
+            self.timer.record_progress();
+        }
+        let position = SourceCheckpoint {
+            at: TimestampMs(manifest.at_ms),
+            shards,
+            ..SourceCheckpoint::default()
+        };
+        Ok(Next::StepTo(
+            StandbyStep::Clearing { backup: name },
+            position,
+        ))
+    }
+
+    /// Loads the parts of a base backup after the first `loaded` ones.
+    async fn load(&self, name: &str, loaded: u32) -> anyhow::Result<Next> {
+        let manifest = self.backup_store()?.manifest(self.source, name).await?;
+        let manifest = manifest.ok_or_else(|| NeedsBackup(format!("backup {name} was deleted")))?;
+        let mut loads = Vec::new();
+        for &slots in manifest.parts.iter().skip(loaded as usize) {
+            loads.push(self.load_part(&manifest, name, slots));
+        }
+        let mut loads = stream::iter(loads).buffered(self.context.cluster.nodes_up());
+        let mut parts = loaded;
+        while loads.try_next().await?.is_some() {
+            failpoint::hit("standby.loaded");
+            parts += 1;
+            let backup = name.to_owned();
+            let step = StandbyStep::Loading { backup, parts };
+            self.update(Some(step), None).await?;
+        }
+        Ok(Next::Step(StandbyStep::Replaying))
+    }
+
+    async fn load_part(
+        &self,
+        manifest: &Manifest,
+        name: &str,
+        slots: (u16, u16),
+    ) -> anyhow::Result<()> {
+        let part = self.backup_store()?.part(manifest, name, slots).await?;
+        let shard = source_shard(&part)?;
+        self.copy_segments(part.segments, COPIES_PER_NODE_MAX)
+            .await?;
+        let chunks = part.chunks.into_iter().map(|chunk| CopySourceFileRequest {
+            backup: chunk.backup,
+            ..self.request(SourceFileKind::State, chunk.name)
+        });
+        let chunks = Vec::from_iter(chunks);
+        self.copy_chunks(chunks, COPIES_PER_NODE_MAX).await?;
+        let slots = shard.position.slots;
+        let key = Bytes::copy_from_slice(&SlotKeys(slots.first).source_shard());
+        let pairs = vec![(key, shard.encoded())];
+        let (router, epoch) = (&self.context.router, self.meta.role_epoch);
+        run_in_shard(router, slots, epoch, RoleStep::Put { pairs }).await?;
+        Ok(())
+    }
+
+    /// Stages the next round, or begins the requested promotion.
+    async fn stage(&self, merged: &[Slot]) -> anyhow::Result<Next> {
+        let (backup_store, position) = (self.backup_store()?, &self.standby.position);
+        let listed =
+            backup_store.checkpoints_since(self.source, position.at.0, ROUND_CHECKPOINTS_MAX);
+        let checkpoints = listed.await?;
+        let is_final = position.demotion.is_some_and(|demotion| {
+            let mut later = checkpoints.iter();
+            later.all(|checkpoint| checkpoint.demotion == Some(demotion.0))
+        });
+        if is_final && self.standby.promotion.is_some() {
+            return Ok(Next::Step(StandbyStep::Claiming));
+        }
+        // The source may still run, so a failover does not wait for later checkpoints.
+        if let Some((requested_at, _)) = self.timer.update(is_failover(self.meta))
+            && (checkpoints.is_empty() || position.at >= requested_at)
+        {
+            return Ok(FAILOVER);
+        }
+        let round = next_round(position, checkpoints, self.meta.cluster_version.0)?;
+        let Some(target) = round.last().map(source_checkpoint) else {
+            return Ok(Next::Wait);
+        };
+        let absorbed = position.merged_at(&target);
+        if self.meta.first_slots().any(|slot| absorbed.contains(&slot)) {
+            if absorbed == merged {
+                return Ok(Next::Wait);
+            }
+            return Ok(Next::Step(StandbyStep::Staging { merged: absorbed }));
+        }
+        let mut files = Vec::new();
+        for checkpoint in round {
+            for name in checkpoint.files {
+                files.push(CopySourceFileRequest {
+                    checkpoint_ms: checkpoint.at_ms,
+                    ..self.request(SourceFileKind::Entries, name)
+                });
+            }
+        }
+        let concurrent = COPIES_PER_NODE_MAX * self.context.cluster.nodes_up();
+        let mut segments = Vec::new();
+        for name in self.copy_chunks(files, concurrent).await? {
+            let id = SegmentId::parse(&name).context("invalid segment name")?;
+            match backup_store.archived(self.source, id).await? {
+                Some(segment) => segments.push(segment),
+                None => log_lost(&name),
+            }
+        }
+        self.copy_segments(segments, concurrent).await?;
+        Ok(Next::StepTo(StandbyStep::Replaying, target))
+    }
+
+    fn request(&self, kind: SourceFileKind, name: String) -> CopySourceFileRequest {
+        CopySourceFileRequest {
+            role_epoch: self.meta.role_epoch.0,
+            kind: kind.into(),
+            name,
+            ..CopySourceFileRequest::default()
+        }
+    }
+
+    async fn copy(&self, request: CopySourceFileRequest) -> anyhow::Result<Vec<String>> {
+        let segments = copy_on_next_node(self.context, &self.turns, request).await?;
+        self.timer.record_progress();
+        Ok(segments)
+    }
+
+    /// Returns the segments to which the entries of the chunks refer.
+    async fn copy_chunks(
+        &self,
+        chunks: Vec<CopySourceFileRequest>,
+        concurrent: usize,
+    ) -> anyhow::Result<BTreeSet<String>> {
+        let copies = stream::iter(chunks).map(|chunk| self.copy(chunk));
+        let segments: Vec<Vec<String>> = copies.buffer_unordered(concurrent).try_collect().await?;
+        Ok(segments.into_iter().flatten().collect())
+    }
+
+    async fn copy_segments(&self, segments: Vec<Segment>, concurrent: usize) -> anyhow::Result<()> {
+        let copies = stream::iter(segments).map(|segment| self.copy_segment(segment));
+        copies.buffer_unordered(concurrent).try_collect().await
+    }
+
+    async fn copy_segment(&self, segment: Segment) -> anyhow::Result<()> {
+        let request = CopySourceFileRequest {
+            backup: segment.backup,
+            size_bytes: segment.bytes,
+            ..self.request(SourceFileKind::Segment, segment.name.clone())
+        };
+        match self.copy(request).await {
+            Err(error) if !error.is::<NeedsBackup>() => return Err(error),
+            Err(_) => log_lost(&segment.name),
+            Ok(_) => {}
+        }
+        Ok(())
+    }
+
+    async fn replay(&self) -> anyhow::Result<Next> {
+        let shards = &self.standby.position.shards;
+        let replay = |slots: SlotRange| {
+            let mut targets = shards.clone();
+            targets.retain(|target| slots.contains(target.slots.first));
+            RoleStep::Replay { targets }
+        };
+        run_in_all(&self.context.router, self.meta, replay).await?;
+        failpoint::hit("standby.replayed");
+        Ok(STAGING)
+    }
+
+    async fn claim(&self) -> anyhow::Result<Next> {
+        let demotion = self.standby.position.demotion;
+        let demotion = demotion.context("the position is no final checkpoint")?;
+        let me = self.meta.cluster_id.as_str();
+        let claimant = self
+            .backup_store()?
+            .claim(self.source, demotion, me)
+            .await?;
+        if claimant == me {
+            failpoint::hit("standby.claimed");
+            return Ok(Next::Step(StandbyStep::Promoting { is_lossless: true }));
+        }
+        tracing::warn!(
+            claimant,
+            "another cluster continues after the final checkpoint"
+        );
+        Ok(STAGING)
+    }
+
+    async fn promote(&self) -> anyhow::Result<Next> {
+        let (router, meta) = (&self.context.router, self.meta);
+        // The ids of the shards here may be those of other shards of the source. With one clock for
+        // all, no message id is used twice.
+        let clock = run_in_all(router, meta, |_| RoleStep::Discard { from: Bytes::new() }).await?;
+        failpoint::hit("standby.discarded");
+        run_in_all(router, meta, |_| RoleStep::Activate { clock }).await?;
+        failpoint::hit("standby.activated");
+        // Before the first send is accepted, so that none has to wait for the filters.
+        let query = FiltersQuery {
+            slot: FILTERS_SLOT.0.into(),
+        };
+        let stored = router.query(FILTERS_SLOT, query, Instant::now() + COMMAND_TIMEOUT);
+        let FiltersAnswer { version, list } = stored.await??;
+        let filters = FiltersRecord { version, list };
+        propose(router, PublishFilters { filters }).await?;
+        Ok(Next::Promoted)
+    }
+}
+
+fn is_failover(meta: &MetaState) -> bool {
+    let standby = meta.standby.as_ref();
+    standby.is_some_and(|standby| standby.promotion == Some(PromotionMode::Failover))
+}
+
+/// A lost segment stops no standby, as it stops no backup. The scrub of the cold tier reports it.
+fn log_lost(segment: &str) {
+    tracing::error!(segment, "cold tier segment is missing in the archive");
+}
+
+fn source_shard(part: &Part) -> anyhow::Result<SourceShard> {
+    let log = part.log.context("the base backup has no log positions")?;
+    Ok(SourceShard {
+        position: source_position(log.shard, (part.first_slot, part.last_slot), log.index),
+        clock: part.clock.into(),
+        merges: log.merges.into(),
+    })
+}
+
+fn source_position(shard: u32, (first, last): (u16, u16), index: u64) -> SourcePosition {
+    let (first, last) = (Slot(first), Slot(last));
+    SourcePosition {
+        shard: ShardId(shard),
+        slots: SlotRange { first, last },
+        index,
+    }
+}
+
+fn source_checkpoint(checkpoint: &Checkpoint) -> SourceCheckpoint {
+    let shards = checkpoint.shards.iter().map(|shard| {
+        source_position(
+            shard.shard,
+            (shard.first_slot, shard.last_slot),
+            shard.index,
+        )
+    });
+    SourceCheckpoint {
+        at: TimestampMs(checkpoint.at_ms),
+        shards: shards.collect(),
+        history_generation: checkpoint.history_generation.clone(),
+        demotion: checkpoint.demotion.map(RoleEpoch),
+    }
+}
+
+/// The first of the checkpoints after a position that make a round. A merge begins a round, because
+/// the absorbed shard must be complete before.
+///
+/// # Errors
+/// When the first one does not continue from the position, or needs a later cluster version.
+fn next_round(
+    position: &SourceCheckpoint,
+    checkpoints: Vec<Checkpoint>,
+    version: u32,
+) -> anyhow::Result<Vec<Checkpoint>> {
+    let (mut round, mut reached, mut bytes) = (Vec::new(), position.clone(), 0);
+    for checkpoint in checkpoints {
+        let next = source_checkpoint(&checkpoint);
+        let has_gap = checkpoint.previous_ms.max(checkpoint.complete_since_ms) > reached.at.0;
+        let needs = checkpoint.cluster_version;
+        let has_merge = !reached.merged_at(&next).is_empty();
+        if !round.is_empty()
+            && (has_gap || needs > version || has_merge || bytes >= ROUND_BYTES_MAX)
+        {
+            break;
+        }
+        if has_gap {
+            let why = format!("the log archive has a gap after {}", name_of(reached.at.0));
+            return Err(NeedsBackup(why).into());
+        }
+        ensure!(
+            needs <= version,
+            "the source has cluster version {needs}, and the standby {version}: upgrade the \
+             standby, and run `carillon admin finalize-upgrade` there"
+        );
+        bytes += checkpoint.bytes;
+        reached = next;
+        round.push(checkpoint);
+    }
+    Ok(round)
+}
+
+#[cfg(test)]
+mod tests {
+    use carillon_backup_format::ShardCheckpoint;
+
+    use super::*;
+
+    /// A checkpoint 10 ms after the previous one, with these shards.
+    fn checkpoint(at_ms: i64, shards: &[u32]) -> Checkpoint {
+        let shard = |&shard: &u32| ShardCheckpoint {
+            shard,
+            ..ShardCheckpoint::default()
+        };
+        Checkpoint {
+            at_ms,
+            previous_ms: at_ms - 10,
+            cluster_version: 1,
+            shards: shards.iter().map(shard).collect(),
+            ..Checkpoint::default()
+        }
+    }
+
+    fn round(checkpoints: Vec<Checkpoint>) -> anyhow::Result<Vec<i64>> {
+        let position = source_checkpoint(&checkpoint(10, &[1, 2]));
+        let round = next_round(&position, checkpoints, 1)?;
+        Ok(round.iter().map(|checkpoint| checkpoint.at_ms).collect())
+    }
+
+    #[test]
+    fn round_ends_before_a_merge_and_a_gap() -> anyhow::Result<()> {
+        let split = || vec![checkpoint(20, &[1]), checkpoint(30, &[1, 3])];
+        for last in [checkpoint(40, &[1]), checkpoint(50, &[1, 3])] {
+            assert_eq!(round([split(), vec![last]].concat())?, [20, 30]);
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn round_fails_at_a_gap_and_a_later_version() {
+        let restarted = Checkpoint {
+            complete_since_ms: 20,
+            ..checkpoint(20, &[1, 2])
+        };
+        for first in [restarted, checkpoint(30, &[1, 2])] {
+            assert!(round(vec![first]).is_err_and(|error| error.is::<NeedsBackup>()));
+        }
+        let upgraded = Checkpoint {
+            cluster_version: 2,
+            ..checkpoint(20, &[1, 2])
+        };
+        assert!(round(vec![upgraded]).is_err_and(|error| !error.is::<NeedsBackup>()));
+    }
+}

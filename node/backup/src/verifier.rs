@@ -1,0 +1,326 @@
+//! Checks the files of a backup. Backups share files, and a store may lose some, for example to an
+//! expiry rule. So nothing relies on a file only because an earlier backup has named it.
+//!
+//! Has no state: the results of verifications are files in the store.
+
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeSet, HashMap};
+
+use anyhow::{Context as _, bail};
+use bytes::Bytes;
+use carillon_backup_format::{Checkpoint, ChunkError, ChunkName, Content, Manifest, Part};
+use carillon_base::clock::now;
+use carillon_core::SlotRange;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use object_store::ObjectStoreExt as _;
+use object_store::path::Path;
+
+use crate::log_archiver::checkpoint_directory;
+use crate::{BackupStore, DAMAGED, SEGMENTS, STATE, VERIFIED, Verification};
+
+/// Maximum number of files that are read at the same time.
+const READS_CONCURRENT_MAX: usize = 4;
+/// Maximum number of files that an error names.
+const NAMED_MAX: usize = 5;
+
+/// A file that a backup refers to.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct BackupFile {
+    /// The backup that has the file, or the log archive.
+    pub owner: String,
+    /// [`STATE`] or [`SEGMENTS`].
+    pub kind: &'static str,
+    pub name: String,
+    pub bytes: u64,
+    /// The number of keys of a chunk.
+    keys: Option<u64>,
+}
+
+/// The results of [`BackupStore::usable_files`], by owner and kind.
+type Listings = HashMap<(String, &'static str), HashMap<String, u64>>;
+
+/// The files of some parts, each once.
+pub(super) fn files_of(parts: &[Part]) -> BTreeSet<BackupFile> {
+    let chunks = parts.iter().flat_map(|part| &part.chunks);
+    let chunks = chunks.map(|chunk| BackupFile {
+        owner: chunk.backup.clone(),
+        kind: STATE,
+        name: chunk.name.clone(),
+        bytes: chunk.bytes,
+        keys: Some(chunk.keys),
+    });
+    let segments = parts.iter().flat_map(|part| &part.segments);
+    let segments = segments.map(|segment| BackupFile {
+        owner: segment.backup.clone(),
+        kind: SEGMENTS,
+        name: segment.name.clone(),
+        bytes: segment.bytes,
+        keys: None,
+    });
+    chunks.chain(segments).collect()
+}
+
+/// Fails if there are problems.
+fn ensure_restorable(name: &str, problems: &[String]) -> anyhow::Result<()> {
+    if problems.is_empty() {
+        return Ok(());
+    }
+    let named = problems[..problems.len().min(NAMED_MAX)].join("; ");
+    bail!(
+        "backup {name} cannot be restored, because {} of its files are missing or damaged: {named}",
+        problems.len()
+    )
+}
+
+impl BackupStore {
+    pub(super) fn file_path(&self, cluster: &str, file: &BackupFile) -> Path {
+        self.path(&[cluster, &file.owner, file.kind, &file.name])
+    }
+
+    /// The file that marks another one as damaged.
+    pub(super) fn damage_path(&self, cluster: &str, file: &BackupFile) -> Path {
+        self.path(&[cluster, &file.owner, DAMAGED, &file.name])
+    }
+
+    /// The sizes of the files of one kind in a backup's directory, by name. Leaves out those that
+    /// are marked as damaged.
+    pub(super) async fn usable_files(
+        &self,
+        cluster: &str,
+        owner: &str,
+        kind: &str,
+    ) -> anyhow::Result<HashMap<String, u64>> {
+        let mut usable = HashMap::new();
+        for file in self.files(&[cluster, owner, kind]).await? {
+            let name = file.location.filename().unwrap_or_default();
+            usable.insert(name.to_owned(), file.size);
+        }
+        for marker in self.files(&[cluster, owner, DAMAGED]).await? {
+            usable.remove(marker.location.filename().unwrap_or_default());
+        }
+        Ok(usable)
+    }
+
+    /// Those of these files that are missing, have another size, or are marked as damaged. Reads
+    /// only lists.
+    pub(super) async fn unusable(
+        &self,
+        cluster: &str,
+        files: &BTreeSet<BackupFile>,
+    ) -> anyhow::Result<BTreeSet<BackupFile>> {
+        self.unusable_in(cluster, files, &mut Listings::new()).await
+    }
+
+    /// Like [`Self::unusable`], and lists only the directories that are not in `listings`.
+    async fn unusable_in(
+        &self,
+        cluster: &str,
+        files: &BTreeSet<BackupFile>,
+        listings: &mut Listings,
+    ) -> anyhow::Result<BTreeSet<BackupFile>> {
+        let mut unusable = BTreeSet::new();
+        for file in files {
+            let usable = match listings.entry((file.owner.clone(), file.kind)) {
+                Entry::Occupied(listed) => listed.into_mut(),
+                Entry::Vacant(new) => {
+                    new.insert(self.usable_files(cluster, &file.owner, file.kind).await?)
+                }
+            };
+            if usable.get(&file.name) != Some(&file.bytes) {
+                unusable.insert(file.clone());
+            }
+        }
+        Ok(unusable)
+    }
+
+    /// Checks that the store has all files of a backup. Does not read them.
+    ///
+    /// # Errors
+    /// When it lacks some, or does not answer.
+    pub(super) async fn check_files(&self, manifest: &Manifest, name: &str) -> anyhow::Result<()> {
+        let cluster = manifest.cluster_id.as_str();
+        let (files, mut problems) = self.listed_files(manifest, name).await?;
+        for file in self.unusable(cluster, &files).await? {
+            // The list may be slightly outdated.
+            let path = self.file_path(cluster, &file);
+            let found = self.store.head(&path).await;
+            let is_there = found.is_ok_and(|found| found.size == file.bytes);
+            if !is_there
+                || self
+                    .store
+                    .head(&self.damage_path(cluster, &file))
+                    .await
+                    .is_ok()
+            {
+                problems.push(path.to_string());
+            }
+        }
+        ensure_restorable(name, &problems)
+    }
+
+    /// The files that the intact parts of a backup list, and a problem for each other part.
+    async fn listed_files(
+        &self,
+        manifest: &Manifest,
+        name: &str,
+    ) -> anyhow::Result<(BTreeSet<BackupFile>, Vec<String>)> {
+        let (mut parts, mut problems) = (Vec::new(), Vec::new());
+        for &slots in &manifest.parts {
+            let path = self.part_path(&manifest.cluster_id, name, manifest.at_ms, slots);
+            match self.read_intact_json(&path).await? {
+                Some(part) => parts.push(part),
+                None => problems.push(format!("{path}: the file is missing or damaged")),
+            }
+        }
+        Ok((files_of(&parts), problems))
+    }
+
+    /// Records which backups of a cluster lack files. They share files, so one loss can damage many.
+    pub(super) async fn record_damaged_backups(&self, cluster: &str) {
+        let recorded = async {
+            let mut listings = Listings::new();
+            for (name, manifest) in self.done(cluster).await? {
+                let (files, problems) = self.listed_files(&manifest, &name).await?;
+                let unusable = self.unusable_in(cluster, &files, &mut listings).await?;
+                let is_damaged = !problems.is_empty() || !unusable.is_empty();
+                let was_damaged = self.verification(cluster, &name).await? == Verification::Damaged;
+                let changed = match (was_damaged, is_damaged) {
+                    (false, true) => Verification::Damaged,
+                    (true, false) => Verification::Unverified,
+                    _ => continue,
+                };
+                let path = self.path(&[cluster, &name, VERIFIED]);
+                self.write_json(&path, &changed).await?;
+            }
+            Ok(())
+        };
+        self.note(recorded.await);
+    }
+
+    /// Removes the marks of damage from these files, because they were put back.
+    async fn unmark(&self, cluster: &str, files: &BTreeSet<BackupFile>) -> anyhow::Result<()> {
+        for file in self.unusable(cluster, files).await? {
+            self.remove(&self.damage_path(cluster, &file)).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads every file that a backup refers to, records the result in the store, and returns the
+    /// number of files. Reports the number of files read, their total, and the problem of the last
+    /// file, if any.
+    ///
+    /// # Errors
+    /// When the store does not answer.
+    pub async fn verify(
+        &self,
+        manifest: &Manifest,
+        name: &str,
+        report: &mut (dyn FnMut(u64, u64, Option<String>) + Send),
+    ) -> anyhow::Result<u64> {
+        let cluster = manifest.cluster_id.as_str();
+        let (files, problems) = self.listed_files(manifest, name).await?;
+        let mut is_intact = problems.is_empty();
+        for problem in problems {
+            report(0, 0, Some(problem));
+        }
+        let total = files.len() as u64;
+        let read = stream::iter(files.clone())
+            .map(async |file| {
+                let path = self.file_path(cluster, &file);
+                let problem = self.verify_file(&path, file.kind, file.keys).await?;
+                if problem.is_some() {
+                    self.note(
+                        self.write(&self.damage_path(cluster, &file), Bytes::new())
+                            .await,
+                    );
+                }
+                anyhow::Ok(problem)
+            })
+            .buffer_unordered(READS_CONCURRENT_MAX);
+        let mut read = std::pin::pin!(read);
+        let mut done = 0;
+        report(done, total, None);
+        while let Some(problem) = read.try_next().await? {
+            done += 1;
+            is_intact &= problem.is_none();
+            report(done, total, problem);
+        }
+        let (path, at_ms) = (self.path(&[cluster, name, VERIFIED]), now().0);
+        if is_intact {
+            self.note(self.unmark(cluster, &files).await);
+            let intact = Verification::Intact { at_ms };
+            self.note(self.write_json(&path, &intact).await);
+        } else {
+            self.note(self.write_json(&path, &Verification::Damaged).await);
+            self.record_damaged_backups(cluster).await;
+        }
+        Ok(total)
+    }
+
+    /// A restore may have keys that can only read, so a result that cannot be stored is no error.
+    fn note(&self, written: anyhow::Result<()>) {
+        if let Err(error) = written {
+            let (store, error) = (&self.store, format!("{error:#}"));
+            tracing::warn!(%store, error, "cannot record the result of a verification");
+        }
+    }
+
+    /// Reads every file of a backup, and of these checkpoints after it.
+    ///
+    /// # Errors
+    /// When a file is missing or damaged, or the store does not answer.
+    pub(super) async fn ensure_intact(
+        &self,
+        manifest: &Manifest,
+        name: &str,
+        checkpoints: &[Checkpoint],
+    ) -> anyhow::Result<()> {
+        let mut problems = Vec::new();
+        let report = &mut |_, _, problem: Option<String>| problems.extend(problem);
+        self.verify(manifest, name, report).await?;
+        let mut paths = Vec::new();
+        for checkpoint in checkpoints {
+            let directory = checkpoint_directory(&manifest.cluster_id, checkpoint.at_ms);
+            let directory = self.path(&directory.each_ref().map(String::as_str));
+            let files = checkpoint.files.iter();
+            paths.extend(files.map(|file| directory.clone().join(file.as_str())));
+        }
+        let read = stream::iter(paths)
+            .map(async |path| self.verify_file(&path, STATE, None).await)
+            .buffer_unordered(READS_CONCURRENT_MAX);
+        let read: Vec<Option<String>> = read.try_collect().await?;
+        problems.extend(read.into_iter().flatten());
+        ensure_restorable(name, &problems)
+    }
+
+    /// What is wrong with a file, if anything.
+    async fn verify_file(
+        &self,
+        path: &Path,
+        kind: &'static str,
+        keys: Option<u64>,
+    ) -> anyhow::Result<Option<String>> {
+        let Some(bytes) = self.read(path).await? else {
+            return Ok(Some(format!("{path}: the file is missing")));
+        };
+        let name = path.filename().and_then(ChunkName::parse);
+        let check = move || {
+            if kind == SEGMENTS {
+                return Ok(carillon_cold_format::check(&bytes).map(drop)?);
+            }
+            let name = name.context("the file name is not that of a chunk")?;
+            let mut found = 0;
+            let count = &mut |_: &[u8], _: &[u8]| {
+                found += 1;
+                Ok::<_, ChunkError>(())
+            };
+            Content::read(&name, &bytes)?.each(SlotRange::ALL, count)?;
+            match keys {
+                Some(keys) if keys != found => bail!("the file has {found} keys, not {keys}"),
+                _ => Ok(()),
+            }
+        };
+        let problem = tokio::task::spawn_blocking(check).await?.err();
+        Ok(problem.map(|problem| format!("{path}: {problem}")))
+    }
+}

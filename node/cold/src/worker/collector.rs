@@ -1,0 +1,142 @@
+//! Deletes segments that no shard refers to: those that a crashed node uploaded before it offloaded
+//! messages to them, and those whose messages were all loaded back.
+//!
+//! Owner of the state: since when segments have been unreferenced. Invariant: a segment is deleted
+//! only if it is old enough that no new reference can appear, and then no shard refers to it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use carillon_base::clock;
+use carillon_base::error::Failure;
+use carillon_core::offloading::SegmentId;
+use carillon_core::{Slot, SlotRange, TimestampMs};
+use carillon_log::failpoint;
+use carillon_proto::internal::{ColdTierAnswer, ColdTierQuery};
+use carillon_routing::router::Router;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::ColdTier;
+
+/// Maximum interval between searches for unreferenced segments. There are also this many searches
+/// within [`ColdConfig::orphan_ttl`].
+///
+/// [`ColdConfig::orphan_ttl`]: carillon_config::ColdConfig::orphan_ttl
+const COLLECT_INTERVAL: Duration = Duration::from_secs(60 * 60);
+const COLLECTS_PER_TIME: u32 = 4;
+/// Timeout for the answers of all shards.
+pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Deletes the segments that no shard refers to.
+pub struct SegmentCollector {
+    cold: Arc<ColdTier>,
+    router: Arc<Router>,
+    /// Since when segments have been unreferenced, as far as this node knows.
+    unneeded: Mutex<BTreeMap<SegmentId, Instant>>,
+}
+
+impl SegmentCollector {
+    /// Creates the collector of a node. [`SegmentCollector::collect`] must be called regularly.
+    pub fn new(cold: Arc<ColdTier>, router: Arc<Router>) -> Self {
+        Self {
+            cold,
+            router,
+            unneeded: Mutex::default(),
+        }
+    }
+
+    /// The interval at which [`SegmentCollector::collect`] must be called.
+    pub fn interval(&self) -> Duration {
+        COLLECT_INTERVAL.min(self.cold.config().orphan_ttl / COLLECTS_PER_TIME)
+    }
+
+    /// Deletes unreferenced segments. The next call retries what failed. Their age counts until
+    /// `through`, which on a standby is earlier than now.
+    pub async fn collect(&self, through: TimestampMs) {
+        match self.collect_old(through).await {
+            Ok(0) => {}
+            Ok(deleted) => tracing::info!(
+                segments = deleted,
+                "deleted unreferenced cold tier segments"
+            ),
+            Err(error) => {
+                tracing::warn!(error = %format!("{error:#}"), "cannot delete unreferenced cold tier segments; will retry");
+            }
+        }
+    }
+
+    async fn collect_old(&self, through: TimestampMs) -> anyhow::Result<usize> {
+        let orphan_ttl = self.cold.config().orphan_ttl;
+        let lag_ms = (clock::now().0 - through.0).max(0);
+        let before_ms = clock::ago(orphan_ttl).0.saturating_sub(lag_ms);
+        // List the segments first, then read the references.
+        let old = self.cold.segments_before(before_ms);
+        let old = old.await?;
+        let needed = if old.is_empty() {
+            BTreeSet::new()
+        } else {
+            referred_to(&self.router, Instant::now() + QUERY_TIMEOUT).await?
+        };
+        let unneeded: BTreeSet<SegmentId> =
+            old.into_iter().filter(|id| !needed.contains(id)).collect();
+        let mut deleted = 0;
+        for segment in self.due(unneeded) {
+            failpoint::hit("cold.collect");
+            self.cold.delete(segment).await?;
+            deleted += 1;
+        }
+        Ok(deleted)
+    }
+
+    /// Selects the segments that have been unreferenced for long enough. A running backup may still
+    /// refer to them.
+    fn due(&self, unneeded: BTreeSet<SegmentId>) -> Vec<SegmentId> {
+        let orphan_ttl = self.cold.config().orphan_ttl;
+        let mut since = self.unneeded.lock();
+        since.retain(|segment, _| unneeded.contains(segment));
+        let is_due = |segment: &SegmentId| {
+            let since = since.entry(*segment).or_insert_with(Instant::now);
+            since.elapsed() >= orphan_ttl
+        };
+        unneeded.into_iter().filter(is_due).collect()
+    }
+}
+
+/// The segments that any shard refers to.
+pub async fn referred_to(
+    router: &Router,
+    deadline: Instant,
+) -> Result<BTreeSet<SegmentId>, Failure> {
+    let mut needed = BTreeSet::new();
+    for (_, shard) in shards(router, None, deadline).await? {
+        for id in shard.segment_ids {
+            let id = <[u8; 16]>::try_from(&id[..]).map(u128::from_be_bytes);
+            let id = id.map_err(|_| Failure::internal("a segment id does not have 16 bytes"))?;
+            needed.insert(SegmentId(id));
+        }
+    }
+    Ok(needed)
+}
+
+/// The content of the cold tier for each shard, with the shard's first slot. Lists the ranges
+/// in `segment`.
+pub async fn shards(
+    router: &Router,
+    segment: Option<SegmentId>,
+    deadline: Instant,
+) -> Result<Vec<(Slot, ColdTierAnswer)>, Failure> {
+    let ask = |slots: SlotRange| {
+        let query = ColdTierQuery {
+            first_slot: slots.first.0.into(),
+            last_slot: slots.last.0.into(),
+            segment_id: segment.iter().flat_map(|id| id.0.to_be_bytes()).collect(),
+        };
+        async move {
+            let answer = router.query(slots.first, query, deadline).await??;
+            Ok((slots.first, answer))
+        }
+    };
+    router.ask_all(deadline, ask).await
+}

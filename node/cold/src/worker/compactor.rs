@@ -1,0 +1,208 @@
+//! Compacts segments: rewrites those with deleted, erased or expired messages, so that the object
+//! store does not keep such messages permanently. It also merges small segments, so that a quiet
+//! shard does not have one file for each day.
+//!
+//! To compact a segment, the node loads all referenced messages of it back into the shard's state.
+//! They are offloaded again together with other old messages. Then no shard refers to the segment,
+//! and it is deleted ([`crate::worker::collector`]).
+//!
+//! Has no state: the cold tier has the pending requests.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use carillon_base::clock;
+use carillon_core::offloading::{OffloadedRange, SegmentId};
+use carillon_core::read;
+use carillon_log::failpoint;
+use carillon_worker::LocalReplica;
+use tokio::time::Instant;
+
+use crate::worker::offloader::{LingerStarts, Offloader};
+use crate::{ColdError, TIME_SHIFT};
+
+/// Timeout for loading one range back.
+const REHYDRATE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A segment is compacted when one part in this many of its messages has expired.
+const DELETED_PARTS: u64 = 4;
+/// A shard's part of a segment is small below this size, in bytes.
+const SMALL_BYTES: u64 = 1 << 20;
+/// Number of small segments from which they are merged.
+const SMALL_SEGMENTS_MIN: usize = 16;
+/// Maximum number of segments that are merged at once. Their messages are in the state meanwhile.
+const SMALL_SEGMENTS_TOGETHER: usize = 32;
+
+/// The blocks of a segment that a shard refers to.
+#[derive(Default)]
+struct SegmentUse {
+    /// The offsets of the blocks.
+    blocks: BTreeSet<u64>,
+    bytes: u64,
+}
+
+/// The creation time of a segment, which is the first part of its id.
+fn created_at_ms(segment: SegmentId) -> i64 {
+    i64::try_from(segment.0 >> TIME_SHIFT).unwrap_or(i64::MAX)
+}
+
+impl Offloader {
+    /// Compacts the due segments of a shard, one after the other, since their messages are in the
+    /// state meanwhile. With `is_requested`, recent segments are due as well. Returns the number of
+    /// damaged segments that could not be compacted.
+    ///
+    /// # Errors
+    /// When the object store does not answer, or rejects a write.
+    pub(super) async fn compact(
+        &self,
+        replica: &Arc<dyn LocalReplica>,
+        linger_starts: &mut LingerStarts,
+        is_requested: bool,
+    ) -> anyhow::Result<u32> {
+        let before_ms = clock::ago(self.cold.config().compact_after).0;
+        let (shard, mut damaged, mut small) = (replica.shard().0, 0, Vec::new());
+        for (segment, needed) in self.segments(replica).await? {
+            if !replica.is_active() {
+                return Ok(damaged);
+            }
+            let is_due = if is_requested || created_at_ms(segment) < before_ms {
+                self.is_due(replica, segment, is_requested).await
+            } else {
+                Ok(false)
+            };
+            let rehydrated = match is_due {
+                Ok(false) => {
+                    small.extend((needed.bytes < SMALL_BYTES).then_some(segment));
+                    continue;
+                }
+                Ok(true) => self.rehydrate_segment(replica, segment).await,
+                Err(error @ ColdError::Damaged { .. }) => Err(error.into()),
+                Err(error) => return Err(error.into()),
+            };
+            match rehydrated {
+                Ok(ranges) => {
+                    tracing::info!(shard, %segment, ranges = ranges, "rewriting offloaded messages without deleted ones");
+                    self.offload_shard(replica, linger_starts).await?;
+                }
+                Err(error) => {
+                    let error = format!("{error:#}");
+                    tracing::warn!(shard, %segment, error, "cannot compact cold tier segment; it keeps deleted messages");
+                    damaged += 1;
+                }
+            }
+        }
+        if small.len() < SMALL_SEGMENTS_MIN {
+            return Ok(damaged);
+        }
+        for together in small.chunks(SMALL_SEGMENTS_TOGETHER) {
+            for segment in together {
+                if let Err(error) = self.rehydrate_segment(replica, *segment).await {
+                    let error = format!("{error:#}");
+                    tracing::warn!(shard, %segment, error, "cannot merge small cold tier segment");
+                }
+            }
+            let segments = together.len();
+            tracing::info!(shard, segments, "merging small cold tier segments");
+            self.offload_shard(replica, linger_starts).await?;
+        }
+        Ok(damaged)
+    }
+
+    /// The segments that a shard refers to.
+    async fn segments(
+        &self,
+        replica: &Arc<dyn LocalReplica>,
+    ) -> anyhow::Result<BTreeMap<SegmentId, SegmentUse>> {
+        let reader = replica.reader().clone();
+        let scan = move || {
+            let mut all: BTreeMap<SegmentId, SegmentUse> = BTreeMap::new();
+            read::each_offloaded(&reader, reader.slots(), &mut |range, _| {
+                let place = range.location;
+                let needed = all.entry(place.segment).or_default();
+                let mut at = place.at;
+                for block in &place.blocks {
+                    if needed.blocks.insert(at) {
+                        needed.bytes += u64::from(block.bytes);
+                    }
+                    at += u64::from(block.bytes);
+                }
+            });
+            all
+        };
+        Ok(tokio::task::spawn_blocking(scan).await?)
+    }
+
+    /// Whether a segment has deleted messages of the shard. Expired messages count only if there
+    /// are many, since some expire every day.
+    async fn is_due(
+        &self,
+        replica: &Arc<dyn LocalReplica>,
+        segment: SegmentId,
+        is_requested: bool,
+    ) -> Result<bool, ColdError> {
+        let index = self.cold.index(segment).await?;
+        let reader = replica.reader().clone();
+        let scan = move || {
+            let (slots, mut written, mut deleted) = (reader.slots(), 0, 0);
+            for had in index.conversation_ranges() {
+                let conversation = &had.conversation;
+                if !slots.contains(conversation.slot()) {
+                    continue;
+                }
+                let range = (had.first, had.last);
+                let has = read::offloaded_to(&reader, conversation, range, segment);
+                let missing = had.messages.saturating_sub(has);
+                let trimmed_through = read::trimmed_through(&reader, conversation);
+                let is_old = if is_requested {
+                    // Other messages of the conversation may have been deleted as well.
+                    trimmed_through >= had.last
+                } else {
+                    trimmed_through >= had.first
+                };
+                if missing > 0 && !is_old {
+                    return true;
+                }
+                written += had.messages;
+                deleted += missing;
+            }
+            deleted * DELETED_PARTS >= written.max(1)
+        };
+        let result = tokio::task::spawn_blocking(scan).await;
+        result.map_err(|error| ColdError::Store {
+            segment,
+            why: error.to_string(),
+        })
+    }
+
+    /// Loads all messages of a shard in a segment back into its state. Returns the number of
+    /// ranges.
+    async fn rehydrate_segment(
+        &self,
+        replica: &Arc<dyn LocalReplica>,
+        segment: SegmentId,
+    ) -> anyhow::Result<usize> {
+        let reader = replica.reader().clone();
+        let find = move || {
+            let mut ranges: Vec<OffloadedRange> = Vec::new();
+            read::each_offloaded(&reader, reader.slots(), &mut |range, _| {
+                if range.location.segment == segment {
+                    ranges.push(range);
+                }
+            });
+            ranges
+        };
+        let ranges = tokio::task::spawn_blocking(find).await?;
+        for range in &ranges {
+            let deadline = Instant::now() + REHYDRATE_TIMEOUT;
+            let (of, last) = (&range.conversation, range.last);
+            let back = self.context.router.rehydrate(of, last, deadline);
+            anyhow::ensure!(
+                back.await?.is_ok(),
+                "cannot read messages through {} of {of} from the cold tier",
+                last.0
+            );
+            failpoint::hit("cold.rehydrated");
+        }
+        Ok(ranges.len())
+    }
+}

@@ -1,0 +1,58 @@
+//! Deletes uploads that no message referred to in time, and files whose retention has ended.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use object_store::Error;
+
+use crate::{FileState, Media};
+use carillon_base::clock;
+
+impl Media {
+    /// Deletes all expired files. A failed deletion is retried in the next run.
+    pub async fn collect(&self) {
+        self.delete_older(FileState::New, self.config.orphan_ttl)
+            .await;
+        // An upload may be repeated until its URL expires.
+        let claim_ttl = self.config.url_ttl + self.config.orphan_ttl;
+        self.delete_older(FileState::Claimed, claim_ttl).await;
+        if let Some(retention) = self.config.retention {
+            self.delete_older(FileState::Referenced, retention).await;
+        }
+    }
+
+    /// Deletes the files of a state that are older than `age`. The store lists and deletes a page
+    /// at a time, so memory use does not grow with the number of files.
+    async fn delete_older(&self, state: FileState, age: Duration) {
+        let before_ms = clock::ago(age).0;
+        let old =
+            self.files
+                .list(Some(&self.folder(state)))
+                .try_filter_map(move |file| async move {
+                    let is_old = file.last_modified.timestamp_millis() < before_ms;
+                    Ok(is_old.then_some(file.location))
+                });
+        let mut outcomes = self.files.delete_stream(old.boxed());
+        let (mut deleted, mut failures, mut last_failure) = (0_u64, 0_u64, None);
+        while let Some(outcome) = outcomes.next().await {
+            match outcome {
+                Ok(_) => deleted += 1,
+                // A message referred to the upload meanwhile, so it was moved.
+                Err(Error::NotFound { .. }) => {}
+                Err(error) => {
+                    failures += 1;
+                    last_failure = Some(error);
+                }
+            }
+        }
+        if !matches!(state, FileState::Claimed) {
+            self.metrics.deleted.inc_by(deleted);
+        }
+        self.metrics.failures.inc_by(failures);
+        if let Some(error) = last_failure {
+            tracing::warn!(?state, deleted, failures, %error, "cannot delete expired uploads; will retry");
+        } else if deleted > 0 {
+            tracing::info!(?state, deleted, "deleted expired uploads");
+        }
+    }
+}

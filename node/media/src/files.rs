@@ -1,0 +1,403 @@
+//! The records of uploaded files in the shards, and the timers that end their life.
+//! [`carillon_core::files`] describes the steps.
+//!
+//! Owner of the state: the keys of the timers that run on this node.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use carillon_base::error::{Failure, Reason};
+use carillon_base::limits::QUERIES_CONCURRENT_MAX;
+use carillon_control::map::{AdvanceReferenceRebuild, MetaState, RecordRewind};
+use carillon_core::command::{ChangeFile, RunTimer};
+use carillon_core::files::{FileChange, FileInfo, FileName, FileTimer, Holder, MediaId};
+use carillon_core::records::{FileRecord, FileState, Record as _};
+use carillon_core::timers::Timer;
+use carillon_core::{SLOTS, Slot, TimestampMs, UserId};
+use carillon_proto::internal::{FileHolder, FileHoldersQuery, FileUseQuery, FilesQuery};
+use carillon_routing::cluster::Cluster;
+use carillon_routing::router::Router;
+use carillon_routing::scatter_gather::in_order;
+use futures_util::future::{join_all, try_join_all};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::{Media, Upload};
+
+/// Timeout for one command or query that has no caller's deadline.
+const SHARD_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of timers that run on a node. The others stay due.
+const TIMERS_RUNNING_MAX: usize = 1_024;
+/// Time until a failed deletion of an object is repeated.
+const STORE_RETRY_INTERVAL: Duration = Duration::from_secs(60);
+/// Time until a node looks again whether it may delete an object.
+const FOREIGN_RETRY_INTERVAL: Duration = Duration::from_secs(60 * 60);
+/// Time until a node looks again whether the references are rebuilt.
+const REBUILD_RETRY_INTERVAL: Duration = Duration::from_secs(5 * 60);
+/// Maximum number of slots in a step of that rebuild. The meta group stores the end of each step.
+const REBUILD_STEP_SLOTS_MAX: u16 = 64;
+/// The deletion delay on a node without `[media]`.
+const DELAY_DEFAULT: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// What has become of the object of a deleted file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purge {
+    /// It is gone.
+    Done,
+    /// It stays, because another cluster may need it, or this node has no `[media]`.
+    Foreign,
+}
+
+/// Creates, reads and deletes the records of files, and deletes their objects.
+pub struct Files {
+    media: Option<Arc<Media>>,
+    router: Arc<Router>,
+    cluster: Arc<Cluster>,
+    /// The rewind that this node has caused, until the meta group has recorded it.
+    rewind: watch::Receiver<Option<RecordRewind>>,
+    /// Time from the release of a reference to its removal.
+    deletion_delay: Duration,
+    running: Mutex<BTreeSet<Vec<u8>>>,
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// See [`Files::owns_store`]. `is_told` is `media.delete_restored_files`.
+fn owns_store(meta: &MetaState, is_told: bool) -> bool {
+    !meta.is_read_only() && (meta.restored_from.is_none() || meta.promotion.is_some() || is_told)
+}
+
+fn shard_deadline() -> Instant {
+    Instant::now() + SHARD_TIMEOUT
+}
+
+impl Files {
+    /// Files outlive their last use by `archive_retention`, so that each point in time of the log
+    /// archive has its files.
+    pub fn new(
+        media: Option<Arc<Media>>,
+        router: Arc<Router>,
+        cluster: Arc<Cluster>,
+        rewind: watch::Receiver<Option<RecordRewind>>,
+        archive_retention: Option<Duration>,
+    ) -> Arc<Self> {
+        let orphan_ttl = media.as_ref().map(|media| media.config.orphan_ttl);
+        let orphan_ttl = orphan_ttl.unwrap_or(DELAY_DEFAULT);
+        Arc::new(Self {
+            media,
+            router,
+            cluster,
+            rewind,
+            deletion_delay: orphan_ttl.max(archive_retention.unwrap_or_default()),
+            running: Mutex::default(),
+        })
+    }
+
+    /// Stores the record of a new upload.
+    pub async fn create(
+        &self,
+        media: &Media,
+        upload: &Upload,
+        uploader: &UserId,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let info = FileInfo {
+            uploader: uploader.clone(),
+            name: FileName::default(),
+            mime_type: upload.mime_type.clone(),
+        };
+        let change = FileChange::Create {
+            info: Box::new(info),
+            cluster_id: self.cluster.meta().cluster_id.clone(),
+            unused_ms: millis(media.config.url_ttl + media.config.orphan_ttl),
+        };
+        self.change(upload.id, change, deadline).await
+    }
+
+    /// Adds a holder's reference to each file. Call it before the holder stores its use.
+    ///
+    /// # Errors
+    /// MEDIA_NOT_FOUND if a file is deleted.
+    pub async fn refer(
+        &self,
+        holder: &Holder,
+        by: &UserId,
+        files: Vec<(MediaId, FileName)>,
+    ) -> Result<(), Failure> {
+        let mut changes = Vec::with_capacity(files.len());
+        for (file, name) in files {
+            let (holder, by) = (holder.clone(), by.clone());
+            let change = FileChange::Refer { holder, by, name };
+            changes.push(self.change(file, change, shard_deadline()));
+        }
+        try_join_all(changes).await?;
+        Ok(())
+    }
+
+    /// Reads the records of files, in their order.
+    pub async fn records(
+        &self,
+        files: &[MediaId],
+        deadline: Instant,
+    ) -> Result<Vec<Option<FileRecord>>, Failure> {
+        let router = &*self.router;
+        let ask = |slot: Slot, part: Vec<MediaId>| async move {
+            let urls = part.iter().map(ToString::to_string).collect();
+            let answer = router.query(slot, FilesQuery { urls }, deadline).await??;
+            Ok::<Vec<Bytes>, Failure>(answer.records)
+        };
+        let answers = router.ask_shards(files, MediaId::slot, deadline, ask);
+        let answers = in_order(files.len(), answers.await?);
+        let answers = answers.ok_or_else(|| Failure::internal("a shard has left out a file"))?;
+        let mut records = Vec::with_capacity(answers.len());
+        for encoded in answers {
+            let record = (!encoded.is_empty()).then(|| FileRecord::decode(&encoded));
+            let record = record.transpose();
+            records.push(record.map_err(|error| Failure::internal(error.to_string()))?);
+        }
+        Ok(records)
+    }
+
+    /// Deletes files and their objects, whatever refers to them.
+    ///
+    /// # Errors
+    /// When a shard or the store does not answer. The timers then delete the remaining objects of
+    /// the files that are marked.
+    pub async fn delete(&self, files: &[MediaId]) -> Result<Purge, Failure> {
+        // Mark all files first, so that an outage of the store leaves none readable.
+        for part in files.chunks(QUERIES_CONCURRENT_MAX) {
+            let mut changes = Vec::with_capacity(part.len());
+            for file in part {
+                changes.push(self.change(*file, FileChange::Delete, shard_deadline()));
+            }
+            try_join_all(changes).await?;
+        }
+        let mut all = Purge::Done;
+        for part in files.chunks(QUERIES_CONCURRENT_MAX) {
+            let mut purges = Vec::with_capacity(part.len());
+            for file in part {
+                purges.push(self.purge(*file));
+            }
+            for purge in join_all(purges).await {
+                if purge? == Purge::Foreign {
+                    all = Purge::Foreign;
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    /// Whether no other cluster needs objects in the store. A restored cluster may share it with
+    /// its source. A promoted standby has replaced its source.
+    pub fn owns_store(&self) -> bool {
+        let is_told = (self.media.as_ref()).is_some_and(|media| media.config.delete_restored_files);
+        owns_store(&self.cluster.meta(), is_told)
+    }
+
+    /// Runs a due timer in a task of its own, so that a slow store delays no other timer. Does
+    /// nothing if it runs already.
+    pub fn start_timer(self: &Arc<Self>, at: TimestampMs, timer: FileTimer) {
+        let key = timer.clone().key(at).to_vec();
+        let mut running = self.running.lock();
+        if running.len() >= TIMERS_RUNNING_MAX || !running.insert(key.clone()) {
+            return;
+        }
+        drop(running);
+        let files = self.clone();
+        tokio::spawn(async move {
+            if let Err(failure) = files.run_timer(at, timer).await {
+                tracing::debug!(?failure, "cannot run the timer of a file; will retry");
+            }
+            files.running.lock().remove(&key);
+        });
+    }
+
+    async fn run_timer(&self, at: TimestampMs, timer: FileTimer) -> Result<(), Failure> {
+        let run = RunTimer {
+            at,
+            timer: Timer::File(timer.clone()),
+        };
+        match timer {
+            FileTimer::ReportUse(_, file, holder) => {
+                let change = FileChange::Recheck(holder);
+                self.change(file, change, shard_deadline()).await?;
+                self.router.command(&run, shard_deadline()).await??;
+            }
+            FileTimer::ReleaseAll(_) => {
+                self.router.command(&run, shard_deadline()).await??;
+            }
+            FileTimer::CheckReference(check, file, holder) => {
+                let slot = holder.slot();
+                let query = FileUseQuery {
+                    slot: slot.0.into(),
+                    holder: holder.encoded(),
+                    url: file.to_string(),
+                };
+                let answer = self.router.query(slot, query, shard_deadline()).await??;
+                let change = FileChange::Checked {
+                    holder,
+                    check,
+                    is_used: answer.is_used,
+                    delay_ms: millis(self.deletion_delay),
+                };
+                self.change(file, change, shard_deadline()).await?;
+            }
+            FileTimer::Delete(file) => {
+                if self.may_lack_references(file).await? {
+                    let delay_ms = millis(REBUILD_RETRY_INTERVAL);
+                    let change = FileChange::Postpone { delay_ms };
+                    return self.change(file, change, shard_deadline()).await;
+                }
+                self.router.command(&run, shard_deadline()).await??;
+                let delay_ms = match self.purge(file).await {
+                    Ok(Purge::Done) => return Ok(()),
+                    Ok(Purge::Foreign) => millis(FOREIGN_RETRY_INTERVAL),
+                    Err(_) => millis(STORE_RETRY_INTERVAL),
+                };
+                let change = FileChange::Postpone { delay_ms };
+                self.change(file, change, shard_deadline()).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a file is not yet deleted, and a rewind may have lost its references.
+    async fn may_lack_references(&self, file: MediaId) -> Result<bool, Failure> {
+        let is_rewinding = self.rewind.borrow().is_some();
+        if !is_rewinding && self.cluster.meta().reference_rebuild.is_none() {
+            return Ok(false);
+        }
+        let records = self.records(&[file], shard_deadline()).await?;
+        Ok(records.iter().flatten().any(FileRecord::is_stored))
+    }
+
+    /// Runs the step of the rebuild after a rewind that begins with the slot `first`. Each use in
+    /// its slots gets its reference back, and each reference is checked. Returns the next slot.
+    ///
+    /// # Errors
+    /// When a shard or the meta group does not answer. The step can be repeated.
+    pub async fn rebuild_references(
+        &self,
+        rewound_at: TimestampMs,
+        first: Slot,
+    ) -> Result<Option<Slot>, Failure> {
+        let shard = self.router.shard_of(first);
+        let end_max = SLOTS.min(first.0 + REBUILD_STEP_SLOTS_MAX);
+        let end = (first.0 + 1..end_max).find(|slot| self.router.shard_of(Slot(*slot)) != shard);
+        let end = end.unwrap_or(end_max);
+        for of_references in [false, true] {
+            let mut query = FileHoldersQuery {
+                first_slot: first.0.into(),
+                last_slot: (end - 1).into(),
+                of_references,
+                ..FileHoldersQuery::default()
+            };
+            loop {
+                let page = self.router.query(first, query.clone(), shard_deadline());
+                let page = page.await??;
+                self.recheck(&page.holders).await?;
+                if page.next_after_key.is_empty() {
+                    break;
+                }
+                query.after_key = page.next_after_key;
+            }
+        }
+        let next = (end < SLOTS).then_some(Slot(end));
+        let command = AdvanceReferenceRebuild { rewound_at, next };
+        let reply = self.router.meta(command, shard_deadline()).await?;
+        reply.map_err(|error| Failure::internal(error.to_string()))?;
+        Ok(next)
+    }
+
+    async fn recheck(&self, holders: &[FileHolder]) -> Result<(), Failure> {
+        for part in holders.chunks(QUERIES_CONCURRENT_MAX) {
+            let mut changes = Vec::with_capacity(part.len());
+            for FileHolder { url, holder } in part {
+                let parsed = MediaId::parse(url).zip(Holder::decode(holder).ok());
+                let (file, holder) =
+                    parsed.ok_or_else(|| Failure::internal("a shard named an invalid holder"))?;
+                changes.push(self.change(file, FileChange::Recheck(holder), shard_deadline()));
+            }
+            try_join_all(changes).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the object of a file, if its record says that it is deleted. That state is final.
+    async fn purge(&self, file: MediaId) -> Result<Purge, Failure> {
+        let record = self.records(&[file], shard_deadline()).await?.pop();
+        let Some(record) = record.flatten() else {
+            return Ok(Purge::Done);
+        };
+        let change = match record.state {
+            FileState::Stored(_) => return Ok(Purge::Done),
+            FileState::Deleted(_) => FileChange::Purged,
+            FileState::Purged => FileChange::Remove,
+        };
+        let is_own = record.cluster_id == self.cluster.meta().cluster_id || self.owns_store();
+        let Some(media) = self.media.as_ref().filter(|_| is_own) else {
+            return Ok(Purge::Foreign);
+        };
+        media.delete(file).await?;
+        self.change(file, change, shard_deadline()).await?;
+        Ok(Purge::Done)
+    }
+
+    async fn change(
+        &self,
+        file: MediaId,
+        change: FileChange,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
+        let command = ChangeFile { file, change };
+        Ok(self.router.command(&command, deadline).await??)
+    }
+}
+
+impl Purge {
+    /// An error unless the objects are gone.
+    ///
+    /// # Errors
+    /// MEDIA_NOT_CONFIGURED, with what the operator must do.
+    pub fn ensure_done(self) -> Result<(), Failure> {
+        if self == Purge::Done {
+            return Ok(());
+        }
+        let message = "files stay in the object store, because they are those of the cluster from \
+                       which this one was restored, or a node has no [media]; once the source no \
+                       longer uses the store, set media.delete_restored_files and try again";
+        Err(Failure::new(Reason::MediaNotConfigured, message))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use carillon_control::map::{Promotion, RestoredFrom};
+
+    use super::*;
+
+    #[test]
+    fn restored_cluster_deletes_files_of_its_source_only_if_told_or_promoted() {
+        let mut meta = MetaState::default();
+        assert!(owns_store(&meta, false));
+        meta.restored_from = Some(RestoredFrom {
+            store: "s3://chat".to_owned(),
+            backup: "source/first".to_owned(),
+            is_standby: false,
+        });
+        assert!(!owns_store(&meta, false));
+        assert!(owns_store(&meta, true));
+        meta.promotion = Some(Promotion {
+            source_cluster_id: "source".to_owned(),
+            replayed_through: TimestampMs(1),
+            history_generation: None,
+            rewound_at: TimestampMs(0),
+        });
+        assert!(owns_store(&meta, false));
+    }
+}

@@ -1,0 +1,168 @@
+//! The questions of a batch to other shards and nodes. Each has a short deadline, and a default.
+//!
+//! Has no state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use carillon_base::clock;
+use carillon_base::error::Failure;
+use carillon_core::decision::Pending;
+use carillon_core::notifications::{SourceQuery, SummaryQuery};
+use carillon_core::read::{LargeGroupSummaries, LargeGroupSummary, UnreadRows};
+use carillon_core::{DeviceId, NodeId, Slot, TimestampMs, UserId};
+use carillon_proto::{internal, v1};
+use carillon_routing::notifications::{Source, Unanswered};
+use carillon_routing::operation::OperationError;
+use carillon_worker::LocalReplica;
+use futures_util::future::join_all;
+use tokio::time::Instant;
+
+use super::Notifications;
+use super::payload::Names;
+
+/// Time limit for the sources. Without its source a notification is postponed.
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time limit for what a notification can do without: activity, names and badges.
+const DETAIL_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum number of summaries of large groups that a batch asks for at once.
+const SUMMARIES_MAX: usize = 512;
+
+/// The active devices of a user, each with the time of its last frame.
+pub(super) type Active = Vec<(DeviceId, TimestampMs)>;
+
+impl Notifications {
+    /// What notifies, for each pending notification.
+    pub(super) async fn sources(&self, all: &[Pending]) -> Vec<Result<Option<Source>, Unanswered>> {
+        let mut queries: Vec<SourceQuery> = Vec::new();
+        for pending in all {
+            queries.extend(pending.source_query.clone());
+        }
+        let (router, deadline) = (&self.context.router, Instant::now() + SOURCE_TIMEOUT);
+        let answers = router.notification_sources(&queries, deadline).await;
+        let mut answers = answers.into_iter();
+        let source = |pending: &Pending| match pending.source_query {
+            Some(_) => answers.next().unwrap_or(Err(Unanswered)),
+            None => Ok(None),
+        };
+        all.iter().map(source).collect()
+    }
+
+    /// The user's active devices, for each pending notification. Asks each node once.
+    pub(super) async fn active_devices(&self, all: &[Pending]) -> Vec<Active> {
+        let mut by_node: BTreeMap<NodeId, Vec<(usize, DeviceId)>> = BTreeMap::new();
+        for (position, pending) in all.iter().enumerate() {
+            // Otherwise it can only cause `CLEAR`, which active devices get, too.
+            if pending.source_query.is_some() || pending.custom().is_some() {
+                for (device, node) in &pending.connected {
+                    by_node
+                        .entry(*node)
+                        .or_default()
+                        .push((position, device.clone()));
+                }
+            }
+        }
+        let (context, deadline) = (&self.context, Instant::now() + DETAIL_TIMEOUT);
+        let mut calls = Vec::new();
+        for (node, devices) in &by_node {
+            let mut named = Vec::new();
+            for (position, device) in devices {
+                named.push((all[*position].user.clone(), device.clone()));
+            }
+            calls.push(
+                context
+                    .calls
+                    .active_devices(&*context.sessions, *node, named, deadline),
+            );
+        }
+        let answers = join_all(calls).await;
+        let mut active = vec![Active::new(); all.len()];
+        for (devices, frames) in by_node.into_values().zip(answers) {
+            for ((position, device), frame_at) in devices.into_iter().zip(frames) {
+                active[position].extend(frame_at.map(|at| (device, at)));
+            }
+        }
+        active
+    }
+
+    /// The names of users. Leaves out those whose shard does not answer.
+    pub(super) async fn names(&self, users: BTreeSet<UserId>) -> Names {
+        let (router, deadline) = (&self.context.router, Instant::now() + DETAIL_TIMEOUT);
+        let ask = |slot: Slot, users: Vec<UserId>| {
+            let query = internal::UsersQuery {
+                user_ids: users.iter().map(|user| user.as_str().to_owned()).collect(),
+                now_ms: clock::now().0,
+                is_brief: true,
+                reader_id: String::new(),
+            };
+            async move {
+                match router.query(slot, query, deadline).await {
+                    Ok(Ok(answer)) => Ok(answer.users),
+                    Err(OperationError::Moved) => Err(Failure::from(OperationError::Moved)),
+                    Ok(Err(_)) | Err(_) => Ok(Vec::<v1::User>::new()),
+                }
+            }
+        };
+        let users = Vec::from_iter(users);
+        let answers = router.ask_shards(&users, UserId::slot, deadline, ask).await;
+        let users = answers
+            .unwrap_or_default()
+            .into_iter()
+            .flat_map(|(_, users)| users);
+        let profiles = users.filter_map(|user| user.profile);
+        profiles
+            .map(|profile| (profile.user_id, profile.name))
+            .collect()
+    }
+
+    /// Asks the shards of large groups for their parts of the badges.
+    pub(super) async fn complete_badges(&self, badges: &mut Badges) {
+        let (router, deadline) = (&self.context.router, Instant::now() + DETAIL_TIMEOUT);
+        for queries in badges.queries.chunks(SUMMARIES_MAX) {
+            badges.answers.extend(if Instant::now() < deadline {
+                router.member_summaries(queries, deadline).await
+            } else {
+                vec![Err(Unanswered); queries.len()]
+            });
+        }
+    }
+}
+
+/// The parts of the badges of some users of a shard.
+pub(super) struct Badges {
+    rows: BTreeMap<UserId, (UnreadRows, LargeGroupSummaries)>,
+    queries: Vec<SummaryQuery>,
+    /// One for each query, after [`Notifications::complete_badges`].
+    answers: Vec<Result<Option<LargeGroupSummary>, Unanswered>>,
+}
+
+impl Badges {
+    /// Reads what the users' shard knows, so it may block.
+    pub fn read(replica: &dyn LocalReplica, users: &[&UserId]) -> Self {
+        let all = replica.unread_rows_of_all(users);
+        let (mut rows, mut queries) = (BTreeMap::new(), Vec::new());
+        for (&user, of_user) in users.iter().zip(all) {
+            queries.extend(of_user.summary_queries(user));
+            rows.insert(user.clone(), (of_user, LargeGroupSummaries::new()));
+        }
+        Self {
+            rows,
+            queries,
+            answers: Vec::new(),
+        }
+    }
+
+    /// The badge of each user. Leaves out those for whom a shard has not answered.
+    pub fn counts(mut self) -> BTreeMap<UserId, u64> {
+        for (query, answer) in self.queries.into_iter().zip(self.answers) {
+            match (answer, self.rows.get_mut(&query.user)) {
+                (Ok(Some(summary)), Some((_, all))) => _ = all.insert(query.conversation, summary),
+                (Ok(_), _) => {}
+                (Err(Unanswered), _) => _ = self.rows.remove(&query.user),
+            }
+        }
+        let (now, all) = (clock::now(), self.rows.into_iter());
+        all.map(|(user, (rows, summaries))| (user, rows.badge(&summaries, now)))
+            .collect()
+    }
+}

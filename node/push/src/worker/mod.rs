@@ -1,0 +1,450 @@
+//! Sends the pending notifications of the shards that this node leads. `docs/chat/push.md` has the
+//! rules, and `carillon_core::notifications` the steps.
+//!
+//! The jobs in a shard's state are the source of truth. One task takes the due jobs of all shards
+//! in rounds, by priority, as far as `push.sends_per_s` allows. Without due jobs it sleeps.
+//! The threads that serve clients only pass on small batches. Reads, encryption and requests run on
+//! threads with a low priority, and the node proposes the commands for one shard at a time.
+//!
+//! Code map:
+//! - `due`: the schedule of a shard, and the claims on its running jobs.
+//! - `batch`: decides on pending notifications, and sends them. `lookups`: its questions to other
+//!   shards and nodes. `payload`: what it sends. `reports`: stores the results.
+//! - `pace`: the rates and delays. `metrics`: the counters.
+//!
+//! Owner of the state: [`Notifications`]. Invariant: a job that must wait longer than a second for
+//! a provider waits in the shard's state, and not in memory.
+
+mod batch;
+mod decisions;
+mod due;
+mod lookups;
+mod metrics;
+mod pace;
+mod payload;
+mod reports;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use carillon_base::background::BackgroundRuntime;
+use carillon_base::clock;
+use carillon_base::error::Failure;
+use carillon_config::push::PushConfig;
+use carillon_core::decision::Delays;
+use carillon_core::notifications::{DueJob, JobStep, Priority, Wakeup};
+use carillon_core::read::{self, JobPlan};
+use carillon_core::{ShardId, TimestampMs, UserId};
+use carillon_routing::calls::PeerCalls;
+use carillon_routing::cluster::Cluster;
+use carillon_routing::router::Router;
+use carillon_routing::sessions::Sessions;
+use carillon_worker::{LocalReplica, LocalReplicas, MemoizingView, ShardObserver};
+use futures_util::future::try_join_all;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use self::due::{Claim, Room, ShardJobs};
+pub use self::metrics::NotificationMetrics;
+use self::pace::{Budget, EarlyRetries, PagePace};
+use self::reports::Reports;
+use crate::Providers;
+
+/// Minimum time between two rounds. What becomes due meanwhile shares queries and log entries.
+const ROUND_INTERVAL: Duration = Duration::from_millis(20);
+/// Maximum number of jobs in a batch. Its shard applies nothing else during its command.
+const BATCH_JOBS_MAX: usize = 64;
+/// Maximum number of members who are told at once, for the same reason.
+const TOLD_MEMBERS_MAX: usize = 64;
+/// Number of members that a large group tells before it stores its progress, and lets other groups
+/// go on.
+const SUBPAGE_MEMBERS: usize = 1_024;
+/// Maximum number of large groups that keep the later subpages of a page in memory. The others read
+/// their members again for each subpage.
+const PAGES_MAX: usize = 64;
+/// Maximum number of running jobs of one priority on this node.
+const RUNNING_JOBS_MAX: usize = 1_024;
+/// Time limit for commands.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time for which a job stays claimed after its command has failed.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What [`Notifications`] works with.
+pub struct NotificationContext {
+    /// The clients of the providers.
+    pub providers: Arc<Providers>,
+    /// The replicas of this node.
+    pub replicas: Arc<dyn LocalReplicas>,
+    /// The router for operations of this node.
+    pub router: Arc<Router>,
+    /// The cluster as this node knows it.
+    pub cluster: Arc<Cluster>,
+    /// The clients for calls to other nodes.
+    pub calls: Arc<PeerCalls>,
+    /// The sessions of this node.
+    pub sessions: Arc<dyn Sessions>,
+    /// The metrics.
+    pub metrics: NotificationMetrics,
+}
+
+/// The worker that sends the notifications of this node's shards.
+pub struct Notifications {
+    context: NotificationContext,
+    delays: Delays,
+    /// Reads the store, encrypts, and has the connections to the providers.
+    background: BackgroundRuntime,
+    /// The shards that this node leads; none while the cluster is a standby or demoted.
+    shards: Mutex<BTreeMap<ShardId, Arc<ShardJobs>>>,
+    /// Notified when a job may be due earlier than before.
+    wake: Notify,
+    budget: Mutex<Budget>,
+    /// The number of claims, for each of [`Priority::ALL`].
+    running: [AtomicUsize; 3],
+    pages: Mutex<PagePace>,
+    page_permits: Semaphore,
+    /// One large group at a time scans its members.
+    scan_permit: Semaphore,
+    early_retries: Mutex<EarlyRetries>,
+    reports: Reports,
+}
+
+/// A shard that this node leads.
+type LedShard = (Arc<ShardJobs>, Arc<dyn LocalReplica>);
+
+impl Notifications {
+    /// Creates the worker. It sends nothing before [`Self::run`].
+    pub fn new(
+        config: &PushConfig,
+        context: NotificationContext,
+        background: BackgroundRuntime,
+    ) -> Arc<Self> {
+        let millis = |delay: Duration| u32::try_from(delay.as_millis()).unwrap_or(u32::MAX);
+        let now = Instant::now();
+        Arc::new(Self {
+            context,
+            background,
+            delays: Delays {
+                delay_ms: millis(config.delay),
+                while_active_ms: millis(config.delay_while_active),
+            },
+            shards: Mutex::default(),
+            wake: Notify::new(),
+            budget: Mutex::new(Budget::new(config.sends_per_s, now)),
+            running: Default::default(),
+            pages: Mutex::new(PagePace::new(config.sends_per_s, now)),
+            page_permits: Semaphore::new(PAGES_MAX),
+            scan_permit: Semaphore::new(1),
+            early_retries: Mutex::new(EarlyRetries::new(config.sends_per_s, now)),
+            reports: Reports::default(),
+        })
+    }
+
+    /// Runs the due jobs until the node stops.
+    pub async fn run(self: Arc<Self>) {
+        tokio::spawn(self.clone().store_reports());
+        loop {
+            let now = clock::now();
+            let next_at = self.next_times().into_iter().min();
+            match next_at {
+                None => self.wake.notified().await,
+                Some(at) if at > now => {
+                    let _ = timeout(between(now, at), self.wake.notified()).await;
+                }
+                Some(_) => {
+                    let end = Instant::now() + ROUND_INTERVAL;
+                    self.round(now).await;
+                    sleep_until(end).await;
+                }
+            }
+        }
+    }
+
+    /// How long the oldest due job has waited for this node.
+    pub fn lag(&self) -> Duration {
+        // A new leader does not know the times of its jobs yet.
+        let known = self.next_times().into_iter().filter(|at| at.0 > 0);
+        let oldest = known.min();
+        oldest.map_or(Duration::ZERO, |at| between(at, clock::now()))
+    }
+
+    fn led_shards(&self) -> Vec<LedShard> {
+        let shards = self.shards.lock().clone();
+        let led = shards.into_iter().filter_map(|(shard, jobs)| {
+            let replica = self.context.replicas.get(shard)?;
+            replica.is_active().then_some((jobs, replica))
+        });
+        led.collect()
+    }
+
+    /// When each shard must be read next, for each priority.
+    fn next_times(&self) -> Vec<TimestampMs> {
+        let mut times = Vec::new();
+        for (jobs, _) in self.led_shards() {
+            for priority in Priority::ALL {
+                times.extend(jobs.next_at(priority));
+            }
+        }
+        times
+    }
+
+    /// Starts the jobs that were due at `now`, as far as the limits allow.
+    async fn round(self: &Arc<Self>, now: TimestampMs) {
+        self.budget.lock().refill(Instant::now());
+        let shards = self.led_shards();
+        for priority in Priority::ALL {
+            while let Some(room) = self.room(priority)
+                && let Some((jobs, replica)) = longest_due(&shards, priority, now)
+            {
+                let (worker, reader) = (self.clone(), replica.reader().clone());
+                let claim = move || jobs.claim(&worker, &reader, priority, now, room);
+                let Some(claimed) = self.in_background(claim).await else {
+                    return;
+                };
+                for claim in claimed.others {
+                    tokio::spawn(self.clone().run_job(replica.clone(), claim));
+                }
+                if !claimed.pending.is_empty() {
+                    tokio::spawn(self.clone().run_batch(replica, claimed.pending));
+                }
+            }
+        }
+    }
+
+    fn running(&self, priority: Priority) -> &AtomicUsize {
+        &self.running[priority as usize - 1]
+    }
+
+    /// The limits of the next batch; none if no job may start.
+    fn room(&self, priority: Priority) -> Option<Room> {
+        let running = self.running(priority).load(Ordering::Relaxed);
+        let budget = self.budget.lock();
+        let room = Room {
+            jobs: RUNNING_JOBS_MAX.saturating_sub(running).min(BATCH_JOBS_MAX),
+            sends: budget.available(),
+        };
+        // Each batch has its own queries and log entries, so a large post starts no small ones.
+        let should_wait = priority == Priority::Bulk && !budget.has_saved(BATCH_JOBS_MAX);
+        (!room.is_empty() && !should_wait).then_some(room)
+    }
+
+    /// Runs a job that is no pending notification. It goes through all pages of members, so that
+    /// the other nodes need not wait for this node's sends.
+    async fn run_job(self: Arc<Self>, replica: Arc<dyn LocalReplica>, claim: Claim) {
+        let (mut previous, mut subpages, mut _page_permit) = (None, VecDeque::new(), None);
+        while replica.is_active() && replica.reader().slots().contains(claim.job.slot) {
+            if subpages.is_empty() {
+                _page_permit = None;
+                subpages = self
+                    .read_subpages(&*replica, &claim.job)
+                    .await
+                    .unwrap_or_default();
+                // The same page again: another leader has moved the job.
+                let first = subpages.front().map(|plan| plan.advance.clone());
+                if first == previous {
+                    return;
+                }
+                previous = first;
+                match (subpages.len() > 1).then(|| self.page_permits.try_acquire()) {
+                    Some(Ok(permit)) => _page_permit = Some(permit),
+                    _ => subpages.truncate(1),
+                }
+            }
+            let Some(plan) = subpages.pop_front() else {
+                return;
+            };
+            if let Err(error) = self.execute(&plan).await {
+                let shard = replica.shard().0;
+                tracing::debug!(shard, %error, "cannot run a job for notifications; will retry");
+                sleep(RETRY_INTERVAL).await;
+                return;
+            }
+            if !matches!(plan.advance.step, JobStep::Page { next: Some(_), .. }) {
+                return;
+            }
+        }
+    }
+
+    /// Reads the next steps of a job. It may scan all members, so it takes none of the workers that
+    /// direct notifications need.
+    async fn read_subpages(
+        &self,
+        replica: &dyn LocalReplica,
+        job: &DueJob,
+    ) -> Option<VecDeque<JobPlan>> {
+        let _permit = match job.due.priority {
+            Priority::Bulk => self.scan_permit.acquire().await.ok(),
+            Priority::Direct | Priority::Group => None,
+        };
+        let (reader, job) = (replica.reader().clone(), job.clone());
+        // This view yields its core during a long scan.
+        let read = move || read::job_plan(&MemoizingView::new(&reader), &job).map(subpages);
+        self.background.spawn_blocking(read).await.ok()?
+    }
+
+    /// Executes the commands of a plan. The members are told in small parts, each at its time, so
+    /// that no shard applies many at once.
+    async fn execute(&self, plan: &JobPlan) -> Result<(), Failure> {
+        let router = &self.context.router;
+        if let Some(notify) = &plan.notify {
+            let nodes = self.context.cluster.meta().map.nodes.len();
+            let parts = notify.users.chunks(TOLD_MEMBERS_MAX).map(|users| {
+                let mut at = Instant::now();
+                if notify.priority == Priority::Bulk {
+                    at = self.pages.lock().reserve(users.len(), nodes, at);
+                }
+                async move {
+                    sleep_until(at).await;
+                    let deadline = Instant::now() + COMMAND_TIMEOUT;
+                    router.notify_members(notify, users, deadline).await
+                }
+            });
+            try_join_all(Vec::from_iter(parts)).await?;
+        }
+        let deadline = Instant::now() + COMMAND_TIMEOUT;
+        router.advance_job(plan, deadline).await
+    }
+
+    /// Runs work that reads the store on a background thread. `None`: the node stops.
+    async fn in_background<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        let task = async {
+            std::thread::yield_now();
+            let result = work();
+            std::thread::yield_now();
+            result
+        };
+        self.background.spawn(task).await.ok()
+    }
+}
+
+impl ShardObserver for Notifications {
+    fn push_delay_ms(&self) -> Option<u32> {
+        Some(self.delays.delay_ms)
+    }
+
+    fn on_leadership_change(&self, shard: ShardId, is_leader: bool) {
+        let mut shards = self.shards.lock();
+        if is_leader && shard != ShardId::META {
+            shards.entry(shard).or_default().restart();
+            self.wake.notify_one();
+        } else {
+            shards.remove(&shard);
+        }
+    }
+
+    fn on_jobs_set(&self, shard: ShardId, wakeups: &[Wakeup]) {
+        // A later leader needs no wake-ups: it reads all slots.
+        let jobs = self.shards.lock().get(&shard).cloned();
+        if jobs.is_some_and(|jobs| jobs.note_new(wakeups, clock::now())) {
+            self.wake.notify_one();
+        }
+    }
+}
+
+/// Divides a page of members into plans of one subpage each. Sorts the members of a subpage, so
+/// that most of its parts have those of only one shard.
+fn subpages(mut plan: JobPlan) -> VecDeque<JobPlan> {
+    let mut subpages = VecDeque::new();
+    let users = plan
+        .notify
+        .as_mut()
+        .map(|notify| std::mem::take(&mut notify.users));
+    let mut rest = users.as_deref().unwrap_or_default();
+    loop {
+        let (mut subpage, mut users) = (plan.clone(), std::mem::take(&mut rest));
+        if users.len() > SUBPAGE_MEMBERS
+            && let JobStep::Page { next, .. } = &mut subpage.advance.step
+            && let JobStep::Page { after, .. } = &mut plan.advance.step
+        {
+            (users, rest) = users.split_at(SUBPAGE_MEMBERS);
+            *next = users.last().cloned();
+            after.clone_from(next);
+        }
+        if let Some(notify) = &mut subpage.notify {
+            notify.users = users.to_vec();
+            notify.users.sort_by_cached_key(UserId::slot);
+        }
+        subpages.push_back(subpage);
+        if rest.is_empty() {
+            return subpages;
+        }
+    }
+}
+
+/// The shard whose jobs of a priority have been due for the longest time.
+fn longest_due(shards: &[LedShard], priority: Priority, now: TimestampMs) -> Option<LedShard> {
+    let due = shards.iter().filter_map(|shard| {
+        let at = shard.0.next_at(priority)?;
+        (at <= now).then_some((at, shard))
+    });
+    due.min_by_key(|(at, _)| *at)
+        .map(|(_, shard)| shard.clone())
+}
+
+/// The time from one point to a later one; zero if it is not later.
+fn between(from: TimestampMs, to: TimestampMs) -> Duration {
+    Duration::from_millis(u64::try_from(to.0.saturating_sub(from.0)).unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use carillon_core::ConversationId;
+    use carillon_core::command::{AdvanceJob, NotifyMembers};
+    use carillon_core::notifications::{Announcement, Due, Job};
+
+    use super::*;
+
+    fn page(after: Option<&UserId>, users: &[UserId], next: Option<&UserId>) -> JobPlan {
+        let (conversation, priority) = (
+            ConversationId::copied("news").expect("valid"),
+            Priority::Bulk,
+        );
+        let job = DueJob {
+            slot: conversation.slot(),
+            due: Due {
+                priority,
+                at: TimestampMs(1),
+            },
+            job: Job::Members(conversation.clone()),
+        };
+        let step = JobStep::Page {
+            announcement: Box::default(),
+            after: after.cloned(),
+            next: next.cloned(),
+        };
+        JobPlan {
+            notify: Some(NotifyMembers {
+                conversation,
+                announcement: Announcement::default(),
+                priority,
+                users: users.to_vec(),
+            }),
+            release: None,
+            advance: AdvanceJob { job, step },
+        }
+    }
+
+    #[test]
+    fn each_subpage_stores_the_position_after_exactly_its_members() {
+        let user = |number| UserId::copied(&format!("u{number}")).expect("valid");
+        let (mut users, before) = (Vec::from_iter((1..=2 * SUBPAGE_MEMBERS).map(user)), user(0));
+        let found = subpages(page(Some(&before), &users, None));
+        let (middle, (first, second)) =
+            (user(SUBPAGE_MEMBERS), users.split_at_mut(SUBPAGE_MEMBERS));
+        first.sort_by_key(UserId::slot);
+        second.sort_by_key(UserId::slot);
+        assert!(
+            found
+                == [
+                    page(Some(&before), first, Some(&middle)),
+                    page(Some(&middle), second, None)
+                ]
+        );
+        assert_eq!(subpages(page(None, &[], None)), [page(None, &[], None)]);
+    }
+}

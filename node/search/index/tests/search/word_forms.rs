@@ -1,0 +1,103 @@
+//! Words find their other forms.
+
+use carillon_search_index::{Index, Language, Options, Order, Page, Query, Scope, open};
+use proptest::prelude::*;
+
+use crate::{message, query};
+
+pub fn languages(names: &[&str]) -> Vec<Language> {
+    let named = |name: &&str| Language::named(name).expect("a language with a stemmer");
+    names.iter().map(named).collect()
+}
+
+/// Creates an index in which the seq of each text is its position.
+fn index(directory: &std::path::Path, languages: &[Language], texts: &[&str]) -> Index {
+    let mut options = Options::default();
+    options.definition.languages = languages.to_vec();
+    let mut opened = open(directory, &options).expect("a new directory");
+    let messages = (0..).zip(texts).map(|(seq, text)| message("c", seq, text));
+    let messages = Vec::from_iter(messages);
+    opened.writer.put(&messages).expect("free disk space");
+    opened.writer.commit(b"").expect("free disk space");
+    opened.index
+}
+
+/// Returns the texts of the hits, the most relevant first.
+fn found<'a>(index: &Index, query: &Query, texts: &[&'a str]) -> Vec<&'a str> {
+    let page = Page {
+        order: Order::Relevant,
+        ..Page::default()
+    };
+    let results = index.search(query, &Scope::everything(), &page);
+    let hits = results.expect("an intact index").hits;
+    hits.iter().map(|hit| texts[hit.seq as usize]).collect()
+}
+
+#[test]
+fn words_find_their_forms_in_the_configured_languages() {
+    let pairs = [
+        ("invoice", "invoices"),
+        ("meetings", "meeting"),
+        ("deploy", "deployed"),
+        ("running", "runs"),
+        ("company", "Companies"),
+        ("Rechnung", "Rechnungen"),
+        ("küche", "Küchen"),
+        ("haus", "Ha\u{308}user"),
+        ("réserver", "réservées"),
+        ("книга", "книгой"),
+        ("hablar", "hablando"),
+    ];
+    let texts = pairs.map(|(_, text)| text);
+    let all = languages(&["english", "german", "french", "russian", "spanish"]);
+    let directory = tempfile::tempdir().expect("free disk space");
+    let index = index(directory.path(), &all, &texts);
+    for (typed, text) in pairs {
+        let with_forms = query(typed).with_word_forms(&all);
+        assert_eq!(found(&index, &with_forms, &texts), [text], "{typed}");
+        let shown = with_forms.highlight(&format!("a {text} b"), 100);
+        let marked = shown.ranges.iter().map(|range| &shown.text[range.clone()]);
+        assert_eq!(Vec::from_iter(marked), [text], "{typed}");
+        let quoted = query(&format!("\"{typed}\"")).with_word_forms(&all);
+        assert!(found(&index, &quoted, &texts).is_empty(), "{typed}");
+        assert!(quoted.highlight(text, 100).ranges.is_empty(), "{typed}");
+    }
+    // The stems of a removed language are still in the index.
+    let english = query("книга").with_word_forms(&all[..1]);
+    assert!(found(&index, &english, &texts).is_empty());
+}
+
+#[test]
+fn exact_forms_come_first_and_operators_keep_their_meaning() {
+    let long = "the invoice for the work of last week is due at the end of this month";
+    let texts = [long, "invoices due", "#invoiced", "due"];
+    let english = languages(&["en"]);
+    let directory = tempfile::tempdir().expect("free disk space");
+    let index = index(directory.path(), &english, &texts);
+    let rows: [(&str, &[&str]); 9] = [
+        ("invoice", &[long, "#invoiced", "invoices due"]),
+        ("invoices", &["invoices due", "#invoiced", long]),
+        ("due -invoice", &["due"]),
+        ("due -\"invoice\"", &["due", "invoices due"]),
+        ("\"invoice due\"", &[]),
+        ("\"invoices due\"", &["invoices due"]),
+        ("invoices*", &["invoices due"]),
+        ("invoi*", &["#invoiced", "invoices due", long]),
+        ("#invoice", &[]),
+    ];
+    for (typed, expected) in rows {
+        let query = query(typed).with_word_forms(&english);
+        assert_eq!(found(&index, &query, &texts), expected, "{typed}");
+    }
+}
+
+proptest! {
+    /// A panic in a stemmer would stop the indexer.
+    #[test]
+    fn stemmers_accept_any_word(
+        word in "[a-zà-ž]{1,9}|[α-ωά-ώ]{1,9}|[\u{430}-\u{45F}]{1,9}|[\u{5D0}-\u{5EA}]{1,9}|[\u{621}-\u{64A}]{1,9}|[\u{B85}-\u{BCD}]{1,9}|\\pL{1,6}",
+    ) {
+        let all = Vec::from_iter(Language::all());
+        query(&word).with_word_forms(&all).highlight(&word, 100);
+    }
+}

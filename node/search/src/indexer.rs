@@ -1,0 +1,690 @@
+//! Updates the search index from the shards' state, about a second after messages are stored.
+//!
+//! The code that applies entries records them once they are readable. After a start, and when too
+//! many changes were recorded, the indexer reads each conversation backward from its end to the
+//! watermark. It reads a new shard completely, including its messages in the cold tier. It skips
+//! lost segments, and reads their slots again once they are repaired or abandoned.
+//! After a change of the index's definition it also reads old messages again ([`reindex`]).
+//!
+//! Owner of the state: the index's writer and its watermark, which change together.
+
+mod reindex;
+
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use carillon_control::map::META_SHARD;
+use carillon_core::offloading::OffloadedRange;
+use carillon_core::read::{self, Direction, MessagesQuery};
+use carillon_core::records::{MessageRecord, Record as _};
+use carillon_core::{ConversationId, Seq, ShardId, Slot, SlotRange, TimestampMs};
+use carillon_log::failpoint;
+use carillon_search_index::{Document, Index, Options, Part, SearchError, Writer, open};
+use carillon_store::{ShardReader, ShardSnapshot, Store};
+use carillon_worker::LocalReplicas;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+
+use crate::backlog::{Backlog, DeferredMessage};
+use crate::changes::{ChangeSet, Conversations, SenderErasure};
+use crate::document::{Entry, entry};
+use crate::watermark::IndexWatermark;
+use crate::{Changes, Metrics, Progress};
+use carillon_cold::ColdTier;
+
+/// Minimum time between two commits, unless messages are deferred.
+const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which an idle indexer checks for added and removed shards.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Delay after an error of the disk or the cold tier.
+const RETRY_DELAY: Duration = Duration::from_secs(30);
+/// Nice value of the indexer's thread and its child threads. 19 is the lowest priority.
+const NICENESS: i32 = 15;
+/// Entries stored this shortly before the last indexed one may not have been recorded. After a
+/// start they are read again.
+const REREAD_MS: i64 = 10_000;
+/// Number of messages that are written to the index at a time.
+const DOCUMENTS_TOGETHER: usize = 1_000;
+const PAGE_ENTRIES: usize = 500;
+const PAGE_BYTES: usize = 1 << 20;
+const CONVERSATIONS_TOGETHER: usize = 1_000;
+/// Number of cold-tier ranges that are read at a time.
+const RANGES_TOGETHER: usize = 8;
+
+/// The sources of the indexed messages.
+pub(super) struct Sources {
+    pub store: Store,
+    pub shards: Arc<dyn LocalReplicas>,
+    pub cold: Option<Arc<ColdTier>>,
+    pub changes: Arc<Changes>,
+    /// What the committed index lacks.
+    pub progress: Arc<Mutex<Progress>>,
+    pub metrics: Arc<Metrics>,
+}
+
+/// The state of a shard when a pass read it.
+#[derive(Debug, Clone, Copy)]
+struct ShardPosition {
+    slots: SlotRange,
+    /// The time of its last entry.
+    at: TimestampMs,
+}
+
+/// Whether a message may wait in the [`Backlog`].
+#[derive(Debug, Clone, Copy)]
+enum Deferral {
+    /// For old messages, and for those that were deferred before.
+    Never,
+    /// For a message that an entry of this time has just stored or changed.
+    BeyondShare(TimestampMs),
+}
+
+/// Updates the search index from the shards' state.
+pub(super) struct Indexer {
+    sources: Sources,
+    writer: Writer,
+    watermark: IndexWatermark,
+    /// The parts of the index's definition.
+    parts: Vec<Part>,
+    /// When and why the reindexing has failed, until it is retried.
+    reindex_failure: Option<(Instant, String)>,
+    /// The last pass had no time for the rest of the reindexing.
+    is_reindexing: bool,
+    /// The shards whose changes have all been recorded since the last pass. Other shards may have
+    /// unrecorded changes, for example from before the start.
+    caught_up: BTreeMap<ShardId, ShardPosition>,
+    backlog: Backlog,
+    /// Documents that are not written yet.
+    documents: Vec<Document>,
+    /// Some changes are not committed.
+    is_dirty: bool,
+    /// The writer may have lost changes, so the watermark here is ahead of the index.
+    has_write_failed: bool,
+}
+
+/// Opens the index, stores it in `opened`, and updates it until the changes end. All of this runs
+/// in a separate low-priority thread. After a crash, opening first checks the whole index.
+pub(super) fn start(
+    directory: PathBuf,
+    options: Options,
+    sources: Sources,
+    opened: Arc<OnceLock<Index>>,
+    closes: watch::Sender<bool>,
+) -> std::io::Result<()> {
+    let runtime = Handle::current();
+    let run = move || {
+        carillon_base::background::lower_priority(NICENESS);
+        match Indexer::open(&directory, &options, sources) {
+            Ok((indexer, index)) => {
+                opened.get_or_init(|| index);
+                indexer.run(&runtime);
+            }
+            Err(error) => {
+                let error = format!("{error:#}");
+                tracing::error!(
+                    error,
+                    "cannot open search index; search is unavailable on this node until it restarts"
+                );
+            }
+        }
+        closes.send_replace(true);
+    };
+    std::thread::Builder::new()
+        .name("search".to_owned())
+        .spawn(run)
+        .map(drop)
+}
+
+fn committed_watermark(writer: &Writer) -> Result<IndexWatermark, SearchError> {
+    let watermark = writer
+        .watermark()?
+        .and_then(|bytes| IndexWatermark::decode(&bytes));
+    Ok(watermark.unwrap_or_default())
+}
+
+impl Indexer {
+    fn open(
+        directory: &Path,
+        options: &Options,
+        sources: Sources,
+    ) -> anyhow::Result<(Self, Index)> {
+        let opened = open(directory, options)?;
+        if let Some(why) = opened.rebuild_reason {
+            tracing::warn!(reason = why, "rebuilding search index");
+        }
+        let mut indexer = Self {
+            sources,
+            watermark: committed_watermark(&opened.writer)?,
+            writer: opened.writer,
+            parts: options.definition.parts(),
+            reindex_failure: None,
+            is_reindexing: false,
+            caught_up: BTreeMap::new(),
+            backlog: Backlog::default(),
+            documents: Vec::new(),
+            is_dirty: false,
+            has_write_failed: false,
+        };
+        indexer.define();
+        indexer.publish();
+        Ok((indexer, opened.index))
+    }
+
+    /// Records the definition in a watermark that was read from the index.
+    fn define(&mut self) {
+        let indexed = self.watermark.slots();
+        self.is_dirty |= self.watermark.coverage.define(&self.parts, &indexed);
+    }
+
+    /// Tells searches what the index lacks. All changes of the index must be committed.
+    fn publish(&self) {
+        let coverage = self.watermark.coverage.clone();
+        let remaining = coverage.lacking_slots().len();
+        self.sources.metrics.reindex_slots.set(remaining as i64);
+        *self.sources.progress.lock() = Progress {
+            gaps: self.watermark.gaps.keys().copied().collect(),
+            coverage,
+            slots: self.watermark.slot_count(),
+            reindex_error: self.reindex_failure.clone().map(|(_, error)| error),
+        };
+    }
+
+    fn run(mut self, runtime: &Handle) {
+        loop {
+            // Take them first, so that the pass reads a state in which the senders are erased.
+            let erasures = self.sources.changes.take_erasures();
+            let passed = self.pass(runtime);
+            let idle = match passed.and_then(|()| self.erase(erasures)) {
+                Ok(()) if self.is_reindexing => Duration::ZERO,
+                Ok(()) if self.backlog.waits_since().is_some() => Duration::ZERO,
+                Ok(()) => CHECK_INTERVAL,
+                Err(error) => {
+                    self.has_write_failed |= error.is::<SearchError>();
+                    let error = format!("{error:#}");
+                    tracing::warn!(error, "cannot update search index; will retry");
+                    self.caught_up.clear();
+                    RETRY_DELAY
+                }
+            };
+            if !self.sources.changes.wait(COMMIT_INTERVAL.min(idle), idle) {
+                break;
+            }
+        }
+        if let Err(error) = self.writer.close() {
+            tracing::warn!(%error, "cannot close search index");
+        }
+    }
+
+    /// Removes senders. That includes their trimmed messages and those of deleted groups, which no
+    /// entry names. Call it only after a complete pass.
+    fn erase(&mut self, erasures: Vec<SenderErasure>) -> anyhow::Result<()> {
+        if erasures.is_empty() {
+            return Ok(());
+        }
+        for erasure in &erasures {
+            self.writer.remove_sender(&erasure.sender);
+        }
+        let watermark = self.watermark.encode();
+        let done = if erasures.iter().any(|erasure| erasure.compacts) {
+            self.writer.commit_and_compact(&watermark)
+        } else {
+            self.writer.commit(&watermark)
+        };
+        for erasure in erasures {
+            let result = done.as_ref().copied();
+            // The caller may have left.
+            _ = erasure
+                .done
+                .send(result.map_err(|error| anyhow::anyhow!("{error}")));
+        }
+        Ok(done?)
+    }
+
+    /// Returns to the last commit. The pass then reads the messages since then again.
+    fn roll_back(&mut self) -> Result<(), SearchError> {
+        self.writer.roll_back()?;
+        self.watermark = committed_watermark(&self.writer)?;
+        self.documents.clear();
+        (self.is_dirty, self.has_write_failed) = (false, false);
+        self.define();
+        Ok(())
+    }
+
+    fn pass(&mut self, runtime: &Handle) -> anyhow::Result<()> {
+        // Take the changes before reading, so that all recorded entries are readable.
+        let ChangeSet {
+            conversations: changed,
+            is_overfull,
+        } = self.sources.changes.take();
+        failpoint::hit_io("search.read")?;
+        if self.has_write_failed {
+            self.roll_back()?;
+        }
+        if is_overfull {
+            self.caught_up.clear();
+        }
+        // A due message that this pass does not read is in a shard that is not caught up. That
+        // shard is read from its watermark, which has not passed the message.
+        let due = self.backlog.begin_pass();
+        let replicas = self.sources.shards.all();
+        let readers: Vec<_> = replicas
+            .iter()
+            .map(|replica| replica.reader().clone())
+            .collect();
+        let is_here = |shard: &ShardId| readers.iter().any(|reader| reader.id() == *shard);
+        self.caught_up.retain(|shard, _| is_here(shard));
+        let mut here = BTreeSet::new();
+        for reader in readers.iter().filter(|reader| reader.id() != META_SHARD) {
+            let slots = reader.slots();
+            here.extend(slots.slots());
+            // The changes of slots that were in another shard meanwhile may have been dropped.
+            let has_same_slots = |last: &ShardPosition| slots == last.slots;
+            let last = self
+                .caught_up
+                .get(&reader.id())
+                .copied()
+                .filter(has_same_slots);
+            let is_new = last.is_none() || self.watermark.of(slots).is_none();
+            let mut ids = changed
+                .keys()
+                .chain(due.iter().map(|due| &due.conversation));
+            if !is_new && !ids.any(|id| slots.contains(id.slot())) {
+                // A snapshot would make the replica write its buffered changes.
+                continue;
+            }
+            let snapshot = reader.snapshot()?;
+            if snapshot.applied().is_some() {
+                let last = last.filter(|_| snapshot.slots() == slots);
+                self.shard(&snapshot, &changed, &due, last, runtime)?;
+                let (slots, at) = (snapshot.slots(), snapshot.clock().last_ms);
+                self.caught_up
+                    .insert(reader.id(), ShardPosition { slots, at });
+            } else {
+                self.caught_up.remove(&reader.id());
+            }
+        }
+        self.fill_gaps(&readers, runtime)?;
+        self.is_reindexing = self.reindex(&readers, runtime)?;
+        self.prune(&here)?;
+        if self.is_dirty {
+            failpoint::hit_io("search.commit")?;
+            self.writer.commit(&self.watermark.encode())?;
+            self.is_dirty = false;
+        }
+        self.publish();
+        self.sources.changes.confirm(self.backlog.waits_since());
+        Ok(())
+    }
+
+    /// Reads slots again whose lost segments were repaired or abandoned. Leaves the rest to the
+    /// next pass after [`COMMIT_INTERVAL`], so that new messages do not wait for all of them.
+    fn fill_gaps(&mut self, readers: &[ShardReader], runtime: &Handle) -> anyhow::Result<()> {
+        let lost = match &self.sources.cold {
+            Some(cold) if !cold.has_read_failed() => cold.lost_segments(),
+            _ => return Ok(()),
+        };
+        let began = Instant::now();
+        for slot in self.watermark.repaired_slots(&lost) {
+            let has_slot = |reader: &&ShardReader| {
+                self.caught_up.contains_key(&reader.id()) && reader.slots().contains(slot)
+            };
+            let Some(reader) = readers.iter().find(has_slot) else {
+                continue;
+            };
+            let snapshot = reader.snapshot()?;
+            if snapshot.applied().is_none() || !snapshot.slots().contains(slot) {
+                continue;
+            }
+            let only = SlotRange {
+                first: slot,
+                last: slot,
+            };
+            let gap = self.watermark.gaps.remove_entry(&slot);
+            // A change of a repaired message may have loaded its range back into the state.
+            let read = self
+                .cold(snapshot.reader(), only, runtime)
+                .and_then(|()| self.conversations(snapshot.reader(), only, None, runtime));
+            if read.is_err() {
+                self.watermark.gaps.extend(gap);
+            }
+            read?;
+            self.put()?;
+            self.is_dirty = true;
+            if began.elapsed() > COMMIT_INTERVAL {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Indexes the new entries of a shard. `last` is its position at the last pass, if all changes
+    /// since then have been recorded.
+    fn shard(
+        &mut self,
+        snapshot: &ShardSnapshot,
+        changed: &Conversations,
+        due: &[DeferredMessage],
+        last: Option<ShardPosition>,
+        runtime: &Handle,
+    ) -> anyhow::Result<()> {
+        let (slots, reader) = (snapshot.slots(), snapshot.reader());
+        let complete_at = match (self.watermark.of(slots), last) {
+            (None, _) => {
+                tracing::info!(shard = snapshot.id().0, "adding shard to search index");
+                // The cold tier may fail, so it is read first.
+                self.cold(reader, slots, runtime)?;
+                self.conversations(reader, slots, None, runtime)?;
+                self.is_dirty = true;
+                snapshot.clock().last_ms
+            }
+            (Some(since), None) => {
+                self.conversations(reader, slots, Some(since), runtime)?;
+                snapshot.clock().last_ms
+            }
+            (Some(_), Some(last)) => {
+                let due = due.iter();
+                for due in due.filter(|due| slots.contains(due.conversation.slot())) {
+                    self.deferred(reader, due, runtime)?;
+                }
+                let changed = changed.iter();
+                for (conversation, first) in changed.filter(|(id, _)| slots.contains(id.slot())) {
+                    self.new_entries(reader, conversation, *first, runtime)?;
+                }
+                // The snapshot may be much newer than the changes: the pass may be slow, or the
+                // replica may be catching up. Only the next pass reads those entries.
+                last.at
+            }
+        };
+        self.put()?;
+        let indexed = TimestampMs(complete_at.0.saturating_sub(REREAD_MS).max(0));
+        let deferred = self.backlog.earliest_stored_at(slots);
+        let through = deferred.map_or(indexed, |deferred| deferred.min(indexed));
+        self.watermark.set(slots, Some(through));
+        Ok(())
+    }
+
+    /// Reads all conversations: entries not older than `since`, or without it all entries in the
+    /// state.
+    fn conversations(
+        &mut self,
+        reader: &ShardReader,
+        slots: SlotRange,
+        since: Option<TimestampMs>,
+        runtime: &Handle,
+    ) -> anyhow::Result<()> {
+        let mut after: Option<ConversationId> = None;
+        loop {
+            let page = read::conversations(reader, slots, after.as_ref(), CONVERSATIONS_TOGETHER);
+            let is_last = page.len() < CONVERSATIONS_TOGETHER;
+            for conversation in &page {
+                self.conversation(reader, conversation, since, runtime)?;
+            }
+            after = page.into_iter().next_back();
+            if is_last {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Reads a conversation backward: entries not older than `since`, or without it all entries in
+    /// the state.
+    fn conversation(
+        &mut self,
+        reader: &ShardReader,
+        conversation: &ConversationId,
+        since: Option<TimestampMs>,
+        runtime: &Handle,
+    ) -> anyhow::Result<()> {
+        let has_new = Cell::new(false);
+        let is_new = |record: &MessageRecord| {
+            let is_new = since.is_none_or(|since| record.message_id.at() >= since);
+            has_new.set(has_new.get() || is_new);
+            is_new
+        };
+        let known = self.read(reader, conversation, Seq(0), Direction::Backward, &is_new)?;
+        // For a new shard, the cold tier has been read before.
+        if has_new.get() && since.is_some() {
+            self.index_offloaded(reader, conversation, known.next(), runtime)?;
+        }
+        Ok(())
+    }
+
+    /// Reads a conversation from the entry `first` on.
+    fn new_entries(
+        &mut self,
+        reader: &ShardReader,
+        conversation: &ConversationId,
+        first: Seq,
+        runtime: &Handle,
+    ) -> anyhow::Result<()> {
+        self.index_offloaded(reader, conversation, first, runtime)?;
+        self.read(reader, conversation, first, Direction::Forward, &|_| true)?;
+        Ok(())
+    }
+
+    /// Reads a deferred message as it is now: it may have been changed, deleted or offloaded.
+    fn deferred(
+        &mut self,
+        reader: &ShardReader,
+        message: &DeferredMessage,
+        runtime: &Handle,
+    ) -> anyhow::Result<()> {
+        let (conversation, seq) = (&message.conversation, message.seq);
+        if let Some(record) = read::message(reader, conversation, seq) {
+            self.entry(conversation, seq, &record, Deferral::Never)?;
+            return Ok(());
+        }
+        let range = read::next_offloaded_range(reader, conversation, seq);
+        let range = range.filter(|range| range.first <= seq);
+        self.index_ranges(Vec::from_iter(range), runtime)
+    }
+
+    /// Reads the offloaded messages of a conversation from an entry on. New entries can be
+    /// offloaded soon if they are old, as after an import.
+    fn index_offloaded(
+        &mut self,
+        reader: &ShardReader,
+        conversation: &ConversationId,
+        mut from: Seq,
+        runtime: &Handle,
+    ) -> anyhow::Result<()> {
+        let mut ranges = Vec::new();
+        while let Some(range) = read::next_offloaded_range(reader, conversation, from) {
+            from = range.last.next();
+            ranges.push(range);
+        }
+        self.index_ranges(ranges, runtime)
+    }
+
+    /// Reads a conversation while `condition` holds. Returns the entry at which it stopped, or 0.
+    /// Only new entries are read forward, so only they may be deferred.
+    fn read(
+        &mut self,
+        reader: &ShardReader,
+        conversation: &ConversationId,
+        mut from: Seq,
+        direction: Direction,
+        condition: &dyn Fn(&MessageRecord) -> bool,
+    ) -> Result<Seq, SearchError> {
+        let (mut different, mut end) = (BTreeMap::new(), Seq(0));
+        'pages: loop {
+            let query = MessagesQuery {
+                from,
+                to: Seq(0),
+                direction,
+                limit: PAGE_ENTRIES,
+                bytes_max: PAGE_BYTES,
+                visible_from: Seq(1),
+            };
+            let page = read::messages_page(reader, conversation, &query);
+            for (seq, record) in page.messages {
+                if !condition(&record) {
+                    end = seq;
+                    break 'pages;
+                }
+                let deferral = match direction {
+                    Direction::Forward => Deferral::BeyondShare(record.message_id.at()),
+                    Direction::Backward => Deferral::Never,
+                };
+                if let Some(other) = self.entry(conversation, seq, &record, deferral)? {
+                    different.insert(other, deferral);
+                }
+            }
+            from = page.next_seq;
+            if from == Seq(0) {
+                break;
+            }
+        }
+        for (seq, deferral) in different {
+            // Offloaded messages are read back before they change, so those still in the cold tier
+            // have not changed.
+            if let Some(record) = read::message(reader, conversation, seq) {
+                self.entry(conversation, seq, &record, deferral)?;
+            }
+        }
+        Ok(end)
+    }
+
+    /// Reads all messages of a shard that are in the cold tier.
+    fn cold(
+        &mut self,
+        reader: &ShardReader,
+        slots: SlotRange,
+        runtime: &Handle,
+    ) -> anyhow::Result<()> {
+        for slot in read::used_slots(reader, slots, slots.first) {
+            let only = SlotRange {
+                first: slot,
+                last: slot,
+            };
+            let mut ranges: Vec<OffloadedRange> = Vec::new();
+            read::each_offloaded(reader, only, &mut |range, _| ranges.push(range));
+            self.index_ranges(ranges, runtime)?;
+        }
+        Ok(())
+    }
+
+    fn index_ranges(
+        &mut self,
+        ranges: Vec<OffloadedRange>,
+        runtime: &Handle,
+    ) -> anyhow::Result<()> {
+        self.index_ranges_where(ranges, &|_| true, runtime)
+    }
+
+    fn index_ranges_where(
+        &mut self,
+        mut ranges: Vec<OffloadedRange>,
+        condition: &dyn Fn(&MessageRecord) -> bool,
+        runtime: &Handle,
+    ) -> anyhow::Result<()> {
+        while !ranges.is_empty() {
+            let cold = self.sources.cold.clone();
+            let cold =
+                cold.context("old messages are in the cold tier, but [cold] is not configured")?;
+            let some = ranges.split_off(ranges.len().saturating_sub(RANGES_TOGETHER));
+            for (range, values) in runtime.block_on(cold.read(some)) {
+                let values = match values {
+                    // No user could read these messages, and the others must not wait for them.
+                    Err(error) if error.is_loss() => {
+                        let slot = range.conversation.slot();
+                        self.watermark.add_gap(slot, range.location.segment);
+                        self.is_dirty = true;
+                        continue;
+                    }
+                    values => values?,
+                };
+                for value in values.into_iter().filter(|value| value.part == 0) {
+                    let record = MessageRecord::decode(&value.value)?;
+                    if condition(&record) {
+                        self.entry(&range.conversation, value.seq, &record, Deferral::Never)?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Indexes an entry. Returns the other entry that it changes, if any.
+    fn entry(
+        &mut self,
+        conversation: &ConversationId,
+        seq: Seq,
+        record: &MessageRecord,
+        deferral: Deferral,
+    ) -> Result<Option<Seq>, SearchError> {
+        let entry = entry(conversation, seq, record);
+        if let (Entry::Put(document), Deferral::BeyondShare(stored_at)) = (&entry, deferral) {
+            let names = document.file_names.iter().map(String::len);
+            let values = document.attributes.iter().map(|(_, value)| value.len());
+            let text_bytes = document.text.len() + names.chain(values).sum::<usize>();
+            if !self.backlog.admit(&record.sender, text_bytes) {
+                let message = DeferredMessage {
+                    conversation: conversation.clone(),
+                    seq,
+                    text_bytes,
+                    stored_at,
+                    deferred_at: Instant::now(),
+                };
+                self.backlog.defer(&record.sender, message);
+                return Ok(None);
+            }
+        }
+        self.sources.metrics.indexed.inc();
+        self.is_dirty = true;
+        match entry {
+            Entry::Put(document) => {
+                self.documents.push(document);
+                if self.documents.len() >= DOCUMENTS_TOGETHER {
+                    self.put()?;
+                }
+            }
+            // A message that never changed was never indexed.
+            Entry::Remove if record.countable && record.changes.is_some() => {
+                // Earlier documents must be written first.
+                self.put()?;
+                self.writer.remove(conversation.as_str(), seq.0)?;
+            }
+            Entry::Remove => {}
+            Entry::Changes(other) => return Ok(Some(other)),
+        }
+        Ok(None)
+    }
+
+    fn put(&mut self) -> Result<(), SearchError> {
+        if !self.documents.is_empty() {
+            self.writer.put(&self.documents)?;
+            self.documents.clear();
+        }
+        Ok(())
+    }
+
+    /// Removes the slots that are no longer on this node.
+    fn prune(&mut self, here: &BTreeSet<Slot>) -> anyhow::Result<()> {
+        let removed: Vec<Slot> = self.watermark.slots().difference(here).copied().collect();
+        if removed.is_empty() {
+            return Ok(());
+        }
+        // Slots of a replica that has not started yet are on this node, too.
+        let stored = self.sources.store.shards()?;
+        let is_stored = |slot: &Slot| stored.values().any(|(slots, _)| slots.contains(*slot));
+        for slot in removed.into_iter().filter(|slot| !is_stored(slot)) {
+            let only = SlotRange {
+                first: slot,
+                last: slot,
+            };
+            self.writer.remove_slots(slot.0..=slot.0)?;
+            self.watermark.set(only, None);
+            self.is_dirty = true;
+        }
+        let indexed = self.watermark.slots();
+        let coverage = &mut self.watermark.coverage;
+        coverage.finish(|slot| !indexed.contains(&slot));
+        Ok(())
+    }
+}

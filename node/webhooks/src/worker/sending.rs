@@ -1,0 +1,298 @@
+//! Posts the events of a shard: most of them in shared requests, and those of the timelines that are
+//! set aside in requests of their own.
+//!
+//! Owner of the state: two tasks for each shard, and one for each retry. Invariant: only one task at
+//! a time posts the events of a timeline, so they stay in order.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use carillon_core::webhooks::{EventId, TimelineId};
+use rand::Rng as _;
+use tokio::time::Instant;
+
+use crate::client::PostOutcome;
+use crate::worker::isolation::{Next, Stuck, Suspicion};
+use crate::worker::round::Round;
+use crate::worker::{RETRY_MAX, RETRY_MIN, ShardWorker, Webhooks, until};
+
+/// The status with which a backend asks for a later retry, whatever other events it accepts.
+const TOO_MANY_REQUESTS: u16 = 429;
+
+/// How the events of a round are divided into requests.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    /// One request. If it fails, the events of all senders must not wait for further ones.
+    Shared,
+    /// One request. If it fails, smaller ones find the first event that fails.
+    Alone,
+    /// The same, but the first event has failed before, and goes ahead of the others.
+    Stuck,
+}
+
+/// What has become of the events of a round.
+#[derive(Default)]
+struct Sent {
+    /// The number of events at its start that are accepted, or are dead letters.
+    done: usize,
+    /// With the status of each.
+    dead_letters: Vec<(EventId, u16)>,
+    /// The status of the request that has failed after them; 0: there was no response.
+    failure: Option<u16>,
+}
+
+/// The failures of shared requests in a row.
+#[derive(Default)]
+struct Outage {
+    failures: u32,
+    /// The number of events that the backend had accepted at the last failure.
+    accepted_before: u64,
+}
+
+impl Outage {
+    /// Counts a failure, and returns the number that decides the pause.
+    fn add_failure(&mut self, status: u16, accepted: u64) -> u32 {
+        // Only an outage lengthens the pause. Otherwise a few senders could take turns, and delay
+        // all events of the shard by the longest one.
+        if accepted > self.accepted_before && status != TOO_MANY_REQUESTS {
+            self.failures = 0;
+        }
+        self.accepted_before = accepted;
+        self.failures = self.failures.saturating_add(1);
+        self.failures
+    }
+}
+
+impl Webhooks {
+    /// Sends the events of a shard while this node leads it.
+    pub(super) async fn run(self: Arc<Self>, worker: Arc<ShardWorker>) {
+        tokio::spawn(self.clone().run_retries(worker.clone()));
+        let mut outage = Outage::default();
+        while let Some(mut round) = self.read(&worker, None).await {
+            self.set_suspects_aside(&worker, &mut round);
+            let oldest_ms = round.origins.iter().map(|event| event.at_ms).min();
+            worker
+                .oldest_pending_ms
+                .store(oldest_ms.unwrap_or(0), Ordering::Relaxed);
+            let Sent {
+                done,
+                dead_letters,
+                failure,
+            } = self.send(&worker, &round, Mode::Shared).await;
+            self.suspects
+                .lock()
+                .count_round(&round.origins, failure.is_none());
+            let failed = round.hold_back(|index, _| index >= done);
+            if !self.record(&worker, &mut round, dead_letters).await {
+                break;
+            }
+            for event in failed {
+                if !worker.set_aside(&event) {
+                    round.remaining.push(event.id.timeline);
+                }
+            }
+            worker.oldest_pending_ms.store(0, Ordering::Relaxed);
+            if let Some(status) = failure {
+                let failures = outage.add_failure(status, self.metrics.accepted.get());
+                worker.pause(back_off(failures)).await;
+            } else if done > 0 {
+                outage.failures = 0;
+            }
+            let next_at = {
+                let mut pending = worker.pending.lock();
+                for timeline in round.remaining {
+                    pending.add(timeline);
+                }
+                pending.next_at()
+            };
+            until(&worker.wake, next_at).await;
+        }
+        worker.end();
+    }
+
+    /// Takes the timelines with events of suspected senders out of a round.
+    fn set_suspects_aside(&self, worker: &ShardWorker, round: &mut Round) {
+        let (mut timelines, now) = (Vec::new(), Instant::now());
+        let suspects = self.suspects.lock();
+        for event in &round.origins {
+            if suspects.suspicion(&event.sender, now).is_some()
+                && !timelines.contains(&event.id.timeline)
+                && worker.set_aside(event)
+            {
+                timelines.push(event.id.timeline.clone());
+            }
+        }
+        drop(suspects);
+        if !timelines.is_empty() {
+            round.hold_back(|_, event| timelines.contains(&event.id.timeline));
+        }
+    }
+
+    /// Begins the retries of the timelines that are set aside, while this node leads the shard.
+    async fn run_retries(self: Arc<Self>, worker: Arc<ShardWorker>) {
+        while !worker.has_ended() {
+            let next = worker.aside.lock().next(Instant::now());
+            match next {
+                Next::Retry(timeline, stuck) => {
+                    tokio::spawn(self.clone().retry(worker.clone(), timeline, stuck));
+                }
+                Next::Wait(at) => until(&worker.wake_retries, at).await,
+            }
+        }
+    }
+
+    /// Posts the next events of a timeline that is set aside. Unless one of them fails, the timeline
+    /// shares its requests again.
+    async fn retry(
+        self: Arc<Self>,
+        worker: Arc<ShardWorker>,
+        timeline: TimelineId,
+        before: Option<Stuck>,
+    ) {
+        let Some(mut round) = self.read(&worker, Some(timeline.clone())).await else {
+            return;
+        };
+        let balance = self.suspects.lock().balance(&timeline);
+        let mode = if before.is_some() {
+            Mode::Stuck
+        } else {
+            Mode::Alone
+        };
+        let mut sent = self.send(&worker, &round, mode).await;
+        let mut postponed = None;
+        if let (Some(status), Some(event)) = (sent.failure, round.origins.get(sent.done)) {
+            let (stuck, now) = (Stuck::failed(before, event.id.seq, balance), Instant::now());
+            let mut suspects = self.suspects.lock();
+            let suspicion = suspects.suspicion(&event.sender, now);
+            if status != TOO_MANY_REQUESTS && stuck.is_dead_letter(suspicion) {
+                if stuck.is_proven() {
+                    suspects.suspect(std::slice::from_ref(event), Suspicion::Proven, now);
+                }
+                sent.dead_letters.push((event.id.clone(), status));
+                sent.done += 1;
+            } else {
+                postponed = Some((event.clone(), stuck));
+            }
+        }
+        let Sent {
+            done, dead_letters, ..
+        } = sent;
+        round.hold_back(|index, _| index >= done);
+        if done == 0 && postponed.is_some() {
+            // An outage must not cost a log entry for each retry.
+            round.positions.clear();
+        }
+        if !self.record(&worker, &mut round, dead_letters).await {
+            return;
+        }
+        if let Some((event, stuck)) = postponed {
+            let due_at = Instant::now() + back_off(stuck.failures);
+            worker.aside.lock().postpone(event, stuck, due_at);
+        } else {
+            worker.aside.lock().remove(&timeline);
+            worker.pending.lock().add(timeline);
+            worker.wake.notify_one();
+        }
+        worker.wake_retries.notify_one();
+    }
+
+    /// Posts the events of a round in order, until a request fails or this node loses the
+    /// leadership.
+    async fn send(&self, worker: &ShardWorker, round: &Round, mode: Mode) -> Sent {
+        let mut sent = Sent::default();
+        // The ends of the parts that remain. The last part is sent first.
+        let mut ends = vec![round.events.len()];
+        if mode == Mode::Stuck && round.events.len() > 1 {
+            ends.push(1);
+        }
+        while let Some(end) = ends
+            .pop()
+            .filter(|end| *end > sent.done && !worker.has_ended())
+        {
+            let (events, origins) = (
+                &round.events[sent.done..end],
+                &round.origins[sent.done..end],
+            );
+            let (id, began) = (format!("{:032x}", rand::random::<u128>()), Instant::now());
+            let outcome = self.client.post(&id, events).await;
+            let (mut suspects, now) = (self.suspects.lock(), Instant::now());
+            // Only one of the events may be the cause of a failure.
+            let halves = [end, sent.done + events.len() / 2];
+            match outcome {
+                PostOutcome::Accepted => {
+                    self.metrics.accepted.inc_by(events.len() as u64);
+                    if self.client.is_slow(now - began) {
+                        suspects.suspect(origins, Suspicion::Likely, now);
+                    } else {
+                        suspects.accepted(origins);
+                    }
+                    sent.done = end;
+                }
+                PostOutcome::Rejected(_) if events.len() > 1 => ends.extend(halves),
+                PostOutcome::Rejected(status) => {
+                    suspects.failed(origins, now);
+                    // 0: the event has no JSON form.
+                    let status = status.map_or(0, |status| status.as_u16());
+                    sent.dead_letters.push((origins[0].id.clone(), status));
+                    sent.done = end;
+                }
+                PostOutcome::Retry(status, why) => {
+                    self.metrics.failed.inc();
+                    suspects.failed(origins, now);
+                    if mode != Mode::Shared && events.len() > 1 {
+                        ends.extend(halves);
+                    } else {
+                        tracing::warn!(
+                            shard = worker.shard.0,
+                            event = events[0].id,
+                            error = why,
+                            "webhook endpoint unavailable; will retry"
+                        );
+                        sent.failure = Some(status.map_or(0, |status| status.as_u16()));
+                        break;
+                    }
+                }
+            }
+        }
+        sent
+    }
+
+    /// Stores the dead letters of a round, and then its positions. Returns false if this node loses
+    /// the leadership first.
+    async fn record(
+        &self,
+        worker: &ShardWorker,
+        round: &mut Round,
+        dead_letters: Vec<(EventId, u16)>,
+    ) -> bool {
+        for (event, status) in &dead_letters {
+            tracing::warn!(%event, status, "webhook event rejected; kept as a dead letter");
+            self.metrics.dead_letters.inc();
+        }
+        let positions = std::mem::take(&mut round.positions);
+        self.store_dead_letters(worker, dead_letters).await
+            && (positions.is_empty() || self.advance(worker, positions).await)
+    }
+}
+
+/// The delay after this number of failures in a row.
+fn back_off(failures: u32) -> Duration {
+    let doubled = RETRY_MIN.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1)));
+    doubled
+        .min(RETRY_MAX)
+        .mul_f64(rand::rng().random_range(0.5..1.0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pause_grows_only_while_the_backend_accepts_nothing_or_asks_for_it() {
+        let mut outage = Outage::default();
+        let failures = [(500, 7), (0, 7), (500, 7), (500, 8), (500, 9), (429, 10)]
+            .map(|(status, accepted)| outage.add_failure(status, accepted));
+        assert_eq!(failures, [1, 2, 3, 1, 1, 2]);
+    }
+}

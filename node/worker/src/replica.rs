@@ -1,0 +1,38 @@
+//! The replicas of this node, as a worker sees them. `carillon-shard` implements both traits.
+
+use std::sync::Arc;
+
+use carillon_core::read::UnreadRows;
+use carillon_core::{ShardId, UserId};
+use carillon_store::ShardReader;
+
+/// All replicas on this node, including that of the meta group.
+pub trait LocalReplicas: Send + Sync {
+    /// The replica of a shard, if this node has one.
+    fn get(&self, shard: ShardId) -> Option<Arc<dyn LocalReplica>>;
+
+    /// All replicas, in the order of their shards.
+    fn all(&self) -> Vec<Arc<dyn LocalReplica>>;
+}
+
+/// A replica of a shard on this node.
+pub trait LocalReplica: Send + Sync {
+    /// The shard's id.
+    fn shard(&self) -> ShardId;
+
+    /// Reads the shard's state. A read may wait for the disk.
+    fn reader(&self) -> &ShardReader;
+
+    /// Whether this replica does the shard's background work: it leads, and the cluster is neither a
+    /// standby nor demoted.
+    fn is_active(&self) -> bool;
+
+    /// Whether a user of this shard may have a session on any node.
+    fn may_be_online(&self, user: &UserId) -> bool;
+
+    /// Reads the rows that may count in a user's badge.
+    fn unread_rows(&self, user: &UserId) -> UnreadRows;
+
+    /// Like [`Self::unread_rows`] for many users, in their order.
+    fn unread_rows_of_all(&self, users: &[&UserId]) -> Vec<UnreadRows>;
+}
