@@ -12,14 +12,10 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::get;
 use carillon_crds::cluster::status::HIBERNATED;
+use carillon_metrics::{
+    Counter, Family, Gauge, Histogram, Registry, encode, exponential_buckets, metrics,
+};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use prometheus_client::encoding::EncodeLabelSet;
-use prometheus_client::encoding::text::encode;
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
-use prometheus_client::registry::Registry;
 
 use crate::caches::Caches;
 use crate::lease::Leadership;
@@ -28,50 +24,91 @@ use crate::queue::key;
 /// A watch counts as stale if it fails for longer than this.
 pub const STALE_AFTER: Duration = Duration::from_secs(600);
 
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Outcome {
-    outcome: &'static str,
+metrics! {
+    struct Metrics {
+        reconciles: Family<Counter> = ("reconciles", "Reconciliations by outcome", ["outcome"]);
+        // From 10 ms to 40 s.
+        reconcile_duration: Histogram = ("reconcile_duration_seconds",
+            "Duration of reconciliations, in seconds", exponential_buckets(0.01, 2.0, 13));
+        clusters: Gauge = ("clusters", "ImClusters managed by this operator");
+        not_ready: Family<Gauge, 3> = ("cluster_not_ready",
+            "1 for each ImCluster that is not Ready, by reason",
+            ["cluster_namespace", "cluster", "reason"]);
+        hibernated: Family<Gauge, 2> = ("cluster_hibernated",
+            "1 for each ImCluster whose Pods are stopping or stopped for a hibernation",
+            ["cluster_namespace", "cluster"]);
+        last_backup: Family<Gauge, 2> = ("backup_last_success_timestamp_seconds",
+            "Point in time of the newest complete ImBackup of each cluster, in Unix seconds",
+            ["cluster_namespace", "cluster"]);
+        recoverable_since: Family<Gauge, 2> = ("recoverable_since_timestamp_seconds",
+            "Earliest point in time that can be restored for each cluster, in Unix seconds",
+            ["cluster_namespace", "cluster"]);
+        schedule_not_ready: Family<Gauge, 3> = ("backup_schedule_not_ready",
+            "1 for each ImBackupSchedule that is not Ready, by reason",
+            ["cluster_namespace", "schedule", "reason"]);
+        leader: Gauge = ("leader", "1 while this operator is the leader, else 0");
+        watch_failures: Family<Counter> = ("watch_failures",
+            "Watch errors, by kind of object", ["kind"]);
+    }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Watch {
-    kind: &'static str,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct NotReady {
-    cluster_namespace: String,
-    cluster: String,
-    reason: String,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct ClusterName {
-    cluster_namespace: String,
-    cluster: String,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct ScheduleNotReady {
-    cluster_namespace: String,
-    schedule: String,
-    reason: String,
+impl Metrics {
+    fn read_resources(&self, caches: &Caches) {
+        self.not_ready.clear();
+        self.hibernated.clear();
+        self.last_backup.clear();
+        self.recoverable_since.clear();
+        self.schedule_not_ready.clear();
+        self.clusters
+            .set(i64::try_from(caches.clusters.len()).unwrap_or(i64::MAX));
+        for found in caches.clusters.state() {
+            let (namespace, cluster) = key(&*found);
+            let name = || [namespace.clone(), cluster.clone()];
+            let status = found.0.as_ref().map(|cluster| cluster.status.as_ref());
+            if let Some(backups) = status
+                .ok()
+                .flatten()
+                .and_then(|status| status.backups.as_ref())
+            {
+                let since_s = backups.recoverable_since.0.as_second();
+                self.recoverable_since.with(name()).set(since_s);
+                if let Some(last) = &backups.last_success_time {
+                    self.last_backup.with(name()).set(last.0.as_second());
+                }
+            }
+            let known = status.ok().flatten();
+            if known.is_some_and(|status| is_hibernated(&status.conditions)) {
+                self.hibernated.with(name()).set(1);
+            }
+            let reason = match status {
+                Ok(status) => status.and_then(|status| not_ready_reason(&status.conditions)),
+                Err(_) => Some("Unreadable".to_owned()),
+            };
+            if let Some(reason) = reason {
+                self.not_ready.with([namespace, cluster, reason]).set(1);
+            }
+        }
+        for found in caches.schedules.state() {
+            let status = found
+                .0
+                .as_ref()
+                .ok()
+                .and_then(|object| object.status.as_ref());
+            if let Some(reason) = status.and_then(|status| not_ready_reason(&status.conditions)) {
+                let (namespace, schedule) = key(&*found);
+                self.schedule_not_ready
+                    .with([namespace, schedule, reason])
+                    .set(1);
+            }
+        }
+    }
 }
 
 pub struct Telemetry {
     registry: Registry,
-    reconciles: Family<Outcome, Counter>,
-    reconcile_duration: Histogram,
-    clusters: Gauge,
-    not_ready: Family<NotReady, Gauge>,
-    hibernated: Family<ClusterName, Gauge>,
-    last_backup: Family<ClusterName, Gauge>,
-    recoverable_since: Family<ClusterName, Gauge>,
-    schedule_not_ready: Family<ScheduleNotReady, Gauge>,
-    /// The source of the metrics above. A scrape holds the lock while it fills and reads them.
+    metrics: Metrics,
+    /// The source of the metrics of resources. A scrape holds the lock while it fills and reads them.
     caches: OnceLock<Mutex<Caches>>,
-    leader: Gauge,
-    watch_failures: Family<Watch, Counter>,
     leadership: Leadership,
     watches: Mutex<BTreeMap<&'static str, WatchState>>,
 }
@@ -85,80 +122,10 @@ struct WatchState {
 impl Telemetry {
     pub fn new(leadership: Leadership) -> Arc<Telemetry> {
         let mut registry = Registry::with_prefix("carillon_operator");
-        let reconciles = Family::<Outcome, Counter>::default();
-        registry.register(
-            "reconciles",
-            "Reconciliations by outcome",
-            reconciles.clone(),
-        );
-        // From 10 ms to 40 s.
-        let reconcile_duration = Histogram::new(exponential_buckets(0.01, 2.0, 13));
-        registry.register(
-            "reconcile_duration_seconds",
-            "Duration of reconciliations, in seconds",
-            reconcile_duration.clone(),
-        );
-        let clusters = Gauge::default();
-        registry.register(
-            "clusters",
-            "ImClusters managed by this operator",
-            clusters.clone(),
-        );
-        let not_ready = Family::<NotReady, Gauge>::default();
-        registry.register(
-            "cluster_not_ready",
-            "1 for each ImCluster that is not Ready, by reason",
-            not_ready.clone(),
-        );
-        let hibernated = Family::<ClusterName, Gauge>::default();
-        registry.register(
-            "cluster_hibernated",
-            "1 for each ImCluster whose Pods are stopping or stopped for a hibernation",
-            hibernated.clone(),
-        );
-        let last_backup = Family::<ClusterName, Gauge>::default();
-        registry.register(
-            "backup_last_success_timestamp_seconds",
-            "Point in time of the newest complete ImBackup of each cluster, in Unix seconds",
-            last_backup.clone(),
-        );
-        let recoverable_since = Family::<ClusterName, Gauge>::default();
-        registry.register(
-            "recoverable_since_timestamp_seconds",
-            "Earliest point in time that can be restored for each cluster, in Unix seconds",
-            recoverable_since.clone(),
-        );
-        let schedule_not_ready = Family::<ScheduleNotReady, Gauge>::default();
-        registry.register(
-            "backup_schedule_not_ready",
-            "1 for each ImBackupSchedule that is not Ready, by reason",
-            schedule_not_ready.clone(),
-        );
-        let leader = Gauge::default();
-        registry.register(
-            "leader",
-            "1 while this operator is the leader, else 0",
-            leader.clone(),
-        );
-        let watch_failures = Family::<Watch, Counter>::default();
-        registry.register(
-            "watch_failures",
-            "Watch errors, by kind of object",
-            watch_failures.clone(),
-        );
         Arc::new(Telemetry {
+            metrics: Metrics::register(&mut registry),
             registry,
-            reconciles,
-            reconcile_duration,
-            clusters,
-            not_ready,
-            hibernated,
-            last_backup,
-            recoverable_since,
-            schedule_not_ready,
             caches: OnceLock::new(),
-            leader,
-            watch_failures,
             leadership,
             watches: Mutex::default(),
         })
@@ -166,80 +133,13 @@ impl Telemetry {
 
     pub fn reconciled(&self, well: bool, took: Duration) {
         let outcome = if well { "ok" } else { "error" };
-        self.reconciles.get_or_create(&Outcome { outcome }).inc();
-        self.reconcile_duration.observe(took.as_secs_f64());
+        self.metrics.reconciles.with([outcome]).inc();
+        self.metrics.reconcile_duration.observe(took.as_secs_f64());
     }
 
     /// Exports the state of the resources in these caches.
     pub fn export(&self, caches: Caches) {
         self.caches.get_or_init(|| Mutex::new(caches));
-    }
-
-    fn read_resources(&self, caches: &Caches) {
-        self.not_ready.clear();
-        self.hibernated.clear();
-        self.last_backup.clear();
-        self.recoverable_since.clear();
-        self.schedule_not_ready.clear();
-        self.clusters
-            .set(i64::try_from(caches.clusters.len()).unwrap_or(i64::MAX));
-        for found in caches.clusters.state() {
-            let (cluster_namespace, cluster) = key(&*found);
-            let name = ClusterName {
-                cluster_namespace,
-                cluster,
-            };
-            let status = found.0.as_ref().map(|cluster| cluster.status.as_ref());
-            if let Some(backups) = status
-                .ok()
-                .flatten()
-                .and_then(|status| status.backups.as_ref())
-            {
-                let since_s = backups.recoverable_since.0.as_second();
-                self.recoverable_since.get_or_create(&name).set(since_s);
-                if let Some(last) = &backups.last_success_time {
-                    self.last_backup
-                        .get_or_create(&name)
-                        .set(last.0.as_second());
-                }
-            }
-            let known = status.ok().flatten();
-            if known.is_some_and(|status| is_hibernated(&status.conditions)) {
-                self.hibernated.get_or_create(&name).set(1);
-            }
-            let reason = match status {
-                Ok(status) => status.and_then(|status| not_ready_reason(&status.conditions)),
-                Err(_) => Some("Unreadable".to_owned()),
-            };
-            if let Some(reason) = reason {
-                let ClusterName {
-                    cluster_namespace,
-                    cluster,
-                } = name;
-                let labels = NotReady {
-                    cluster_namespace,
-                    cluster,
-                    reason,
-                };
-                self.not_ready.get_or_create(&labels).set(1);
-            }
-        }
-        for found in caches.schedules.state() {
-            let status = found
-                .0
-                .as_ref()
-                .ok()
-                .and_then(|object| object.status.as_ref());
-            if let Some(reason) = status.and_then(|status| not_ready_reason(&status.conditions)) {
-                let (cluster_namespace, schedule) = key(&*found);
-                let labels = ScheduleNotReady {
-                    cluster_namespace,
-                    schedule,
-                    reason,
-                };
-                self.schedule_not_ready.get_or_create(&labels).set(1);
-            }
-        }
     }
 
     fn watch(&self, kind: &'static str, change: impl FnOnce(&mut WatchState)) {
@@ -260,7 +160,7 @@ impl Telemetry {
 
     /// Counts a failure of an optional watch.
     pub fn watch_failure(&self, kind: &'static str) {
-        self.watch_failures.get_or_create(&Watch { kind }).inc();
+        self.metrics.watch_failures.with([kind]).inc();
     }
 
     pub fn watch_fails(&self, kind: &'static str) {
@@ -331,12 +231,13 @@ async fn readyz(State(telemetry): State<Arc<Telemetry>>) -> (StatusCode, &'stati
 
 async fn metrics(State(telemetry): State<Arc<Telemetry>>) -> (StatusCode, String) {
     telemetry
+        .metrics
         .leader
         .set(i64::from(telemetry.leadership.leads()));
     let caches = telemetry.caches.get();
     let caches = caches.map(|caches| caches.lock().unwrap_or_else(|held| held.into_inner()));
     if let Some(caches) = &caches {
-        telemetry.read_resources(caches);
+        telemetry.metrics.read_resources(caches);
     }
     let mut text = String::new();
     match encode(&mut text, &telemetry.registry) {

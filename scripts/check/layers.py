@@ -28,7 +28,7 @@ LAYERS = {
         [
             ["node/codec/derive"],
             ["node/codec"],
-            ["node/core", "node/proto", "node/auth"],
+            ["node/core", "node/proto", "node/auth", "node/metrics"],
             ["node/cold/format", "node/backup/format"],
         ],
     ),

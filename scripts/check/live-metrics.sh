@@ -60,7 +60,7 @@ done
 sed -n 's/^ *"\(gateway_.*\)",$/carillon_\1/p' node/gateway/src/metrics.rs |
     tr -d '\\' | grep -E '^carillon_gateway_(resyncs|disconnects)_total\{' >"$work/seldom"
 # No user has a push target either.
-sed -n 's/^ *"\(notifications_[a-z]*\)",$/# TYPE carillon_\1 counter/p' \
+sed -n 's/.* = ("\(notifications_[a-z]*\)",.*/# TYPE carillon_\1 counter/p' \
     node/push/src/worker/metrics.rs >>"$work/seldom"
 # A healthy cluster has no problems. The check in Prometheus causes some.
 echo 'carillon_problems{kind="NodeDown",severity="warning"} 1' >>"$work/seldom"

@@ -17,6 +17,7 @@ use carillon_core::command::offloaded;
 use carillon_core::ids::ShardId;
 use carillon_core::offloading::SegmentId;
 use carillon_log::failpoint;
+use carillon_metrics::{Gauge, Registry, metrics};
 use carillon_proto::internal::{BackupArchived, ShardLogIndex, TakeCheckpoint};
 use carillon_routing::cluster::Cluster;
 use carillon_shard::ReplicaCheckpoint;
@@ -24,8 +25,6 @@ use carillon_shard::flush::LogRetention;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use object_store::ObjectStoreExt as _;
 use parking_lot::Mutex;
-use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::Registry;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -38,6 +37,15 @@ const FILES_AHEAD: usize = 1;
 /// Maximum number of files that are copied at the same time.
 const COPIES_CONCURRENT_MAX: usize = 2;
 
+metrics! {
+    pub(super) struct Metrics {
+        pub(super) lag_s: Gauge = ("archive_lag_seconds",
+            "Age of the last checkpoint in the archive, in seconds, on the node that writes it; else 0");
+        pub(super) standby_lag_s: Gauge = ("standby_lag_seconds",
+            "Age of the checkpoint that all shards of this standby have replayed, in seconds; else 0");
+    }
+}
+
 /// Copies the Raft logs of the shards that this node leads to the log archive.
 pub struct Archive {
     /// The URL of the archive's store, if log archiving is configured.
@@ -46,10 +54,7 @@ pub struct Archive {
     archived_through: Mutex<HashMap<ShardId, u64>>,
     /// The store, which keeps its connections between checkpoints.
     backup_store: Mutex<Option<(String, BackupStore)>>,
-    /// See the metric `archive_lag_seconds`.
-    pub(super) lag_s: Gauge,
-    /// See the metric `standby_lag_seconds`.
-    pub(super) standby_lag_s: Gauge,
+    pub(super) metrics: Metrics,
     /// When the archive was last complete, in milliseconds since 1970, while this node writes it.
     pub(super) complete_at_ms: Mutex<Option<i64>>,
     pub(super) checkpoints: FailureStreak,
@@ -66,25 +71,12 @@ pub struct Archive {
 impl Archive {
     /// Creates the state. `store`: the URL of the archive's store, if log archiving is configured.
     pub fn new(store: Option<String>, cluster: Arc<Cluster>, registry: &mut Registry) -> Arc<Self> {
-        let lag_s = Gauge::default();
-        registry.register(
-            "archive_lag_seconds",
-            "Age of the last checkpoint in the archive, in seconds, on the node that writes it; else 0",
-            lag_s.clone(),
-        );
-        let standby_lag_s = Gauge::default();
-        registry.register(
-            "standby_lag_seconds",
-            "Age of the checkpoint that all shards of this standby have replayed, in seconds; else 0",
-            standby_lag_s.clone(),
-        );
         Arc::new(Self {
-            standby_lag_s,
             store,
             cluster,
             archived_through: Mutex::default(),
             backup_store: Mutex::default(),
-            lag_s,
+            metrics: Metrics::register(registry),
             complete_at_ms: Mutex::default(),
             checkpoints: FailureStreak::default(),
             base_backups: FailureStreak::default(),

@@ -75,7 +75,7 @@ pub async fn run_log_archiver(context: BackupContext, config: LogArchiveConfig) 
         // The archive is stored under the cluster's id, which does not exist before the cluster.
         if !is_leader || !context.cluster.meta().exists() || !context.archive.is_on() {
             archiver = None;
-            context.archive.lag_s.set(0);
+            context.archive.metrics.lag_s.set(0);
             *context.archive.complete_at_ms.lock() = None;
             context.archive.checkpoints.end();
             context.archive.base_backups.end();
@@ -100,7 +100,7 @@ pub async fn run_log_archiver(context: BackupContext, config: LogArchiveConfig) 
             }
         }
         let lag = context.archive.lag().unwrap_or_default();
-        context.archive.lag_s.set(lag.as_secs() as i64);
+        context.archive.metrics.lag_s.set(lag.as_secs() as i64);
         if let Err(error) = archiver.check_backups().await {
             context.archive.base_backups.failed(&error);
             let error = format!("{error:#}");

@@ -143,7 +143,7 @@ async fn export_lag(context: &BackupContext) {
             standby.map(|standby| standby.replayed_through.unwrap_or(standby.position.at));
         let through = through.filter(|through| through.0 > 0);
         let lag_ms = through.map_or(0, |through| (now().0 - through.0).max(0));
-        context.archive.standby_lag_s.set(lag_ms / 1000);
+        context.archive.metrics.standby_lag_s.set(lag_ms / 1000);
         if !meta.is_read_only() {
             context.cluster.until_read_only(true).await;
         }

@@ -17,7 +17,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use carillon_config::ClockConfig;
 use carillon_core::{NodeId, TimestampMs};
-use prometheus_client::registry::Registry;
+use carillon_metrics::Registry;
 use tokio::sync::watch;
 
 use self::agreement::millis;
@@ -91,7 +91,7 @@ pub fn start(me: NodeId, config: &ClockConfig, registry: &mut Registry) {
             agreement: Mutex::new(agreement),
         }
     });
-    registry.register_collector(Box::new(metrics::ClockMetrics));
+    metrics::ClockMetrics::register(registry);
 }
 
 /// The cluster time. It may go back; the state machine keeps the times of messages in order.

@@ -19,11 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use prometheus_client::encoding::EncodeLabelSet;
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge as Metric;
-use prometheus_client::registry::Registry;
+use carillon_metrics::{Counter, Family, Registry, metrics};
 use tokio::time::Instant;
 
 use crate::error::{Failure, Reason};
@@ -78,9 +74,18 @@ pub enum CallClass {
     Write,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct ShedLabels {
-    kind: &'static str,
+metrics! {
+    struct Metrics {
+        level: carillon_metrics::Gauge = ("overload_level",
+            "Overload of the node: 1 while it rejects new connections and streams, 2 while it also rejects reads, else 0");
+        shed: Family<Counter> = ("requests_shed",
+            "Connections, streams and reads rejected because the node was overloaded", ["kind"]);
+    }
+    unregistered {
+        connections: Counter = shed.with(["connection"]);
+        streams: Counter = shed.with(["stream"]);
+        reads: Counter = shed.with(["read"]);
+    }
 }
 
 /// Measures whether the node is overloaded, and decides which requests it rejects.
@@ -89,37 +94,18 @@ pub struct OverloadMonitor {
     /// The delay from which load is shed; `None` disables load shedding.
     load_shedding_delay: Option<Duration>,
     level: AtomicU8,
-    metric: Metric,
-    connections: Counter,
-    streams: Counter,
-    reads: Counter,
+    metrics: Metrics,
 }
 
 impl OverloadMonitor {
     /// Creates a monitor that sheds load when tasks are late by `load_shedding_delay`. Zero
     /// disables it.
     pub fn new(load_shedding_delay: Duration, registry: &mut Registry) -> Arc<Self> {
-        let shed = Family::<ShedLabels, Counter>::default();
-        let of = |kind| shed.get_or_create_owned(&ShedLabels { kind });
-        let overload = Self {
+        Arc::new(Self {
             load_shedding_delay: (!load_shedding_delay.is_zero()).then_some(load_shedding_delay),
             level: AtomicU8::new(OverloadLevel::Calm as u8),
-            metric: Metric::default(),
-            connections: of("connection"),
-            streams: of("stream"),
-            reads: of("read"),
-        };
-        registry.register(
-            "overload_level",
-            "Overload of the node: 1 while it rejects new connections and streams, 2 while it also rejects reads, else 0",
-            overload.metric.clone(),
-        );
-        registry.register(
-            "requests_shed",
-            "Connections, streams and reads rejected because the node was overloaded",
-            shed,
-        );
-        Arc::new(overload)
+            metrics: Metrics::register(registry),
+        })
     }
 
     /// Costs one atomic load, so it can run for every call.
@@ -136,7 +122,7 @@ impl OverloadMonitor {
     pub fn accepts_connections(&self) -> bool {
         let accepts = !self.has_reached(OverloadLevel::Busy);
         if !accepts {
-            self.connections.inc();
+            self.metrics.connections.inc();
         }
         accepts
     }
@@ -150,9 +136,9 @@ impl OverloadMonitor {
             return Ok(());
         }
         let (shed, what) = match class() {
-            CallClass::Stream => (&self.streams, "new streams"),
+            CallClass::Stream => (&self.metrics.streams, "new streams"),
             CallClass::Read if self.has_reached(OverloadLevel::Overloaded) => {
-                (&self.reads, "reads")
+                (&self.metrics.reads, "reads")
             }
             CallClass::Read | CallClass::Write => return Ok(()),
         };
@@ -185,7 +171,7 @@ impl OverloadMonitor {
                 continue;
             }
             self.level.store(level as u8, Ordering::Relaxed);
-            self.metric.set(i64::from(level as u8));
+            self.metrics.level.set(i64::from(level as u8));
             match level {
                 OverloadLevel::Calm => tracing::info!("load back to normal"),
                 OverloadLevel::Busy | OverloadLevel::Overloaded => {
@@ -368,8 +354,7 @@ mod tests {
             .expect_err("the node is overloaded");
         assert_eq!(failure.reason, Reason::Overloaded);
         let mut text = String::new();
-        prometheus_client::encoding::text::encode(&mut text, &registry)
-            .expect("writing to a string cannot fail");
+        carillon_metrics::encode(&mut text, &registry).expect("writing to a string cannot fail");
         for line in [
             "carillon_overload_level 0",
             "carillon_requests_shed_total{kind=\"connection\"} 2",

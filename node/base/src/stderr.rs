@@ -11,9 +11,8 @@ use std::os::fd::AsFd as _;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use carillon_metrics::{Counter, Registry};
 use parking_lot::{Condvar, Mutex};
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::registry::Registry;
 
 /// Number of waiting bytes from which lines are dropped.
 const QUEUE_BYTES_MAX: usize = 1 << 20;
@@ -77,8 +76,11 @@ pub fn flush() {
 
 /// Registers the counter of dropped lines.
 pub fn register(registry: &mut Registry) {
-    let help = "Log lines that were dropped because standard error was full or closed";
-    registry.register("stderr_lines_dropped", help, DROPPED.clone());
+    registry.register(
+        "stderr_lines_dropped",
+        "Log lines that were dropped because standard error was full or closed",
+        DROPPED.clone(),
+    );
 }
 
 fn write_queue() {

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use carillon_core::ids::{MessageId, Seq, ShardId};
+use carillon_metrics::{Counter, Family, Registry, metrics};
 use opentelemetry::trace::{
     SpanContext, SpanId, SpanKind, Status, TraceFlags, TraceId, TraceState,
 };
@@ -25,10 +26,6 @@ use opentelemetry_sdk::trace::{
     BatchConfigBuilder, BatchSpanProcessor, SpanData, SpanEvents, SpanExporter, SpanLinks,
     SpanProcessor,
 };
-use prometheus_client::encoding::EncodeLabelSet;
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::family::Family;
-use prometheus_client::registry::Registry;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use carillon_config::Config;
@@ -50,11 +47,10 @@ const LAST_EXPORT_TIMEOUT: Duration = Duration::from_secs(2);
 const RANDOM_BITS: u32 = 56;
 const RANDOM_MASK: u64 = (1 << RANDOM_BITS) - 1;
 
-/// Label: what happened to spans.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Outcome {
-    /// `exported`, `failed` or `dropped`.
-    outcome: &'static str,
+metrics! {
+    struct Metrics {
+        spans: Family<Counter> = ("trace_spans", "Trace spans, by outcome", ["outcome"]);
+    }
 }
 
 /// Selects the sampled messages and derives their trace ids, equally on all nodes.
@@ -138,10 +134,9 @@ impl Tracer {
             .with_endpoint(endpoint)
             .with_timeout(EXPORT_TIMEOUT)
             .build()?;
-        let spans = Family::<Outcome, Counter>::default();
-        registry.register("trace_spans", "Trace spans, by outcome", spans.clone());
+        let spans = Metrics::register(registry).spans;
         let waiting = Arc::<AtomicUsize>::default();
-        let counter = |outcome| spans.get_or_create(&Outcome { outcome }).clone();
+        let counter = |outcome| spans.with([outcome]);
         let exporter = CountingExporter {
             exporter,
             waiting: waiting.clone(),

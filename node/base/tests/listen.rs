@@ -10,7 +10,7 @@ use carillon_base::connections::{
     CONNECTIONS_PER_USER_MAX, Client, ConnectionLimits, Connections, OpenConnection,
 };
 use carillon_base::listen::{GuardedListener, GuardedStream, Protocol};
-use carillon_base::metrics::{ConnectionMetrics, MetricValues, MetricsPage, registry};
+use carillon_base::metrics::{ConnectionMetrics, MetricValues, registry};
 use carillon_base::overload::OverloadMonitor;
 use futures_util::FutureExt as _;
 use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -96,7 +96,7 @@ fn user_keeps_limited_idle_connections_and_proxy_all() {
 struct Port {
     listener: GuardedListener,
     address: SocketAddr,
-    page: MetricsPage,
+    registry: carillon_metrics::Registry,
 }
 
 impl Port {
@@ -107,7 +107,7 @@ impl Port {
         Self {
             address: listener.local_addr().expect("an address"),
             listener: GuardedListener::new(listener, table(1, 1), protocol, metrics),
-            page: MetricsPage::new(registry),
+            registry,
         }
     }
 
@@ -118,7 +118,9 @@ impl Port {
     }
 
     fn assert_counted(&self, name: &str, count: u64) {
-        let text = self.page.render(&MetricValues::default()).expect("text");
+        let text = MetricValues::default()
+            .render(&self.registry)
+            .expect("text");
         let line = format!("carillon_{name}_total{{port=\"client\"}} {count}\n");
         assert!(text.contains(&line), "{line} in\n{text}");
     }

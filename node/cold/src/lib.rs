@@ -23,11 +23,10 @@ use anyhow::Context as _;
 use carillon_cold_format::{Block, Part};
 use carillon_core::offloading::{MessageRangeValue, OffloadedRange, SegmentId, SegmentLocation};
 use carillon_core::records::{EditRecord, MessageRecord, Record as _};
+use carillon_metrics::{Counter, Registry, metrics};
 use futures_util::{StreamExt as _, stream};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _};
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::registry::Registry;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use tokio::time::timeout;
@@ -87,60 +86,21 @@ impl ColdError {
     }
 }
 
-#[derive(Debug, Default)]
-struct Metrics {
-    blocks_read: Counter,
-    read_failures: Counter,
-    damaged: Counter,
-    uploaded_bytes: Counter,
-    offloaded: Counter,
-    upload_failures: Counter,
-    deleted: Counter,
-}
-
-impl Metrics {
-    fn register(registry: &mut Registry) -> Self {
-        let metrics = Self::default();
-        for (name, help, counter) in [
-            (
-                "cold_blocks_read",
-                "Blocks read from the object store",
-                &metrics.blocks_read,
-            ),
-            (
-                "cold_read_failures",
-                "Blocks that could not be read from the object store, or not in time",
-                &metrics.read_failures,
-            ),
-            (
-                "cold_blocks_damaged",
-                "Blocks from the object store that failed their checksum",
-                &metrics.damaged,
-            ),
-            (
-                "cold_uploaded_bytes",
-                "Segments uploaded to the object store, in bytes",
-                &metrics.uploaded_bytes,
-            ),
-            (
-                "cold_messages_offloaded",
-                "Messages offloaded to the cold tier from shards whose leader is on this node",
-                &metrics.offloaded,
-            ),
-            (
-                "cold_upload_failures",
-                "Segments that could not be uploaded or verified",
-                &metrics.upload_failures,
-            ),
-            (
-                "cold_segments_deleted",
-                "Segments deleted because no shard refers to them",
-                &metrics.deleted,
-            ),
-        ] {
-            registry.register(name, help, counter.clone());
-        }
-        metrics
+metrics! {
+    struct Metrics {
+        blocks_read: Counter = ("cold_blocks_read", "Blocks read from the object store");
+        read_failures: Counter = ("cold_read_failures",
+            "Blocks that could not be read from the object store, or not in time");
+        damaged: Counter = ("cold_blocks_damaged",
+            "Blocks from the object store that failed their checksum");
+        uploaded_bytes: Counter = ("cold_uploaded_bytes",
+            "Segments uploaded to the object store, in bytes");
+        offloaded: Counter = ("cold_messages_offloaded",
+            "Messages offloaded to the cold tier from shards whose leader is on this node");
+        upload_failures: Counter = ("cold_upload_failures",
+            "Segments that could not be uploaded or verified");
+        deleted: Counter = ("cold_segments_deleted",
+            "Segments deleted because no shard refers to them");
     }
 }
 

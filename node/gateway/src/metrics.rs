@@ -6,13 +6,9 @@ use std::time::Duration;
 use carillon_base::disk;
 use carillon_base::metrics::DurationHistogram;
 use carillon_control::streams::RedirectReason;
+use carillon_metrics::{Counter, Family, Gauge, metrics};
 use carillon_proto::errors::{Reason, code_name};
 use carillon_proto::v1::RequestError;
-use prometheus_client::encoding::EncodeLabelSet;
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::{Registry, Unit};
 use tonic::Code;
 
 /// Timeouts of calls with a shorter deadline than this do not count as server errors.
@@ -32,48 +28,56 @@ const CAPACITY_LIMITS: [&str; 6] = [
     carillon_routing::router::SEND_LIMIT,
 ];
 
-/// The gateway's metrics.
-#[derive(Debug)]
-pub struct GatewayMetrics {
-    pub(super) sessions: Gauge,
-    pub(super) deliveries: Counter,
-    pub(super) delivery_duration: DurationHistogram,
-    pub(super) live_messages: Counter,
-    /// Room messages that newer ones replaced in a stream's queue.
-    pub(super) skipped: Counter,
-    pub(super) bytes_out: Counter,
-    pub(super) filter_reports_dropped: Counter,
-    pub(super) late_reviews_dropped: Counter,
-    pub(super) audit_records: Counter,
-    pub(super) audit_records_unstored: Counter,
-    /// The outcomes of sends. They are looked up once, because they are counted for each message.
-    sends_stored: Counter,
-    sends_duplicate: Counter,
-    sends_rejected: Counter,
-    sends_failed: Counter,
-    sends: Family<SendLabels, Counter>,
-    pub(super) send_duration: DurationHistogram,
-    resyncs: Family<ResyncLabels, Counter>,
-    disconnects: Family<DisconnectLabels, Counter>,
-    redirects: Family<DisconnectLabels, Counter>,
-    calls: Family<CallLabels, Counter>,
-    calls_failed: Counter,
-    call_duration: Family<MethodLabels, DurationHistogram>,
-    /// Calls other than sends.
-    calls_answered: Counter,
-    /// The failed sends and calls that suggest a defect, not overload or the failure of another
-    /// service. The operator judges a new release by them.
-    server_errors: Counter,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct SendLabels {
-    outcome: &'static str,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct ResyncLabels {
-    reason: &'static str,
+metrics! {
+    /// The gateway's metrics.
+    pub struct GatewayMetrics {
+        pub(super) sessions: Gauge = ("gateway_sessions", "Open Connect streams");
+        sends: Family<Counter> = ("gateway_sends",
+            "Messages sent on streams or with SendMessage, by outcome", ["outcome"]);
+        pub(super) send_duration: DurationHistogram = ("gateway_send_duration_seconds",
+            "Time from the receipt of a message to its acknowledgement, in seconds");
+        pub(super) deliveries: Counter = ("gateway_deliveries", "Inbox entries queued to streams");
+        pub(super) delivery_duration: DurationHistogram = ("gateway_delivery_duration_seconds",
+            "Time from the proposal of a message until it is queued to a recipient's streams, in seconds");
+        pub(super) live_messages: Counter = ("gateway_live_messages",
+            "Live messages queued to streams");
+        pub(super) skipped: Counter = ("gateway_room_messages_skipped",
+            "Room messages left out of streams that were read too slowly");
+        pub(super) filter_reports_dropped: Counter = ("gateway_filter_reports_dropped",
+            "Reports of filters that were dropped, because of the daily limit for their user or a failure");
+        pub(super) late_reviews_dropped: Counter = ("gateway_late_reviews_dropped",
+            "Texts that were accepted without a review, and that get no late review");
+        resyncs: Family<Counter> = ("gateway_resyncs",
+            "Resync frames sent to clients, by reason", ["reason"]);
+        disconnects: Family<Counter> = ("gateway_disconnects",
+            "Streams ended by the server, without redirects, by reason", ["reason"]);
+        redirects: Family<Counter> = ("gateway_redirects",
+            "Streams sent to another node, by reason", ["reason"]);
+        calls: Family<Counter, 2> = ("gateway_calls",
+            "Unary calls, by method and status code", ["method", "code"]);
+        calls_failed: Counter = ("gateway_calls_failed",
+            "Unary calls that the cluster could not serve");
+        call_duration: Family<DurationHistogram> = ("gateway_call_duration_seconds",
+            "Duration of a successful unary call without the wait of Sync, by method, in seconds",
+            ["method"]);
+        pub(super) bytes_out: Counter = ("gateway_out_bytes", "Data written to streams, in bytes");
+        pub(super) audit_records: Counter = ("gateway_audit_records",
+            "Audit records that this node has begun");
+        pub(super) audit_records_unstored: Counter = ("gateway_audit_records_unstored",
+            "Audit records that this node has logged, but could not store");
+        // These suggest a defect, not overload or the failure of another service. The operator
+        // judges a new release by them.
+        server_errors: Counter = ("gateway_server_errors",
+            "Sends and unary calls that failed because of the server");
+    }
+    unregistered {
+        sends_stored: Counter = sends.with(["stored"]);
+        sends_duplicate: Counter = sends.with(["duplicate"]);
+        sends_rejected: Counter = sends.with(["rejected"]);
+        sends_failed: Counter = sends.with(["failed"]);
+        // Calls other than sends.
+        calls_answered: Counter = Counter::default();
+    }
 }
 
 /// Why entries were left out of a stream.
@@ -90,11 +94,6 @@ impl ResyncReason {
             Self::Gap => "gap",
         }
     }
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct DisconnectLabels {
-    reason: &'static str,
 }
 
 /// Why the server ended a stream.
@@ -123,152 +122,7 @@ impl DisconnectReason {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct CallLabels {
-    method: &'static str,
-    code: &'static str,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct MethodLabels {
-    method: &'static str,
-}
-
-impl Default for GatewayMetrics {
-    fn default() -> Self {
-        let sends = Family::<SendLabels, Counter>::default();
-        let with_outcome =
-            |outcome: &'static str| sends.get_or_create_owned(&SendLabels { outcome });
-        Self {
-            sessions: Gauge::default(),
-            deliveries: Counter::default(),
-            delivery_duration: DurationHistogram::default(),
-            live_messages: Counter::default(),
-            skipped: Counter::default(),
-            bytes_out: Counter::default(),
-            filter_reports_dropped: Counter::default(),
-            late_reviews_dropped: Counter::default(),
-            audit_records: Counter::default(),
-            audit_records_unstored: Counter::default(),
-            sends_stored: with_outcome("stored"),
-            sends_duplicate: with_outcome("duplicate"),
-            sends_rejected: with_outcome("rejected"),
-            sends_failed: with_outcome("failed"),
-            sends,
-            send_duration: DurationHistogram::default(),
-            resyncs: Family::default(),
-            disconnects: Family::default(),
-            redirects: Family::default(),
-            calls: Family::default(),
-            calls_failed: Counter::default(),
-            call_duration: Family::default(),
-            calls_answered: Counter::default(),
-            server_errors: Counter::default(),
-        }
-    }
-}
-
 impl GatewayMetrics {
-    /// Registers all metrics with the prefix `gateway`.
-    pub fn register(&self, registry: &mut Registry) {
-        let registry = registry.sub_registry_with_prefix("gateway");
-        registry.register("sessions", "Open Connect streams", self.sessions.clone());
-        registry.register(
-            "sends",
-            "Messages sent on streams or with SendMessage, by outcome",
-            self.sends.clone(),
-        );
-        registry.register_with_unit(
-            "send_duration",
-            "Time from the receipt of a message to its acknowledgement, in seconds",
-            Unit::Seconds,
-            self.send_duration.clone(),
-        );
-        registry.register(
-            "deliveries",
-            "Inbox entries queued to streams",
-            self.deliveries.clone(),
-        );
-        registry.register_with_unit(
-            "delivery_duration",
-            "Time from the proposal of a message until it is queued to a recipient's streams, in seconds",
-            Unit::Seconds,
-            self.delivery_duration.clone(),
-        );
-        registry.register(
-            "live_messages",
-            "Live messages queued to streams",
-            self.live_messages.clone(),
-        );
-        registry.register(
-            "room_messages_skipped",
-            "Room messages left out of streams that were read too slowly",
-            self.skipped.clone(),
-        );
-        registry.register(
-            "filter_reports_dropped",
-            "Reports of filters that were dropped, because of the daily limit for their user or a failure",
-            self.filter_reports_dropped.clone(),
-        );
-        registry.register(
-            "late_reviews_dropped",
-            "Texts that were accepted without a review, and that get no late review",
-            self.late_reviews_dropped.clone(),
-        );
-        registry.register(
-            "resyncs",
-            "Resync frames sent to clients, by reason",
-            self.resyncs.clone(),
-        );
-        registry.register(
-            "disconnects",
-            "Streams ended by the server, without redirects, by reason",
-            self.disconnects.clone(),
-        );
-        registry.register(
-            "redirects",
-            "Streams sent to another node, by reason",
-            self.redirects.clone(),
-        );
-        registry.register(
-            "calls",
-            "Unary calls, by method and status code",
-            self.calls.clone(),
-        );
-        registry.register(
-            "calls_failed",
-            "Unary calls that the cluster could not serve",
-            self.calls_failed.clone(),
-        );
-        registry.register_with_unit(
-            "call_duration",
-            "Duration of a successful unary call without the wait of Sync, by method, in seconds",
-            Unit::Seconds,
-            self.call_duration.clone(),
-        );
-        registry.register_with_unit(
-            "out",
-            "Data written to streams, in bytes",
-            Unit::Bytes,
-            self.bytes_out.clone(),
-        );
-        registry.register(
-            "audit_records",
-            "Audit records that this node has begun",
-            self.audit_records.clone(),
-        );
-        registry.register(
-            "audit_records_unstored",
-            "Audit records that this node has logged, but could not store",
-            self.audit_records_unstored.clone(),
-        );
-        registry.register(
-            "server_errors",
-            "Sends and unary calls that failed because of the server",
-            self.server_errors.clone(),
-        );
-    }
-
     /// The number of messages that were sent to this node and stored.
     pub fn sends_stored(&self) -> u64 {
         self.sends_stored.get()
@@ -331,15 +185,11 @@ impl GatewayMetrics {
     }
 
     pub(super) fn resync(&self, reason: ResyncReason) {
-        let reason = reason.label();
-        self.resyncs.get_or_create(&ResyncLabels { reason }).inc();
+        self.resyncs.with([reason.label()]).inc();
     }
 
     pub(super) fn disconnect(&self, reason: DisconnectReason) {
-        let reason = reason.label();
-        self.disconnects
-            .get_or_create(&DisconnectLabels { reason })
-            .inc();
+        self.disconnects.with([reason.label()]).inc();
     }
 
     pub(super) fn redirect(&self, reason: RedirectReason) {
@@ -348,8 +198,7 @@ impl GatewayMetrics {
             RedirectReason::Proximity => "proximity",
             RedirectReason::Canary => "canary",
         };
-        let labels = DisconnectLabels { reason };
-        self.redirects.get_or_create(&labels).inc();
+        self.redirects.with([reason]).inc();
     }
 
     /// Counts a successful call. The handler of a send counts its outcome, which only it knows.
@@ -365,8 +214,7 @@ impl GatewayMetrics {
 
     /// Records the duration of a successful call.
     pub(super) fn call_took(&self, method: &'static str, took: Duration) {
-        let labels = MethodLabels { method };
-        self.call_duration.get_or_create(&labels).observe(took, 1);
+        self.call_duration.with([method]).observe(took, 1);
     }
 
     /// Counts a call that gets an error. `timeout` is the caller's deadline.
@@ -390,8 +238,7 @@ impl GatewayMetrics {
         if method != SEND_METHOD {
             self.calls_answered.inc();
         }
-        let code = code_name(code);
-        self.calls.get_or_create(&CallLabels { method, code }).inc();
+        self.calls.with([method, code_name(code)]).inc();
     }
 }
 
@@ -435,9 +282,8 @@ mod tests {
 
     #[test]
     fn metrics_are_exported_by_name() {
-        let metrics = GatewayMetrics::default();
-        let mut registry = Registry::default();
-        metrics.register(&mut registry);
+        let mut registry = carillon_metrics::Registry::default();
+        let metrics = GatewayMetrics::register(&mut registry);
         metrics.send_acknowledged(false);
         metrics.call_succeeded("SendMessage", Duration::from_millis(30));
         metrics.resync(ResyncReason::SlowConsumer);
@@ -446,8 +292,8 @@ mod tests {
         metrics.call_error("Sync", &error(Reason::Internal), None);
         assert_eq!((metrics.requests(), metrics.server_errors()), (3, 1));
         let mut text = String::new();
-        prometheus_client::encoding::text::encode(&mut text, &registry)
-            .expect("writing to a string cannot fail");
+        carillon_metrics::encode(&mut text, &registry).expect("writing to a string cannot fail");
+        assert!(!text.contains("gateway_redirects"), "it has no series");
         for line in [
             "gateway_sessions 0",
             "gateway_sends_total{outcome=\"stored\"} 1",
@@ -481,12 +327,9 @@ mod tests {
     fn wait_of_sync_is_not_measured() {
         let metrics = GatewayMetrics::default();
         metrics.call_succeeded(SYNC_METHOD, Duration::from_secs(30));
-        let method = SYNC_METHOD;
-        assert!(
-            metrics
-                .call_duration
-                .get(&MethodLabels { method })
-                .is_none()
+        assert_eq!(
+            metrics.call_duration.with([SYNC_METHOD]).counts().count(),
+            0
         );
     }
 

@@ -54,14 +54,14 @@ impl Histogram {
             sum_micros: self.sum_micros.load(Relaxed),
         }
     }
+}
 
-    /// Copies the counts of another histogram. Older counts change nothing, so concurrent calls
-    /// never make a count decrease.
-    pub fn advance_to(&self, counts: &HistogramCounts) {
-        for (bucket, count) in self.buckets.iter().zip(counts.buckets) {
-            bucket.fetch_max(count, Relaxed);
+impl From<HistogramCounts> for Histogram {
+    fn from(counts: HistogramCounts) -> Self {
+        Self {
+            buckets: counts.buckets.map(AtomicU64::new),
+            sum_micros: counts.sum_micros.into(),
         }
-        self.sum_micros.fetch_max(counts.sum_micros, Relaxed);
     }
 }
 

@@ -21,14 +21,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use carillon_metrics::{Counter, Registry, metrics};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method};
 use object_store::path::Path;
 use object_store::signer::{SignedUrlOptions, Signer, Url};
 use object_store::{ObjectStore, ObjectStoreExt as _};
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::registry::Registry;
 use tokio::time::timeout;
 
 pub use crate::files::{Files, Purge};
@@ -118,10 +117,11 @@ pub enum MediaError {
     Store,
 }
 
-#[derive(Debug, Default)]
-struct Metrics {
-    deleted: Counter,
-    failures: Counter,
+metrics! {
+    struct Metrics {
+        deleted: Counter = ("media_files_deleted", "Uploaded files deleted from the store");
+        failures: Counter = ("media_failures", "Failed requests to the store of uploaded files");
+    }
 }
 
 /// Uploads, downloads and deletion of the files that messages refer to.
@@ -150,17 +150,7 @@ impl Media {
         registry: &mut Registry,
     ) -> anyhow::Result<Arc<Self>> {
         let config = config.clone();
-        let metrics = Metrics::default();
-        registry.register(
-            "media_files_deleted",
-            "Uploaded files deleted from the store",
-            metrics.deleted.clone(),
-        );
-        registry.register(
-            "media_failures",
-            "Failed requests to the store of uploaded files",
-            metrics.failures.clone(),
-        );
+        let metrics = Metrics::register(registry);
         if let Some(directory) = config.directory() {
             let local = LocalFiles::open(directory, http)?;
             return Ok(Arc::new(Self {

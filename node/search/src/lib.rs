@@ -25,6 +25,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use carillon_core::Slot;
+use carillon_metrics::{ComputedGauge, Counter, Gauge, Registry, metrics};
 pub use carillon_search_index::Attributes;
 use carillon_search_index::{
     Definition, Index, Language, Options, Page, Part, Query, Scope, SearchError, SearchResults,
@@ -32,11 +33,6 @@ use carillon_search_index::{
 use carillon_store::Store;
 use carillon_worker::LocalReplicas;
 use parking_lot::Mutex;
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
-use prometheus_client::registry::{Registry, Unit};
 use tokio::sync::{oneshot, watch};
 
 pub use crate::attributes::{check_attributes, declared_attributes};
@@ -61,12 +57,16 @@ const LAG_MAX: Duration = Duration::from_secs(10);
 /// Time limit for closing the index. If it is exceeded, the next start checks the index.
 const CLOSE_MAX: Duration = Duration::from_secs(5);
 
-#[derive(Debug, Default)]
-struct Metrics {
-    indexed: Counter,
-    searches: Counter,
-    reindex_slots: Gauge,
-    reindex_entries: Counter,
+metrics! {
+    struct Metrics {
+        indexed: Counter = ("search_messages_indexed",
+            "Messages added to the search index or updated in it");
+        searches: Counter = ("searches", "Searches in the index of this node");
+        reindex_slots: Gauge = ("search_reindex_remaining_slots",
+            "Slots whose old messages the search index must still read for a changed definition");
+        reindex_entries: Counter = ("search_reindex_entries_read",
+            "Timeline entries that the search index has read again for a changed definition");
+    }
 }
 
 /// What the committed index lacks.
@@ -91,22 +91,6 @@ pub struct Reindexing {
     pub entries: u64,
     /// Why the last attempt has failed.
     pub error: Option<String>,
-}
-
-/// Reports the lag at each scrape, so that it also grows while the indexer gets no processor time.
-#[derive(Debug)]
-struct LagMetric(Arc<Changes>);
-
-impl Collector for LagMetric {
-    fn encode(&self, mut encoder: DescriptorEncoder) -> std::fmt::Result {
-        let gauge = ConstGauge::new(self.0.lag().as_secs_f64());
-        gauge.encode(encoder.encode_descriptor(
-            "search_index_lag",
-            "Time for which the oldest change has waited for the search index, in seconds",
-            Some(&Unit::Seconds),
-            gauge.metric_type(),
-        )?)
-    }
 }
 
 /// Full-text search over the messages of this node's replicas.
@@ -137,27 +121,7 @@ impl Search {
         cold: Option<Arc<ColdTier>>,
         registry: &mut Registry,
     ) -> anyhow::Result<Arc<Self>> {
-        let metrics = Arc::new(Metrics::default());
-        registry.register(
-            "search_messages_indexed",
-            "Messages added to the search index or updated in it",
-            metrics.indexed.clone(),
-        );
-        registry.register(
-            "searches",
-            "Searches in the index of this node",
-            metrics.searches.clone(),
-        );
-        registry.register(
-            "search_reindex_remaining_slots",
-            "Slots whose old messages the search index must still read for a changed definition",
-            metrics.reindex_slots.clone(),
-        );
-        registry.register(
-            "search_reindex_entries_read",
-            "Timeline entries that the search index has read again for a changed definition",
-            metrics.reindex_entries.clone(),
-        );
+        let metrics = Arc::new(Metrics::register(registry));
         let names = config.languages.iter();
         let languages: BTreeSet<_> = names.filter_map(|name| Language::named(name)).collect();
         let languages = Vec::from_iter(languages);
@@ -172,7 +136,16 @@ impl Search {
             ..Options::default()
         };
         let changes = Arc::<Changes>::default();
-        registry.register_collector(Box::new(LagMetric(changes.clone())));
+        // The lag also grows while the indexer gets no processor time, so each scrape computes it.
+        let waiting = changes.clone();
+        carillon_metrics::register(
+            registry,
+            (
+                "search_index_lag_seconds",
+                "Time for which the oldest change has waited for the search index, in seconds",
+            ),
+            ComputedGauge::new(move || waiting.lag().as_secs_f64()),
+        );
         let (closes, closed) = watch::channel(false);
         let index = Arc::<OnceLock<Index>>::default();
         let progress = Arc::<Mutex<Progress>>::default();

@@ -12,11 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use carillon_metrics::{Counter, Gauge, Registry, metrics};
 use carillon_proto::v1;
 use parking_lot::Mutex;
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::Registry;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -78,11 +76,15 @@ impl Sender {
     }
 }
 
-#[derive(Default)]
-struct Metrics {
-    unanswered: Counter,
-    failed: Counter,
-    paused: Gauge,
+metrics! {
+    struct Metrics {
+        unanswered: Counter = ("webhook_reviews_unanswered",
+            "Messages accepted or rejected without a review because the application backend did not answer");
+        failed: Counter = ("webhook_reviews_failed",
+            "Messages not accepted because their review failed while the application backend worked");
+        paused: Gauge = ("webhook_review_breaker_open",
+            "1 while the application backend fails the probes of the review webhook, else 0");
+    }
 }
 
 impl Review {
@@ -95,22 +97,7 @@ impl Review {
         config: Option<&WebhooksConfig>,
         registry: &mut Registry,
     ) -> anyhow::Result<Option<Self>> {
-        let metrics = Metrics::default();
-        registry.register(
-            "webhook_reviews_unanswered",
-            "Messages accepted or rejected without a review because the application backend did not answer",
-            metrics.unanswered.clone(),
-        );
-        registry.register(
-            "webhook_reviews_failed",
-            "Messages not accepted because their review failed while the application backend worked",
-            metrics.failed.clone(),
-        );
-        registry.register(
-            "webhook_review_breaker_open",
-            "1 while the application backend fails the probes of the review webhook, else 0",
-            metrics.paused.clone(),
-        );
+        let metrics = Metrics::register(registry);
         let Some((webhooks, review)) =
             config.and_then(|webhooks| Some((webhooks, webhooks.review.as_ref()?)))
         else {

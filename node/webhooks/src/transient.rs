@@ -10,10 +10,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use carillon_metrics::{Counter, Registry, metrics};
 use carillon_proto::v1::webhook_event::Event;
 use carillon_proto::v1::{self, WebhookEvent};
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::registry::Registry;
 use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::time::{Instant, timeout_at};
 
@@ -34,6 +33,13 @@ const OWN_QUEUES_MAX: usize = 1_024;
 /// How long a user keeps their own queue after a failed or slow request.
 const OWN_QUEUE_TIME: Duration = Duration::from_secs(60);
 
+metrics! {
+    struct Metrics {
+        dropped: Counter = ("webhook_transient_events_dropped",
+            "Read, presence and annotation events that the application backend did not accept in time");
+    }
+}
+
 /// Sends events that are not stored, such as reads and presence changes, to the application
 /// backend.
 pub struct TransientEvents {
@@ -51,12 +57,7 @@ impl TransientEvents {
         webhook: Option<(&WebhooksConfig, Arc<WebhookClient>)>,
         registry: &mut Registry,
     ) -> Option<Self> {
-        let dropped = Counter::default();
-        registry.register(
-            "webhook_transient_events_dropped",
-            "Read, presence and annotation events that the application backend did not accept in time",
-            dropped.clone(),
-        );
+        let dropped = Metrics::register(registry).dropped;
         let (config, client) = webhook?;
         let is_wanted = |kind| config.events.contains(&kind);
         let (reads, presence) = (

@@ -52,7 +52,7 @@ use carillon_base::background::BackgroundRuntime;
 use carillon_base::clock;
 use carillon_base::disk::{Disk, DiskMonitor};
 use carillon_base::http::bind;
-use carillon_base::metrics::{ConnectionMetrics, MetricsPage, NodeMetrics, ScrubMetrics, registry};
+use carillon_base::metrics::{ConnectionMetrics, NodeMetrics, ScrubMetrics, registry};
 use carillon_base::overload::OverloadMonitor;
 use carillon_base::security::Security;
 use carillon_base::trace::Tracer;
@@ -141,12 +141,12 @@ pub struct Node {
     archive: Arc<Archive>,
     snapshots: PathBuf,
     snapshot_sends: Arc<SnapshotSends>,
-    connection_metrics: Arc<ConnectionMetrics>,
+    connection_metrics: ConnectionMetrics,
     scrub_metrics: ScrubMetrics,
     problems: ProblemState,
     /// The rewind that this node has caused, until the meta group has recorded it.
     rewind: watch::Sender<Option<RecordRewind>>,
-    page: MetricsPage,
+    metrics: carillon_metrics::Registry,
     history: History,
     last_backup: Mutex<Option<BackupLocation>>,
     started: Instant,
@@ -198,7 +198,7 @@ carillon_base::shareable! {
         scrub_metrics,
         problems,
         rewind,
-        page,
+        metrics,
         history,
         last_backup,
         started,
@@ -426,10 +426,9 @@ impl Node {
         let mut metrics = registry();
         clock::start(config.node(), &config.clock, &mut metrics);
         carillon_base::stderr::register(&mut metrics);
-        let node_metrics = NodeMetrics::register(&mut metrics);
+        let node_metrics = Arc::new(NodeMetrics::register(&mut metrics));
         let connection_metrics = ConnectionMetrics::register(&mut metrics);
-        let gateway_metrics = Arc::new(GatewayMetrics::default());
-        gateway_metrics.register(&mut metrics);
+        let gateway_metrics = Arc::new(GatewayMetrics::register(&mut metrics));
         let tracer = Tracer::start(&config, &mut metrics)
             .context("configuration field tracing.otlp_endpoint")?;
         let key_fetchers = KeyFetchers::open(&security, data, &mut metrics)?;
@@ -593,7 +592,7 @@ impl Node {
             scrub_metrics: ScrubMetrics::register(&mut metrics),
             problems: ProblemState::register(&mut metrics),
             rewind,
-            page: MetricsPage::new(metrics),
+            metrics,
             history: History::default(),
             last_backup,
             started: Instant::now(),

@@ -11,15 +11,12 @@ use carillon_base::damage::Damage;
 use carillon_base::failing::FailureStreak;
 use carillon_base::grid;
 use carillon_core::ids::ShardId;
+use carillon_metrics::{Family, Gauge, Registry, metrics};
 use carillon_proto::admin::ProblemKind as Kind;
 use carillon_proto::admin::Severity::{Critical, Info, Warning};
 use carillon_proto::admin::{Problem, ReplicaChecksum};
 use carillon_webhooks::diagnosis::shown_address;
 use parking_lot::Mutex;
-use prometheus_client::encoding::EncodeLabelSet;
-use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::Registry;
 use tokio::time::Instant;
 
 use crate::node::Node;
@@ -46,10 +43,14 @@ const API_KEYS_NAMED_MAX: usize = 8;
 /// Maximum number of lost segments that a problem names.
 const SEGMENTS_NAMED_MAX: usize = 8;
 
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct ProblemLabels {
-    kind: String,
-    severity: String,
+metrics! {
+    struct Metrics {
+        problems: Family<Gauge, 2> = ("problems",
+            "Problems of the cluster by kind and severity, on the node that diagnoses it",
+            ["kind", "severity"]);
+        diagnosis_nodes: Gauge = ("diagnosis_nodes",
+            "Nodes that answered the last diagnosis of this node; 0 if another node diagnoses");
+    }
 }
 
 /// What the tasks of a node have found.
@@ -68,24 +69,15 @@ pub(super) struct ProblemState {
     sends: FailureStreak,
     /// The leaders with entries to apply: their applied index, and since when they have had it.
     waiting: Mutex<BTreeMap<ShardId, (Option<u64>, Instant)>>,
-    counts: Family<ProblemLabels, Gauge>,
-    diagnosis_nodes: Gauge,
+    metrics: Metrics,
 }
 
 impl ProblemState {
     pub fn register(registry: &mut Registry) -> Self {
-        let state = Self::default();
-        registry.register(
-            "problems",
-            "Problems of the cluster by kind and severity, on the node that diagnoses it",
-            state.counts.clone(),
-        );
-        registry.register(
-            "diagnosis_nodes",
-            "Nodes that answered the last diagnosis of this node; 0 if another node diagnoses",
-            state.diagnosis_nodes.clone(),
-        );
-        state
+        Self {
+            metrics: Metrics::register(registry),
+            ..Self::default()
+        }
     }
 
     /// How long the leader of a shard has had entries to apply, and has applied none.
@@ -158,17 +150,14 @@ impl Node {
             // Series that go on are never removed, because a scrape in between would end an alert.
             exported.extend(counts.clone());
             for (kind, severity) in exported.into_keys() {
-                let labels = ProblemLabels {
-                    kind: kind.name(),
-                    severity: severity.to_string(),
-                };
+                let labels = [kind.name(), severity.to_string()];
                 match counts.get(&(kind, severity)) {
-                    Some(count) => _ = state.counts.get_or_create(&labels).set(*count),
-                    None => _ = state.counts.remove(&labels),
+                    Some(count) => _ = state.metrics.problems.with(labels).set(*count),
+                    None => state.metrics.problems.remove(labels),
                 }
             }
             exported = counts;
-            state.diagnosis_nodes.set(nodes as i64);
+            state.metrics.diagnosis_nodes.set(nodes as i64);
         }
     }
 

@@ -171,7 +171,7 @@ impl Node {
 
     /// The text of `/metrics`.
     pub fn metrics_text(&self) -> Result<String, std::fmt::Error> {
-        self.page.render(&self.metric_values())
+        self.metric_values().render(&self.metrics)
     }
 
     /// The metrics that the components of the node do not register themselves.

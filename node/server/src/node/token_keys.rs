@@ -17,17 +17,13 @@ use carillon_base::clock;
 use carillon_base::failing::FailureStreak;
 use carillon_base::security::Security;
 use carillon_config::key_url;
+use carillon_metrics::{Counter, Family, Gauge, Registry, metrics};
 use carillon_proto::admin::{Problem, ProblemKind, Severity};
 use http::{Request, StatusCode, header};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-use prometheus_client::encoding::EncodeLabelSet;
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::registry::Registry;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
@@ -46,47 +42,33 @@ const EXPORT_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 type HttpClient = Client<HttpsConnector<HttpConnector>, Body>;
 
-#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct IssuerLabels {
-    issuer: String,
+fn labels(issuer: &Issuer) -> [String; 1] {
+    [issuer.name().to_owned()]
 }
 
-fn labels(issuer: &Issuer) -> IssuerLabels {
-    let issuer = issuer.name().to_owned();
-    IssuerLabels { issuer }
-}
-
-#[derive(Clone, Default)]
-struct Metrics {
-    usable: Family<IssuerLabels, Gauge>,
-    skipped: Family<IssuerLabels, Gauge>,
-    fetches: Family<IssuerLabels, Counter>,
-    failures: Family<IssuerLabels, Counter>,
+metrics! {
+    struct Metrics {
+        usable: Family<Gauge> = ("token_keys",
+            "Keys that verify user tokens, by issuer", ["issuer"]);
+        skipped: Family<Gauge> = ("token_keys_skipped",
+            "Unusable keys in the key set of an issuer", ["issuer"]);
+        fetches: Family<Counter> = ("token_key_fetches",
+            "Attempts to fetch the keys of an issuer", ["issuer"]);
+        failures: Family<Counter> = ("token_key_fetch_failures",
+            "Attempts that could not fetch or store the keys of an issuer", ["issuer"]);
+    }
 }
 
 impl Metrics {
-    fn register(registry: &mut Registry) -> Self {
-        let metrics = Self::default();
-        let help = "Keys that verify user tokens, by issuer";
-        registry.register("token_keys", help, metrics.usable.clone());
-        let help = "Unusable keys in the key set of an issuer";
-        registry.register("token_keys_skipped", help, metrics.skipped.clone());
-        let help = "Attempts to fetch the keys of an issuer";
-        registry.register("token_key_fetches", help, metrics.fetches.clone());
-        let help = "Attempts that could not fetch or store the keys of an issuer";
-        registry.register("token_key_fetch_failures", help, metrics.failures.clone());
-        metrics
-    }
-
     /// Exports the numbers of keys, and logs unusable ones. Runs until the node stops.
     async fn watch_keys(self, security: Arc<Security>) {
         let mut changes = security.watch_changes();
         let mut logged: Vec<Option<String>> = vec![None; security.issuers().len()];
         loop {
             for (issuer, logged) in security.issuers().iter().zip(&mut logged) {
-                let ((usable, skipped), labels) = (issuer.key_counts(), labels(issuer));
-                self.usable.get_or_create(&labels).set(usable as i64);
-                self.skipped.get_or_create(&labels).set(skipped as i64);
+                let (usable, skipped) = issuer.key_counts();
+                self.usable.with(labels(issuer)).set(usable as i64);
+                self.skipped.with(labels(issuer)).set(skipped as i64);
                 let found = issuer.key_problem();
                 if let Some(problem) = found.as_deref().filter(|_| found != *logged) {
                     tracing::warn!(problem, "cannot use all token keys");
@@ -126,8 +108,8 @@ impl KeyFetchers {
                 system_cas: system_cas.get_or_insert_with(load_system_cas).clone(),
                 cache: data_dir.join(DIRECTORY).join(issuer.cache_name()),
                 streak: FailureStreak::default(),
-                fetches: metrics.fetches.get_or_create_owned(&labels(issuer)),
-                failures: metrics.failures.get_or_create_owned(&labels(issuer)),
+                fetches: metrics.fetches.with(labels(issuer)),
+                failures: metrics.failures.with(labels(issuer)),
             };
             if let Err(error) = fetcher.load_cache() {
                 tracing::warn!(issuer = issuer.name(), %error, "cannot read the stored token keys");

@@ -31,6 +31,7 @@ use carillon_core::webhooks::{
     DEAD_LETTERS_MAX, DeadLetterChange, EventId, TimelineId, WebhookPolicy, WebhookPosition,
 };
 use carillon_core::{ConversationId, ShardId, Slot, UserId};
+use carillon_metrics::{Counter, metrics};
 use carillon_proto::internal::MessageRef;
 use carillon_proto::v1;
 use carillon_routing::cluster::Cluster;
@@ -41,8 +42,6 @@ use carillon_worker::{LocalReplica, LocalReplicas, ShardObserver};
 use futures_util::future::join_all;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use prometheus_client::metrics::counter::Counter;
-use prometheus_client::registry::Registry;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -60,13 +59,17 @@ const READ_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Time limit for queries and commands to shards.
 const SHARD_LIMIT: Duration = Duration::from_secs(10);
 
-/// The metrics of webhooks.
-#[derive(Default)]
-struct Metrics {
-    accepted: Counter,
-    dead_letters: Counter,
-    dropped: Counter,
-    failed: Counter,
+metrics! {
+    /// The metrics of webhooks. They are registered even if no webhook is configured.
+    pub struct WebhookMetrics {
+        accepted: Counter = ("webhook_events", "Events accepted by the application backend");
+        dead_letters: Counter = ("webhook_dead_letters",
+            "Events rejected by the application backend and kept as dead letters");
+        dropped: Counter = ("webhook_dead_letters_dropped",
+            "Dead letters deleted to make space for newer ones");
+        failed: Counter = ("webhook_failures",
+            "Requests to the application backend that failed and will be retried");
+    }
 }
 
 /// Sends the events of this node's shards to the application backend.
@@ -78,7 +81,7 @@ pub struct Webhooks {
     cluster: Arc<Cluster>,
     workers: Mutex<HashMap<ShardId, Arc<ShardWorker>>>,
     suspects: Mutex<Suspects>,
-    metrics: Metrics,
+    metrics: WebhookMetrics,
     me: Weak<Webhooks>,
 }
 
@@ -96,41 +99,6 @@ struct ShardWorker {
     oldest_pending_ms: AtomicI64,
 }
 
-/// The metrics of webhooks. They are registered even if no webhook is configured.
-pub struct WebhookMetrics(Metrics);
-
-impl WebhookMetrics {
-    /// Registers the metrics.
-    pub fn register(registry: &mut Registry) -> Self {
-        let metrics = Metrics::default();
-        for (name, help, counter) in [
-            (
-                "webhook_events",
-                "Events accepted by the application backend",
-                &metrics.accepted,
-            ),
-            (
-                "webhook_dead_letters",
-                "Events rejected by the application backend and kept as dead letters",
-                &metrics.dead_letters,
-            ),
-            (
-                "webhook_dead_letters_dropped",
-                "Dead letters deleted to make space for newer ones",
-                &metrics.dropped,
-            ),
-            (
-                "webhook_failures",
-                "Requests to the application backend that failed and will be retried",
-                &metrics.failed,
-            ),
-        ] {
-            registry.register(name, help, counter.clone());
-        }
-        Self(metrics)
-    }
-}
-
 impl Webhooks {
     /// Creates the sender for the configured application backend.
     pub fn new(
@@ -139,7 +107,7 @@ impl Webhooks {
         replicas: Arc<dyn LocalReplicas>,
         router: Arc<Router>,
         cluster: Arc<Cluster>,
-        WebhookMetrics(metrics): WebhookMetrics,
+        metrics: WebhookMetrics,
     ) -> Arc<Self> {
         let is_wanted = |kind| config.events.contains(&kind);
         Arc::new_cyclic(|me| Self {
