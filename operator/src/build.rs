@@ -22,8 +22,8 @@ pub mod settings;
 pub mod stores;
 
 use carillon_crds::ImCluster;
-use carillon_crds::cluster::DeletionPolicy;
 pub use carillon_crds::cluster::pod_template::NODE_CONTAINER;
+use carillon_crds::cluster::{DeletionPolicy, SecretKey};
 use carillon_operator_plan::MemberName;
 use carillon_operator_plan::volume_sets::VolumeSet;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -32,6 +32,19 @@ use serde_json::{Value, json};
 
 /// Only the owner and its group, which includes the node's user, may read secrets.
 const SECRET_MODE: u32 = 0o440;
+
+/// A volume with a file for each of these keys that is set. `None` if it would be empty.
+fn secret_volume(name: &str, files: &[(Option<&SecretKey>, impl AsRef<str>)]) -> Option<Value> {
+    let mut sources = Vec::new();
+    for (key, path) in files {
+        if let Some(SecretKey { name, key }) = key {
+            let item = json!({"key": key, "path": path.as_ref()});
+            sources.push(json!({"secret": {"name": name, "items": [item]}}));
+        }
+    }
+    let projected = json!({"sources": sources, "defaultMode": SECRET_MODE});
+    (!sources.is_empty()).then(|| json!({"name": name, "projected": projected}))
+}
 
 /// Ports of a node.
 pub const CLIENT_PORT: u16 = 7400;

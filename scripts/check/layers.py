@@ -38,7 +38,7 @@ LAYERS = {
     ),
     "node and cluster": (
         ["replication and storage"],
-        [["node/config"], ["node/base"], ["node/routing"], ["node/worker"]],
+        [["node/config"], ["node/base", "node/http"], ["node/routing"], ["node/worker"]],
     ),
     "chat": (
         ["node and cluster"],

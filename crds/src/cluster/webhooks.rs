@@ -17,6 +17,10 @@ pub struct Webhooks {
     /// Secret that signs the requests, as in the Standard Webhooks specification: whsec_ and
     /// base64, or any 16 characters or more. The nodes use a changed secret without a restart.
     pub secret: SecretKey,
+    /// Certificates of private CAs (PEM) that the nodes trust for events and reviews, besides the
+    /// public ones. The nodes read them when they start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca: Option<SecretKey>,
     /// Events to send. MessageCreated: each entry of a conversation. MessageMissed: messages that
     /// no device of a user has received. MessageRead: read positions. PresenceChanged: devices that
     /// connect and disconnect. MessageAnnotated: reactions and pins. The last three are sent

@@ -15,6 +15,9 @@ pub struct WebhooksConfig {
     /// A file with the secret that signs the requests, as in the Standard Webhooks specification:
     /// `whsec_` and base64, or any 16 characters or more. The node reads it for each request.
     pub secret_file: PathBuf,
+    /// A PEM file with CAs that the node trusts for events and reviews, beside those of the system.
+    /// The node reads it when it starts. Default: none.
+    pub ca_file: Option<PathBuf>,
     /// The kinds of events. Default: `message_created` and `message_missed`.
     #[serde(default = "WebhookEventKind::usual")]
     pub events: Vec<WebhookEventKind>,

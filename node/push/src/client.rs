@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
 use axum::body::{Body, to_bytes};
 use bytes::Bytes;
 use carillon_base::clock;
 use carillon_config::push::AllowedHosts;
+use carillon_http::{USER_AGENT, tls_config, trusted_cas};
 use carillon_proto::v1::push_result::Outcome;
 use http::{HeaderValue, Uri, header, request};
 use hyper::rt::{Read, ReadBufCursor, Write};
@@ -22,10 +22,7 @@ use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use rustls::crypto::aws_lc_rs::default_provider;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -68,22 +65,11 @@ pub struct Clients {
 impl Clients {
     /// Reads the CAs of the system and of `ca_file`.
     pub fn new(ca_file: Option<&Path>, allowed: AllowedHosts) -> anyhow::Result<Self> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        if let Some(file) = ca_file {
-            let failed = || format!("cannot read push.ca_file {}", file.display());
-            let pem = std::fs::read(file).with_context(failed)?;
-            let certificates = CertificateDer::pem_slice_iter(&pem).filter_map(Result::ok);
-            let (added, _) = roots.add_parsable_certificates(certificates);
-            ensure!(added > 0, "{}: it has no certificate in PEM", failed());
-        }
+        let roots = trusted_cas("push", ca_file)?;
         if roots.is_empty() {
             tracing::warn!("the system has no CA certificates: install them, or set push.ca_file");
         }
-        let mut tls = ClientConfig::builder_with_provider(Arc::new(default_provider()))
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let mut tls = tls_config(roots);
         tls.alpn_protocols = vec![b"h2".to_vec()];
         let configured = Connector::new(tls.clone(), Resolver(None));
         tls.alpn_protocols.push(b"http/1.1".to_vec());
@@ -128,8 +114,7 @@ impl HttpClient {
         request: request::Builder,
         body: Bytes,
     ) -> Result<Response, SendError> {
-        let agent = concat!("carillon/", env!("CARGO_PKG_VERSION"));
-        let request = request.header(header::USER_AGENT, agent);
+        let request = request.header(header::USER_AGENT, USER_AGENT);
         let request = request.body(Body::from(body)).map_err(|error| {
             SendError::rejected(format!("cannot write the request to {provider}: {error}"))
         })?;

@@ -65,11 +65,7 @@ impl Providers {
     ) -> anyhow::Result<Arc<Self>> {
         let event = WebhookEventKind::NotificationCreated;
         let webhooks = webhooks.filter(|hooks| hooks.events.contains(&event));
-        let client = || {
-            webhooks
-                .map(|hooks| WebhookClient::new(&hooks.url, &hooks.secret_file, hooks.timeout))
-                .transpose()
-        };
+        let client = || webhooks.map(WebhookClient::for_events).transpose();
         let (mut apns, mut fcm) = (BTreeMap::new(), BTreeMap::new());
         for app in &config.apps {
             if let Some(config) = &app.apns {

@@ -105,7 +105,12 @@ mod tests {
         let file = tempfile::NamedTempFile::new().expect("a file");
         let secret = format!("whsec_{}", "A".repeat(32));
         std::fs::write(file.path(), secret).expect("written");
-        let client = WebhookClient::new("http://127.0.0.1:1", file.path(), Duration::from_secs(5));
+        let client = WebhookClient::new(
+            "http://127.0.0.1:1",
+            file.path(),
+            None,
+            Duration::from_secs(5),
+        );
         let client = client.expect("a client");
         drop(file);
         let sent = send(&client, v1::WebhookEvent::default()).await;

@@ -98,6 +98,9 @@ fn main() -> anyhow::Result<ExitCode> {
         let key_problems = check_issuers(&security)?;
         carillon_console::check_files(&config)?;
         // An unusable `ca_file` stops a node, so it must stop a rollout before that.
+        if let Some(webhooks) = &config.webhooks {
+            carillon_http::trusted_cas("webhooks", webhooks.ca_file.as_deref())?;
+        }
         let load = |push| carillon_push::Providers::load(push, None);
         let providers = config.push.as_ref().map(load).transpose();
         let providers = providers.context("configuration section [push]")?;

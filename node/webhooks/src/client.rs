@@ -3,25 +3,19 @@
 //! with existing libraries.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
 use aws_lc_rs::hmac;
-use axum::body::{Body, to_bytes};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use carillon_base::recent_errors::{self, RecentError};
+use carillon_config::WebhooksConfig;
+use carillon_http::{HttpClient, RootCertStore, trusted_cas};
 use carillon_proto::v1::{self, recent_error::Kind, webhook_result::Outcome};
 use http::{Request, StatusCode, Uri, header};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
 use parking_lot::Mutex;
-use rustls::crypto::aws_lc_rs::default_provider;
-use rustls::{ClientConfig, RootCertStore};
 use tokio::time::Instant;
 
 use crate::diagnosis::{self, Failures, shown_address};
@@ -32,8 +26,6 @@ use carillon_base::clock::now;
 const SECRET_PREFIX: &str = "whsec_";
 /// Minimum length of a secret, in bytes. Shorter ones can be guessed.
 const SECRET_BYTES_MIN: usize = 16;
-/// Maximum size of a response body, in bytes: a content in JSON, with some reserve.
-const ANSWER_BYTES_MAX: usize = 256 << 10;
 
 /// The outcome of a request.
 #[derive(Debug)]
@@ -50,7 +42,7 @@ pub enum PostOutcome {
 
 /// The connection to the application backend.
 pub struct WebhookClient {
-    client: Client<HttpsConnector<HttpConnector>, Body>,
+    client: HttpClient,
     url: Uri,
     /// The URL without secrets.
     address: String,
@@ -63,30 +55,36 @@ pub struct WebhookClient {
 type Answer = anyhow::Result<(StatusCode, Option<Bytes>)>;
 
 impl WebhookClient {
+    /// Creates the client for `webhooks.url`, like [`Self::new`].
+    pub fn for_events(config: &WebhooksConfig) -> anyhow::Result<Self> {
+        let ca_file = config.ca_file.as_deref();
+        Self::new(&config.url, &config.secret_file, ca_file, config.timeout)
+    }
+
     /// Creates a client and checks that the file contains a secret.
     ///
     /// # Errors
-    /// If the secret is missing or invalid, or if the system has no CA certificates.
-    pub fn new(url: &str, secret_file: &Path, timeout: Duration) -> anyhow::Result<Self> {
+    /// If a file is missing or invalid, or if an HTTPS client would trust no CA.
+    pub fn new(
+        url: &str,
+        secret_file: &Path,
+        ca_file: Option<&Path>,
+        timeout: Duration,
+    ) -> anyhow::Result<Self> {
         read_secret(secret_file)?;
         let address = shown_address(url);
         let url: Uri = url.parse().with_context(|| format!("the URL {url}"))?;
-        let builder = HttpsConnectorBuilder::new();
-        let builder = match url.scheme_str() {
-            Some("https") => builder
-                .with_provider_and_native_roots(default_provider())
-                .context("the system has no CA certificates")?,
-            // Plain HTTP needs no CA certificates.
-            _ => builder.with_tls_config(
-                ClientConfig::builder_with_provider(Arc::new(default_provider()))
-                    .with_safe_default_protocol_versions()?
-                    .with_root_certificates(RootCertStore::empty())
-                    .with_no_client_auth(),
-            ),
-        };
-        let connector = builder.https_or_http().enable_http1().build();
+        // Plain HTTP needs no CA certificates.
+        let mut cas = RootCertStore::empty();
+        if url.scheme_str() == Some("https") {
+            cas = trusted_cas("webhooks", ca_file)?;
+            ensure!(
+                !cas.is_empty(),
+                "the system has no CA certificates: install them, or set webhooks.ca_file"
+            );
+        }
         Ok(Self {
-            client: Client::builder(TokioExecutor::new()).build(connector),
+            client: HttpClient::new(cas),
             url,
             address,
             secret_file: secret_file.to_owned(),
@@ -204,19 +202,10 @@ impl WebhookClient {
         let at_s = now().0 / 1000;
         let request = Request::post(&self.url)
             .header(header::CONTENT_TYPE, "application/json")
-            .header(
-                header::USER_AGENT,
-                concat!("carillon/", env!("CARGO_PKG_VERSION")),
-            )
             .header("webhook-id", id)
             .header("webhook-timestamp", at_s)
-            .header("webhook-signature", sign(&secret, id, at_s, body))
-            .body(Body::from(body.clone()))?;
-        let answer = self.client.request(request).await?;
-        let status = answer.status();
-        // Read the whole body, so that the connection can be reused.
-        let body = to_bytes(Body::new(answer.into_body()), ANSWER_BYTES_MAX).await;
-        Ok((status, body.ok()))
+            .header("webhook-signature", sign(&secret, id, at_s, body));
+        self.client.send(request, body.clone()).await
     }
 }
 
@@ -281,6 +270,14 @@ fn sign(secret: &hmac::Key, id: &str, at_s: i64, body: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::io::{Read as _, Write as _};
+    use std::net::TcpListener;
+    use std::sync::Arc;
+
+    use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+    use rustls::pki_types::PrivateKeyDer;
+    use rustls::{ServerConfig, ServerConnection, StreamOwned};
+
     use super::*;
 
     /// The example from the specification.
@@ -301,7 +298,7 @@ mod tests {
     async fn events_without_json_form_are_rejected() {
         // Any file with enough bytes can be the secret.
         let secret = Path::new("Cargo.toml");
-        let client = WebhookClient::new("http://127.0.0.1:1", secret, Duration::from_secs(1));
+        let client = WebhookClient::new("http://127.0.0.1:1", secret, None, Duration::from_secs(1));
         let client = client.expect("a client");
         // More levels of forwarded messages than the encoder allows.
         let mut content = v1::Content::default();
@@ -341,11 +338,73 @@ mod tests {
     #[tokio::test]
     async fn result_names_the_address_and_the_cause() {
         let (url, limit) = ("http://127.0.0.1:1/events?key=a", Duration::from_secs(60));
-        let client = WebhookClient::new(url, Path::new("Cargo.toml"), limit).expect("a client");
+        let client =
+            WebhookClient::new(url, Path::new("Cargo.toml"), None, limit).expect("a client");
         let result = client.post_once(events::test(), Instant::now() + limit);
         let result = result.await;
         assert_eq!(result.outcome(), Outcome::ConnectionRefused, "{result:?}");
         assert_eq!(result.address, "http://127.0.0.1:1/events");
+    }
+
+    /// Starts a backend with TLS that accepts all events. Returns its port, and its private CA in PEM.
+    fn tls_backend() -> anyhow::Result<(u16, String)> {
+        let mut params = CertificateParams::default();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params
+            .distinguished_name
+            .push(rcgen::DnType::CommonName, "private CA");
+        let ca = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
+        let key = KeyPair::generate()?;
+        let certificate = CertificateParams::new(["127.0.0.1".to_owned()])?.signed_by(&key, &ca)?;
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let tls = ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()?
+            .with_no_client_auth()
+            .with_single_cert(
+                vec![certificate.der().clone()],
+                PrivateKeyDer::Pkcs8(key.serialize_der().into()),
+            )?;
+        let tls = Arc::new(tls);
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        let port = listener.local_addr()?.port();
+        let answer = move |socket| -> anyhow::Result<()> {
+            let mut stream = StreamOwned::new(ServerConnection::new(tls.clone())?, socket);
+            stream.read_exact(&mut [0])?;
+            stream.write_all(b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n")?;
+            stream.flush()?;
+            // A socket that is closed with unread bytes resets the connection.
+            stream.read_to_end(&mut Vec::new())?;
+            Ok(())
+        };
+        std::thread::spawn(move || {
+            for socket in listener.incoming().map_while(Result::ok) {
+                let _ = answer(socket);
+            }
+        });
+        Ok((port, ca.pem()))
+    }
+
+    #[tokio::test]
+    async fn private_ca_is_trusted_only_when_ca_file_has_it() -> anyhow::Result<()> {
+        let (port, ca) = tls_backend()?;
+        let (other_port, _) = tls_backend()?;
+        let file = tempfile::NamedTempFile::new()?;
+        let client = |port: u16| {
+            let section = format!(
+                "url = 'https://127.0.0.1:{port}'\nsecret_file = 'Cargo.toml'\nca_file = '{}'",
+                file.path().display()
+            );
+            WebhookClient::for_events(&toml::from_str(&section)?)
+        };
+        let error = client(port).err().context("an empty file is accepted")?;
+        assert!(error.to_string().contains("webhooks.ca_file"), "{error}");
+        std::fs::write(file.path(), ca)?;
+        for (port, outcome) in [(port, Outcome::Accepted), (other_port, Outcome::TlsFailed)] {
+            let deadline = Instant::now() + Duration::from_secs(60);
+            let result = client(port)?.post_once(events::test(), deadline).await;
+            assert_eq!(result.outcome(), outcome, "{result:?}");
+        }
+        Ok(())
     }
 
     #[test]

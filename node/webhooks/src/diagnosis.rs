@@ -70,7 +70,7 @@ pub(crate) fn of_error(error: &anyhow::Error, is_timeout: bool) -> (Outcome, Str
         let advice = "check the port of the URL, and that the application backend runs";
         (Outcome::ConnectionRefused, advice)
     } else if of_client.is_some_and(|error| error.is_connect()) && !text.contains(": tcp ") {
-        let advice = "check that the port has TLS, with a certificate that the nodes trust";
+        let advice = "check that the port has TLS, and set webhooks.ca_file for a private CA";
         (Outcome::TlsFailed, advice)
     } else {
         let advice = "check the URL, the network and the secret's file";

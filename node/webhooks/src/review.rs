@@ -103,7 +103,9 @@ impl Review {
         else {
             return Ok(None);
         };
-        let client = || WebhookClient::new(&review.url, &webhooks.secret_file, review.timeout);
+        let ca_file = webhooks.ca_file.as_deref();
+        let client =
+            || WebhookClient::new(&review.url, &webhooks.secret_file, ca_file, review.timeout);
         let shared = Arc::new(Shared {
             client: client()?,
             limit: review.timeout,

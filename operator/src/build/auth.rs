@@ -3,7 +3,7 @@
 use carillon_crds::cluster::{Auth, ImClusterSpec};
 use serde_json::{Value, json};
 
-use super::SECRET_MODE;
+use super::secret_volume;
 
 fn jwks_file(index: usize) -> String {
     format!("issuers/{index}/jwks")
@@ -36,19 +36,14 @@ pub(super) fn issuers(auth: &Auth, directory: &str) -> Value {
 pub(super) fn volume(spec: &ImClusterSpec) -> Option<Value> {
     let auth = spec.auth.as_ref()?;
     let mut files = vec![
-        (&auth.jwks, "jwks".to_owned()),
-        (&auth.api_keys, "api-keys".to_owned()),
+        (auth.jwks.as_ref(), "jwks".to_owned()),
+        (auth.api_keys.as_ref(), "api-keys".to_owned()),
     ];
     for (index, one) in auth.issuers.iter().enumerate() {
-        files.extend([(&one.jwks, jwks_file(index)), (&one.ca, ca_file(index))]);
+        files.extend([
+            (one.jwks.as_ref(), jwks_file(index)),
+            (one.ca.as_ref(), ca_file(index)),
+        ]);
     }
-    let sources = files.into_iter().filter_map(|(key, path)| {
-        let key = key.as_ref()?;
-        Some(json!({"secret": {"name": key.name, "items": [{"key": key.key, "path": path}]}}))
-    });
-    let sources: Vec<Value> = sources.collect();
-    if sources.is_empty() {
-        return None;
-    }
-    Some(json!({"name": "auth", "projected": {"sources": sources, "defaultMode": SECRET_MODE}}))
+    secret_volume("auth", &files)
 }

@@ -251,6 +251,9 @@ fn webhooks(webhooks: &Webhooks) -> Value {
         "secret_file": format!("{WEBHOOKS_DIR}/secret"),
         "events": events.collect::<Vec<_>>(),
     });
+    if webhooks.ca.is_some() {
+        table["ca_file"] = json!(format!("{WEBHOOKS_DIR}/ca.pem"));
+    }
     if let Some(timeout) = webhooks.timeout {
         table["timeout"] = json!(timeout.to_string());
     }

@@ -5,7 +5,7 @@ use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 
 use super::kinds::{Object, SECRET};
-use super::{CONSOLE_PORT, Context, SECRET_MODE, names};
+use super::{CONSOLE_PORT, Context, names, secret_volume};
 
 pub(super) const VOLUME: &str = "console";
 pub(super) const CONSOLE_DIR: &str = "/etc/carillon/console";
@@ -83,10 +83,5 @@ pub(super) fn volume(context: &Context<'_>) -> Option<Value> {
         (client_secret, CLIENT_SECRET_FILE),
         (oidc.and_then(|oidc| oidc.ca.as_ref()), CA_FILE),
     ];
-    let sources = files.into_iter().filter_map(|(key, file)| {
-        let key = key?;
-        Some(json!({"secret": {"name": key.name, "items": [{"key": key.key, "path": file}]}}))
-    });
-    let sources: Vec<Value> = sources.collect();
-    Some(json!({"name": VOLUME, "projected": {"sources": sources, "defaultMode": SECRET_MODE}}))
+    secret_volume(VOLUME, &files)
 }

@@ -16,7 +16,8 @@ use super::{
     FIELD_MANAGER, HTTP_PORT, LEAVING_LABEL, MANAGED_BY_LABEL, MEMBER_LABEL, NODE_CONTAINER,
     NODE_POOL_ANNOTATION, PEER_PORT, PLACEMENT_ANNOTATION, PREFLIGHT_LABEL, RESTORE_ANNOTATION,
     REVISION_ANNOTATION, SECRET_MODE, SPEC_ANNOTATION, START_ANNOTATION, VERSION_ANNOTATION,
-    WEB_PORT, ZONE_KEY_ANNOTATION, auth, claim_metadata, console, names, push, stores,
+    WEB_PORT, ZONE_KEY_ANNOTATION, auth, claim_metadata, console, names, push, secret_volume,
+    stores,
 };
 
 /// The container of `kubectl logs` and `kubectl exec`.
@@ -543,14 +544,11 @@ fn volumes(context: &Context<'_>, files: &NodeFiles, member: &MemberName) -> Val
     }
     all.extend(auth::volume(spec));
     if let Some(webhooks) = &spec.webhooks {
-        all.push(json!({
-            "name": "webhooks",
-            "secret": {
-                "secretName": webhooks.secret.name,
-                "items": [{"key": webhooks.secret.key, "path": "secret"}],
-                "defaultMode": SECRET_MODE,
-            },
-        }));
+        let files = [
+            (Some(&webhooks.secret), "secret"),
+            (webhooks.ca.as_ref(), "ca.pem"),
+        ];
+        all.extend(secret_volume("webhooks", &files));
     }
     all.extend(push::volume(context));
     all.extend(console::volume(context));

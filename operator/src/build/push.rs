@@ -6,7 +6,7 @@ use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 
 use super::kinds::{Object, SECRET};
-use super::{Context, SECRET_MODE, names, owns_volumes};
+use super::{Context, names, owns_volumes, secret_volume};
 
 pub(super) const VOLUME: &str = "push";
 pub(super) const PUSH_DIR: &str = "/etc/carillon/push";
@@ -84,26 +84,18 @@ pub(super) fn volume(context: &Context<'_>) -> Option<Value> {
         name: names::vapid(context.name),
         key: VAPID_FILE.to_owned(),
     };
-    let source = |key: &SecretKey, file: &str| json!({"secret": {"name": key.name, "items": [{"key": key.key, "path": file}]}});
-    let mut sources = Vec::new();
-    if let Some(web) = &push.web {
-        sources.push(source(web.key.as_ref().unwrap_or(&generated), VAPID_FILE));
-    }
-    if let Some(ca) = &push.ca {
-        sources.push(source(ca, CA_FILE));
-    }
+    let vapid = push
+        .web
+        .as_ref()
+        .map(|web| web.key.as_ref().unwrap_or(&generated));
+    let mut files = vec![
+        (vapid, VAPID_FILE.to_owned()),
+        (push.ca.as_ref(), CA_FILE.to_owned()),
+    ];
     for app in &push.apps {
-        if let Some(apns) = &app.apns {
-            sources.push(source(&apns.key, &apns_file(app)));
-        }
-        if let Some(fcm) = &app.fcm {
-            sources.push(source(&fcm.service_account, &fcm_file(app)));
-        }
+        let apns = app.apns.as_ref().map(|apns| &apns.key);
+        let fcm = app.fcm.as_ref().map(|fcm| &fcm.service_account);
+        files.extend([(apns, apns_file(app)), (fcm, fcm_file(app))]);
     }
-    (!sources.is_empty()).then(|| {
-        json!({
-            "name": VOLUME,
-            "projected": {"sources": sources, "defaultMode": SECRET_MODE},
-        })
-    })
+    secret_volume(VOLUME, &files)
 }

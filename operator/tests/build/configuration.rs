@@ -39,6 +39,7 @@ fn only_bootstrap_members_get_initial_peers() {
         let wanted = toml::toml! {
             url = "https://chat.example.com/events"
             secret_file = "/etc/carillon/webhooks/secret"
+            ca_file = "/etc/carillon/webhooks/ca.pem"
             events = ["message_created", "message_missed"]
             timeout = "5s"
 
@@ -258,6 +259,21 @@ fn new_settings_name_their_release() {
 }
 
 #[test]
+fn webhook_secret_and_ca_are_in_one_volume() {
+    let cluster = cluster(|_| ());
+    let context = context(&cluster);
+    let member = MemberName::new("chat", 1);
+    let pod = pod::pod(&context, &files(&context), &member, &Start::Join).body;
+    let volumes = pod["spec"]["volumes"].as_array().expect("volumes");
+    let volume = volumes.iter().find(|volume| volume["name"] == "webhooks");
+    let sources = json!([
+        {"secret": {"name": "hooks", "items": [{"key": "secret", "path": "secret"}]}},
+        {"secret": {"name": "company", "items": [{"key": "root.pem", "path": "ca.pem"}]}},
+    ]);
+    assert_eq!(volume.expect("a volume")["projected"]["sources"], sources);
+}
+
+#[test]
 fn audit_retention_reaches_the_nodes() {
     let cluster = cluster(|object| object["spec"]["config"]["audit"] = json!({"retention": "90d"}));
     let files = files(&context(&cluster));
@@ -326,6 +342,7 @@ fn write_credentials(etc: &Path) {
         ("console/session-keys", &session_key),
         ("console/client-secret", "secret"),
         ("console/ca.pem", &ca.certificate),
+        ("webhooks/ca.pem", &ca.certificate),
         ("push/ca.pem", &ca.certificate),
         ("push/vapid.pem", &p256),
         ("push/apps/com.example.chat/apns.p8", &p256),
@@ -390,6 +407,11 @@ fn node_accepts_the_generated_configuration() {
         let (taken, said) = check(text, env);
         assert!(taken, "{said}\n{text}");
     }
+    let (taken, said) = check(
+        &files.join,
+        ("CARILLON_NODE__WEBHOOKS__CA_FILE", "/nowhere"),
+    );
+    assert!(!taken && said.contains("webhooks.ca_file"), "{said}");
     let odd = files.bootstrap.replace("[tls]", "[tls]\nnobody_knows = 1");
     let (taken, said) = check(&odd, ("CARILLON_NODE__NODE_ID", "1"));
     assert!(!taken && said.contains("nobody_knows"), "{said}");

@@ -114,6 +114,7 @@ pub(crate) fn cluster(change: impl Fn(&mut Value)) -> ImCluster {
             "webhooks": {
                 "url": "https://chat.example.com/events",
                 "secret": {"name": "hooks", "key": "secret"},
+                "ca": {"name": "company", "key": "root.pem"},
                 "timeout": "5s",
                 "review": {
                     "url": "https://chat.example.com/review",

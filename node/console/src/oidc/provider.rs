@@ -7,29 +7,28 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
+use axum::body::Bytes;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use carillon_auth::console::token_digest;
 use carillon_auth::issuers::FETCH_INTERVAL_MIN;
 use carillon_auth::tokens::{TokenKeys, TokenRules, Visibility};
 use carillon_base::security::now_s;
-use carillon_config::{Config, OidcConfig, key_url};
-use http::header::{ACCEPT, CONTENT_TYPE};
+use carillon_config::{Config, OidcConfig};
+use carillon_http::{HttpClient, check_discovered_url, trusted_cas};
+use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
+use http::{Request, request};
 use jsonwebtoken::dangerous::insecure_decode_claims;
-use reqwest::redirect::Policy;
-use reqwest::{Certificate, Client, RequestBuilder, Url};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
+use url::Url;
 
 use crate::oidc::claims::{Claims, claim};
 use crate::oidc::{Begun, CALLBACK_PATH};
 
-/// Maximum duration of a request, with its connection and its body.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum size of an answer, in bytes.
-const ANSWER_BYTES_MAX: usize = 256 << 10;
 /// Maximum number of logins that exchange their codes at the same time.
 const EXCHANGES_CONCURRENT_MAX: usize = 32;
 
@@ -53,7 +52,7 @@ struct Tokens {
 
 /// What a login needs. Each discovery reads the files again.
 struct Discovered {
-    client: Client,
+    client: HttpClient,
     secret: Option<String>,
     endpoints: Endpoints,
 }
@@ -75,24 +74,15 @@ pub(crate) struct Provider {
 /// If a file cannot be used.
 pub fn check_files(config: &Config) -> anyhow::Result<()> {
     if let Some(oidc) = &config.console.oidc {
-        read_files(oidc)?;
+        client_and_secret(oidc)?;
     }
     Ok(())
 }
 
 /// Reads the private CAs and the client's secret.
-fn read_files(config: &OidcConfig) -> anyhow::Result<(Vec<Certificate>, Option<String>)> {
-    let (mut cas, mut secret) = (Vec::new(), None);
-    if let Some(file) = &config.ca_file {
-        let failed = || format!("cannot read console.oidc.ca_file {}", file.display());
-        let pem = fs::read(file).with_context(failed)?;
-        cas = Certificate::from_pem_bundle(&pem).with_context(failed)?;
-        ensure!(
-            !cas.is_empty(),
-            "{}: it has no certificate in PEM",
-            failed()
-        );
-    }
+fn client_and_secret(config: &OidcConfig) -> anyhow::Result<(HttpClient, Option<String>)> {
+    let cas = trusted_cas("console.oidc", config.ca_file.as_deref())?;
+    let mut secret = None;
     if let Some(file) = &config.client_secret_file {
         let failed = || {
             format!(
@@ -103,35 +93,7 @@ fn read_files(config: &OidcConfig) -> anyhow::Result<(Vec<Certificate>, Option<S
         let text = fs::read_to_string(file).with_context(failed)?;
         secret = Some(text.trim().to_owned());
     }
-    Ok((cas, secret))
-}
-
-fn client_and_secret(config: &OidcConfig) -> anyhow::Result<(Client, Option<String>)> {
-    let (cas, secret) = read_files(config)?;
-    let client = Client::builder().tls_certs_merge(cas).no_proxy();
-    let client = client.redirect(Policy::none()).timeout(REQUEST_TIMEOUT);
-    Ok((client.build()?, secret))
-}
-
-/// Sends a request, and returns the body of a successful answer.
-async fn fetch(request: RequestBuilder) -> anyhow::Result<Vec<u8>> {
-    let mut answer = request.header(ACCEPT, "application/json").send().await?;
-    let (url, status) = (answer.url().clone(), answer.status());
-    let mut body = Vec::new();
-    while let Some(part) = answer.chunk().await? {
-        body.extend_from_slice(&part);
-        ensure!(
-            body.len() <= ANSWER_BYTES_MAX,
-            "the answer of {url} is too long"
-        );
-    }
-    if !status.is_success() {
-        // Only the code of the error: its description may repeat a credential.
-        let body: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let code = body["error"].as_str().unwrap_or_default();
-        bail!("{url} answers {status} {code:?}");
-    }
-    Ok(body)
+    Ok((HttpClient::new(cas), secret))
 }
 
 async fn discover(config: &OidcConfig) -> anyhow::Result<Arc<Discovered>> {
@@ -140,7 +102,7 @@ async fn discover(config: &OidcConfig) -> anyhow::Result<Arc<Discovered>> {
     let issuer = &config.issuer;
     let base = issuer.trim_end_matches('/');
     let source = format!("{base}/.well-known/openid-configuration");
-    let document = fetch(client.get(source.as_str())).await?;
+    let document = client.get(&source).await?;
     let endpoints = serde_json::from_slice::<Endpoints>(&document);
     let endpoints = endpoints.with_context(|| format!("cannot use {source}"))?;
     let named = &endpoints.issuer;
@@ -154,12 +116,7 @@ async fn discover(config: &OidcConfig) -> anyhow::Result<Arc<Discovered>> {
         &endpoints.jwks_uri,
     ];
     for url in urls.into_iter().chain(&endpoints.userinfo_endpoint) {
-        // A provider on another machine must not send the node to its own ports.
-        let is_safe = url.starts_with("https://") || !source.starts_with("https://");
-        ensure!(
-            is_safe && key_url(url).is_some(),
-            "{source} names {url}, without HTTPS"
-        );
+        check_discovered_url(&source, url)?;
     }
     Ok(Arc::new(Discovered {
         client,
@@ -240,12 +197,13 @@ impl Provider {
         let permit = self.exchanges.try_acquire();
         let _permit = permit.context("too many logins are running")?;
         let found = self.discovered().await?;
-        let tokens = fetch(self.token_request(&found, code, begun)).await?;
+        let (request, form) = self.token_request(&found, code, begun);
+        let tokens = found.client.fetch(request, form).await?;
         // The parser's message could repeat a token.
         let tokens = serde_json::from_slice::<Tokens>(&tokens).ok();
         let tokens = tokens.context("the token endpoint has returned no id_token")?;
         // The keys are newer than the token, so they include its key.
-        let keys = fetch(found.client.get(found.endpoints.jwks_uri.as_str())).await?;
+        let keys = found.client.get(&found.endpoints.jwks_uri).await?;
         let mut claims = self.verify(&tokens.id_token, &keys, &begun.nonce)?;
         let config = &self.config;
         let needed = [&config.name_claim, &config.roles_claim, &config.user_claim];
@@ -255,7 +213,10 @@ impl Provider {
             && let Some(url) = &found.endpoints.userinfo_endpoint
             && let Some(token) = &tokens.access_token
         {
-            let more = fetch(found.client.get(url.as_str()).bearer_auth(token)).await?;
+            let request = Request::get(url)
+                .header(ACCEPT, "application/json")
+                .header(AUTHORIZATION, format!("Bearer {token}"));
+            let more = found.client.fetch(request, Bytes::new()).await?;
             let more = serde_json::from_slice::<Claims>(&more);
             let mut more = more.with_context(|| format!("{url} returns no JSON object"))?;
             ensure!(
@@ -268,9 +229,16 @@ impl Provider {
         Ok(claims)
     }
 
-    fn token_request(&self, found: &Discovered, code: &str, begun: &Begun) -> RequestBuilder {
+    fn token_request(
+        &self,
+        found: &Discovered,
+        code: &str,
+        begun: &Begun,
+    ) -> (request::Builder, Bytes) {
         let (endpoints, client_id) = (&found.endpoints, &self.config.client_id);
-        let mut request = found.client.post(endpoints.token_endpoint.as_str());
+        let mut request = Request::post(&endpoints.token_endpoint)
+            .header(ACCEPT, "application/json")
+            .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         let mut form = form_urlencoded::Serializer::new(String::new());
         form.append_pair("grant_type", "authorization_code")
             .append_pair("code", code)
@@ -282,7 +250,9 @@ impl Provider {
         match &found.secret {
             // RFC 6749, section 2.3.1.
             Some(secret) if has_basic => {
-                request = request.basic_auth(encoded(client_id), Some(encoded(secret)));
+                let pair = format!("{}:{}", encoded(client_id), encoded(secret));
+                let basic = format!("Basic {}", BASE64_STANDARD.encode(pair));
+                request = request.header(AUTHORIZATION, basic);
             }
             Some(secret) => {
                 form.append_pair("client_id", client_id)
@@ -292,8 +262,7 @@ impl Provider {
                 form.append_pair("client_id", client_id);
             }
         }
-        let request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-        request.body(form.finish())
+        (request, form.finish().into())
     }
 
     /// Checks an ID token: OpenID Connect Core 1.0, section 3.1.3.7.

@@ -440,9 +440,9 @@ impl Node {
         let review = Review::new(config.webhooks.as_ref(), &mut metrics)
             .context("configuration section [webhooks.review]")?;
         let hooks = config.webhooks.as_ref();
-        let webhook = hooks.map(|to| WebhookClient::new(&to.url, &to.secret_file, to.timeout));
-        let webhook = webhook.transpose();
-        let webhook = webhook
+        let webhook = hooks
+            .map(WebhookClient::for_events)
+            .transpose()
             .context("configuration section [webhooks]")?
             .map(Arc::new);
         let transient_events = TransientEvents::start(hooks.zip(webhook.clone()), &mut metrics);

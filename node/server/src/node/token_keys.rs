@@ -10,37 +10,21 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
-use axum::body::{Body, Bytes, to_bytes};
+use anyhow::Context as _;
 use carillon_auth::issuers::{FETCH_INTERVAL_MIN, Issuer, RemoteKeys};
 use carillon_base::clock;
 use carillon_base::failing::FailureStreak;
 use carillon_base::security::Security;
-use carillon_config::key_url;
+use carillon_http::{HttpClient, check_discovered_url, trusted_cas};
 use carillon_metrics::{Counter, Family, Gauge, Registry, metrics};
 use carillon_proto::admin::{Problem, ProblemKind, Severity};
-use http::{Request, StatusCode, header};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
-use rustls::crypto::aws_lc_rs::default_provider;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::{ClientConfig, RootCertStore};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
 /// The directory of the fetched keys, in the data directory.
 const DIRECTORY: &str = "token-keys";
-/// Maximum duration of a request, with its connection and its body.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum size of a key set or a discovery document, in bytes.
-const DOCUMENT_BYTES_MAX: usize = 256 << 10;
 /// Maximum age of the metrics. A reload announces no change while another file is invalid.
 const EXPORT_INTERVAL_MAX: Duration = Duration::from_secs(60);
-
-type HttpClient = Client<HttpsConnector<HttpConnector>, Body>;
 
 fn labels(issuer: &Issuer) -> [String; 1] {
     [issuer.name().to_owned()]
@@ -96,7 +80,6 @@ impl KeyFetchers {
     ) -> anyhow::Result<Self> {
         check_issuers(security)?;
         let metrics = Metrics::register(registry);
-        let mut system_cas = None;
         let mut all = Vec::new();
         for issuer in security.issuers() {
             let Some(remote) = issuer.remote() else {
@@ -105,7 +88,6 @@ impl KeyFetchers {
             let fetcher = KeyFetcher {
                 issuer: issuer.clone(),
                 remote: remote.clone(),
-                system_cas: system_cas.get_or_insert_with(load_system_cas).clone(),
                 cache: data_dir.join(DIRECTORY).join(issuer.cache_name()),
                 streak: FailureStreak::default(),
                 fetches: metrics.fetches.with(labels(issuer)),
@@ -150,28 +132,15 @@ impl KeyFetchers {
 pub fn check_issuers(security: &Security) -> anyhow::Result<Vec<String>> {
     let issuers = security.issuers();
     for remote in issuers.iter().filter_map(|issuer| issuer.remote()) {
-        add_private_cas(&mut RootCertStore::empty(), remote)?;
+        client(remote)?;
     }
     let problems = issuers.iter().filter_map(|issuer| issuer.key_problem());
     Ok(problems.collect())
 }
 
-fn load_system_cas() -> RootCertStore {
-    let mut cas = RootCertStore::empty();
-    cas.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    cas
-}
-
-fn add_private_cas(cas: &mut RootCertStore, remote: &RemoteKeys) -> anyhow::Result<()> {
-    let Some(file) = &remote.ca_file else {
-        return Ok(());
-    };
-    let failed = || format!("cannot read auth.issuers.ca_file {}", file.display());
-    let pem = fs::read(file).with_context(failed)?;
-    let certificates = CertificateDer::pem_slice_iter(&pem).filter_map(Result::ok);
-    let (added, _) = cas.add_parsable_certificates(certificates);
-    ensure!(added > 0, "{}: it has no certificate in PEM", failed());
-    Ok(())
+/// A client for one fetch, because the CA file may change.
+fn client(remote: &RemoteKeys) -> anyhow::Result<HttpClient> {
+    trusted_cas("auth.issuers", remote.ca_file.as_deref()).map(HttpClient::new)
 }
 
 /// A URL from a discovery document, and when it was read.
@@ -180,7 +149,6 @@ type Discovered = Option<(String, Instant)>;
 struct KeyFetcher {
     issuer: Arc<Issuer>,
     remote: RemoteKeys,
-    system_cas: RootCertStore,
     /// The file with the last key set.
     cache: PathBuf,
     streak: FailureStreak,
@@ -221,10 +189,10 @@ impl KeyFetcher {
         discovered: &mut Discovered,
     ) -> anyhow::Result<()> {
         let fetcher = self.clone();
-        let client = spawn_blocking(move || fetcher.client()).await??;
+        let client = spawn_blocking(move || client(&fetcher.remote)).await??;
         let url = self.jwks_url(&client, discovered).await?;
         let began_at_s = u64::try_from(clock::now().0 / 1_000).unwrap_or(0);
-        let text = get(&client, &url).await?;
+        let text = client.get(&url).await?;
         let is_changed = self.issuer.set_keys(&text, Some(began_at_s));
         if is_changed.with_context(|| format!("cannot use {url}"))? {
             tracing::info!(issuer = self.issuer.name(), "fetched new token keys");
@@ -249,29 +217,12 @@ impl KeyFetcher {
             return Ok(url.clone());
         }
         let (source, read_at) = (self.issuer.discovery_url(), Instant::now());
-        let document = get(client, &source).await?;
+        let document = client.get(&source).await?;
         let url = self.issuer.discovered_jwks_url(&document);
         let url = url.with_context(|| format!("cannot use {source}"))?;
-        // A provider on another machine must not send the node to its own ports.
-        ensure!(
-            url.starts_with("https://") || !source.starts_with("https://"),
-            "{source} names keys without HTTPS: {url}"
-        );
+        check_discovered_url(&source, &url)?;
         *discovered = Some((url.clone(), read_at));
         Ok(url)
-    }
-
-    /// A client for one fetch, because the CA file may have changed.
-    fn client(&self) -> anyhow::Result<HttpClient> {
-        let mut cas = self.system_cas.clone();
-        add_private_cas(&mut cas, &self.remote)?;
-        let tls = ClientConfig::builder_with_provider(Arc::new(default_provider()))
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(cas)
-            .with_no_client_auth();
-        let connector = HttpsConnectorBuilder::new().with_tls_config(tls);
-        let connector = connector.https_or_http().enable_http1().build();
-        Ok(Client::builder(TokioExecutor::new()).build(connector))
     }
 
     fn load_cache(&self) -> anyhow::Result<()> {
@@ -310,27 +261,4 @@ impl KeyFetcher {
         let kind = ProblemKind::TokenKeyFetchFailed;
         Some(Problem::new(kind, severity, message, action))
     }
-}
-
-/// Fetches a document. It follows no redirect, which could lead to a URL without HTTPS.
-async fn get(client: &HttpClient, url: &str) -> anyhow::Result<Bytes> {
-    let exchange = async {
-        let request = Request::get(key_url(url).context("it is not an https:// URL")?)
-            .header(header::ACCEPT, "application/json, application/jwk-set+json")
-            .header(
-                header::USER_AGENT,
-                concat!("carillon/", env!("CARGO_PKG_VERSION")),
-            )
-            .body(Body::empty())?;
-        let response = client.request(request).await?;
-        let status = response.status();
-        ensure!(status == StatusCode::OK, "it returned {status}");
-        let body = to_bytes(Body::new(response.into_body()), DOCUMENT_BYTES_MAX).await;
-        body.with_context(|| format!("its body is incomplete, or over {DOCUMENT_BYTES_MAX} bytes"))
-    };
-    let answer: anyhow::Result<Bytes> = match timeout(REQUEST_TIMEOUT, exchange).await {
-        Ok(answer) => answer,
-        Err(_) => Err(anyhow::anyhow!("no answer within {REQUEST_TIMEOUT:?}")),
-    };
-    answer.with_context(|| format!("cannot fetch {url}"))
 }
