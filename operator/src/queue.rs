@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use carillon_proto::backoff::Backoff;
 use kube::ResourceExt;
 
 /// Namespace and name of a resource.
@@ -20,8 +21,7 @@ pub fn key<K: ResourceExt>(object: &K) -> Key {
 /// Changes within this time share one reconciliation.
 const GATHER: Duration = Duration::from_millis(300);
 /// Minimum and maximum delay after a failure.
-const BACKOFF_MIN: Duration = Duration::from_secs(1);
-const BACKOFF_MAX: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff = Backoff::from_millis(1_000, 60_000);
 
 /// The number of reconciliations that run at a time.
 #[derive(Debug, Clone, Copy)]
@@ -114,9 +114,8 @@ impl Queue {
                 after
             }
             None => {
-                let after = BACKOFF_MIN * 2_u32.saturating_pow(entry.failures.min(16));
                 entry.failures += 1;
-                after.min(BACKOFF_MAX)
+                BACKOFF.wait(entry.failures - 1)
             }
         };
         // Vary the time by up to a tenth, so that reconciliations do not synchronize.
@@ -157,7 +156,7 @@ mod tests {
         assert_eq!(queue.take(later, SLOTS), Some(key("chat")));
         queue.touch(key("chat"), later);
         assert_eq!(
-            queue.take(later + BACKOFF_MAX, SLOTS),
+            queue.take(later + BACKOFF.max(), SLOTS),
             None,
             "a reconciliation is running"
         );

@@ -13,12 +13,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_proto::HISTORY_GENERATION_METADATA_KEY;
+use carillon_proto::backoff::Backoff;
 use carillon_proto::errors::Reason;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Code, Request, Response, Status};
 
-use crate::backoff::Backoff;
 use crate::cursor::Cursor;
 use crate::diagnosis::with_causes;
 use crate::endpoints::Endpoints;

@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use carillon_proto::backoff::Backoff;
 use carillon_proto::limits::WATCHED_USERS_MAX;
 use carillon_proto::{USER_METADATA_KEY, v1};
 use futures_util::future::FutureExt;
@@ -15,7 +16,6 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::api::Api;
-use crate::backoff::Backoff;
 use crate::caller::Caller;
 use crate::connection::{
     Connection, Identity, SENDS_IN_FLIGHT_MAX, is_other_generation, now_ms, open,

@@ -7,12 +7,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use carillon_proto::backoff::Backoff;
 use carillon_proto::errors::Reason;
 use carillon_proto::{ERROR_DOMAIN, v1};
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
-
-use crate::backoff::BACKOFF_MAX;
 
 /// An error response from the server.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -231,19 +230,19 @@ impl From<v1::RequestError> for ApiError {
             metadata: error.metadata.into_iter().collect(),
             retry_delay: error
                 .retry_delay_ms
-                .map(|ms| Duration::from_millis(ms.into()).min(BACKOFF_MAX)),
+                .map(|ms| Duration::from_millis(ms.into()).min(Backoff::CLIENT.max())),
         }
     }
 }
 
-/// Returns how long to wait before a retry, at most [`BACKOFF_MAX`], or `None` if a retry fails,
+/// Returns how long to wait before a retry, at most [`Backoff::max`], or `None` if a retry fails,
 /// too. An error without details comes from the connection, whatever its code is.
 pub(crate) fn retry_delay(status: &Status) -> Option<Duration> {
     if status.details().is_empty() {
         return Some(Duration::ZERO);
     }
     let delay = status.get_details_retry_info()?.retry_delay;
-    Some(delay.unwrap_or_default().min(BACKOFF_MAX))
+    Some(delay.unwrap_or_default().min(Backoff::CLIENT.max()))
 }
 
 fn api_error_of(status: &Status) -> ApiError {
@@ -329,7 +328,10 @@ mod tests {
         };
         let short = Duration::from_millis(1_500);
         assert_eq!(retried(short), Some(short));
-        assert_eq!(retried(Duration::from_secs(3_600)), Some(BACKOFF_MAX));
+        assert_eq!(
+            retried(Duration::from_secs(3_600)),
+            Some(Backoff::CLIENT.max())
+        );
         // The code makes no difference.
         assert_eq!(retry_delay(&status(Code::Unavailable, "NEW", &[])), None);
         let broken = std::io::Error::new(std::io::ErrorKind::BrokenPipe, "pipe");

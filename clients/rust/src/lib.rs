@@ -60,7 +60,6 @@
 mod admin;
 mod api;
 mod backend;
-mod backoff;
 mod caller;
 mod client;
 mod connection;

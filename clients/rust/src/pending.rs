@@ -14,12 +14,12 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Duration;
 
+use carillon_proto::backoff::Backoff;
 use carillon_proto::v1;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 use tonic::Code;
 
-use crate::backoff::Backoff;
 use crate::error::{ApiError, ClientError};
 use crate::ids::{ClientMessageId, ConversationId};
 

@@ -13,6 +13,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use carillon_proto::backoff::Backoff;
 use carillon_proto::v1;
 use carillon_proto::v1::client_frame::Frame as ClientFrame;
 use carillon_proto::v1::server_frame::Frame as ServerFrame;
@@ -24,7 +25,6 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use self::link::Link;
 use self::read_marks::ReadMarks;
 use crate::api::Api;
-use crate::backoff::Backoff;
 use crate::connection::{Connection, Identity, is_other_generation};
 use crate::cursor::Cursor;
 use crate::endpoints::Endpoints;

@@ -9,12 +9,12 @@ mod events;
 
 use std::collections::{BTreeSet, VecDeque};
 
+use carillon_proto::backoff::Backoff;
 use carillon_proto::v1;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 pub(crate) use self::events::WatchEvents;
-use crate::backoff::Backoff;
 use crate::error::{ApiError, ClientError};
 
 /// The first request id of `Watch` frames. Those of sends are below.

@@ -26,7 +26,7 @@ const COMPARE_INTERVAL: Duration = Duration::from_millis(250);
 /// The interval while the time is not trusted, and commands wait.
 const COMPARE_INTERVAL_UNTRUSTED: Duration = Duration::from_millis(25);
 /// Time after a start in which a running node connects: twice the maximum delay between attempts.
-const CONNECTS_WITHIN: Duration = crate::DIAL_BACKOFF_MAX.saturating_mul(2);
+const CONNECTS_WITHIN: Duration = crate::DIAL_BACKOFF.max().saturating_mul(2);
 
 impl Peers {
     /// Compares this node's clock with those of the reference nodes, until the process ends.

@@ -24,6 +24,7 @@ use carillon_base::clock;
 use carillon_base::grid;
 use carillon_base::leader_epoch::LeaderEpoch;
 use carillon_core::ids::NodeId;
+use carillon_proto::backoff::Backoff;
 use carillon_raft::{GroupRegistry, Link, LinkEpoch, Links, OutStream, next_frame, run_link};
 use carillon_routing::calls::peer_client;
 use carillon_routing::cluster::Cluster;
@@ -46,8 +47,7 @@ pub use crate::receive::{SnapshotInbox, read_header};
 pub use crate::replacement::shard_that_needs;
 pub use crate::service::PeerService;
 
-const DIAL_BACKOFF_MIN: Duration = Duration::from_millis(50);
-const DIAL_BACKOFF_MAX: Duration = Duration::from_secs(1);
+const DIAL_BACKOFF: Backoff = Backoff::from_millis(50, 1_000);
 /// Interval at which a node looks for the peers to which it has no link.
 const FIND_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of connection attempts to the port of a lost peer. After them only an election
@@ -165,25 +165,27 @@ impl Peers {
     /// Keeps a link to a peer connected, at its current address, until the peer leaves the cluster.
     async fn dial(self: Arc<Self>, kind: LinkKind, link: Arc<Link>) {
         let peer = link.peer();
-        let (mut backoff, mut reported) = (DIAL_BACKOFF_MIN, String::new());
+        let mut waits = 0;
+        let mut reported = String::new();
         while let Some(address) = self.identity.peer_address(peer, &self.cluster.meta()) {
             match self.connect(kind, &link, &address).await {
                 Ok((epoch, inbound)) => {
-                    (backoff, reported) = (DIAL_BACKOFF_MIN, String::new());
+                    waits = 0;
+                    reported.clear();
                     self.clone().serve(kind, link.clone(), epoch, inbound).await;
                 }
                 Err(error) => {
                     // The first attempts fail at each restart of the peer.
                     let error = error.root_cause().to_string();
-                    if backoff == DIAL_BACKOFF_MAX && error != reported {
+                    if DIAL_BACKOFF.wait(waits) == DIAL_BACKOFF.max() && error != reported {
                         let peer = peer.0;
                         tracing::warn!(peer, ?kind, address, error, "cannot connect to peer");
                         reported = error;
                     }
                 }
             }
-            tokio::time::sleep(backoff).await;
-            backoff = (backoff * 2).min(DIAL_BACKOFF_MAX);
+            tokio::time::sleep(DIAL_BACKOFF.wait(waits)).await;
+            waits += 1;
         }
         tracing::info!(peer = peer.0, ?kind, "closed link: peer left the cluster");
         self.cluster.remove_relay(peer);

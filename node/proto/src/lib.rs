@@ -9,8 +9,10 @@
 //! * [`requests`]: what the requests of clients have in common.
 //! * [`errors`]: the reasons of errors.
 //! * [`audit`]: the reason that a caller gives for a call.
+//! * [`backoff`]: the wait before a retry.
 
 pub mod audit;
+pub mod backoff;
 pub mod codec;
 pub mod errors;
 pub mod json;

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use carillon_core::notifications::Priority;
+use carillon_proto::backoff::Backoff;
 use tokio::time::Instant;
 
 use crate::client::IDLE_TIMEOUT;
@@ -34,8 +35,7 @@ const WEB_REQUESTS_RESERVED: usize = 128;
 /// Maximum number of hosts of Web Push that keep their state and connections without a request.
 const IDLE_HOSTS_MAX: usize = 128;
 /// Bounds of a back-off, which doubles.
-const BACK_OFF_MIN: Duration = Duration::from_secs(1);
-const BACK_OFF_MAX: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff = Backoff::from_millis(1_000, 60_000);
 /// Time after a back-off for which its upstream still counts as down. A retry comes within it.
 const OUTAGE_TTL: Duration = Duration::from_secs(6 * 60);
 
@@ -252,7 +252,7 @@ impl<L: Clone> Limiter<L> {
     /// users name them.
     pub fn outages(&self, now: Instant) -> Vec<Upstream> {
         let is_down = |(until, length): (Instant, Duration)| {
-            length == BACK_OFF_MAX && now < until + OUTAGE_TTL
+            length == BACKOFF.max() && now < until + OUTAGE_TTL
         };
         let all = self.upstreams.iter();
         let down = all
@@ -291,9 +291,9 @@ impl<L> UpstreamState<L> {
                     .back_off
                     .is_none_or(|(until, _)| ticket.started_at >= until);
                 if self.failed.add(&ticket.user_id) && is_new {
-                    let doubled = self.back_off.map_or(BACK_OFF_MIN, |(_, last)| last * 2);
+                    let doubled = BACKOFF.after(self.back_off.map(|(_, last)| last));
                     let length = doubled.max(retry_after.unwrap_or_default());
-                    let length = length.min(BACK_OFF_MAX);
+                    let length = length.min(BACKOFF.max());
                     self.back_off = Some((now + length, length));
                     self.window = window_min(&ticket.upstream);
                     self.has_responded = false;
@@ -372,11 +372,11 @@ mod tests {
                 ..ticket(0, user, now)
             };
             for failing in [webhook, ticket(0, user, now)] {
-                attempt(&mut limiter, &failing, Health::Failed(Some(BACK_OFF_MAX)));
+                attempt(&mut limiter, &failing, Health::Failed(Some(BACKOFF.max())));
             }
         }
         assert_eq!(limiter.outages(now), [Upstream::Webhook]);
-        assert!(limiter.outages(now + BACK_OFF_MAX + OUTAGE_TTL).is_empty());
+        assert!(limiter.outages(now + BACKOFF.max() + OUTAGE_TTL).is_empty());
     }
 
     #[test]

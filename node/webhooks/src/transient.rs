@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_metrics::{Counter, Registry, metrics};
+use carillon_proto::backoff::Backoff;
 use carillon_proto::v1::webhook_event::Event;
 use carillon_proto::v1::{self, WebhookEvent};
 use tokio::sync::mpsc::{self, error::TrySendError};
@@ -24,8 +25,8 @@ use carillon_config::{WebhookEventKind, WebhooksConfig};
 const WAITING_MAX: usize = 10_000;
 /// Maximum number of events in a request.
 const EVENTS_MAX: usize = 256;
-/// Delay before the first retry, doubled after each further one.
-const RETRY_AFTER: Duration = Duration::from_millis(250);
+/// The wait before a retry.
+const BACKOFF: Backoff = Backoff::from_millis(250, 4_000);
 /// Number of tries after which the events are dropped.
 const TRIES_MAX: u32 = 6;
 /// Maximum number of users with a queue of their own. Each holds up to [`EVENTS_MAX`] events.
@@ -231,11 +232,10 @@ impl Poster {
     /// Posts events up to `tries` times. Returns whether the backend has accepted them.
     async fn post(&self, events: &[WebhookEvent], tries: u32) -> bool {
         let id = format!("{:032x}", rand::random::<u128>());
-        let mut pause = RETRY_AFTER;
+        let mut backoff = BACKOFF;
         for attempt in 0..tries {
             if attempt > 0 {
-                tokio::time::sleep(pause).await;
-                pause *= 2;
+                tokio::time::sleep(backoff.next_wait()).await;
             }
             match self.client.post(&id, events).await {
                 PostOutcome::Accepted => return true,

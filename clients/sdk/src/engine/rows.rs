@@ -3,6 +3,7 @@
 //! A new message or state changes its row at once. For all other news the engine asks for the
 //! changed rows, because only the cluster knows the counts and previews after them.
 
+use carillon_proto::backoff::Backoff;
 use carillon_proto::v1;
 use carillon_proto::v1::list_conversations_request::Which;
 use carillon_proto::v1::system_message::Change;
@@ -17,10 +18,8 @@ use crate::store::StoredRow;
 
 /// The largest page of the protocol. Each page costs the cluster a scan of all conversations.
 const LIST_PAGE_SIZE: u32 = carillon_proto::limits::PAGE_ENTRIES_MAX;
-/// Minimum time between two calls for changes.
-const CHANGES_INTERVAL_MS: u64 = 200;
-/// How often that time doubles while news overtake the responses.
-const CHANGES_DOUBLINGS_MAX: u32 = 4;
+/// Minimum time between two calls for changes. It doubles while news overtake the responses.
+const CHANGES_BACKOFF: Backoff = Backoff::from_millis(200, 3_200);
 /// Time without a response at the first login after which the chat counts as offline.
 const LOGIN_PATIENCE_MS: u64 = 3_000;
 
@@ -196,8 +195,7 @@ impl Engine {
                 self.account.change_token = change_token;
                 let sync = &mut self.list_sync;
                 sync.listed_inbox_seq = inbox_head;
-                let wait_ms =
-                    CHANGES_INTERVAL_MS << sync.outdated_listings.min(CHANGES_DOUBLINGS_MAX);
+                let wait_ms = CHANGES_BACKOFF.wait(sync.outdated_listings).as_millis() as u64;
                 sync.changes.retry = Retry::not_before(self.clock.after(wait_ms));
                 sync.outdated_listings = if sync.is_stale {
                     sync.outdated_listings.saturating_add(1)

@@ -2,16 +2,11 @@
 
 use std::cell::Cell;
 
+use carillon_proto::backoff::Backoff;
 use rand::Rng;
 
-/// Maximum wait after the first failure.
-const RETRY_FIRST_MS: u64 = 100;
-/// Maximum wait between two attempts.
-const RETRY_MAX_MS: u64 = 5_000;
-
-/// The same for uploads. An attempt that the store rejects counts against the user's daily budget.
-const UPLOAD_RETRY_FIRST_MS: u64 = 2_000;
-const UPLOAD_RETRY_MAX_MS: u64 = 3_600_000;
+/// An upload that the store rejects counts against the user's daily budget, so retries wait longer.
+const UPLOAD_BACKOFF: Backoff = Backoff::from_millis(2_000, 3_600_000);
 /// Maximum wait for a time of day. The uptime stands still while the device sleeps.
 const TIME_OF_DAY_WAIT_MAX_MS: u64 = 5_000;
 
@@ -87,15 +82,15 @@ impl Retry {
     }
 
     pub(super) fn fail(&mut self, clock: &Clock, random: &mut impl Rng) {
-        self.wait(RETRY_FIRST_MS, RETRY_MAX_MS, clock, random);
+        self.wait(&Backoff::CLIENT, clock, random);
     }
 
     pub(super) fn fail_upload(&mut self, clock: &Clock, random: &mut impl Rng) {
-        self.wait(UPLOAD_RETRY_FIRST_MS, UPLOAD_RETRY_MAX_MS, clock, random);
+        self.wait(&UPLOAD_BACKOFF, clock, random);
     }
 
-    fn wait(&mut self, first_ms: u64, max_ms: u64, clock: &Clock, random: &mut impl Rng) {
-        let whole_ms = (first_ms << self.failures.min(16)).min(max_ms);
+    fn wait(&mut self, backoff: &Backoff, clock: &Clock, random: &mut impl Rng) {
+        let whole_ms = backoff.whole_wait(self.failures).as_millis() as u64;
         self.failures = self.failures.saturating_add(1);
         self.at_ms = clock.after(random.random_range(whole_ms / 2..=whole_ms));
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use carillon_core::TimestampMs;
 use carillon_core::audit::{AuditId, AuditName, AuditTarget, AuditText, AuditedCall};
 use carillon_core::records::AuditRecord;
+use carillon_proto::backoff::Backoff;
 use carillon_proto::json::JAVASCRIPT_INTEGER_MAX;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -22,9 +23,8 @@ const CLOSED_MAX: usize = 4 * OPEN_MAX;
 /// Maximum number of records in a window for the rejected calls of one API key or certificate, of
 /// all users, and of all unauthenticated callers.
 const REJECTIONS_MAX: u32 = 100;
-/// The first pause between two writes of a record. Each further one is twice as long.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(300);
+/// The pauses between the writes of a record.
+const BACKOFF: Backoff = Backoff::from_millis(1_000, 300_000);
 /// Maximum number of failed writes of a closed record.
 const FAILURES_AFTER_CLOSE_MAX: u32 = 4;
 
@@ -181,7 +181,7 @@ struct State {
     logged_version: u64,
     /// When changes are written next; `None`: when the record is closed.
     due_at: Option<Instant>,
-    pause: Duration,
+    backoff: Backoff,
     /// `None` while the record is open.
     failures_after_close: Option<u32>,
 }
@@ -210,7 +210,7 @@ impl Entry {
                 stored_version: 0,
                 logged_version: 0,
                 due_at: None,
-                pause: PAUSE_MIN,
+                backoff: BACKOFF,
                 failures_after_close: None,
             }),
         }
@@ -262,8 +262,7 @@ impl Entry {
         } else if let Some(failures) = &mut state.failures_after_close {
             *failures += 1;
         }
-        state.due_at = Some(now + state.pause);
-        state.pause = (state.pause * 2).min(PAUSE_MAX);
+        state.due_at = Some(now + state.backoff.next_wait());
     }
 
     fn is_due(&self, now: Instant) -> bool {
@@ -274,7 +273,7 @@ impl Entry {
     fn close(&self, now: Instant) {
         let mut state = self.state.lock();
         state.due_at = Some(now);
-        state.pause = PAUSE_MIN;
+        state.backoff.reset();
         state.failures_after_close = Some(0);
     }
 

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use carillon_core::NodeId;
+use carillon_proto::backoff::Backoff;
 use tokio::time::{Instant, sleep_until};
 
 use super::{Identity, Streams};
@@ -18,15 +19,15 @@ const HANDOVER_TIME_MAX: Duration = Duration::from_secs(6);
 const STOPPING_HANDOVER_TIME_MAX: Duration = Duration::from_secs(2);
 /// The first and the longest pause between two queries for the device. A subscription to the user's
 /// presence would cost three queries.
-const PAUSE_MIN: Duration = Duration::from_millis(250);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::from_millis(250, 1_000);
 /// Time limit of a query.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Waits until the device has a new stream, or cannot be expected to get one. Returns true if the
 /// stream is on another node.
 pub(super) async fn wait(streams: &Streams, identity: &Identity, listener: &Listener) -> bool {
-    let (began, mut pause) = (Instant::now(), PAUSE_MIN);
+    let began = Instant::now();
+    let mut backoff = BACKOFF;
     loop {
         let end = if streams.sessions.is_stopping() {
             began + STOPPING_HANDOVER_TIME_MAX
@@ -38,8 +39,7 @@ pub(super) async fn wait(streams: &Streams, identity: &Identity, listener: &List
         if Instant::now() >= end || is_demoted || !streams.redirects.has_serving_peer() {
             return false;
         }
-        sleep_until(end.min(Instant::now() + pause)).await;
-        pause = PAUSE_MAX.min(pause * 2);
+        sleep_until(end.min(Instant::now() + backoff.next_wait())).await;
         if !streams.live.registry.has_listener(&identity.user, listener) {
             return false;
         }

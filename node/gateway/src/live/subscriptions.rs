@@ -22,6 +22,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use carillon_core::{ConversationId, NodeId, ShardId, Slot, UserId};
+use carillon_proto::backoff::Backoff;
 use carillon_proto::internal::{SubscribeQuery, TopicKind, TopicRequest, TopicState};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -43,10 +44,8 @@ use carillon_routing::router::Router;
 
 /// Time limit of a query before it is retried.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
-/// Delay after the first failed query; doubled after each further one. A new leader ends it early.
-const BACKOFF_MIN: Duration = Duration::from_millis(50);
-/// Maximum delay after a failed query.
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// The wait after a failed query. A new leader ends it early.
+const BACKOFF: Backoff = Backoff::from_millis(50, 2_000);
 /// Delay before the leader of a broadcast learns its new number of participants. Without it, each
 /// stream that opens or ends would cost a query.
 const PARTICIPANTS_DELAY: Duration = Duration::from_millis(250);
@@ -411,7 +410,7 @@ impl Subscriptions {
 
     /// Reports all marked topics of a task to the shard's leader.
     async fn run(self: Arc<Self>, task: Task) {
-        let mut backoff = BACKOFF_MIN;
+        let mut backoff = BACKOFF;
         loop {
             let version = self.router.routing_version();
             let Some(batch) = self.next_batch(task) else {
@@ -422,7 +421,7 @@ impl Subscriptions {
             };
             match self.send(task.0, slot, &batch).await {
                 Ok(states) => {
-                    backoff = BACKOFF_MIN;
+                    backoff.reset();
                     self.apply_answer(batch, states);
                 }
                 Err(OperationError::ShuttingDown) => {
@@ -440,12 +439,11 @@ impl Subscriptions {
                     tracing::warn!(%shard, ?kind, topics = batch.needed.len(), %error, "subscription failed; will retry");
                     let leader_changed = batch.leader_changed.clone();
                     self.requeue(batch);
-                    let changed = tokio::time::timeout(backoff, leader_changed.notified()).await;
-                    backoff = if changed.is_ok() {
-                        BACKOFF_MIN
-                    } else {
-                        (backoff * 2).min(BACKOFF_MAX)
-                    };
+                    let changed =
+                        tokio::time::timeout(backoff.next_wait(), leader_changed.notified());
+                    if changed.await.is_ok() {
+                        backoff.reset();
+                    }
                 }
             }
         }

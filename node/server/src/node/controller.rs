@@ -29,6 +29,7 @@ use carillon_proto::admin::{
     DrainPhase, GetDrainRequest, GetDrainResponse, NodeState, PlanPlacementRequest,
     PlanPlacementResponse,
 };
+use carillon_proto::backoff::Backoff;
 use carillon_proto::internal::change_replicas_request::Change;
 use carillon_proto::internal::{
     self, ChangeReplicasRequest, GroupStatus, MergeRequest, RaftVoters, ShardReplica,
@@ -63,10 +64,8 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 const MERGE_STEP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout of the checkpoint before a step of a merge.
 const MERGE_CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(3);
-/// The first pause of merges after such a checkpoint has failed. It doubles with each failure.
-const MERGE_PAUSE_MIN: Duration = Duration::from_secs(1);
-/// The longest of these pauses.
-const MERGE_PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The pause of merges after such a checkpoint has failed.
+const MERGE_BACKOFF: Backoff = Backoff::from_millis(1_000, 60_000);
 /// A follower counts as reachable if it answered within this time.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 
@@ -515,7 +514,7 @@ impl Node {
         let error = format!("a checkpoint of the log archive {error}");
         let mut liveness = self.liveness.lock().await;
         let last = liveness.failed_checkpoint.as_ref();
-        let pause = last.map_or(MERGE_PAUSE_MIN, |last| MERGE_PAUSE_MAX.min(last.pause * 2));
+        let pause = MERGE_BACKOFF.after(last.map(|last| last.pause));
         liveness.failed_checkpoint = Some(FailedCheckpoint {
             error: error.clone(),
             at: Instant::now(),

@@ -32,6 +32,7 @@ use carillon_core::webhooks::{
 };
 use carillon_core::{ConversationId, ShardId, Slot, UserId};
 use carillon_metrics::{Counter, metrics};
+use carillon_proto::backoff::Backoff;
 use carillon_proto::internal::MessageRef;
 use carillon_proto::v1;
 use carillon_routing::cluster::Cluster;
@@ -52,8 +53,7 @@ use crate::worker::pending::PendingTimelines;
 use crate::worker::round::{Origin, Round};
 
 /// First and longest delay before a request is retried.
-const RETRY_MIN: Duration = Duration::from_millis(250);
-const RETRY_MAX: Duration = Duration::from_secs(30);
+const BACKOFF: Backoff = Backoff::from_millis(250, 30_000).with_jitter();
 /// Delay before a retry after the events could not be read.
 const READ_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Time limit for queries and commands to shards.
@@ -279,7 +279,7 @@ impl Webhooks {
                 Err(OperationError::ShuttingDown) => return false,
                 Err(error) => {
                     tracing::debug!(shard = worker.shard.0, %error, "cannot store the webhook position; will retry");
-                    if !worker.pause(RETRY_MIN).await {
+                    if !worker.pause(BACKOFF.whole_wait(0)).await {
                         return false;
                     }
                 }

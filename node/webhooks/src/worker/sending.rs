@@ -9,13 +9,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use carillon_core::webhooks::{EventId, TimelineId};
-use rand::Rng as _;
 use tokio::time::Instant;
 
 use crate::client::PostOutcome;
 use crate::worker::isolation::{Next, Stuck, Suspicion};
 use crate::worker::round::Round;
-use crate::worker::{RETRY_MAX, RETRY_MIN, ShardWorker, Webhooks, until};
+use crate::worker::{BACKOFF, ShardWorker, Webhooks, until};
 
 /// The status with which a backend asks for a later retry, whatever other events it accepts.
 const TOO_MANY_REQUESTS: u16 = 429;
@@ -278,10 +277,7 @@ impl Webhooks {
 
 /// The delay after this number of failures in a row.
 fn back_off(failures: u32) -> Duration {
-    let doubled = RETRY_MIN.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1)));
-    doubled
-        .min(RETRY_MAX)
-        .mul_f64(rand::rng().random_range(0.5..1.0))
+    BACKOFF.wait(failures.saturating_sub(1))
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use carillon_proto::backoff::Backoff;
 use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use carillon_proto::v1;
 use clap::ValueEnum;
@@ -32,8 +33,6 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(15);
 /// The pauses of the SDKs. After a connection that was stable, they reconnect within the spread.
 const STABLE_AFTER: Duration = Duration::from_secs(5);
 const RECONNECT_SPREAD: Duration = Duration::from_millis(50);
-const BACKOFF_FIRST: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// The time from an arrival until an app confirms its cursor and marks as read.
 const CONFIRM_AFTER_NS: Nanos = NANOS_PER_SECOND;
 /// Interval at which heartbeats and confirmations are sent. It is short, so that they form no bursts.
@@ -351,7 +350,8 @@ impl Devices {
     /// the first time. Never returns.
     pub async fn run(self: Arc<Self>, user: usize, permit: OwnedSemaphorePermit) {
         let mut permit = Some(permit);
-        let (mut backoffs, mut failures) = (0, 0_usize);
+        let mut backoff = Backoff::CLIENT;
+        let mut failures = 0_usize;
         for node in user.. {
             let connected = timeout(CONNECT_LIMIT, self.connect(user, node)).await;
             let pause = match connected.unwrap_or_else(|_| Err("no Welcome in time".to_owned())) {
@@ -360,10 +360,10 @@ impl Devices {
                     let connected_at = Instant::now();
                     let asked = self.serve(user, inbox_head, &mut permit).await;
                     if connected_at.elapsed() >= STABLE_AFTER {
-                        backoffs = 0;
+                        backoff.reset();
                         RECONNECT_SPREAD.mul_f64(rand::random()).max(asked)
                     } else {
-                        backoff(&mut backoffs).max(asked)
+                        backoff.next_wait().max(asked)
                     }
                 }
                 Err(why) => {
@@ -373,7 +373,7 @@ impl Devices {
                     if !failures.is_multiple_of(self.servers.count()) {
                         continue;
                     }
-                    backoff(&mut backoffs)
+                    backoff.next_wait()
                 }
             };
             sleep(pause).await;
@@ -479,7 +479,7 @@ impl Devices {
 
     /// Reads the inbox with `Sync` through an entry, while the device is connected.
     async fn catch_up(&self, user: usize, through: u64) {
-        let mut backoffs = 0;
+        let mut backoff = Backoff::CLIENT;
         loop {
             let next = self.with_state(|state| {
                 let device = &state.devices[user];
@@ -517,7 +517,7 @@ impl Devices {
                 Err(status) => format!("Sync: {:?}", status.code()),
             };
             self.with_ledger(|ledger| ledger.error(&failure));
-            sleep(backoff(&mut backoffs)).await;
+            sleep(backoff.next_wait()).await;
         }
     }
 
@@ -620,13 +620,4 @@ impl Devices {
                 .push_back((now + CONFIRM_AFTER_NS, user));
         }
     }
-}
-
-/// Counts a failure, and returns the pause of the SDKs after it.
-fn backoff(failures: &mut u32) -> Duration {
-    let whole = BACKOFF_FIRST.saturating_mul(1 << (*failures).min(16));
-    *failures = failures.saturating_add(1);
-    whole
-        .min(BACKOFF_MAX)
-        .mul_f64(rand::random_range(0.5..=1.0))
 }
