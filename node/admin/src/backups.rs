@@ -10,6 +10,7 @@ use carillon_backup::{
 };
 use carillon_base::clock;
 use carillon_base::error::{Failure, Reason};
+use carillon_base::objects::UPLOAD_BYTES_PER_S;
 use carillon_cold::worker::referred_to;
 use carillon_config::address;
 use carillon_core::offloading::SegmentId;
@@ -32,8 +33,6 @@ use crate::tiers::COUNT_LIMIT;
 
 /// Maximum length of a backup's name, in bytes.
 const NAME_BYTES_MAX: usize = 64;
-/// Default maximum upload rate of each node, in bytes per second.
-const BYTES_PER_S: u64 = 50_000_000;
 /// Maximum number of answers queued for a slow client. Further progress reports are dropped.
 const ANSWERS_AHEAD: usize = 16;
 
@@ -133,7 +132,7 @@ impl AdminService {
             store: request.store,
             name,
             bytes_per_s: match request.bytes_per_s_max {
-                0 => BYTES_PER_S,
+                0 => UPLOAD_BYTES_PER_S,
                 given => given,
             },
             is_automatic: false,

@@ -12,6 +12,7 @@ use std::time::Duration;
 use anyhow::ensure;
 use carillon_backup_format::{Checkpoint, FORMAT, Manifest, ShardCheckpoint, cover_all_slots};
 use carillon_base::clock::{ago, now, until_trusted};
+use carillon_base::objects::UPLOAD_BYTES_PER_S;
 use carillon_config::LogArchiveConfig;
 use carillon_control::map::{Demotion, META_SHARD};
 use carillon_log::failpoint;
@@ -327,7 +328,7 @@ async fn create_base_backup(
     let request = BackupRequest {
         store: config.store.clone(),
         name: name_of(now().0),
-        bytes_per_s: config.upload_bytes_per_s,
+        bytes_per_s: UPLOAD_BYTES_PER_S,
         is_automatic: true,
     };
     // Nothing reads the progress; the log reports the end.

@@ -29,6 +29,10 @@ pub use crate::objects::reloading::Reloading;
 use crate::objects::settings::{Settings, Sources};
 use carillon_config::address;
 
+/// Maximum average rate at which a node uploads segments, and by default a backup, in bytes per
+/// second.
+pub const UPLOAD_BYTES_PER_S: u64 = 50_000_000;
+
 /// Prefix of the variables for the cold tier's store.
 pub const COLD_VARIABLES: &str = "CARILLON_COLD_";
 /// Prefix of the variables for backup stores.

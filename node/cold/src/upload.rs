@@ -14,6 +14,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context as _, ensure};
 use bytes::{Bytes, BytesMut};
 use carillon_base::clock;
+use carillon_base::objects::UPLOAD_BYTES_PER_S;
 use carillon_cold_format::{Index, Part, Writer};
 use carillon_config::ColdConfig;
 use carillon_core::command::Offload;
@@ -167,7 +168,7 @@ impl ColdTier {
             .await;
         self.metrics.offloaded.inc_by(offloaded);
         tracing::info!(%segment, bytes = length, messages = offloaded, "offloaded messages to the cold tier");
-        let pace = length as f64 / self.config.upload_bytes_per_s as f64;
+        let pace = length as f64 / UPLOAD_BYTES_PER_S as f64;
         sleep(Duration::from_secs_f64(pace).saturating_sub(began.elapsed())).await;
         Ok(offloaded)
     }

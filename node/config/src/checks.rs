@@ -306,11 +306,6 @@ impl Config {
                 self.clients.user_bytes_max as u64,
                 BUDGET_BYTES_MIN,
             ),
-            (
-                "clients.connection_bytes_max",
-                self.clients.connection_bytes_max as u64,
-                BUDGET_BYTES_MIN,
-            ),
             ("clients.sessions_max", self.clients.sessions_max as u64, 1),
             (
                 "clients.streams_per_user_max",

@@ -42,6 +42,8 @@ pub struct ColdConfig {
     pub hot_shard_bytes_max: u64,
     /// Maximum time to collect messages of a shard until there are 8 MiB, so that there are few
     /// files. Default: 24h.
+    ///
+    /// For tests and `carillon dev` only.
     #[serde(default = "default_batch_linger", with = "humantime_serde")]
     pub batch_linger: Duration,
     /// Time after which the nodes compact a segment with deleted messages, or with a quarter of
@@ -49,11 +51,10 @@ pub struct ColdConfig {
     #[serde(default = "default_compact_after", with = "humantime_serde")]
     pub compact_after: Duration,
     /// Time between two scans for old messages. Default: 10m.
+    ///
+    /// For tests only.
     #[serde(default = "default_scan_interval", with = "humantime_serde")]
     pub scan_interval: Duration,
-    /// Maximum average upload rate of this node, in bytes per second. Default: 50000000.
-    #[serde(default = "default_upload_bytes_per_s")]
-    pub upload_bytes_per_s: u64,
     /// Size of the memory cache for old messages, in bytes. Default: 67108864.
     #[serde(default = "default_cache_bytes")]
     pub cache_bytes: u64,
@@ -145,10 +146,6 @@ fn default_scan_interval() -> Duration {
     Duration::from_secs(10 * 60)
 }
 
-fn default_upload_bytes_per_s() -> u64 {
-    50_000_000
-}
-
 fn default_cache_bytes() -> u64 {
     64 << 20
 }
@@ -200,13 +197,8 @@ impl ColdConfig {
                 return invalid("cold.offload_after", problem);
             }
         }
-        for (field, value) in [
-            ("cold.hot_entries_min", self.hot_entries_min),
-            ("cold.upload_bytes_per_s", self.upload_bytes_per_s),
-        ] {
-            if value == 0 {
-                return invalid(field, "is 0, must be at least 1".into());
-            }
+        if self.hot_entries_min == 0 {
+            return invalid("cold.hot_entries_min", "is 0, must be at least 1".into());
         }
         for id in &self.excluded_conversations {
             if let Err(error) = ConversationId::copied(id) {

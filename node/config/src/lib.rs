@@ -341,10 +341,14 @@ pub struct ClientConfig {
     pub heartbeat: Duration,
     /// Maximum time until a stream sends `Hello`, and until a gRPC connection begins its first
     /// call. Default: 10s.
+    ///
+    /// For tests only.
     #[serde(with = "humantime_serde")]
     pub hello_timeout: Duration,
     /// Maximum time for the headers of an HTTP/1.1 request, and the longest pause in the body of
     /// any unary request. Default: 10s.
+    ///
+    /// For tests only.
     #[serde(with = "humantime_serde")]
     pub request_timeout: Duration,
     /// Time for which a connection to `listen.web` stays open between two requests. It must be
@@ -366,8 +370,6 @@ pub struct ClientConfig {
     /// Maximum size of one user's requests, unread responses and queued frames on this node, in
     /// bytes. Default: 16777216.
     pub user_bytes_max: usize,
-    /// The same for one connection of an application backend or operator. Default: 67108864.
-    pub connection_bytes_max: usize,
     /// Timeout of calls without a deadline. Default: 10s.
     #[serde(with = "humantime_serde")]
     pub call_timeout: Duration,
@@ -471,7 +473,6 @@ impl Default for ClientConfig {
             streams_per_user_max: 20,
             session_queue_bytes_max: 1 << 20,
             user_bytes_max: 16 << 20,
-            connection_bytes_max: 64 << 20,
             call_timeout: Duration::from_secs(10),
             drain_time: Duration::from_secs(10),
             redirects_per_s: 500,

@@ -25,10 +25,6 @@ pub struct LogArchiveConfig {
     /// How far back points in time can be restored. Default: 7d.
     #[serde(default = "default_retention", with = "humantime_serde")]
     pub retention: Duration,
-    /// Maximum average upload rate of this node for backups, in bytes per second. Default:
-    /// 50000000.
-    #[serde(default = "default_upload_bytes_per_s")]
-    pub upload_bytes_per_s: u64,
 }
 
 fn default_interval() -> Duration {
@@ -41,10 +37,6 @@ fn default_backup_interval() -> Duration {
 
 fn default_retention() -> Duration {
     Duration::from_secs(7 * 24 * 60 * 60)
-}
-
-fn default_upload_bytes_per_s() -> u64 {
-    50_000_000
 }
 
 impl LogArchiveConfig {
@@ -60,10 +52,6 @@ impl LogArchiveConfig {
         if self.backup_interval < self.interval {
             let problem = "is less than log_archive.interval, must be at least that".to_owned();
             return invalid("log_archive.backup_interval", problem);
-        }
-        if self.upload_bytes_per_s == 0 {
-            let problem = "is 0, must be at least 1".to_owned();
-            return invalid("log_archive.upload_bytes_per_s", problem);
         }
         Ok(())
     }

@@ -24,12 +24,6 @@ pub struct RaftConfig {
     /// node has led, for this time. Default: 10s.
     #[serde(with = "humantime_serde")]
     pub preferred_leader_delay: Duration,
-    /// Paces log entries under load. After the shards of a node have proposed N entries, they
-    /// collect commands for N times this value, or for as long as an entry takes to apply, if that
-    /// is longer. They continue earlier if all entries are applied and at least 48 commands wait
-    /// for each shard that has any. The first command after a pause never waits. Default: 2ms.
-    #[serde(with = "humantime_serde")]
-    pub batch_linger_per_entry: Duration,
     /// Maximum time to collect commands. Default: 40ms.
     #[serde(with = "humantime_serde")]
     pub batch_linger_max: Duration,
@@ -43,9 +37,13 @@ pub struct RaftConfig {
     pub entries_in_flight_max: usize,
     /// Maximum bytes of commands in one log entry. While a thread applies an entry, it does nothing
     /// else. Default: 262144.
+    ///
+    /// For tests only.
     pub entry_bytes_max: usize,
     /// Maximum number of commands that wait to be proposed in a shard. Further ones fail with
     /// RESOURCE_EXHAUSTED. Default: 8192.
+    ///
+    /// For tests only.
     pub proposals_waiting_max: usize,
 }
 
@@ -56,7 +54,6 @@ impl Default for RaftConfig {
             election_timeout_min: Duration::from_millis(500),
             election_timeout_max: Duration::from_millis(600),
             preferred_leader_delay: Duration::from_secs(10),
-            batch_linger_per_entry: Duration::from_millis(2),
             batch_linger_max: Duration::from_millis(40),
             deferral_interval: Duration::from_millis(50),
             entries_in_flight_max: 4,

@@ -12,6 +12,8 @@ use serde::Deserialize;
 #[serde(deny_unknown_fields, default)]
 pub struct LogConfig {
     /// Size of a preallocated segment file, in bytes. Default: 67108864.
+    ///
+    /// For tests only.
     pub segment_bytes: u64,
     /// Maximum size of the entries in memory, in bytes, for all shards together. Default:
     /// 33554432.
@@ -19,14 +21,14 @@ pub struct LogConfig {
     /// The node flushes the state and purges the log after this many appended bytes. Default:
     /// 134217728.
     pub flush_after_bytes: u64,
-    /// The node also flushes after this time, if there were writes. Default: 5m.
-    #[serde(with = "humantime_serde")]
-    pub flush_after: Duration,
     /// Maximum number of flushed entries that the log retains for each shard, so that a replica
     /// needs no snapshot after a short downtime. Default: 65536.
+    ///
+    /// For tests only.
     pub retained_entries_max: u64,
     /// Maximum size of these entries in bytes, or a quarter of the shard's state, if that is more.
-    /// Beyond that a snapshot costs less than the log. Default: 16777216.
+    /// Beyond that a snapshot costs less than the log. Not an option: only a small disk reduces it.
+    #[serde(skip)]
     pub retained_bytes_max: u64,
 }
 
@@ -53,7 +55,6 @@ impl Default for LogConfig {
             segment_bytes: 64 << 20,
             memory_bytes_max: 32 << 20,
             flush_after_bytes: 128 << 20,
-            flush_after: Duration::from_secs(300),
             retained_entries_max: 65_536,
             retained_bytes_max: 16 << 20,
         }
@@ -86,6 +87,8 @@ pub struct StoreConfig {
     #[serde(with = "humantime_serde")]
     pub scrub_interval: Duration,
     /// Rate at which a scrub reads, in bytes per second before compression. Default: 8388608.
+    ///
+    /// For tests only.
     pub scrub_bytes_per_s: NonZeroU64,
 }
 

@@ -111,6 +111,13 @@ fn rejects_unknown_configuration_fields() {
 }
 
 #[test]
+fn retained_bytes_are_no_option() {
+    let config = load(&format!("{MINIMAL}[log]\nflush_after_bytes = 1")).expect("valid");
+    assert_eq!(config.log.retained_bytes_max, 16 << 20);
+    assert!(load(&format!("{MINIMAL}[log]\nretained_bytes_max = 1")).is_err());
+}
+
+#[test]
 fn environment_overrides_configuration_fields() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join("node.toml");

@@ -24,6 +24,8 @@ use crate::replicas::Replicas;
 use carillon_base::disk::DiskMonitor;
 use carillon_config::LogConfig;
 
+/// Time after which a flush is due, if there were any writes.
+const FLUSH_AFTER: Duration = Duration::from_secs(300);
 /// Interval between checks whether a flush is due.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A flush younger than this also serves the other shards of the same round.
@@ -197,7 +199,7 @@ pub async fn run(
         let bytes = log.stats().bytes;
         let written = bytes.saturating_sub(bytes_before);
         let due = written >= config.flush_after_bytes
-            || (written > 0 && flushed_at.elapsed() >= config.flush_after)
+            || (written > 0 && flushed_at.elapsed() >= FLUSH_AFTER)
             // While the disk is nearly full: a flush frees more of the log than it writes.
             || (written > 0 && !disk_monitor.accepts_commands());
         // A flush that does not fit would end the node. Nothing else writes by now.

@@ -3,7 +3,7 @@
 //! The first command after a pause is proposed at once. Under load, all shards of the node propose
 //! together: their entries share one log write, one fsync and one frame to each peer, and each
 //! entry has many commands. An entry costs a hundred times as much as a command, so the batcher
-//! limits their number. After a round it pauses for `batch_linger_per_entry` for each entry of the
+//! limits their number. After a round it pauses for `LINGER_PER_ENTRY` for each entry of the
 //! round, or for as long as an entry takes to apply, if that is longer; at most `batch_linger_max`.
 //! It continues early if all entries are applied and enough commands wait.
 //!
@@ -30,6 +30,8 @@ use crate::queue::Urgency;
 use carillon_base::clock;
 use carillon_config::RaftConfig;
 
+/// The pause after a round, for each of its entries.
+const LINGER_PER_ENTRY: Duration = Duration::from_millis(2);
 /// Number of commands from which an entry costs little more than its commands.
 const COMMANDS_WORTH_AN_ENTRY: isize = 48;
 /// Weight of a new value in the average round trip: one part in this many.
@@ -90,7 +92,6 @@ pub struct ProposalBatcher {
     bulk: Mutex<VecDeque<Weak<Replica>>>,
     bulk_added: Notify,
     deferral_interval: Duration,
-    batch_linger_per_entry: Duration,
     interval_max: Duration,
     /// Moving average of the time from proposing an entry to applying it, in microseconds.
     round_trip_us: AtomicU64,
@@ -119,7 +120,6 @@ impl ProposalBatcher {
             bulk: Mutex::default(),
             bulk_added: Notify::new(),
             deferral_interval: config.deferral_interval,
-            batch_linger_per_entry: config.batch_linger_per_entry,
             interval_max: config.batch_linger_max,
             round_trip_us: AtomicU64::new(0),
             waiting: AtomicIsize::new(0),
@@ -198,7 +198,7 @@ impl ProposalBatcher {
     /// How long to collect commands after a round with this number of entries.
     fn pause(&self, entries: u32) -> Duration {
         let round_trip = Duration::from_micros(self.round_trip_us.load(Ordering::Relaxed));
-        self.batch_linger_per_entry
+        LINGER_PER_ENTRY
             .saturating_mul(entries)
             .max(round_trip)
             .min(self.interval_max)
@@ -313,7 +313,6 @@ mod tests {
     fn pause_follows_entry_count_and_round_trip() {
         let ms = Duration::from_millis;
         let beat = ProposalBatcher::new(&RaftConfig {
-            batch_linger_per_entry: ms(2),
             batch_linger_max: ms(20),
             ..RaftConfig::default()
         });

@@ -25,6 +25,8 @@ use carillon_base::limits::CONTENT_BYTES_MAX;
 
 /// Size up to which a request, a response or a queue is not charged: a message of any size fits.
 pub(crate) const UNCHARGED_BYTES: usize = CONTENT_BYTES_MAX + (8 << 10);
+/// Maximum number of charged bytes on one connection of an application backend or operator.
+const CONNECTION_BYTES_MAX: usize = 64 << 20;
 /// Maximum number of calls of a user in flight, until their responses are written.
 const CALLS_PER_USER_MAX: usize = 256;
 /// Number of streams that a user may have beyond `streams_per_user_max`: those that wait for their
@@ -61,7 +63,6 @@ type Stripe = Mutex<HashMap<Holder, Weak<Budget>>>;
 pub(crate) struct Budgets {
     streams_per_user_max: usize,
     user_bytes_max: usize,
-    connection_bytes_max: usize,
     hasher: RandomState,
     stripes: Box<[Stripe]>,
     anonymous_calls: Arc<Semaphore>,
@@ -81,7 +82,6 @@ impl Budgets {
         Arc::new(Self {
             streams_per_user_max: limits.streams_per_user_max,
             user_bytes_max: limits.user_bytes_max,
-            connection_bytes_max: limits.connection_bytes_max,
             hasher: RandomState::new(),
             stripes: (0..STRIPES).map(|_| Stripe::default()).collect(),
             anonymous_calls: Arc::new(Semaphore::new(ANONYMOUS_CALLS_MAX)),
@@ -247,7 +247,7 @@ impl Permit {
         let total = budget.bytes.fetch_add(to - from, Ordering::Relaxed) + (to - from);
         let (limit, max) = match class {
             Class::Call | Class::Stream => ("user_bytes_max", budget.budgets.user_bytes_max),
-            Class::Trusted => ("connection_bytes_max", budget.budgets.connection_bytes_max),
+            Class::Trusted => ("connection_bytes_max", CONNECTION_BYTES_MAX),
         };
         if total <= max {
             Ok(())

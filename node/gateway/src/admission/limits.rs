@@ -20,8 +20,6 @@ pub struct Limits {
     pub request_timeout: Duration,
     /// Maximum size of a user's requests, unread responses and queued frames, in bytes.
     pub user_bytes_max: usize,
-    /// The same for a connection of an application backend or operator.
-    pub connection_bytes_max: usize,
     /// Maximum size of a stream's queue, in bytes. Entries beyond it become a Resync.
     pub session_queue_bytes_max: usize,
     /// Maximum number of streams and waiting `Sync` calls on this node.
@@ -53,7 +51,6 @@ impl Default for Limits {
             hello_timeout: Duration::from_secs(10),
             request_timeout: Duration::from_secs(10),
             user_bytes_max: 16 << 20,
-            connection_bytes_max: 64 << 20,
             session_queue_bytes_max: 1 << 20,
             sessions_max: 65_536,
             streams_per_user_max: 20,

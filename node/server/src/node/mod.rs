@@ -705,7 +705,6 @@ fn limits(config: &Config) -> anyhow::Result<Limits> {
         session_queue_bytes_max: config.clients.session_queue_bytes_max,
         request_timeout: config.clients.request_timeout,
         user_bytes_max: config.clients.user_bytes_max,
-        connection_bytes_max: config.clients.connection_bytes_max,
         op_timeout: config.clients.call_timeout,
         sessions_max: config.clients.sessions_max,
         streams_per_user_max: config.clients.streams_per_user_max,
