@@ -125,7 +125,6 @@ under_load() {
 start
 bench history --out "$out"
 bench reconnect --out "$out"
-bench append --out "$out"
 stop
 start
 # The first page of a long conversation list.

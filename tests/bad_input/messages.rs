@@ -103,14 +103,13 @@ async fn all_calls_explain_undecodable_requests() -> Result<()> {
         "/carillon.v1.Chat/RemoveMembers",
         "/carillon.v1.Chat/ListMembers",
     ];
-    const ADMIN: [&str; 7] = [
+    const ADMIN: [&str; 6] = [
         "/carillon.admin.v1.Admin/GetCluster",
         "/carillon.admin.v1.Admin/ListNodes",
         "/carillon.admin.v1.Admin/ListShards",
         "/carillon.admin.v1.Admin/ChecksumShard",
         "/carillon.admin.v1.Admin/TransferLeader",
         "/carillon.admin.v1.Admin/FlushShard",
-        "/carillon.admin.v1.Admin/BenchmarkReplication",
     ];
     let (cluster, _alone) = cluster().await?;
     let address = &cluster.node(2).addresses().client;

@@ -64,7 +64,7 @@ async fn upgrade(cluster: &mut Cluster, load: &Load) -> Result<()> {
             .with_context(|| format!("node {node} is upgraded"))?;
         load.wait_progress_within(PROGRESS_LIMIT).await?;
         rejected(
-            cluster.benchmark_replication(node).await,
+            cluster.use_next_version(node).await,
             "UPGRADE_NOT_FINALIZED",
         )?;
         let older = &nodes[exchanged..];
@@ -101,7 +101,7 @@ async fn finalize(cluster: &Cluster, load: &Load) -> Result<()> {
         version(cluster, 2).await? == AFTER,
         "the cluster is not at version {AFTER}"
     );
-    cluster.benchmark_replication(2).await?;
+    cluster.use_next_version(2).await?;
     let events = cluster.events().await?;
     let raised = events
         .iter()

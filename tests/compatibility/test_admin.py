@@ -1,7 +1,5 @@
 """carillon.admin.v1: every node answers for the whole cluster."""
 
-import concurrent.futures
-
 import grpc
 import pytest
 from carillon.admin.v1 import admin_pb2 as admin
@@ -187,47 +185,3 @@ def test_events_name_the_actor(stubs):
         actual=129,
     ):
         cordon(admin.NODE_STATE_CORDONED, metadata=[("carillon-actor", "a" * 129)])
-
-
-@pytest.mark.parametrize(
-    ("field", "limit", "maximum"),
-    [
-        ("duration_ms", "duration_ms_max", 60_000),
-        ("command_bytes", "command_bytes_max", 65_536),
-        ("in_flight", "in_flight_max", 65_536),
-    ],
-)
-def test_benchmark_over_limit_is_rejected(stubs, field, limit, maximum):
-    request = admin.BenchmarkReplicationRequest(**{field: maximum + 1})
-    with rejected(
-        grpc.StatusCode.INVALID_ARGUMENT,
-        "TOO_LARGE",
-        limit=limit,
-        max=maximum,
-        actual=maximum + 1,
-    ):
-        stubs[0].BenchmarkReplication(request, timeout=CALL_SECONDS_MAX)
-
-
-def test_only_one_benchmark_runs_at_a_time(stubs):
-    request = admin.BenchmarkReplicationRequest(duration_ms=1_500, in_flight=1)
-
-    def measure(_) -> admin.BenchmarkReplicationResponse | grpc.RpcError:
-        try:
-            return stubs[0].BenchmarkReplication(request, timeout=CALL_SECONDS_MAX)
-        except grpc.RpcError as error:
-            return error
-
-    with concurrent.futures.ThreadPoolExecutor() as pool:
-        answers = list(pool.map(measure, range(2)))
-    (error,) = [answer for answer in answers if isinstance(answer, grpc.RpcError)]
-    check_error(
-        error,
-        grpc.StatusCode.RESOURCE_EXHAUSTED,
-        "QUOTA_REACHED",
-        limit="benchmarks_max",
-        max=1,
-    )
-    (measured,) = [answer for answer in answers if answer is not error]
-    assert measured.shards > 0 and measured.acknowledged > 0
-    assert 0 < measured.p50_us <= measured.p99_us <= measured.max_us

@@ -107,7 +107,6 @@ macro_rules! moderation_requests {
 }
 carillon_proto::moderation_methods!(moderation_requests);
 
-#[expect(dead_code, reason = "the SDK does not offer `BenchmarkReplication`")]
 pub(crate) mod admin {
     use super::{ANSWER_BYTES_MAX, AdminClient as Stub, BoxFuture, Caller, ClientError};
     carillon_proto::admin_methods!(stubs);

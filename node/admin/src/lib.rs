@@ -1,13 +1,12 @@
 //! The `carillon.admin.v1` service. Any node answers for the whole cluster, and asks the others.
 //!
 //! [`AdminService`] answers the calls. [`GuardedAdmin`] adds access control and the audit log. The
-//! node's program serves both. Its only state is the running benchmark and recent statuses.
+//! node's program serves both. Its only state is the recent statuses.
 
 mod actor;
 mod audit;
 mod backup_status;
 mod backups;
-mod benchmark;
 mod canary;
 mod convert;
 mod erasure;
@@ -46,16 +45,15 @@ use carillon_peer::NodeControl;
 use carillon_proto::admin::admin_server::Admin;
 use carillon_proto::admin::replica_status::Role;
 use carillon_proto::admin::{
-    AbandonSegmentRequest, AbandonSegmentResponse, BenchmarkReplicationRequest,
-    BenchmarkReplicationResponse, CancelMergeRequest, CancelMergeResponse, CancelMoveRequest,
-    CancelMoveResponse, ChecksumShardRequest, ChecksumShardResponse, CreateBackupRequest,
-    CreateBackupResponse, DeleteBackupsRequest, DeleteBackupsResponse, EraseUserRequest,
-    EraseUserResponse, FinalizeUpgradeRequest, FinalizeUpgradeResponse, FlushShardRequest,
-    FlushShardResponse, GetClusterRequest, GetClusterResponse, GetClusterSettingsRequest,
-    GetClusterSettingsResponse, GetDrainRequest, GetDrainResponse, GetJoinTokenRequest,
-    GetJoinTokenResponse, GetTiersRequest, GetTiersResponse, ListBackupsRequest,
-    ListBackupsResponse, ListEventsRequest, ListEventsResponse, ListMovesRequest,
-    ListMovesResponse, ListNodesRequest, ListNodesResponse, ListProblemsRequest,
+    AbandonSegmentRequest, AbandonSegmentResponse, CancelMergeRequest, CancelMergeResponse,
+    CancelMoveRequest, CancelMoveResponse, ChecksumShardRequest, ChecksumShardResponse,
+    CreateBackupRequest, CreateBackupResponse, DeleteBackupsRequest, DeleteBackupsResponse,
+    EraseUserRequest, EraseUserResponse, FinalizeUpgradeRequest, FinalizeUpgradeResponse,
+    FlushShardRequest, FlushShardResponse, GetClusterRequest, GetClusterResponse,
+    GetClusterSettingsRequest, GetClusterSettingsResponse, GetDrainRequest, GetDrainResponse,
+    GetJoinTokenRequest, GetJoinTokenResponse, GetTiersRequest, GetTiersResponse,
+    ListBackupsRequest, ListBackupsResponse, ListEventsRequest, ListEventsResponse,
+    ListMovesRequest, ListMovesResponse, ListNodesRequest, ListNodesResponse, ListProblemsRequest,
     ListProblemsResponse, ListShardsRequest, ListShardsResponse, MergeShardsRequest,
     MergeShardsResponse, MoveReplicaRequest, MoveReplicaResponse, OffloadConversationRequest,
     OffloadConversationResponse, PlanPlacementRequest, PlanPlacementResponse,
@@ -115,7 +113,6 @@ pub struct AdminService {
     gateway: Arc<Gateway>,
     node: Arc<dyn NodeControl>,
     mode: Mode,
-    benchmarks: tokio::sync::Semaphore,
     checked_backups: tokio::sync::Mutex<Option<CheckedBackups>>,
     recent_statuses: Option<RecentStatuses>,
 }
@@ -134,7 +131,6 @@ impl AdminService {
             gateway,
             node,
             mode,
-            benchmarks: tokio::sync::Semaphore::new(1),
             checked_backups: tokio::sync::Mutex::default(),
             recent_statuses: None,
         }
@@ -357,15 +353,6 @@ impl Admin for AdminService {
         let shard = ShardId(request.into_inner().shard_id);
         let changed = self.cancel(shard, by).await?;
         Ok(Response::new(CancelMergeResponse { changed }))
-    }
-
-    async fn benchmark_replication(
-        &self,
-        request: Request<BenchmarkReplicationRequest>,
-    ) -> Result<Response<BenchmarkReplicationResponse>, Status> {
-        self.benchmark(request.into_inner())
-            .await
-            .map(Response::new)
     }
 
     async fn finalize_upgrade(
@@ -710,6 +697,7 @@ impl Admin for AdminService {
         &self,
         request: Request<FlushShardRequest>,
     ) -> Result<Response<FlushShardResponse>, Status> {
+        self.try_next_version().await?;
         let FlushShardRequest { shard_id, node_id } = request.into_inner();
         let shard = ShardId(shard_id);
         if shard != META_SHARD {

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use carillon_base::clock::now;
-use carillon_base::error::Reason;
+use carillon_base::error::{Failure, Reason};
+use carillon_config::newest_version;
 use carillon_control::map::{
-    CancelMerge, META_SHARD, MergeError, MergeReason, SetPreferredLeaders, SplitReason, StartMerge,
-    StartSplit,
+    CancelMerge, ClusterVersion, META_SHARD, MergeError, MergeReason, SetPreferredLeaders,
+    SplitReason, StartMerge, StartSplit,
 };
-use carillon_core::command::Checksum;
+use carillon_core::command::{Checksum, NextVersion};
 use carillon_core::ids::{NodeId, ShardId, Slot};
 use carillon_proto::admin::{
     ChecksumShardResponse, MergeShardsRequest, MergeShardsResponse, SplitShardRequest,
@@ -30,8 +31,21 @@ const ORDERED_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time to wait for the new leader after a transfer.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 const LEADER_POLL: Duration = Duration::from_millis(20);
+/// Timeout for the command of the next cluster version.
+const NEXT_VERSION_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl AdminService {
+    /// In upgrade tests, proposes a command that exists only in the next cluster version. Does
+    /// nothing without the failpoint `cluster.next_version`.
+    pub(super) async fn try_next_version(&self) -> Result<(), Failure> {
+        if newest_version() > ClusterVersion::MAX {
+            let deadline = tokio::time::Instant::now() + NEXT_VERSION_TIMEOUT;
+            let router = &self.jobs.router;
+            router.command_at(Slot(0), &NextVersion, deadline).await??;
+        }
+        Ok(())
+    }
+
     /// Lets all replicas of a shard compute the checksum of their state at the same log index.
     ///
     /// # Errors

@@ -58,7 +58,7 @@ static TABLE: [Row; 14] = [
         roles: &[],
         content: Content::Hidden,
         service: "Admin",
-        methods: "AbandonSegment BenchmarkReplication CancelDemotion CancelPromotion CreateBackup \
+        methods: "AbandonSegment CancelDemotion CancelPromotion CreateBackup \
                   CreateConsoleLink DeleteBackups Demote EraseUser FlushShard GetJoinToken \
                   ListBackups PlanShardRecovery Promote RecoverShard RepairSegments \
                   RotateJoinToken VerifyBackup",

@@ -51,7 +51,7 @@ pub use self::push::{
 pub use self::roles::{RoleStep, RunRoleStep};
 pub use self::shards::{
     AdvanceOutbox, AdvanceWebhooks, ChangeDeadLetter, Checksum, CommitMerge, Deliver, NextVersion,
-    Noop, Offload, PrepareMerge, Rehydrate, RollbackMerge, RunTimer, Split,
+    Offload, PrepareMerge, Rehydrate, RollbackMerge, RunTimer, Split,
 };
 pub use self::users::{
     AckCursor, ChangeAccount, ChangeProfile, ChangeRelation, ChangeSchedule, ChangeUserSettings,
@@ -288,7 +288,6 @@ commands! {
         30 HideMessages(conversation) -> MessagesHidden;
         31 AckCursor(user) -> (), IS_DEFERRABLE;
         32 Checksum() -> (), IS_EXCLUSIVE, ALLOWED_DURING_MERGE, ALLOWED_WHILE_READ_ONLY;
-        33 Noop() -> (), ALLOWED_WHILE_READ_ONLY;
         34 Split() -> (), IS_EXCLUSIVE, ALLOWED_WHILE_READ_ONLY;
         35 PrepareMerge() -> (), IS_EXCLUSIVE, ALLOWED_DURING_MERGE, ALLOWED_WHILE_READ_ONLY;
         36 RollbackMerge() -> (), IS_EXCLUSIVE, ALLOWED_DURING_MERGE, ALLOWED_WHILE_READ_ONLY;

@@ -38,7 +38,6 @@ mod query;
 mod queue;
 mod reads;
 pub mod replicas;
-pub mod replication_benchmark;
 mod search;
 pub mod snapshot;
 pub mod snapshot_sends;

@@ -22,7 +22,6 @@ use crate::Replica;
 use crate::fanout::DeliverBatch;
 use crate::fanout::batch::{BATCH_ITEMS_MAX, DeliveryOutcome, read_batch};
 use crate::queue::{EnqueueError, Origin, Proposal, Urgency};
-use crate::replication_benchmark::ReplicationBenchmark;
 use carillon_base::clock;
 use carillon_base::convert::Envelope;
 use carillon_base::disk;
@@ -150,24 +149,6 @@ impl Replica {
         });
     }
 
-    /// Accepts a command of a benchmark, which gets the outcome. Returns false if it was rejected.
-    pub(super) fn propose_benchmark(
-        &self,
-        benchmark: Arc<ReplicationBenchmark>,
-        command: Bytes,
-    ) -> bool {
-        let proposed = Instant::now();
-        let proposal = Proposal {
-            command,
-            origin: Origin::Benchmark {
-                benchmark,
-                proposed,
-            },
-            epoch: LeaderEpoch::ANY,
-        };
-        self.offer(proposal).is_ok()
-    }
-
     /// Accepts a proposal, or returns it with the reason.
     pub fn offer(&self, proposal: Proposal) -> Result<(), (Proposal, EnqueueError)> {
         let waiting_max = match proposal.origin {
@@ -176,7 +157,7 @@ impl Replica {
             }
             Origin::Request(_) => self.config.proposals_waiting_max,
             // The node's own commands may exceed the limit, because they drain queues.
-            Origin::Deliver { .. } | Origin::Benchmark { .. } | Origin::Nobody => {
+            Origin::Deliver { .. } | Origin::Nobody => {
                 self.config.proposals_waiting_max + DELIVERIES_WAITING_EXTRA
             }
         };
@@ -364,10 +345,6 @@ impl Replica {
                         _ => DeliveryOutcome::Applied,
                     });
                 }
-                Origin::Benchmark {
-                    benchmark,
-                    proposed,
-                } => benchmark.acknowledged(self, proposed),
                 Origin::Nobody => {}
             }
         }
@@ -433,7 +410,6 @@ impl Replica {
                 } else {
                     DeliveryOutcome::NotApplied
                 }),
-                Origin::Benchmark { benchmark, .. } => benchmark.command_failed(),
                 Origin::Nobody => {}
             }
         }

@@ -13,7 +13,6 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use carillon_core::command::{
@@ -21,7 +20,6 @@ use carillon_core::command::{
 };
 
 use crate::fanout::DeliverBatch;
-use crate::replication_benchmark::ReplicationBenchmark;
 use carillon_base::leader_epoch::LeaderEpoch;
 use carillon_routing::local::RequestSource;
 
@@ -54,13 +52,6 @@ pub enum Origin {
         batch: Arc<DeliverBatch>,
         /// The encoded `v1.Message`, for pushes to online users.
         message: Bytes,
-    },
-    /// A command of a benchmark.
-    Benchmark {
-        /// The benchmark.
-        benchmark: Arc<ReplicationBenchmark>,
-        /// When the command was proposed.
-        proposed: Instant,
     },
     /// No recipient: a command of this node itself.
     Nobody,

@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use carillon_proto::ACTOR_METADATA_KEY;
 use carillon_proto::admin::{
-    BenchmarkReplicationRequest, ClusterSettings, Event, FinalizeUpgradeRequest, GetClusterRequest,
+    ClusterSettings, Event, FinalizeUpgradeRequest, FlushShardRequest, GetClusterRequest,
     GetClusterResponse, GetClusterSettingsRequest, GetJoinTokenRequest, ListEventsRequest,
     ListMovesRequest, ListMovesResponse, ListNodesRequest, ListShardsRequest, NodeState,
     NodeStatus, PlanShardRecoveryRequest, PlanShardRecoveryResponse, RecoverShardRequest,
@@ -217,16 +217,15 @@ impl Cluster {
         Ok(admin.finalize_upgrade(request).await?.into_inner().changed)
     }
 
-    /// Runs a very short replication benchmark on a node. A node that supports the next cluster
-    /// version first proposes the command that only this version has.
-    pub async fn benchmark_replication(&self, id: u64) -> Result<()> {
-        let request = BenchmarkReplicationRequest {
-            duration_ms: 1,
-            command_bytes: 1,
-            in_flight: 1,
+    /// Lets a node propose the command that only the next cluster version has. A node that supports
+    /// this version does so before each flush.
+    pub async fn use_next_version(&self, id: u64) -> Result<()> {
+        let request = FlushShardRequest {
+            shard_id: 1,
+            node_id: id,
         };
         let mut admin = self.admin_of(id)?;
-        admin.benchmark_replication(call(request)).await?;
+        admin.flush_shard(call(request)).await?;
         Ok(())
     }
 

@@ -4,7 +4,6 @@
 //! one task per stream, and plain HTTP/2 or WebSocket frames. Latency counts from the scheduled time of a send, even if
 //! the generator sends it later.
 
-mod append;
 mod arguments;
 mod backup;
 mod cold_tier;
@@ -107,8 +106,6 @@ enum BenchCommand {
     ///
     /// It needs an API key in --token-file, unless the cluster is in development mode.
     Live(LiveBenchArguments),
-    /// Measure Raft replication without messages
-    Append(append::AppendArguments),
     /// Measure message storage for users who are offline
     Store(store::StoreArguments),
     /// Measure reading the newest page of a conversation
@@ -207,10 +204,6 @@ async fn measure(
             }
         }
         Some(BenchCommand::Live(_)) => unreachable!("main runs it"),
-        Some(BenchCommand::Append(arguments)) => {
-            let report = append::run(arguments, targets).await?;
-            sink.put("append", &report, append::AppendReport::show)?;
-        }
         Some(BenchCommand::Store(arguments)) => {
             let report = store::run(arguments, targets).await?;
             sink.put("store", &report, store::StoreReport::show)?;

@@ -1,9 +1,7 @@
 //! Splits and merges of shards, and commands that do not change the state.
 
 use super::{Apply, ApplyContext, SideEffect};
-use crate::command::{
-    Checksum, CommitMerge, NextVersion, Noop, PrepareMerge, RollbackMerge, Split,
-};
+use crate::command::{Checksum, CommitMerge, NextVersion, PrepareMerge, RollbackMerge, Split};
 use crate::error::CommandError;
 use crate::records::RoleRecord;
 use crate::view::View;
@@ -81,12 +79,6 @@ impl Apply for Checksum {
     fn apply(self, _view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         let nonce = self.nonce;
         cx.side_effect = Some(SideEffect::ChecksumRequested { nonce });
-        Ok(())
-    }
-}
-
-impl Apply for Noop {
-    fn apply(self, _view: &mut impl View, _cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         Ok(())
     }
 }

@@ -1,7 +1,6 @@
 //! The commands of the nodes themselves: deliveries, timers, webhooks, the cold tier, splits and
 //! merges.
 
-use bytes::Bytes;
 use carillon_codec::{Decode, Encode};
 
 use crate::delivery::DeliveryInfo;
@@ -97,13 +96,6 @@ pub struct Rehydrate {
 pub struct Checksum {
     /// Identifies the result.
     pub nonce: u64,
-}
-
-/// Changes nothing. Used to measure the cost of replication.
-#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
-pub struct Noop {
-    /// Padding to the wanted size.
-    pub filler: Bytes,
 }
 
 /// Moves the shard's last slots with all their data to a new shard. Does nothing if that was done

@@ -691,9 +691,6 @@ pub fn any_command() -> impl Strategy<Value = Command> {
         }),
         any::<u64>().prop_map(|nonce| Command::from(Checksum { nonce })),
         Just(Command::from(NextVersion)),
-        proptest::collection::vec(any::<u8>(), 0..300).prop_map(|filler| Command::from(Noop {
-            filler: filler.into()
-        })),
         (any::<u64>(), any::<u32>(), 0..SLOTS, 0..SLOTS).prop_map(|(id, shard, one, other)| {
             let merge_id = MergeId(id);
             match shard % 3 {

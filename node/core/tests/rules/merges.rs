@@ -2,7 +2,7 @@
 //! After the merge, the neighbour continues with its conversations and inboxes.
 
 use carillon_core::command::{
-    AckCursor, AddMembers, AdvanceOutbox, Checksum, CommitMerge, CreateGroup, Deliver, Noop,
+    AckCursor, AddMembers, AdvanceOutbox, Checksum, CommitMerge, CreateGroup, Deliver,
     PrepareMerge, RemoveMembers, RollbackMerge, Split,
 };
 use carillon_core::memory::MemoryView;
@@ -233,10 +233,6 @@ fn every_command(group: &str, member: &str) -> Vec<Command> {
             user: user(member),
             device: DeviceId::copied("phone").expect("a valid id"),
             inbox_seq: InboxSeq(1),
-        }
-        .into(),
-        Noop {
-            filler: bytes::Bytes::new(),
         }
         .into(),
         Split {

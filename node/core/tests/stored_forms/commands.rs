@@ -433,9 +433,6 @@ fn shard_commands() -> Vec<Command> {
             }],
         }),
         Command::from(Checksum { nonce: 300 }),
-        Command::from(Noop {
-            filler: "hi".into(),
-        }),
         Command::from(Split {
             new_shard: ShardId(5),
             at: Slot(300),

@@ -78,7 +78,6 @@ const TABLE: [(&str, &[&str], Class); 9] = [
     (
         "Admin",
         &[
-            "BenchmarkReplication",
             "ChecksumShard",
             // It changes nothing. The login with the link has a record of its own.
             "CreateConsoleLink",
