@@ -1,7 +1,6 @@
 // Bundles each export of package.json into dist. The exports share their common code.
 import { build } from "esbuild";
 import { globSync, readFileSync, writeFileSync } from "node:fs";
-import { shrink } from "./shrink.mjs";
 
 const { exports } = JSON.parse(readFileSync("package.json"));
 const entryPoints = Object.values(exports).flatMap(target =>
@@ -14,7 +13,8 @@ await build({
   bundle: true,
   splitting: true,
   format: "esm",
-  ...shrink,
+  // Only /carillon.js needs the statements with this label.
+  dropLabels: ["STANDALONE"],
   target: "es2022",
   packages: "external",
   chunkNames: "chunks/[hash]",
