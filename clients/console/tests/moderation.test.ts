@@ -54,7 +54,7 @@ test("a moderator decides 20 reports by keyboard", async () => {
   await expect.poll(blur).toContain("blur");
   await page.keyboard.press("x");
   expect(await confirm(page, "spam")).toBe(
-    "carillon moderation messages delete --conversation market 2 --reason spam",
+    `carillon call DeleteMessages '{"conversation_id":"market","seqs":[2]}' --reason spam`,
   );
   for (let number = 1; number <= 20; number++) {
     await see(page, `offer ${number}!`);
@@ -160,7 +160,9 @@ test("a ban from a room has no period", async () => {
   const page = await open(cluster, "/conversations/stage");
   await page.getByRole("row", { name: "tom" }).getByRole("button", { name: "Remove" }).click();
   await see(page, "until its owner or an admin lifts the ban");
-  expect(await confirm(page, "abuse")).toBe("carillon moderation group remove stage tom --reason abuse");
+  expect(await confirm(page, "abuse")).toBe(
+    `carillon call ModerateGroup '{"conversation_id":"stage","remove":{"member_id":"tom","ban_seconds":0}}' --reason abuse`,
+  );
   await expect(send("tom", "stage", "hello")).rejects.toThrow("CONVERSATION_NOT_FOUND");
 });
 
@@ -169,7 +171,9 @@ test("a moderator adds, tries and deletes filters", async () => {
   await button(page, "Add filters").click();
   await page.getByRole("combobox", { name: "Action" }).selectOption("MASK");
   await page.getByLabel("Patterns").fill("darn\n\nsilly goose\n");
-  expect(await confirm(page)).toBe("carillon moderation filters add mask --word darn --word 'silly goose'");
+  expect(await confirm(page)).toBe(
+    `carillon call UpdateFilters '{"filters":[{"word":"darn","action":"MASK"},{"word":"silly goose","action":"MASK"}]}'`,
+  );
   await see(page, "2 filters");
   await page.getByLabel("Text of a message").fill("Darn, it rains");
   await button(page, "Test").click();

@@ -5,7 +5,7 @@ import { useCall } from "../api.ts";
 import type { Attachment, Content, Media, Message } from "../contract/v1.ts";
 import { Action } from "../ui/action.tsx";
 import { Badge, Time, UserLink } from "../ui/blocks.tsx";
-import { bytes, sentence, sh, words } from "../ui/format.ts";
+import { bytes, sentence, words } from "../ui/format.ts";
 
 /** How the page gets the URL of an upload, which is on the console's own origin. */
 export interface Uploads {
@@ -144,7 +144,6 @@ function OpenUpload({ address, isPicture }: { address: string; isPicture: boolea
           request={{ urls: [address] }}
           label="Delete the file"
           title="Delete the file"
-          command={sh`carillon moderation media delete ${address}`}
           danger
         >
           <p>The file is deleted permanently, for all messages and profiles that have it.</p>

@@ -104,10 +104,6 @@ export const flags = (values: Record<string, string | number | undefined>) =>
     .map(([name, value]) => (value ? sh` --${name} ${value}` : ""))
     .join("");
 
-/** The command for a method that has none of its own. */
-export const callCommand = (method: string, request: object, user?: string) =>
-  `carillon call${flags({ as: user })}${sh` ${method} ${JSON.stringify(request)}`}`;
-
 /** An enum value without its prefix, which has `prefixWords` words. */
 export const named = (value: string | undefined, prefixWords: number) =>
   words(value).split(" ").slice(prefixWords).join(" ");

@@ -29,7 +29,6 @@ export const deletion = (
   request: { conversation_id, seqs },
   label: "Delete",
   title: `Delete ${plural(seqs.length, "message")} in ${conversation_id}`,
-  command: sh`carillon moderation messages delete --conversation ${conversation_id} ` + seqs.join(" "),
   danger: true,
   children: <p>The content is deleted for all users. Reports keep their copies.</p>,
 });
@@ -39,7 +38,7 @@ export const deletionFrom = (sender_id: string): ActionProps<"Moderation.DeleteM
   request: ({ since }) => ({ sender_id, since_ms: since === "all" ? 1 : now() - 1_000 * secondsOf(since) }),
   label: "Delete messages",
   title: `Delete the messages of ${sender_id}`,
-  command: ({ since }) => sh`carillon moderation messages delete-from ${sender_id} --since ${since}`,
+  command: ({ since }) => sh`carillon user delete-messages ${sender_id} --since ${since}`,
   danger: true,
   // One call deletes a part.
   async run(request, reason) {

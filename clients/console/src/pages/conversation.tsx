@@ -3,7 +3,7 @@ import { Search, Users } from "lucide-react";
 import { now, useMay, usePages } from "../api.ts";
 import { MessageView, moderatorUploads, UploadsContext } from "../chat/content.tsx";
 import { RecentErrors } from "../chat/errors.tsx";
-import { callCommand, Choice, flags, named, PERIODS, Place, Refresh, secondsOf } from "../chat/parts.tsx";
+import { Choice, flags, named, PERIODS, Place, Refresh, secondsOf } from "../chat/parts.tsx";
 import { UrlForm, useFilteredPages } from "../chat/parts.tsx";
 import { deletion } from "../chat/sanctions.tsx";
 import type { Conversation, InspectConversationResponse, Member, Message } from "../contract/v1.ts";
@@ -11,7 +11,7 @@ import { href, navigate, to, useId, useUrlQuery } from "../location.ts";
 import { Action, WithReason } from "../ui/action.tsx";
 import { Badge, Card, Command, ConversationLink, Empty, Facts, Field, Loaded } from "../ui/blocks.tsx";
 import { Notice, Page, Stat, Time, UserLink } from "../ui/blocks.tsx";
-import { count, duration, plural, sentence, sh, time } from "../ui/format.ts";
+import { callCommand, count, duration, plural, sentence, sh, time } from "../ui/format.ts";
 import { More, Table } from "../ui/table.tsx";
 
 const MESSAGES_PER_PAGE = 20;
@@ -58,7 +58,7 @@ function Groups() {
           )}
         </Loaded>
         <More query={query} />
-        <Command>{sh`carillon call SearchGroups ${JSON.stringify({ query: q })}`}</Command>
+        <Command>{callCommand("SearchGroups", { query: q })}</Command>
       </Card>
     </Page>
   );
@@ -219,7 +219,6 @@ function Members({ id, pages }: { id: string; pages: InspectConversationResponse
 function MemberActions({ id, group, member }: { id: string; group: Conversation; member: Member }) {
   const { user_id: member_id } = member;
   const method = "Moderation.ModerateGroup";
-  const command = (verb: string) => sh`carillon moderation group ${verb} ${id} ${member_id}`;
   return (
     <div className="row end quiet">
       {member.role !== "MEMBER_ROLE_OWNER" && (
@@ -228,7 +227,6 @@ function MemberActions({ id, group, member }: { id: string; group: Conversation;
           request={{ conversation_id: id, new_owner_id: member_id }}
           label="Make owner"
           title={`Make ${member_id} the owner`}
-          command={command("set-owner")}
         >
           <p>The present owner becomes an admin.</p>
         </Action>
@@ -239,7 +237,6 @@ function MemberActions({ id, group, member }: { id: string; group: Conversation;
           request={{ conversation_id: id, mute: { member_id } }}
           label="Unmute"
           title={`Unmute ${member_id}`}
-          command={command("unmute")}
         />
       ) : (
         <Action
@@ -250,7 +247,6 @@ function MemberActions({ id, group, member }: { id: string; group: Conversation;
           })}
           label="Mute"
           title={`Mute ${member_id}`}
-          command={({ period }) => command("mute") + flags({ for: period })}
         >
           <Choice label="For" name="period" options={PERIODS} />
         </Action>
@@ -263,7 +259,6 @@ function MemberActions({ id, group, member }: { id: string; group: Conversation;
         })}
         label="Remove"
         title={`Remove ${member_id} from ${id}`}
-        command={({ period }) => command("remove") + flags({ "ban-for": period })}
         danger
       >
         {member.role === "MEMBER_ROLE_OWNER" && (
@@ -293,7 +288,6 @@ function Actions({ id, group }: { id: string; group: Conversation }) {
         request={({ seconds }) => ({ conversation_id: id, slow_mode_s: Number(seconds) })}
         label="Set slow mode"
         title={`Set the slow mode of ${id}`}
-        command={({ seconds }) => sh`carillon moderation group slow-mode ${id} ${seconds}`}
       >
         <Field
           label="Seconds between two messages of a member"
@@ -311,7 +305,6 @@ function Actions({ id, group }: { id: string; group: Conversation }) {
         request={{ conversation_id: id, delete_group: true }}
         label="Delete the group"
         title={`Delete ${id}`}
-        command={sh`carillon moderation group delete ${id}`}
         onDone={() => navigate(href("conversations"))}
         danger
       >
@@ -347,7 +340,7 @@ function Timeline({ id, reason, around }: { id: string; reason: string; around?:
         {pages => <Entries id={id} messages={pages.flatMap(page => page.messages ?? [])} current={around} />}
       </Loaded>
       <More query={query} />
-      <Command>{`carillon moderation messages read${flags({ conversation: id, around, reason })}`}</Command>
+      <Command>{callCommand("ReadMessages", { ...request, reason })}</Command>
     </>
   );
 }

@@ -9,7 +9,7 @@ import type { Filter, TestFiltersResponse } from "../contract/v1.ts";
 import { useUrlQuery } from "../location.ts";
 import { Action } from "../ui/action.tsx";
 import { Badge, Button, Card, Command, Empty, Failure, Field, Loaded, Page } from "../ui/blocks.tsx";
-import { plural, sh, words } from "../ui/format.ts";
+import { callCommand, plural, words } from "../ui/format.ts";
 import { Table } from "../ui/table.tsx";
 
 const ACTIONS: [string, string][] = [
@@ -19,8 +19,6 @@ const ACTIONS: [string, string][] = [
 ];
 
 const patternOf = ({ word, domain }: Filter) => word ?? domain ?? "";
-const optionsOf = (filters: Filter[]) =>
-  filters.map(filter => sh` --${filter.word ? "word" : "domain"} ${patternOf(filter)}`).join("");
 
 /** The filters of the form, one for each line. */
 const filtersOf = ({ kind = "word", patterns = "", action }: Record<string, string | undefined>) =>
@@ -44,7 +42,6 @@ export function FiltersPage() {
       request={form => ({ filters: filtersOf(form) })}
       label="Add filters"
       title="Add filters"
-      command={form => `carillon moderation filters add ${words(form.action)}${optionsOf(filtersOf(form))}`}
     >
       <div className="row">
         <Choice
@@ -74,7 +71,7 @@ export function FiltersPage() {
               <Table
                 label="Filters"
                 rows={filters?.filter(filter => patternOf(filter).toLowerCase().includes(q.toLowerCase()))}
-                rowKey={filter => optionsOf([filter])}
+                rowKey={filter => JSON.stringify([filter.word, filter.domain])}
                 empty={
                   <Empty
                     icon={ListFilter}
@@ -99,7 +96,6 @@ export function FiltersPage() {
                           request={{ deleted_filters: [filter] }}
                           label="Delete"
                           title={`Delete the filter ${patternOf(filter)}`}
-                          command={`carillon moderation filters delete${optionsOf([filter])}`}
                         />
                       </div>
                     ),
@@ -108,7 +104,7 @@ export function FiltersPage() {
               />
             )}
           </Loaded>
-          <Command>carillon moderation filters list</Command>
+          <Command>carillon call GetFilters</Command>
         </Card>
         {/* A result is about the filters of its time. */}
         <Trial version={query.dataUpdatedAt} />
@@ -142,7 +138,7 @@ function Trial({ version }: { version: number }) {
       {test.data && test.variables === text && test.submittedAt >= version && (
         <Outcome written={text} {...test.data} />
       )}
-      <Command>{sh`carillon moderation filters test ${text || "TEXT"}`}</Command>
+      <Command>{callCommand("TestFilters", { text: text || "TEXT" })}</Command>
     </Card>
   );
 }

@@ -11,14 +11,14 @@ import {
   UploadsContext,
   Written,
 } from "../chat/content.tsx";
-import { Choice, flags, named, Refresh, UrlForm, useFilteredPages, Verdict } from "../chat/parts.tsx";
+import { Choice, named, Refresh, UrlForm, useFilteredPages, Verdict } from "../chat/parts.tsx";
 import { ban, deletion } from "../chat/sanctions.tsx";
 import type { Report, ReportReason, ReportResolution, ResolveReportResponse } from "../contract/v1.ts";
 import { href, navigate, useId, useUrlQuery } from "../location.ts";
 import { Action, toast } from "../ui/action.tsx";
 import { Age, Badge, Button, Card, Command, ConversationLink, Empty, Failure, Field } from "../ui/blocks.tsx";
 import { Loaded, Page, Time, UserLink } from "../ui/blocks.tsx";
-import { count, plural, sentence, sh } from "../ui/format.ts";
+import { callCommand, count, plural, sentence } from "../ui/format.ts";
 import { More } from "../ui/table.tsx";
 
 const REASONS = [
@@ -107,7 +107,6 @@ export function ReportsPage() {
       {label}
     </Button>
   );
-  const options = { "reported-for": reason, about: user, conversation };
   return (
     <Page title="Reports" about="What must I decide next?" actions={<Refresh />}>
       <UrlForm submit="Filter">
@@ -168,7 +167,7 @@ export function ReportsPage() {
           </div>
         )}
       </Loaded>
-      <Command>{`carillon moderation reports list${state ? " --resolved" : ""}${flags(options)}`}</Command>
+      <Command>{callCommand("ListReports", request)}</Command>
     </Page>
   );
 }
@@ -343,7 +342,12 @@ function Details({ report, response, onDecided }: DetailsProps) {
               hint="A decision is final. It deletes nothing and bans nobody."
             />
             <Command>
-              {sh`carillon moderation reports resolve ${report_id} upheld` + flags({ moderator, comment })}
+              {callCommand("ResolveReport", {
+                report_id,
+                decision: "REPORT_DECISION_UPHELD",
+                moderator,
+                comment,
+              })}
             </Command>
           </footer>
         )}

@@ -9,12 +9,12 @@ import { useEffect, useState } from "react";
 import { checkSession, now, queries, useSession, type CallError } from "../api.ts";
 import { AgentChat } from "../chat/answer.tsx";
 import { MessageView } from "../chat/content.tsx";
-import { callCommand, named, UrlForm, WATCH_MS } from "../chat/parts.tsx";
+import { named, UrlForm, WATCH_MS } from "../chat/parts.tsx";
 import { useQueueStream } from "../chat/queue-stream.ts";
 import { href, useId, useUrlQuery } from "../location.ts";
 import { Age, Badge, Button, Card, Command, Empty, Failure, Field, Loaded, Notice } from "../ui/blocks.tsx";
 import { Page, useTicking } from "../ui/blocks.tsx";
-import { count } from "../ui/format.ts";
+import { callCommand, count } from "../ui/format.ts";
 import { More } from "../ui/table.tsx";
 
 const LONG_WAIT_MS = 5 * 60_000;

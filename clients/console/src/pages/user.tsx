@@ -2,14 +2,14 @@
 import { BellOff, Search, Smartphone } from "lucide-react";
 import { now, useCall, useMay } from "../api.ts";
 import { PushAnswer, RecentErrors } from "../chat/errors.tsx";
-import { callCommand, named, Place, Refresh, UrlForm, useFilteredPages, Verdict } from "../chat/parts.tsx";
+import { named, Place, Refresh, UrlForm, useFilteredPages, Verdict } from "../chat/parts.tsx";
 import { ban, deletionFrom } from "../chat/sanctions.tsx";
 import type { InspectUserResponse, User } from "../contract/v1.ts";
 import { href, to, useId, useUrlQuery } from "../location.ts";
 import { Action } from "../ui/action.tsx";
 import { Badge, Card, Command, ConversationLink, Empty, Facts, Field, Loaded } from "../ui/blocks.tsx";
 import { NodeLink, Page, Prose, Time, UserLink } from "../ui/blocks.tsx";
-import { count, plural, sh } from "../ui/format.ts";
+import { callCommand, count, plural, sh } from "../ui/format.ts";
 import { More, Table } from "../ui/table.tsx";
 
 export function UserPage() {
@@ -52,7 +52,7 @@ function Users() {
           )}
         </Loaded>
         <More query={query} />
-        <Command>{"carillon user search" + (q && sh` ${q}`)}</Command>
+        <Command>{callCommand("SearchUsers", { query: q })}</Command>
       </Card>
     </Page>
   );
@@ -239,7 +239,6 @@ function Actions({ id, user }: { id: string; user: User }) {
         request={request}
         label="Sign out devices"
         title={`Sign out ${id}`}
-        command={callCommand("SignOutUser", request)}
       >
         <p>The user's streams end, and the devices lose their push targets. The tokens stay valid.</p>
       </Action>

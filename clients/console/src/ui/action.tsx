@@ -5,7 +5,7 @@ import { useLayoutEffect, useRef, useState, type ReactNode } from "react";
 import { Dialog, Heading, Modal } from "react-aria-components";
 import { call, queries, useMay, type Method, type Request, type Response } from "../api.ts";
 import { Button, Command, Empty, Failure, Field, Notice, valuesOf } from "./blocks.tsx";
-import { sh } from "./format.ts";
+import { callCommand, sh } from "./format.ts";
 
 const TOAST_MS = 6_000;
 const REASON_LENGTH_MAX = 200;
@@ -22,8 +22,8 @@ export interface ActionProps<M extends Method> {
   label: string;
   /** The heading of the dialog, such as "Ban bob". */
   title: string;
-  /** The equal `carillon` command. The dialog adds `--reason`. */
-  command: FromForm<string>;
+  /** The equal `carillon` command, if it is not `carillon call`. The dialog adds `--reason`. */
+  command?: FromForm<string>;
   /** Set if the operator would undo the change. The dialog then shows this command, and makes no call. */
   kubectl?: FromForm<string | undefined>;
   /** Shows the buttons in red, and requires a reason. */
@@ -74,6 +74,8 @@ export function ActionDialog<M extends Method>(props: ActionProps<M> & { onClose
   // The dialog starts with the default values of its inputs.
   useLayoutEffect(() => setForm(element.current ? valuesOf(element.current) : {}), []);
   const kubectl = read(props.kubectl, form);
+  const command =
+    read(props.command, form) ?? callCommand(props.method.split(".")[1]!, read(props.request, form));
   return (
     <Modal isOpen isDismissable onOpenChange={props.onClose}>
       <Dialog>
@@ -98,9 +100,7 @@ export function ActionDialog<M extends Method>(props: ActionProps<M> & { onClose
           ) : (
             <>
               <ReasonField required={props.danger} autoFocus />
-              <Command>
-                {read(props.command, form) + (form.reason ? sh` --reason ${form.reason}` : "")}
-              </Command>
+              <Command>{command + (form.reason ? sh` --reason ${form.reason}` : "")}</Command>
             </>
           )}
           {change.error && <Failure error={change.error} />}

@@ -63,3 +63,7 @@ export const sh = (texts: TemplateStringsArray, ...values: (string | number | un
       /^[\w@+=:,./-]+$/.test(String(value)) ? value : `'${String(value).replaceAll("'", "'\\''")}'`,
     ),
   );
+
+/** The command for a method that has none of its own. */
+export const callCommand = (method: string, request: object, user?: string) =>
+  `carillon call${user ? sh` --as ${user}` : ""}${sh` ${method} ${JSON.stringify(request)}`}`;

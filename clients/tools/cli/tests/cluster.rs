@@ -278,7 +278,11 @@ fn commands_work(place: &Place) {
     let error = place.rejected(&["history", "--as", "cleo", "-c", "weekend-trip"]);
     assert!(error.contains("if you are not a member"), "{error}");
     place.ask(&["group", "add", "--as", "bob", "weekend-trip", "cleo"]);
-    let members = place.ask(&["group", "members", "--as", "cleo", "-c", "weekend-trip"]);
+    let members = place.call(
+        "cleo",
+        "ListMembers",
+        &json!({"conversation_id": "weekend-trip"}),
+    );
     assert_eq!(members["members"].as_array().map(Vec::len), Some(5));
     any_method_can_be_called(place);
     send_can_reply(place);
@@ -380,13 +384,13 @@ fn send_can_reply(place: &Place) {
 }
 
 fn messages_can_be_changed(place: &Place) {
-    let of = ["--as", "alice", "--to", "cleo", "1"];
-    let edited = place.ask(&[&["edit"][..], &of, &["hi", "here"]].concat());
+    let edit = json!({"conversation_id": "@cleo", "seq": 1, "content": {"text": "hi here"}});
+    let edited = place.call("alice", "EditMessage", &edit);
     assert_eq!(edited["revision"], 1);
     let message = json!({"conversation_id": "@cleo", "seq": 1});
     let edits = place.call("alice", "ListEdits", &message);
     assert_eq!(edits["edits"][0]["content"]["text"], "hi there");
-    let deleted = place.ask(&[&["delete"][..], &of].concat());
+    let deleted = place.call("alice", "DeleteMessage", &message);
     assert_eq!(deleted["revision"], 2);
     let history = place.ask(&["history", "--as", "cleo", "--with", "alice"]);
     let first = &history["messages"][0];
@@ -399,30 +403,24 @@ fn messages_can_be_changed(place: &Place) {
         2,
         "changes are unlisted: {history:#}"
     );
-    let too_late = place.rejected(&[&["edit"][..], &of, &["hi"]].concat());
+    let too_late = place.rejected(&["call", "--as", "alice", "EditMessage", &edit.to_string()]);
     assert!(too_late.contains("deleted"), "{too_late}");
 }
 
 fn group_settings_apply(place: &Place) {
     // The demo has created this group.
-    let owner = place.ask(&["group", "show", "--as", "bob", "weekend-trip"]);
-    let owner = owner["creator_id"]
+    let request = json!({"conversation_id": "weekend-trip"});
+    let group = place.call("bob", "GetConversation", &request);
+    let owner = group["conversation"]["creator_id"]
         .as_str()
         .expect("the group has a creator");
     let other = if owner == "alice" { "bob" } else { "alice" };
-    let group = |command: &str, who: &str, rest: &[&str]| {
-        let begin = ["group", command, "--as", who, "weekend-trip"];
-        place.ask(&[&begin[..], rest].concat())
+    let allow_sends = |permission: &str| {
+        let update = json!({"send_permission": permission});
+        let request = json!({"conversation_id": "weekend-trip", "update": update});
+        place.call(owner, "UpdateConversation", &request);
     };
-    let changed = group(
-        "set",
-        owner,
-        &["--announcement", "Hello", "--send-permission", "admins"],
-    );
-    assert_eq!(
-        (&changed["announcement"], &changed["send_permission"]),
-        (&"Hello".into(), &"GROUP_PERMISSION_ADMINS".into())
-    );
+    allow_sends("GROUP_PERMISSION_ADMINS");
     let rejected = place.rejected(&["send", "--as", other, "-c", "weekend-trip", "hi"]);
     assert!(rejected.contains("role"), "{rejected}");
     let update_member = |field: &str, value: Value| {
@@ -434,7 +432,7 @@ fn group_settings_apply(place: &Place) {
     update_member("mute_seconds", json!(3_600));
     place.rejected(&["send", "--as", other, "-c", "weekend-trip", "ho"]);
     update_member("mute_seconds", json!(0));
-    group("set", owner, &["--send-permission", "everyone"]);
+    allow_sends("GROUP_PERMISSION_EVERYONE");
 }
 
 /// Imports more messages than one call accepts, including a reply, and a conversation that must be

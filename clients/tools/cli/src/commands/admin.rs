@@ -6,6 +6,7 @@ mod backup;
 mod canary;
 mod check;
 mod erase;
+mod help;
 mod history;
 pub mod membership;
 mod merge;
@@ -41,6 +42,7 @@ use crate::output;
 pub const NOT_DONE: u8 = 3;
 
 #[derive(Debug, Args)]
+#[command(help_template = help::template())]
 pub struct AdminArguments {
     #[command(flatten)]
     actor: AdminActor,

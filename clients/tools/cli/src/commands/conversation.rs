@@ -1,14 +1,13 @@
-//! `carillon conversation`: a user's conversations and read positions.
+//! `carillon conversation`: a user's conversations.
 
 use anyhow::Context as _;
-use carillon_client::Range;
 use carillon_client::proto as v1;
 use carillon_client::proto::list_conversations_request::Which;
 use carillon_proto::json::to_value;
 use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use clap::{Args, Subcommand};
 
-use crate::arguments::{Actor, Cluster, Output, Target};
+use crate::arguments::{Actor, Cluster, Output};
 use crate::commands::{api, inspect};
 use crate::format;
 use crate::output;
@@ -22,26 +21,11 @@ pub enum ConversationCommand {
     ///
     /// Pinned conversations come first, then the most recently active ones.
     List(ListArguments),
-    /// Mark a conversation as read
-    Read(ReadArguments),
     /// Show the settings, shard and members of any conversation
     ///
     /// Outside of development mode this needs an API key with the scopes `users` and `chat.read`
     /// (--token-file).
     Inspect(inspect::ConversationArguments),
-}
-
-#[derive(Debug, Args)]
-pub struct ReadArguments {
-    #[command(flatten)]
-    actor: Actor,
-    #[command(flatten)]
-    target: Target,
-    /// Last message that you have read (default: all)
-    seq: Option<u64>,
-    /// Send no read receipt to the other members
-    #[arg(long)]
-    private: bool,
 }
 
 pub async fn run(
@@ -51,37 +35,10 @@ pub async fn run(
 ) -> anyhow::Result<()> {
     match command {
         ConversationCommand::List(arguments) => list(arguments, cluster, output).await,
-        ConversationCommand::Read(arguments) => read(arguments, cluster, output).await,
         ConversationCommand::Inspect(arguments) => {
             inspect::show_conversation(arguments, cluster, output).await
         }
     }
-}
-
-/// Moves a user's read position forward.
-async fn read(arguments: ReadArguments, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
-    let (actor, target) = (arguments.actor, arguments.target);
-    let conversation = target.id(&actor.user);
-    let api = api(cluster, &actor.user)?;
-    let doing = || format!("cannot mark {conversation} as read");
-    let seq = match arguments.seq {
-        Some(seq) => seq,
-        None => {
-            let page = api.list_messages(&conversation, Range::newest(1)).await;
-            page.with_context(doing)?.last_seq
-        }
-    };
-    let request = v1::MarkReadRequest {
-        conversation_id: conversation.to_string(),
-        read_seq: seq,
-        private: arguments.private,
-    };
-    let read = api.call(request).await.with_context(doing)?;
-    let text = format!(
-        "{conversation}: read through {}, {} unread",
-        read.read_seq, read.unread
-    );
-    output::result(output, &text, &to_value(&read))
 }
 
 #[derive(Debug, Args)]
@@ -110,7 +67,7 @@ struct ListFilter {
     all: bool,
     /// List only groups to which you are invited
     ///
-    /// `carillon group join` accepts an invitation, `carillon group remove` with your own ID
+    /// `carillon call JoinConversation` accepts an invitation. `RemoveMembers` with your own ID
     /// declines it.
     #[arg(long)]
     invitations: bool,

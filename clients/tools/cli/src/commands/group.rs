@@ -1,6 +1,4 @@
-//! `carillon group`: groups and their members.
-
-mod settings;
+//! `carillon group`: creates groups and adds members.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -28,25 +26,6 @@ pub enum GroupCommand {
     /// This also accepts join requests. Every member may do it, unless the group's settings say otherwise.
     /// Users who do not allow it are invited instead.
     Add(AddArguments),
-    /// Remove members
-    ///
-    /// The owner may remove everyone, an admin members, and a member only themselves.
-    /// This also declines and withdraws invitations.
-    Remove(RemoveArguments),
-    /// Join a group, or request to join it
-    ///
-    /// This also accepts an invitation.
-    Join(JoinArguments),
-    /// List members
-    Members(MembersArguments),
-    /// Search the groups that every user can join
-    Search(SearchArguments),
-    /// Show a group's settings
-    Show(GroupArguments),
-    /// Change a group's settings
-    ///
-    /// Only the owner and admins may do it.
-    Set(settings::SetArguments),
 }
 
 #[derive(Debug, Args)]
@@ -72,22 +51,15 @@ pub struct CreateArguments {
     members: Vec<String>,
 }
 
-/// A group. Other commands need `-c` before the ID of a conversation, so these accept it, too.
-#[derive(Debug, Args)]
-pub struct GroupId {
-    /// May precede GROUP, as in other commands
-    #[arg(short, long)]
-    pub conversation: bool,
-    /// Group ID
-    pub group: String,
-}
-
 #[derive(Debug, Args)]
 pub struct AddArguments {
     #[command(flatten)]
     actor: Actor,
-    #[command(flatten)]
-    group: GroupId,
+    /// May precede GROUP, as in other commands
+    #[arg(short, long)]
+    pub conversation: bool,
+    /// Group ID
+    group: String,
     /// User IDs
     #[arg(required_unless_present = "from")]
     members: Vec<String>,
@@ -98,75 +70,10 @@ pub struct AddArguments {
     from: Option<PathBuf>,
 }
 
-#[derive(Debug, Args)]
-pub struct ChangeArguments {
-    #[command(flatten)]
-    actor: Actor,
-    #[command(flatten)]
-    group: GroupId,
-    /// User IDs
-    #[arg(required = true)]
-    members: Vec<String>,
-}
-
-#[derive(Debug, Args)]
-pub struct RemoveArguments {
-    #[command(flatten)]
-    change: ChangeArguments,
-    /// Keep the users from joining for longer than a day
-    #[arg(long, value_name = "SECONDS")]
-    ban_seconds: Option<u32>,
-}
-
-#[derive(Debug, Args)]
-pub struct GroupArguments {
-    #[command(flatten)]
-    actor: Actor,
-    #[command(flatten)]
-    group: GroupId,
-}
-
-#[derive(Debug, Args)]
-pub struct MembersArguments {
-    #[command(flatten)]
-    of: GroupArguments,
-    /// List only members with this name, or its start
-    #[arg(long)]
-    name: Option<String>,
-}
-
-#[derive(Debug, Args)]
-pub struct SearchArguments {
-    #[command(flatten)]
-    actor: Actor,
-    /// Starts of the words of the name; none lists all
-    words: Vec<String>,
-}
-
-#[derive(Debug, Args)]
-pub struct JoinArguments {
-    #[command(flatten)]
-    actor: Actor,
-    /// Message for the join request
-    #[arg(long, default_value = "")]
-    message: String,
-    /// Invite code of the group
-    #[arg(long, value_name = "CODE", conflicts_with = "message")]
-    invite_code: Option<String>,
-    #[command(flatten)]
-    group: GroupId,
-}
-
 pub async fn run(command: GroupCommand, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
     match command {
         GroupCommand::Create(arguments) => create(arguments, cluster, output).await,
         GroupCommand::Add(arguments) => add(arguments, cluster, output).await,
-        GroupCommand::Remove(arguments) => remove(arguments, cluster, output).await,
-        GroupCommand::Join(arguments) => join(arguments, cluster, output).await,
-        GroupCommand::Members(arguments) => members(arguments, cluster, output).await,
-        GroupCommand::Search(arguments) => search(arguments, cluster, output).await,
-        GroupCommand::Show(arguments) => settings::show(arguments, cluster, output).await,
-        GroupCommand::Set(arguments) => settings::set(arguments, cluster, output).await,
     }
 }
 
@@ -210,9 +117,10 @@ async fn create(
 async fn add(arguments: AddArguments, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
     let AddArguments {
         actor,
-        group: GroupId { group, .. },
+        group,
         members,
         from,
+        ..
     } = arguments;
     if let Some(from) = from {
         let members = members.into_iter().chain(listed(&from)?).collect();
@@ -225,11 +133,12 @@ async fn add(arguments: AddArguments, cluster: &Cluster, output: Output) -> anyh
         .with_context(|| format!("cannot add members to {group}"))?;
     match output {
         Output::Table => {
-            output::line(&changed(
-                "added",
-                &answer.added_ids,
-                answer.conversation.as_ref(),
-            ))?;
+            let added = match answer.added_ids.as_slice() {
+                [] => "no users".to_owned(),
+                ids => format::printable(&ids.join(", ")),
+            };
+            let count = answer.conversation.map_or(0, |group| group.member_count);
+            output::line(&format!("added {added}; the group has {count} members"))?;
             if !answer.invited_ids.is_empty() {
                 let invited = format::printable(&answer.invited_ids.join(", "));
                 output::line(&format!("invited {invited}"))?;
@@ -283,141 +192,10 @@ async fn add_many(
     output::result(output, &text, &value)
 }
 
-async fn remove(
-    arguments: RemoveArguments,
-    cluster: &Cluster,
-    output: Output,
-) -> anyhow::Result<()> {
-    let ChangeArguments {
-        actor,
-        group: GroupId { group, .. },
-        members,
-    } = arguments.change;
-    let request = v1::RemoveMembersRequest {
-        conversation_id: group.clone(),
-        member_ids: members,
-        ban_seconds: arguments.ban_seconds.unwrap_or_default(),
-    };
-    let answer = api(cluster, &actor.user)?
-        .call(request)
-        .await
-        .with_context(|| format!("cannot remove members from {group}"))?;
-    let text = changed("removed", &answer.removed_ids, answer.conversation.as_ref());
-    output::result(output, &text, &to_value(&answer))
-}
-
-async fn join(arguments: JoinArguments, cluster: &Cluster, output: Output) -> anyhow::Result<()> {
-    let group = &arguments.group.group;
-    let request = v1::JoinConversationRequest {
-        conversation_id: group.clone(),
-        message: arguments.message,
-        invite_code: arguments.invite_code.unwrap_or_default(),
-    };
-    let joined = api(cluster, &arguments.actor.user)?.call(request).await;
-    let joined = joined.with_context(|| format!("cannot join {group}"))?;
-    match output {
-        Output::Table if joined.conversation.is_some() => {
-            output::line(&format!("joined {}", format::printable(group)))?;
-        }
-        Output::Table => output::line("sent a join request; a member of the group must accept it")?,
-        Output::Json => output::json(&to_value(&joined))?,
-    }
-    Ok(())
-}
-
-/// Describes a change of the members.
-fn changed(verb: &str, ids: &[String], group: Option<&v1::Conversation>) -> String {
-    let who = match ids {
-        [] => "no users".to_owned(),
-        ids => format::printable(&ids.join(", ")),
-    };
-    // A user who is no longer in the group does not get the count.
-    match group.map_or(0, |group| group.member_count) {
-        0 => format!("{verb} {who}"),
-        count => format!("{verb} {who}; the group has {count} members"),
-    }
-}
-
-async fn search(
-    arguments: SearchArguments,
-    cluster: &Cluster,
-    output: Output,
-) -> anyhow::Result<()> {
-    let api = api(cluster, &arguments.actor.user)?;
-    let mut all = v1::SearchPublicGroupsResponse::default();
-    loop {
-        let request = v1::SearchPublicGroupsRequest {
-            query: arguments.words.join(" "),
-            page_size: PAGE_ENTRIES_MAX,
-            page_token: all.next_page_token.clone(),
-        };
-        let page = api.call(request).await;
-        let page = page.context("cannot search the public groups")?;
-        all.groups.extend(page.groups);
-        all.next_page_token = page.next_page_token;
-        if all.next_page_token.is_empty() {
-            break;
-        }
-    }
-    match output {
-        Output::Table => {
-            let mut table = output::table(&["group", "name", "members"]);
-            for group in &all.groups {
-                table.add_row([
-                    format::printable(&group.conversation_id),
-                    format::printable(&group.name),
-                    group.member_count.to_string(),
-                ]);
-            }
-            output::show(&table)?;
-        }
-        Output::Json => output::json(&to_value(&all))?,
-    }
-    Ok(())
-}
-
-async fn members(
-    arguments: MembersArguments,
-    cluster: &Cluster,
-    output: Output,
-) -> anyhow::Result<()> {
-    let api = api(cluster, &arguments.of.actor.user)?;
-    let group = &arguments.of.group.group;
-    let list = members_named(&api, group, arguments.name.as_deref().unwrap_or_default())
-        .await
-        .with_context(|| format!("cannot list the members of {group}"))?;
-    match output {
-        Output::Table => {
-            let mut table = output::table(&["user", "role", "joined at seq"]);
-            for member in &list {
-                table.add_row([
-                    format::printable(&member.user_id),
-                    role(member.role()).to_owned(),
-                    member.joined_seq.to_string(),
-                ]);
-            }
-            output::show(&table)?;
-        }
-        Output::Json => output::json(&to_value(&v1::ListMembersResponse {
-            members: list,
-            ..Default::default()
-        }))?,
-    }
-    Ok(())
-}
-
 /// Returns all members of a conversation, sorted by ID.
 pub async fn all_members(
     api: &carillon_client::Api,
     conversation: &str,
-) -> Result<Vec<v1::Member>, carillon_client::ClientError> {
-    members_named(api, conversation, "").await
-}
-
-async fn members_named(
-    api: &carillon_client::Api,
-    conversation: &str,
-    query: &str,
 ) -> Result<Vec<v1::Member>, carillon_client::ClientError> {
     let mut list = Vec::new();
     let mut token = String::new();
@@ -426,7 +204,7 @@ async fn members_named(
             conversation_id: conversation.to_owned(),
             page_size: PAGE_ENTRIES_MAX,
             page_token: token,
-            query: query.to_owned(),
+            query: String::new(),
         };
         let page = api.call(request).await?;
         list.extend(page.members);

@@ -3,7 +3,6 @@
 pub mod admin;
 pub mod api_key;
 pub mod call;
-pub mod changes;
 pub mod chat;
 pub mod console;
 pub mod conversation;
@@ -14,9 +13,7 @@ pub mod inspect;
 pub mod live_bench;
 pub mod media;
 pub mod messages;
-pub mod moderation;
 pub mod push;
-pub mod report;
 pub mod search;
 pub mod token;
 pub mod user;
@@ -43,15 +40,7 @@ pub enum Command {
     Chat(chat::ChatArguments),
     /// Send a message
     Send(messages::SendArguments),
-    /// Edit a message you sent
-    Edit(changes::EditArguments),
-    /// Delete a message for everyone
-    Delete(changes::MessageArguments),
-    /// Add or delete a reaction
-    React(changes::ReactArguments),
-    /// Report messages, a user or a group to the moderators
-    Report(report::ReportArguments),
-    /// List, inspect and mark conversations as read
+    /// List and inspect conversations
     #[command(subcommand)]
     Conversation(conversation::ConversationCommand),
     /// Show a conversation's messages
@@ -79,12 +68,6 @@ pub enum Command {
     ///
     /// Example: carillon explain team 42 --for bob
     Explain(inspect::ExplainArguments),
-    /// Handle reports, delete abuse and manage filters
-    ///
-    /// Outside of development mode this needs an API key with the scope `moderation`
-    /// (--token-file). The audit log records each call, with --reason.
-    #[command(subcommand)]
-    Moderation(moderation::ModerationCommand),
     /// Test the webhook and manage its events
     ///
     /// Outside of development mode this needs an API key with the scope `users`, and to list
@@ -106,7 +89,7 @@ pub enum Command {
     /// test and send, and with `chat.read` to list.
     #[command(subcommand)]
     Push(push::PushCommand),
-    /// Manage groups and their members
+    /// Create groups and add members
     #[command(subcommand)]
     Group(group::GroupCommand),
     /// Call any method of the API, with JSON
@@ -143,10 +126,6 @@ pub async fn run(arguments: Arguments<Command>) -> anyhow::Result<ExitCode> {
         Command::Dev(arguments) => return dev::run(arguments, output).await,
         Command::Chat(arguments) => chat::run(arguments, &cluster, output).await?,
         Command::Send(arguments) => messages::send(arguments, &cluster, output).await?,
-        Command::Edit(arguments) => changes::edit(arguments, &cluster, output).await?,
-        Command::Delete(arguments) => changes::delete(arguments, &cluster, output).await?,
-        Command::React(arguments) => changes::react(arguments, &cluster, output).await?,
-        Command::Report(arguments) => report::run(arguments, &cluster, output).await?,
         Command::Conversation(command) => conversation::run(command, &cluster, output).await?,
         Command::History(arguments) => messages::history(arguments, &cluster, output).await?,
         Command::Search(arguments) => search::run(arguments, &cluster, output).await?,
@@ -157,7 +136,6 @@ pub async fn run(arguments: Arguments<Command>) -> anyhow::Result<ExitCode> {
         Command::Media(command) => media::run(command, &cluster, output).await?,
         Command::User(command) => user::run(command, &cluster, output).await?,
         Command::Explain(arguments) => inspect::explain(arguments, &cluster, output).await?,
-        Command::Moderation(command) => moderation::run(command, &cluster, output).await?,
         Command::Webhooks(command) => webhooks::run(command, &cluster, output).await?,
         Command::Errors(arguments) => errors::run(arguments, &cluster, output).await?,
         Command::Token(command) => token::run(command, &cluster, output).await?,

@@ -1,12 +1,13 @@
 //! `carillon user`: manages users as the application backend.
 
+mod deletion;
+
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use carillon_client::proto as v1;
 use carillon_client::{BackendClient, ClientError};
 use carillon_proto::json::to_value;
-use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use clap::{Args, Subcommand};
 
 use crate::arguments::{Cluster, Output, attribute, length};
@@ -21,8 +22,6 @@ pub enum UserCommand {
     Show(ShowArguments),
     /// Show a user's devices, cursors and the badge's rows
     Inspect(UserArguments),
-    /// Search users
-    Search(SearchArguments),
     /// Set a user's profile and tags
     Set(Box<SetArguments>),
     /// Ban a user and close their streams
@@ -31,6 +30,11 @@ pub enum UserCommand {
     Reactivate(UserArguments),
     /// Revoke all tokens that a user has now
     RevokeTokens(UserArguments),
+    /// Delete all messages and reactions of a user
+    ///
+    /// Ban the user first: messages that arrive during the deletion stay. If the command fails or
+    /// is interrupted, it says how to continue. Its API key needs the scope `moderation`.
+    DeleteMessages(deletion::SenderArguments),
 }
 
 #[derive(Debug, Args)]
@@ -38,17 +42,6 @@ pub struct ShowArguments {
     /// User IDs, at most 100
     #[arg(required = true, value_name = "USER")]
     users: Vec<String>,
-}
-
-#[derive(Debug, Args)]
-pub struct SearchArguments {
-    /// Words to search for (default: list all users)
-    ///
-    /// A word matches the beginning of a word in a name, an ID or an attribute.
-    words: Vec<String>,
-    /// Maximum number of results
-    #[arg(short = 'n', long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]
-    limit: u32,
 }
 
 #[derive(Debug, Args)]
@@ -137,25 +130,7 @@ pub async fn run(command: UserCommand, cluster: &Cluster, output: Output) -> any
         UserCommand::Inspect(UserArguments { user }) => {
             inspect::show_user(&server, user, output).await
         }
-        UserCommand::Search(SearchArguments { words, limit }) => {
-            let (words, limit) = (words.join(" "), limit as usize);
-            let (mut found, mut page_token) = (Vec::new(), String::new());
-            loop {
-                let left = (limit - found.len()).min(PAGE_ENTRIES_MAX as usize) as u32;
-                let request = v1::SearchUsersRequest {
-                    query: words.clone(),
-                    page_size: left,
-                    page_token,
-                };
-                let page = server.call(request).await;
-                let page = page.context("cannot search users")?;
-                found.extend(page.users);
-                page_token = page.next_page_token;
-                if page_token.is_empty() || found.len() >= limit {
-                    return show(output, found);
-                }
-            }
-        }
+        UserCommand::DeleteMessages(arguments) => deletion::run(arguments, &server, output).await,
         UserCommand::Set(arguments) => {
             let SetArguments {
                 user,
@@ -239,7 +214,7 @@ fn show(output: Output, users: Vec<v1::User>) -> anyhow::Result<()> {
 }
 
 /// Returns a table row: user, name, status and attributes.
-pub(super) fn row(profile: &v1::Profile) -> [String; 4] {
+fn row(profile: &v1::Profile) -> [String; 4] {
     let name = if profile.deleted {
         "(deleted)".to_owned()
     } else {

@@ -34,9 +34,8 @@ pub fn files_share_a_caption(place: &Place) {
     }
     let output = send.output().expect("it runs");
     assert!(output.status.success(), "{output:?}");
-    ask(place, "edit --as fay --to finn 1 both files");
     let history = ask(place, "history --as finn --with fay");
-    assert_eq!(texts(&history), ["both files"]);
+    assert_eq!(texts(&history), ["two files"]);
     let attachments = &history["messages"][0]["content"]["attachments"];
     assert_eq!(attachments[0]["image"]["media"]["name"], "dog.png");
     assert_eq!(attachments[1]["file"]["media"]["name"], "notes.txt");
@@ -99,7 +98,8 @@ pub fn settings_and_private_reads_apply(place: &Place) {
     assert_eq!(settings, &expected);
 
     deliver(place, "sue", "sam", "hello");
-    let read = ask(place, "conversation read --as sam --with sue --private");
+    let request = json!({"conversation_id": "@sue", "read_seq": 1, "private": true});
+    let read = place.call("sam", "MarkRead", &request);
     assert_eq!(read["read_seq"], 1);
     let receipts = place.call("sue", "ListReceipts", &json!({"conversation_id": "@sam"}));
     assert!(receipts["read_count"].is_null(), "{receipts:#}");
@@ -158,13 +158,16 @@ pub fn chat_shows_changes_live_and_after_returning(place: &Place) {
     deliver(place, "cal", "cleo", "first");
     chat.wait_for("cal  first");
     for (command, shown) in [
-        ("react --as cal --to cleo 1 👍", "cal  first  👍 1"),
+        (
+            r#"call --as cal AddReaction {"conversation_id":"@cleo","seq":1,"reaction":"👍"}"#,
+            "cal  first  👍 1",
+        ),
         (
             r#"call --as cal PinMessage {"conversation_id":"@cleo","seq":1}"#,
             "cal  first (pinned)  👍 1",
         ),
         (
-            "edit --as cal --to cleo 1 second",
+            r#"call --as cal EditMessage {"conversation_id":"@cleo","seq":1,"content":{"text":"second"}}"#,
             "cal  second (edited) (pinned)  👍 1",
         ),
     ] {
@@ -222,12 +225,12 @@ pub fn searches_filter_sort_and_find_names(place: &Place) {
             json!({"conversation_id": "market", "client_message_id": id, "content": content});
         call("SendMessage", send);
     }
-    let groups = ask(place, "group search --as seller flea");
+    let groups = call("SearchPublicGroups", json!({"query": "flea"}));
     assert_eq!(groups["groups"][0]["conversation_id"], "market", "{groups}");
     for (name, count) in [("vend", 1), ("buyer", 0)] {
-        let found = ask(
-            place,
-            &format!("group members --as seller -c market --name {name}"),
+        let found = call(
+            "ListMembers",
+            json!({"conversation_id": "market", "query": name}),
         );
         let members = found["members"].as_array().map_or(0, Vec::len);
         assert_eq!(members, count, "{found}");
