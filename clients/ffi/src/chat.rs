@@ -13,7 +13,7 @@ use crate::input::{ChatOptions, unsigned};
 use crate::list::ListHandle;
 use crate::messenger::Messenger;
 use crate::model::{SearchPage, Unsent};
-use crate::push::{PushStatus, PushTarget};
+use crate::push::PushStatus;
 use crate::report::NewReport;
 use crate::runtime::RUNTIME;
 use crate::timeline::TimelineHandle;
@@ -131,8 +131,8 @@ impl ChatHandle {
         Ok(self.chat.flush(timeout).await?.into())
     }
 
-    pub async fn set_push_target(&self, target: PushTarget) -> Result<()> {
-        Ok(self.chat.set_push_target(target.into()).await?)
+    pub async fn set_push_target(&self, target: sdk::PushTarget) -> Result<()> {
+        Ok(self.chat.set_push_target(target).await?)
     }
 
     pub async fn delete_push_target(&self) -> Result<()> {

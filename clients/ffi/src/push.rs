@@ -1,13 +1,13 @@
 //! Push targets and notifications.
 
 use carillon_sdk::proto::notification::Kind;
-use carillon_sdk::{self as sdk, proto};
+use carillon_sdk::{self as sdk, PushTarget, PushTransport, proto};
 
 use crate::error::{ErrorInfo, Result};
 use crate::model::long;
 
 /// How notifications reach a device, and the kind of its address.
-#[derive(uniffi::Enum)]
+#[uniffi::remote(Enum)]
 pub enum PushTransport {
     /// APNs, with the device token in hexadecimal digits.
     Apns,
@@ -24,7 +24,7 @@ pub enum PushTransport {
 }
 
 /// Where the notifications of a device go.
-#[derive(uniffi::Record)]
+#[uniffi::remote(Record)]
 pub struct PushTarget {
     pub transport: PushTransport,
     /// The token, id or URL that the provider has given to the app.
@@ -136,23 +136,6 @@ fn notification(all: proto::Notification) -> Option<PushNotification> {
         notification_id: all.notification_id,
         data: all.data,
     })
-}
-
-impl From<PushTarget> for sdk::PushTarget {
-    fn from(target: PushTarget) -> Self {
-        Self {
-            transport: match target.transport {
-                PushTransport::Apns => sdk::PushTransport::Apns,
-                PushTransport::ApnsSandbox => sdk::PushTransport::ApnsSandbox,
-                PushTransport::Fcm => sdk::PushTransport::Fcm,
-                PushTransport::FcmToken => sdk::PushTransport::FcmToken,
-                PushTransport::WebPush => sdk::PushTransport::WebPush,
-                PushTransport::Webhook => sdk::PushTransport::Webhook,
-            },
-            address: target.address,
-            app_id: target.app_id,
-        }
-    }
 }
 
 impl From<sdk::PushStatus> for PushStatus {

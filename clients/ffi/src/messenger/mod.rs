@@ -13,7 +13,7 @@ use self::lists::{
 use self::permissions::Permissions;
 use crate::error::Result;
 use crate::input::{NewMessage, unsigned};
-use crate::model::{ConversationRow, TimelineItem, User};
+use crate::model::{ConversationRow, TimelineItem};
 
 /// What a messenger has besides its list and its timelines. All calls need a network.
 #[derive(uniffi::Object)]
@@ -137,7 +137,7 @@ impl Messenger {
     ) -> Result<MemberPage> {
         let page = self.0.members(&id, &query, &page_token).await?;
         Ok(MemberPage::of(page, |(user, member)| Member {
-            user: user.into(),
+            user,
             role: member.role().into(),
             muted_until_ms: member.muted_until_ms,
         }))
@@ -148,7 +148,7 @@ impl Messenger {
     pub async fn sent_invitations(&self, id: String, page_token: String) -> Result<InvitationPage> {
         let page = self.0.sent_invitations(&id, &page_token).await?;
         Ok(InvitationPage::of(page, |(user, invitation)| Invitation {
-            user: user.into(),
+            user,
             inviter_id: invitation.inviter_id,
             invited_at_ms: invitation.invited_at_ms,
         }))
@@ -159,7 +159,7 @@ impl Messenger {
     pub async fn join_requests(&self, id: String, page_token: String) -> Result<JoinRequestPage> {
         let page = self.0.join_requests(&id, &page_token).await?;
         Ok(JoinRequestPage::of(page, |(user, request)| JoinRequest {
-            user: user.into(),
+            user,
             message: request.message,
             requested_at_ms: request.requested_at_ms,
         }))
@@ -176,7 +176,7 @@ impl Messenger {
         };
         let page = self.0.contacts(filter, &page_token).await?;
         Ok(ContactPage::of(page, |(user, contact)| Contact {
-            user: user.into(),
+            user,
             is_blocked: contact.block_mode() != proto::BlockMode::Unspecified,
             nickname: contact.nickname,
             tags: contact.tags,
@@ -201,14 +201,14 @@ impl Messenger {
     ) -> Result<UserPage> {
         let seq = unsigned("seq", seq)?;
         let page = self.0.reaction_users(&id, seq, &reaction, &page_token);
-        Ok(UserPage::of(page.await?, User::from))
+        Ok(UserPage::of(page.await?, |user| user))
     }
 
     /// Lists the other members who have read a message.
     #[uniffi::method(default(page_token = ""))]
     pub async fn readers(&self, id: String, seq: i64, page_token: String) -> Result<UserPage> {
         let page = self.0.readers(&id, unsigned("seq", seq)?, &page_token);
-        Ok(UserPage::of(page.await?, User::from))
+        Ok(UserPage::of(page.await?, |user| user))
     }
 
     /// Lists this user's scheduled messages in all conversations.

@@ -1,6 +1,6 @@
 //! What a user may do. `carillon_sdk::Permissions` documents the fields.
 
-use carillon_sdk as sdk;
+use carillon_sdk::{self as sdk, MemberPermissions, MessagePermissions, SendDenied};
 
 use super::lists::{Member, MemberRole};
 use crate::model::TimelineItem;
@@ -10,7 +10,7 @@ use crate::model::TimelineItem;
 pub struct Permissions(pub(super) sdk::Permissions);
 
 /// Why a user may not send.
-#[derive(uniffi::Enum)]
+#[uniffi::remote(Enum)]
 pub enum SendDenied {
     NotMember,
     Invited,
@@ -38,25 +38,27 @@ pub struct ConversationPermissions {
     pub leave: bool,
 }
 
-/// Defines a record of flags, and its conversion from the core's type of the same name.
-macro_rules! flags {
-    ($name:ident: $($flag:ident),*) => {
-        /// The actions that a user may take.
-        #[derive(uniffi::Record)]
-        pub struct $name {
-            $(pub $flag: bool,)*
-        }
-
-        impl From<sdk::$name> for $name {
-            fn from(flags: sdk::$name) -> Self {
-                Self { $($flag: flags.$flag),* }
-            }
-        }
-    };
+/// What a user may do with a message.
+#[uniffi::remote(Record)]
+pub struct MessagePermissions {
+    pub reply: bool,
+    pub react: bool,
+    pub edit: bool,
+    pub delete: bool,
+    pub pin: bool,
+    pub forward: bool,
+    pub report: bool,
+    pub list_reactions: bool,
+    pub list_readers: bool,
 }
 
-flags!(MessagePermissions: reply, react, edit, delete, pin, forward, report, list_reactions, list_readers);
-flags!(MemberPermissions: remove, mute, change_role);
+/// What a user may do with a member.
+#[uniffi::remote(Record)]
+pub struct MemberPermissions {
+    pub remove: bool,
+    pub mute: bool,
+    pub change_role: bool,
+}
 
 #[uniffi::export]
 impl Permissions {
@@ -66,13 +68,7 @@ impl Permissions {
         ConversationPermissions {
             role: all.role.map(MemberRole::from),
             send: all.send,
-            send_denied: all.send_denied.map(|why| match why {
-                sdk::SendDenied::NotMember => SendDenied::NotMember,
-                sdk::SendDenied::Invited => SendDenied::Invited,
-                sdk::SendDenied::ReadOnly => SendDenied::ReadOnly,
-                sdk::SendDenied::Muted => SendDenied::Muted,
-                sdk::SendDenied::Blocked => SendDenied::Blocked,
-            }),
+            send_denied: all.send_denied,
             muted_until_ms: all.muted_until_ms,
             mention_all: all.mention_all,
             skip_slow_mode: all.skip_slow_mode,
@@ -87,11 +83,11 @@ impl Permissions {
 
     /// Returns what the user may do with a message.
     pub fn message(&self, item: TimelineItem) -> MessagePermissions {
-        self.0.message(&item.to_message()).into()
+        self.0.message(&item.to_message())
     }
 
     /// Returns what the user may do with a member.
     pub fn member(&self, member: Member) -> MemberPermissions {
-        self.0.member(&member.user.id, member.role.into()).into()
+        self.0.member(&member.user.id, member.role.into())
     }
 }

@@ -5,7 +5,8 @@ mod timeline;
 use carillon_sdk::{self as sdk, json, proto};
 
 use crate::error::ErrorInfo;
-pub use timeline::{TimelineItem, TimelineState, User};
+pub use carillon_sdk::User;
+pub use timeline::{TimelineItem, TimelineState};
 
 /// The state of a chat's connection.
 #[derive(uniffi::Enum)]

@@ -1,13 +1,13 @@
 //! The plain data that a timeline shows.
 
 use carillon_sdk::proto::attachment::Kind;
-use carillon_sdk::{self as sdk, json, proto};
+use carillon_sdk::{self as sdk, ItemKind, User, json, proto};
 
 use super::{int, long};
 use crate::error::ErrorInfo;
 
 /// A user as views show them.
-#[derive(uniffi::Record)]
+#[uniffi::remote(Record)]
 pub struct User {
     pub id: String,
     /// The name of the profile, else the id.
@@ -17,7 +17,7 @@ pub struct User {
 }
 
 /// The kind of a timeline item.
-#[derive(uniffi::Enum)]
+#[uniffi::remote(Enum)]
 pub enum ItemKind {
     /// A message of a user.
     Content,
@@ -190,16 +190,6 @@ impl TimelineItem {
     }
 }
 
-impl From<sdk::User> for User {
-    fn from(user: sdk::User) -> Self {
-        Self {
-            id: user.id,
-            name: user.name,
-            avatar_url: user.avatar_url,
-        }
-    }
-}
-
 impl From<sdk::Delivery> for Delivery {
     fn from(delivery: sdk::Delivery) -> Self {
         let (state, progress, error) = match delivery {
@@ -303,14 +293,10 @@ impl From<sdk::TimelineItem> for TimelineItem {
             id: item.id,
             conversation_id: item.message.conversation_id.clone(),
             seq: item.seq.map(long),
-            sender: item.sender.into(),
+            sender: item.sender,
             is_own: item.is_own,
             sent_at_ms: item.sent_at_ms,
-            kind: match item.kind {
-                sdk::ItemKind::Content => ItemKind::Content,
-                sdk::ItemKind::System => ItemKind::System,
-                sdk::ItemKind::Deleted => ItemKind::Deleted,
-            },
+            kind: item.kind,
             text: item.text,
             edited: item.edited,
             is_deleted_by_moderator,
@@ -337,7 +323,7 @@ impl From<sdk::TimelineState> for TimelineState {
             has_older: state.has_older,
             has_newer: state.has_newer,
             is_loading: state.is_loading,
-            typing: state.typing.into_iter().map(Into::into).collect(),
+            typing: state.typing,
             draft: state.draft,
             read_seq: long(state.read_seq),
             receipts: receipts.collect(),
