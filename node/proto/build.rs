@@ -28,6 +28,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let contract = DescriptorPool::from_file_descriptor_set(set.clone())?;
     std::fs::write(out.join("requests.rs"), request_impls(&contract)?)?;
     std::fs::write(out.join("methods.rs"), method_macros(&contract)?)?;
+    std::fs::write(out.join("client.rs"), client_impls(&contract)?)?;
     let mut config = tonic_prost_build::Config::new();
     config.bytes(["."]);
     // The JSON encoding finds the descriptor of a type by its name.
@@ -58,6 +59,42 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .codec_path("crate::codec::ProtoCodec")
         .compile_fds_with_config(set, config)?;
     Ok(())
+}
+
+/// Implements the traits of src/client.rs for the request of each public method.
+fn client_impls(contract: &DescriptorPool) -> Result<String, fmt::Error> {
+    let mut code = String::new();
+    for service in contract.services() {
+        for method in service.methods() {
+            let (module, kind) = match (service.name(), method.is_server_streaming()) {
+                ("Chat", false) => ("v1", "ChatRequest"),
+                ("Backend" | "Moderation", false) => ("v1", "BackendRequest"),
+                ("Admin", false) => ("admin", "AdminRequest"),
+                ("Admin", true) => ("admin", "StreamingAdminRequest"),
+                _ => continue,
+            };
+            let path = format!("/{}/{}", service.full_name(), method.name());
+            let request = format!("crate::{module}::{}", method.input().name());
+            // The only method that takes the request and the response of another one.
+            if method.name() == "SearchMessages" {
+                writeln!(
+                    code,
+                    "impl {kind} for {request} {{ const BACKEND_PATH: &'static str = {path:?}; }}"
+                )?;
+                continue;
+            }
+            writeln!(
+                code,
+                "impl {kind} for {request} {{}}
+                impl Rpc for {request} {{
+                    const PATH: &'static str = {path:?};
+                    type Response = crate::{module}::{};
+                }}",
+                method.output().name()
+            )?;
+        }
+    }
+    Ok(code)
 }
 
 /// Implements `ClientRequest` of src/requests.rs for all requests of `carillon.v1`.

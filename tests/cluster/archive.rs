@@ -129,7 +129,10 @@ pub(super) fn archived(store: &TempDir, cold: &TempDir) -> ClusterOptions {
 }
 
 pub(super) async fn window(admin: &AdminClient, store: &str) -> Result<proto::LogArchive> {
-    let mut found = admin.list_backups(store).await?.log_archives;
+    let request = proto::ListBackupsRequest {
+        store: store.to_owned(),
+    };
+    let mut found = admin.call(request).await?.log_archives;
     found.pop().context("the store has no archive")
 }
 

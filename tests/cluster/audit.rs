@@ -28,7 +28,7 @@ async fn records(admin: &AdminClient, target: &str, actor: &str) -> Result<Vec<A
     };
     let mut all = Vec::new();
     loop {
-        let page = admin.list_audit_records(request.clone()).await?;
+        let page = admin.call(request.clone()).await?;
         all.extend(page.records);
         request.page_token = page.next_page_token;
         if request.page_token.is_empty() {

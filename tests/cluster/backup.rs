@@ -58,7 +58,7 @@ pub(super) async fn try_backup(
         name: name.to_owned(),
         bytes_per_s_max: 0,
     };
-    let mut progress = admin.create_backup(request).await?;
+    let mut progress = admin.start(request).await?;
     loop {
         if let Some(done) = progress.next().await?.and_then(|now| now.done) {
             return Ok(done);
@@ -77,7 +77,7 @@ pub(super) async fn verify(
         cluster_id: of.cluster_id.clone(),
         name: of.name.clone(),
     };
-    let mut progress = admin.verify_backup(request).await?;
+    let mut progress = admin.start(request).await?;
     let (mut problems, mut files) = (Vec::new(), 0);
     while let Some(now) = progress.next().await? {
         problems.extend(now.problems);
@@ -96,7 +96,7 @@ async fn delete(
         cluster_id: of.cluster_id.clone(),
         names: vec![of.name.clone()],
     };
-    Ok(admin.delete_backups(request).await?)
+    Ok(admin.call(request).await?)
 }
 
 /// Returns the messages of all pages, oldest first.
@@ -310,10 +310,13 @@ async fn incremental_backup_survives_deletion_of_earlier_backup() -> Result<()> 
         second.new_bytes < first.new_bytes / 10,
         "{first:?} {second:?}"
     );
-    let list = admin.list_backups(&address(&store)).await?.backups;
+    let request = proto::ListBackupsRequest {
+        store: address(&store),
+    };
+    let list = admin.call(request).await?.backups;
     let names: Vec<&str> = list.iter().map(|backup| backup.name.as_str()).collect();
     ensure!(names == ["first", "second"], "{names:?}");
-    let status = admin.get_backup_status().await?;
+    let status = admin.call(proto::GetBackupStatusRequest {}).await?;
     ensure!(status.last_backup.as_ref() == list.last(), "{status:?}");
 
     // Files that both backups need remain until both are deleted.
@@ -347,7 +350,10 @@ async fn incremental_backup_survives_deletion_of_earlier_backup() -> Result<()> 
         later.push(backup);
         _ = std::fs::remove_dir_all(store.path().join(&first.cluster_id).join("first"));
     }
-    let list = admin.list_backups(&address(&store)).await?.backups;
+    let request = proto::ListBackupsRequest {
+        store: address(&store),
+    };
+    let list = admin.call(request).await?.backups;
     // The third one was verified before the files expired that it shares with the first one.
     let states = list
         .iter()
@@ -380,7 +386,10 @@ async fn incremental_backup_survives_deletion_of_earlier_backup() -> Result<()> 
         .join("fourth/manifest.json");
     std::fs::write(manifest, "")?;
     later.push(try_backup(&admin, &address(&store), "fifth").await?);
-    let list = admin.list_backups(&address(&store)).await?.backups;
+    let request = proto::ListBackupsRequest {
+        store: address(&store),
+    };
+    let list = admin.call(request).await?.backups;
     let unfinished = list.iter().filter(|backup| backup.unfinished);
     ensure!(
         unfinished.map(|backup| &*backup.name).eq(["fourth"]),
@@ -420,7 +429,10 @@ async fn repair_restores_damaged_cold_tier_segments() -> Result<()> {
     }
     let broken = segments.len().min(2);
     for expected in [broken, 0] {
-        let mut progress = admin.repair_segments(&address(&store)).await?;
+        let request = proto::RepairSegmentsRequest {
+            store: address(&store),
+        };
+        let mut progress = admin.start(request).await?;
         let (mut repaired, mut last) = (0, None);
         while let Some(now) = progress.next().await? {
             repaired += now.repaired.len();
@@ -438,7 +450,10 @@ async fn repair_restores_damaged_cold_tier_segments() -> Result<()> {
     // Segments that are in no backup are reported as lost.
     std::fs::remove_file(first)?;
     let empty = tempfile::tempdir()?;
-    let mut progress = admin.repair_segments(&address(&empty)).await?;
+    let request = proto::RepairSegmentsRequest {
+        store: address(&empty),
+    };
+    let mut progress = admin.start(request).await?;
     let mut lost = Vec::new();
     while let Some(now) = progress.next().await? {
         lost.extend(now.lost);
@@ -608,14 +623,22 @@ async fn lost_segment_is_named_stops_nothing_else_and_can_be_abandoned() -> Resu
     std::fs::remove_file(file)?;
     cluster.wait_problem(is_lost).await?;
 
-    let listed = admin.abandon_segment(name, true).await?;
+    let request = proto::AbandonSegmentRequest {
+        segment: name.to_owned(),
+        dry_run: true,
+    };
+    let listed = admin.call(request).await?;
     ensure!(
         listed
             .ranges
             .iter()
             .all(|range| range.conversation_id == "victim")
     );
-    ensure!(listed.messages > 0 && admin.abandon_segment(name, false).await? == listed);
+    let request = proto::AbandonSegmentRequest {
+        segment: name.to_owned(),
+        dry_run: false,
+    };
+    ensure!(listed.messages > 0 && admin.call(request).await? == listed);
     let after = timeline(&al, "victim").await?;
     let deleted = after
         .iter()

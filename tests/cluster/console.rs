@@ -12,6 +12,7 @@ use carillon_auth::console::{
     ConsoleRole, ConsoleSession, Login, SESSION_PURPOSE, SessionKeys, token_digest,
 };
 use carillon_auth::keys::{Scope, make};
+use carillon_client::admin_proto::CreateConsoleLinkRequest;
 use carillon_client::{AdminClient, Api, Client, text};
 use carillon_proto::json::CONTRACT;
 use carillon_proto::methods::Method;
@@ -223,7 +224,7 @@ async fn console_gives_each_role_its_rights_and_works_without_a_quorum() -> Resu
     for (role, change) in [("admin", true), ("viewer", false)] {
         let credentials = secured.with(&secured.ca().issue(role, "olga")?);
         let admin = AdminClient::with_credentials(&first, "", credentials)?;
-        let created = admin.create_console_link().await?;
+        let created = admin.call(CreateConsoleLinkRequest {}).await?;
         assert_eq!(created.url, format!("https://{}", stranger.address));
         let link = json!({ "link": created.token });
         let olga = stranger.sign_in(link.clone()).await?;

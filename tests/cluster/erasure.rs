@@ -102,7 +102,7 @@ pub(super) async fn erase(
         dry_run,
         skip_compaction: false,
     };
-    let mut progress = admin.erase_user(request).await?;
+    let mut progress = admin.start(request).await?;
     let mut last = None;
     while let Some(now) = progress.next().await? {
         last = Some(now);
@@ -207,7 +207,7 @@ async fn erase_user_deletes_all_messages() -> Result<()> {
         dry_run: false,
         skip_compaction: false,
     };
-    let mut progress = seeing_to_it.erase_user(request).await?;
+    let mut progress = seeing_to_it.start(request).await?;
     while let Some(now) = progress.next().await? {
         if now.messages > 0 {
             break;

@@ -8,7 +8,9 @@ use anyhow::{Context as _, Result, bail, ensure};
 use carillon_client::{AdminClient, Api, text};
 use carillon_core::slots::SLOTS;
 use carillon_core::{Slot, UserId};
-use carillon_proto::admin::{NodeState, ProblemKind, ShardStatus, UpdateClusterSettingsRequest};
+use carillon_proto::admin::{
+    NodeState, PlanShardRecoveryRequest, ProblemKind, ShardStatus, UpdateClusterSettingsRequest,
+};
 use carillon_proto::v1;
 use carillon_proto::v1::disconnect::Reason;
 use carillon_tests::access::Access;
@@ -423,7 +425,8 @@ async fn one_survivor_recovers_the_cluster_and_fences_the_others() {
             .await?;
         ensure!(advice.action.contains("recover-cluster"), "{advice:?}");
         let admin = AdminClient::new(&[cluster.node(survivor).addresses().client.clone()])?;
-        admin.plan_shard_recovery(0).await?;
+        let request = PlanShardRecoveryRequest { shard_id: 0 };
+        admin.call(request).await?;
         recover(cluster, &[0, 1]).await?;
         let user = (0..).map(|number| format!("user{number}"));
         let mut user =

@@ -143,7 +143,7 @@ async fn check_records_of_denials(setup: &Setup, of_bot: &str, of_users: &str) -
                 actor: actor.to_owned(),
                 ..Default::default()
             };
-            let records = admin.list_audit_records(request).await?.records;
+            let records = admin.call(request).await?.records;
             ensure!(!records.is_empty(), "no record of {actor} for {target}");
         }
         Ok(())

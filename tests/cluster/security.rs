@@ -226,14 +226,12 @@ async fn credentials_grant_only_their_permissions() -> Result<()> {
         assert_eq!(looked.is_ok(), may_look, "{looked:?}");
         // The messages above are load, but a viewer gets no ids.
         if may_look {
-            let load = admin
-                .get_load(admin_proto::GetLoadRequest::default())
-                .await?;
+            let load = admin.call(admin_proto::GetLoadRequest::default()).await?;
             assert_eq!(load.ids_hidden, !may_change);
             assert!(may_change || !format!("{load:?}").contains("alice"));
         }
         // The join token lets nodes join, so a viewer cannot read it.
-        let token = admin.get_join_token().await;
+        let token = admin.call(admin_proto::GetJoinTokenRequest {}).await;
         assert_eq!(token.is_ok(), may_change, "{token:?}");
         let changed = admin
             .set_node_state(1, admin_proto::NodeState::Cordoned, false)

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use carillon_client::admin_proto::{
-    CancelDemotionRequest, DemotionPhase, Promotion, PromotionMode, Standby,
+    CancelDemotionRequest, DemoteRequest, DemotionPhase, PromoteRequest, Promotion, PromotionMode,
+    Standby,
 };
 use carillon_client::{AdminClient, Client, ConversationId, text};
 use carillon_tests::harness::{Cluster, ClusterOptions, MergeEnd};
@@ -59,9 +60,12 @@ async fn catch_up(source: &Cluster, standby: &Cluster, store: &TempDir) -> Resul
 /// Promotes a standby by a failover, and waits until that is complete.
 pub(super) async fn promote_standby(standby: &Cluster) -> Result<Promotion> {
     let admin = admin(standby)?;
-    ensure!(admin.promote(PromotionMode::Failover).await?.changed);
+    let request = PromoteRequest {
+        mode: PromotionMode::Failover.into(),
+    };
+    ensure!(admin.call(request).await?.changed);
     let promotion = wait_promoted(standby).await?;
-    ensure!(!admin.promote(PromotionMode::Failover).await?.changed);
+    ensure!(!admin.call(request).await?.changed);
     Ok(promotion)
 }
 
@@ -164,13 +168,11 @@ async fn demote_and_resume(source: &mut Cluster, load: &Load) -> Result<()> {
     let admin = admin(source)?;
     source.arm(&source.node_ids(), "demotion.step")?;
     // The node may crash before it answers.
-    let _ = admin.demote().await;
+    let _ = admin.call(DemoteRequest {}).await;
     source.wait_crash(ROLE_LIMIT).await?;
     source.restart_crashed().await?;
     wait_demotion(&admin, Some(DemotionPhase::Demoted)).await?;
-    admin
-        .cancel_demotion(CancelDemotionRequest::default())
-        .await?;
+    admin.call(CancelDemotionRequest::default()).await?;
     wait_demotion(&admin, None).await?;
     load.wait_progress().await
 }
@@ -218,10 +220,13 @@ async fn switch_over(source: &Cluster, standby: &mut Cluster) -> Result<()> {
     let (source_admin, standby_admin) = (admin(source)?, admin(standby)?);
     let generation = source_admin.get_cluster().await?.history_generation;
     standby.arm(&standby.node_ids(), "standby.claimed")?;
-    standby_admin.promote(PromotionMode::Switchover).await?;
+    let request = PromoteRequest {
+        mode: PromotionMode::Switchover.into(),
+    };
+    standby_admin.call(request).await?;
     let demote = async {
         sleep(SEND_BEFORE_DEMOTION).await;
-        source_admin.demote().await
+        source_admin.call(DemoteRequest {}).await
     };
     let (old, new) = (source.client_addresses(), standby.client_addresses());
     let (acknowledged, demoted) = tokio::join!(send_until_demoted(&old[0]), demote);
@@ -234,7 +239,7 @@ async fn switch_over(source: &Cluster, standby: &mut Cluster) -> Result<()> {
         force: true,
         standby_deleted: false,
     };
-    let answer = format!("{:?}", source_admin.cancel_demotion(forced).await);
+    let answer = format!("{:?}", source_admin.call(forced).await);
     ensure!(answer.contains("has replaced this one"), "{answer}");
     wait_demotion(&source_admin, Some(DemotionPhase::Replaced)).await?;
     standby.restart_crashed().await?;

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use carillon_client::admin_proto::PromotionMode;
+use carillon_client::admin_proto::{ListBackupsRequest, PromoteRequest, PromotionMode};
 use carillon_tests::harness::{Cluster, is_simulated};
 use carillon_tests::history::History;
 use carillon_tests::scenario::Scenario;
@@ -42,7 +42,10 @@ async fn run_until_lost(store: &TempDir) -> Result<(History, i64)> {
     let (cluster, history) = run.await;
     let admin = admin(&cluster)?;
     let archived_ms = archived_since(&admin, store, now_ms()).await?;
-    let backups = admin.list_backups(&address(store)).await?.backups;
+    let request = ListBackupsRequest {
+        store: address(store),
+    };
+    let backups = admin.call(request).await?.backups;
     let last = backups.iter().rfind(|backup| !backup.unfinished);
     let last = last.context("no backup was made")?;
     let (problems, _) = verify(&admin, &address(store), last).await?;
@@ -101,8 +104,11 @@ async fn data_survives_crashes_during_offload_backup_and_restore() -> Result<()>
         std::fs::File::create(directory.path())?;
     }
     standby.arm(&standby.node_ids(), "standby.discarded")?;
+    let request = PromoteRequest {
+        mode: PromotionMode::Failover.into(),
+    };
     // The node may crash before it answers.
-    let _ = standby_admin.promote(PromotionMode::Failover).await;
+    let _ = standby_admin.call(request).await;
     standby.wait_crash(OPERATION_LIMIT).await?;
     standby.kill_all().await?;
     standby.disarm()?;

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
+use carillon_client::admin_proto::ListBackupsRequest;
 use carillon_client::{Api, ClientError, Range, text};
 use carillon_tests::bucket::{BUCKET, Bucket};
 use carillon_tests::eventually;
@@ -92,7 +93,10 @@ async fn cluster_tolerates_object_store_errors() {
             tiers::check(&reader, &[]).await?;
             let (problems, files) = verify(&admin(cluster)?, &backups, &backup).await?;
             ensure!(problems.is_empty() && files > 0, "{problems:?} of {files}");
-            let found = admin(cluster)?.list_backups(&backups).await?;
+            let request = ListBackupsRequest {
+                store: backups.clone(),
+            };
+            let found = admin(cluster)?.call(request).await?;
             ensure!(found.log_archives.len() == 1, "no archive: {found:?}");
             Ok(())
         })

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use carillon_client::admin_proto::{GetTiersRequest, OffloadConversationRequest};
 use carillon_client::{AdminClient, Api, BackendClient, Client, Credentials, Range, text};
 use carillon_proto::v1;
 use carillon_proto::v1::list_messages_request::Start;
@@ -222,7 +223,10 @@ async fn offloaded_messages_can_be_read_and_changed() -> Result<()> {
     });
     let renewed = renewed.await?;
     wait_offloaded(&cluster).await?;
-    let left = admin(&cluster)?.offload_conversation("kept").await?;
+    let request = OffloadConversationRequest {
+        conversation_id: "kept".to_owned(),
+    };
+    let left = admin(&cluster)?.call(request).await?.messages;
     ensure!(
         left > 0,
         "the excluded conversation was offloaded automatically"
@@ -247,7 +251,10 @@ async fn offloaded_by_hand(store: &tempfile::TempDir) -> Result<(Cluster, u64)> 
     let (admin, mut offloaded) = (admin(&cluster)?, 0);
     // Messages are offloaded only after their delivery.
     eventually(OFFLOAD_LIMIT, async || {
-        offloaded += admin.offload_conversation(GROUP).await?;
+        let request = OffloadConversationRequest {
+            conversation_id: GROUP.to_owned(),
+        };
+        offloaded += admin.call(request).await?.messages;
         ensure!(offloaded >= OFFLOADED_MIN, "only {offloaded} are offloaded");
         Ok(())
     })
@@ -270,7 +277,10 @@ async fn reaction_to_offloaded_message_brings_no_range_back() -> Result<()> {
     ensure!(changes.messages.len() == 1, "{changes:?}");
     is_right(700, &changes.messages[0], &[])?;
     assert_eq!(cold_messages(&admin).await?, cold);
-    offloaded += admin.offload_conversation(GROUP).await?;
+    let request = OffloadConversationRequest {
+        conversation_id: GROUP.to_owned(),
+    };
+    offloaded += admin.call(request).await?.messages;
     ensure!(offloaded <= MESSAGES, "messages were offloaded twice");
     cluster.check_checksums(OFFLOAD_LIMIT).await
 }
@@ -325,7 +335,7 @@ pub(super) fn make_reachable(store: &Path) -> Result<()> {
 }
 
 pub(super) async fn cold_messages(admin: &AdminClient) -> Result<u64> {
-    let shards = admin.get_tiers().await?.shards;
+    let shards = admin.call(GetTiersRequest {}).await?.shards;
     Ok(shards.iter().map(|shard| shard.cold_messages).sum())
 }
 
@@ -352,7 +362,10 @@ pub(super) async fn offloaded_small_group(cluster: &Cluster, id: &str) -> Result
     let admin = admin(cluster)?;
     // Messages are offloaded only after their delivery.
     let offloaded = eventually(DELIVERY_LIMIT, async || {
-        ensure!(admin.offload_conversation(id).await? > 0);
+        let request = OffloadConversationRequest {
+            conversation_id: id.to_owned(),
+        };
+        ensure!(admin.call(request).await?.messages > 0);
         Ok(())
     });
     // The periodic scan may have offloaded them first.
@@ -363,7 +376,7 @@ pub(super) async fn offloaded_small_group(cluster: &Cluster, id: &str) -> Result
 async fn few_files(cluster: &Cluster, store: &Path, files_max: usize) -> Result<()> {
     let admin = admin(cluster)?;
     eventually(OFFLOAD_LIMIT, async || {
-        let shards = admin.get_tiers().await?.shards;
+        let shards = admin.call(GetTiersRequest {}).await?.shards;
         let needed: u32 = shards.iter().map(|shard| shard.segments).sum();
         let there = segments(store)?.len();
         // Shards that were split from one another share segments.

@@ -2,9 +2,10 @@
 
 mod conversations;
 
-use std::any::Any;
 use std::time::Duration;
 
+use bytes::Bytes;
+use carillon_proto::client::ChatRequest;
 use carillon_proto::limits::SYNC_WAIT_MS_MAX;
 use carillon_proto::{USER_METADATA_KEY, v1};
 use futures_util::{Stream, StreamExt};
@@ -16,7 +17,6 @@ use crate::error::ClientError;
 use crate::ids::{ClientMessageId, ConversationId};
 use crate::pending::SentMessage;
 use crate::range::Range;
-use crate::stubs::ChatRequest;
 
 /// The maximum wait time of one `sync` call in the protocol.
 const SYNC_WAIT_MAX: Duration = Duration::from_millis(SYNC_WAIT_MS_MAX as u64);
@@ -55,11 +55,17 @@ impl Api {
     /// Makes any unary call with its request, such as a [`v1::ListPinsRequest`]. The `wait_ms` of
     /// a [`v1::SyncRequest`] extends the time limits of its call.
     pub async fn call<R: ChatRequest>(&self, request: R) -> Result<R::Response, ClientError> {
-        let sync = (&request as &dyn Any).downcast_ref::<v1::SyncRequest>();
-        match sync.map(|sync| Duration::from_millis(sync.wait_ms.into())) {
-            Some(wait) => request.send(&self.caller.with_extra_time(wait)).await,
-            None => request.send(&self.caller).await,
-        }
+        self.caller.call(request).await
+    }
+
+    /// Like [`Self::call`], for a method that is known only at run time. `path` is an
+    /// [`Rpc::PATH`](crate::Rpc::PATH). The request and the response are encoded in protobuf.
+    pub async fn call_encoded(
+        &self,
+        path: &'static str,
+        request: Bytes,
+    ) -> Result<Bytes, ClientError> {
+        self.caller.unary(path, request).await
     }
 
     /// Sends a message with a new random id. Returns when a majority of the replicas has it on

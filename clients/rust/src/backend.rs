@@ -3,21 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use carillon_proto::client::BackendRequest;
 use carillon_proto::v1;
 
 use crate::api::present;
-use crate::caller::Caller;
+use crate::caller::{Caller, decode};
 use crate::credentials::Credentials;
 use crate::endpoints::Endpoints;
 use crate::error::ClientError;
 use crate::ids::ConversationId;
-use crate::stubs::BackendRequest;
 
 /// Time limit for all attempts of one call together.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Additional time for a test of push targets: a node waits up to 12 s for a provider.
-const PROVIDER_TIME: Duration = Duration::from_secs(10);
 
 /// The API for application backends: manages users, imports and searches messages, sends
 /// notifications, and lists rejected webhook events. Cheap to clone.
@@ -42,7 +41,21 @@ impl BackendClient {
     /// Makes any call with its request, such as a [`v1::SignOutUserRequest`]. Calls of
     /// `carillon.v1.Moderation`, such as a [`v1::ListReportsRequest`], need the scope `moderation`.
     pub async fn call<R: BackendRequest>(&self, request: R) -> Result<R::Response, ClientError> {
-        request.send(&self.caller).await
+        decode::<R>(
+            self.caller
+                .unary(R::BACKEND_PATH, request.encoded())
+                .await?,
+        )
+    }
+
+    /// Like [`Self::call`], for a method that is known only at run time. `path` is an
+    /// [`Rpc::PATH`](crate::Rpc::PATH). The request and the response are encoded in protobuf.
+    pub async fn call_encoded(
+        &self,
+        path: &'static str,
+        request: Bytes,
+    ) -> Result<Bytes, ClientError> {
+        self.caller.unary(path, request).await
     }
 
     /// Changes the profiles and tags of up to 100 users. Fields that are not set stay unchanged.
@@ -88,10 +101,9 @@ impl BackendClient {
     /// Sends a test notification to each push target of a user. Returns the devices that have one,
     /// each with its provider's answer in `last_result`. It waits longer than other calls.
     pub async fn test_push_targets(&self, user: &str) -> Result<Vec<v1::Device>, ClientError> {
-        let caller = self.caller.with_extra_time(PROVIDER_TIME);
         let user_id = user.to_owned();
         let request = v1::TestPushTargetsRequest { user_id };
-        let answer = request.send(&caller).await?;
+        let answer = self.call(request).await?;
         Ok(answer.devices)
     }
 

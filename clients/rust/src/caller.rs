@@ -12,29 +12,30 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use carillon_proto::HISTORY_GENERATION_METADATA_KEY;
 use carillon_proto::backoff::Backoff;
+use carillon_proto::client::{self, Rpc};
 use carillon_proto::errors::Reason;
+use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::metadata::{Ascii, MetadataValue};
-use tonic::{Code, Request, Response, Status};
+use tonic::{Code, Request, Status, Streaming};
 
 use crate::cursor::Cursor;
 use crate::diagnosis::with_causes;
 use crate::endpoints::Endpoints;
 use crate::error::{ClientError, retry_delay};
-use crate::history::{is_change_at_seq, reply_to_seq};
+use crate::extra_time::extra_time;
+use crate::history::{is_change_at_seq, without_reply};
 use crate::transport::{Progress, Transport};
 
-/// Maximum size of a response in bytes. A page has at most 1 MiB of messages, so this leaves enough
-/// space for the other fields.
-pub(crate) const ANSWER_BYTES_MAX: usize = 8 << 20;
 /// Maximum time by which an arriving response extends its attempt.
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(300);
 
 /// Makes calls with a given identity: a user or an operator.
 #[derive(Debug, Clone)]
-pub struct Caller {
+pub(crate) struct Caller {
     endpoints: Arc<Endpoints>,
     /// The metadata that identifies the caller in every call.
     identity: Option<(&'static str, MetadataValue<Ascii>)>,
@@ -96,44 +97,59 @@ impl Caller {
         &self.endpoints
     }
 
-    /// Returns a caller for a call that the server may deliberately delay by `extra`, such as a long
-    /// poll.
-    pub(crate) fn with_extra_time(&self, extra: Duration) -> Self {
-        Self {
-            call_timeout: self.call_timeout + extra,
-            attempt_timeout: self.attempt_timeout + extra,
-            ..self.clone()
-        }
+    /// Makes a unary call. Only the encoding and the decoding are compiled for each method.
+    pub(crate) async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, ClientError> {
+        decode::<R>(self.unary(R::PATH, request.encoded()).await?)
+    }
+
+    /// Makes a unary call over bytes. The future is boxed, so that only this crate compiles it.
+    pub(crate) fn unary(
+        &self,
+        path: &'static str,
+        request: Bytes,
+    ) -> BoxFuture<'_, Result<Bytes, ClientError>> {
+        Box::pin(self.retry(path, request, client::unary))
+    }
+
+    /// Starts a call whose response is a stream. Only the start is retried.
+    pub(crate) fn server_streaming(
+        &self,
+        path: &'static str,
+        request: Bytes,
+    ) -> BoxFuture<'_, Result<Streaming<Bytes>, ClientError>> {
+        Box::pin(self.retry(path, request, client::server_streaming))
     }
 
     /// Calls `rpc` until it succeeds, is rejected, or reaches the call's deadline.
     ///
     /// All attempts of a request that names a `seq` have the same history generation. If the cluster
     /// has another one, a change fails, and a reply is sent again as an ordinary message.
-    pub(crate) async fn call<Req, Resp, F, Fut>(
+    async fn retry<T, F: Future<Output = Result<T, Status>>>(
         &self,
-        what: &'static str,
-        mut request: Req,
-        rpc: F,
-    ) -> Result<Resp, ClientError>
-    where
-        Req: Clone + prost::Message + 'static,
-        F: Fn(Transport, Request<Req>) -> Fut,
-        Fut: Future<Output = Result<Response<Resp>, Status>>,
-    {
-        let names_seq = is_change_at_seq(&request) || reply_to_seq(&mut request).is_some();
+        path: &'static str,
+        mut request: Bytes,
+        rpc: impl Fn(Transport, &'static str, Request<Bytes>) -> F,
+    ) -> Result<T, ClientError> {
+        let what = path.rsplit('/').next().unwrap_or(path);
+        let mut ordinary_message = self
+            .cursor
+            .as_ref()
+            .and_then(|_| without_reply(path, &request));
+        let names_seq = is_change_at_seq(path) || ordinary_message.is_some();
         let mut generation = if names_seq { self.generation() } else { None };
+        let extra = extra_time(path, &request);
+        let attempt_timeout = self.attempt_timeout + extra;
         let began_at = Instant::now();
-        let mut deadline = began_at + self.call_timeout;
+        let mut deadline = began_at + self.call_timeout + extra;
         let mut backoff = Backoff::default();
         let first = self.endpoints.preferred();
         let mut index = first;
         let mut tries_in_round = 0;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
-            let due_at = Instant::now() + left.min(self.attempt_timeout);
-            let upload_time = self.endpoints.uplink().add(&request);
-            let this_try = left.min(self.attempt_timeout) + upload_time;
+            let due_at = Instant::now() + left.min(attempt_timeout);
+            let upload_time = self.endpoints.uplink().add(request.len());
+            let this_try = left.min(attempt_timeout) + upload_time;
             let transport = self.endpoints.transport(index);
             let progress = transport.response.clone();
             let mut attempt = self.request(request.clone(), this_try)?;
@@ -142,8 +158,8 @@ impl Caller {
                     .metadata_mut()
                     .insert(HISTORY_GENERATION_METADATA_KEY, generation.clone());
             }
-            let response = pin!(rpc(transport, attempt));
-            let answer = self.receive(response, this_try, &progress).await;
+            let response = pin!(rpc(transport, path, attempt));
+            let answer = Self::receive(response, this_try, attempt_timeout, &progress).await;
             // The upload does not use up the time of later attempts.
             deadline += due_at.elapsed().min(upload_time);
             let (failure, requested_wait) = match answer {
@@ -152,15 +168,15 @@ impl Caller {
                     if index != first {
                         self.endpoints.prefer(index);
                     }
-                    return Ok(response.into_inner());
+                    return Ok(response);
                 }
                 Some(Err(status)) => {
                     let error = ClientError::from_status(&status);
                     let Some(delay) = retry_delay(&status) else {
                         if error.reason() == Some(Reason::HistoryChanged.name())
-                            && let Some(seq) = reply_to_seq(&mut request)
+                            && let Some(ordinary) = ordinary_message.take()
                         {
-                            *seq = 0;
+                            request = ordinary;
                             generation = None;
                             continue;
                         }
@@ -211,9 +227,9 @@ impl Caller {
     /// Waits for `response`. Returns `None` if it does not begin within `time`, or stalls for the
     /// time of an attempt.
     async fn receive<T>(
-        &self,
         mut response: Pin<&mut impl Future<Output = T>>,
         time: Duration,
+        attempt_timeout: Duration,
         progress: &Progress,
     ) -> Option<T> {
         let mut limit = Instant::now() + time;
@@ -222,7 +238,7 @@ impl Caller {
             if let Ok(answer) = timeout_at(limit, &mut response).await {
                 return Some(answer);
             }
-            limit = limit_max.min(progress.last_at()? + self.attempt_timeout);
+            limit = limit_max.min(progress.last_at()? + attempt_timeout);
             if limit <= Instant::now() {
                 return None;
             }
@@ -249,6 +265,11 @@ impl Caller {
         request.set_timeout(time);
         Ok(request)
     }
+}
+
+/// Decodes a response of the method `R`.
+pub(crate) fn decode<R: Rpc>(response: Bytes) -> Result<R::Response, ClientError> {
+    client::decode::<R>(response).map_err(|status| ClientError::Protocol(describe(&status)))
 }
 
 fn is_out_of_time(status: &Status) -> bool {
@@ -281,9 +302,9 @@ mod tests {
         let [call_timeout, attempt_timeout] = [10, 3].map(Duration::from_secs);
         let caller = Caller::new(Arc::new(endpoints), None, call_timeout, attempt_timeout);
         let caller = caller.expect("valid");
-        let request = crate::text("a".repeat(text_bytes));
+        let request = Bytes::from("a".repeat(text_bytes));
         let (began_at, attempts) = (Instant::now(), Cell::new(0));
-        let call = caller.call::<_, (), _, _>("test", request, |transport, _| {
+        let call = caller.retry::<(), _>("test", request, |transport, _, _| {
             attempts.set(attempts.get() + 1);
             async move {
                 loop {

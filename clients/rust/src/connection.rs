@@ -8,16 +8,18 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use carillon_proto::client::RESPONSE_BYTES_MAX;
 use carillon_proto::v1::chat_client::ChatClient;
 use carillon_proto::v1::client_frame::Frame as ClientFrame;
 use carillon_proto::v1::server_frame::Frame as ServerFrame;
 use carillon_proto::{limits, v1};
+use prost::Message as _;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status, Streaming};
 
-use crate::caller::{ANSWER_BYTES_MAX, describe};
+use crate::caller::describe;
 use crate::endpoints::Endpoints;
 use crate::error::{ClientError, retry_delay};
 use crate::transport::{Progress, Uplink};
@@ -100,7 +102,7 @@ pub(crate) async fn open(
         .try_send(client_frame(0, ClientFrame::Hello(hello)))
         .expect("an empty queue takes the first frame");
     let mut chat =
-        ChatClient::new(endpoints.channel(index)).max_decoding_message_size(ANSWER_BYTES_MAX);
+        ChatClient::new(endpoints.channel(index)).max_decoding_message_size(RESPONSE_BYTES_MAX);
     let mut request = Request::new(ReceiverStream::new(frames));
     if let Some(authorization) = endpoints.credentials().authorization()? {
         request
@@ -210,7 +212,7 @@ impl Connection {
                 | ClientFrame::Heartbeat(_)
         );
         let frame = client_frame(request_id, frame);
-        self.uplink.add(&frame);
+        self.uplink.add(frame.encoded_len());
         if self.outbound.try_send(frame).is_err() {
             return false;
         }

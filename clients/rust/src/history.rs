@@ -1,33 +1,51 @@
 //! Which requests name a `seq`. After a change of the history generation, that `seq` may name
 //! another message.
 
-use std::any::Any;
-
+use bytes::Bytes;
+use carillon_proto::client::Rpc;
 use carillon_proto::v1;
 
-/// Whether a request changes something at a `seq`.
-pub(crate) fn is_change_at_seq(request: &dyn Any) -> bool {
-    request.is::<v1::EditMessageRequest>()
-        || request.is::<v1::DeleteMessageRequest>()
-        || request.is::<v1::AddReactionRequest>()
-        || request.is::<v1::DeleteReactionRequest>()
-        || request.is::<v1::PinMessageRequest>()
-        || request.is::<v1::UnpinMessageRequest>()
-        || request.is::<v1::HideMessagesRequest>()
-        || request.is::<v1::MarkReadRequest>()
+/// Whether a method changes something at a `seq`.
+pub(crate) fn is_change_at_seq(path: &str) -> bool {
+    matches!(
+        path,
+        v1::EditMessageRequest::PATH
+            | v1::DeleteMessageRequest::PATH
+            | v1::AddReactionRequest::PATH
+            | v1::DeleteReactionRequest::PATH
+            | v1::PinMessageRequest::PATH
+            | v1::UnpinMessageRequest::PATH
+            | v1::HideMessagesRequest::PATH
+            | v1::MarkReadRequest::PATH
+    )
 }
 
-/// Returns the `reply_to_seq` of a new message or a draft, if it is a reply.
-pub(crate) fn reply_to_seq(request: &mut dyn Any) -> Option<&mut u64> {
-    let seq = if request.is::<v1::SendMessageRequest>() {
-        let request = request.downcast_mut::<v1::SendMessageRequest>()?;
-        &mut request.content.as_mut()?.reply_to_seq
-    } else if request.is::<v1::ScheduleMessageRequest>() {
-        let request = request.downcast_mut::<v1::ScheduleMessageRequest>()?;
-        &mut request.content.as_mut()?.reply_to_seq
-    } else {
-        let request = request.downcast_mut::<v1::UpdateConversationStateRequest>()?;
-        &mut request.draft.as_mut()?.reply_to_seq
-    };
-    (*seq != 0).then_some(seq)
+/// If a new message or a draft is a reply, returns its request without the `reply_to_seq`.
+pub(crate) fn without_reply(path: &str, request: &Bytes) -> Option<Bytes> {
+    match path {
+        v1::SendMessageRequest::PATH => cleared::<v1::SendMessageRequest>(request, |request| {
+            Some(&mut request.content.as_mut()?.reply_to_seq)
+        }),
+        v1::ScheduleMessageRequest::PATH => {
+            cleared::<v1::ScheduleMessageRequest>(request, |request| {
+                Some(&mut request.content.as_mut()?.reply_to_seq)
+            })
+        }
+        v1::UpdateConversationStateRequest::PATH => {
+            cleared::<v1::UpdateConversationStateRequest>(request, |request| {
+                Some(&mut request.draft.as_mut()?.reply_to_seq)
+            })
+        }
+        _ => None,
+    }
+}
+
+/// Returns the request with 0 in `field`, or `None` if that changes nothing.
+fn cleared<R: Rpc + Default>(
+    request: &Bytes,
+    field: fn(&mut R) -> Option<&mut u64>,
+) -> Option<Bytes> {
+    let mut request = R::decode(request.clone()).ok()?;
+    let seq = std::mem::take(field(&mut request)?);
+    (seq != 0).then(|| request.encoded())
 }

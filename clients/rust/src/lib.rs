@@ -69,6 +69,7 @@ mod diagnosis;
 mod endpoints;
 mod error;
 mod events;
+mod extra_time;
 mod groups;
 mod history;
 mod ids;
@@ -78,13 +79,15 @@ mod pending;
 mod proximity;
 mod range;
 mod session;
-mod stubs;
 mod transport;
 mod watch;
 
 pub use admin::{AdminClient, Progress};
 pub use api::Api;
 pub use backend::BackendClient;
+pub use carillon_proto::client::{
+    AdminRequest, BackendRequest, ChatRequest, Rpc, StreamingAdminRequest,
+};
 pub use client::{Client, ClientBuilder, EVENT_QUEUE_MAX, PendingSend};
 pub use connection::SENDS_IN_FLIGHT_MAX;
 pub use credentials::Credentials;
@@ -96,7 +99,6 @@ pub use ids::{ClientMessageId, ConversationId, attaching, mentioning, reply, tex
 pub use media::send_file;
 pub use pending::SentMessage;
 pub use range::Range;
-pub use stubs::{BackendRequest, ChatRequest};
 
 /// The generated types of the protocol.
 pub use carillon_proto::{admin as admin_proto, v1 as proto};

@@ -29,8 +29,8 @@ pub(crate) struct Uplink(Arc<Mutex<Option<Instant>>>);
 
 impl Uplink {
     /// Records that a request is being sent. Returns its own time, in whole seconds.
-    pub(crate) fn add(&self, request: &impl prost::Message) -> Duration {
-        let seconds = request.encoded_len() as u64 / UPLINK_BYTES_PER_S;
+    pub(crate) fn add(&self, request_bytes: usize) -> Duration {
+        let seconds = request_bytes as u64 / UPLINK_BYTES_PER_S;
         let time = Duration::from_secs(seconds).min(UPLOAD_TIME_MAX);
         if !time.is_zero() {
             let (now, mut idle_at) = (Instant::now(), self.0.lock());
@@ -111,10 +111,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn delay_is_limited_and_ends() {
         let (uplink, now) = (Uplink::default(), Instant::now());
-        uplink.add(&crate::text("a".repeat(7_000)));
+        uplink.add(7_000);
         assert_eq!(uplink.delay(now), Duration::ZERO);
         for _ in 0..100 {
-            uplink.add(&crate::text("a".repeat(40_000)));
+            uplink.add(40_000);
         }
         let delays = [0, 55, 60].map(|s| uplink.delay(now + Duration::from_secs(s)).as_secs());
         assert_eq!(delays, [8, 5, 0]);

@@ -3,6 +3,7 @@
 //! * [`v1`]: the API for clients and application backends (`carillon.v1`).
 //! * [`admin`]: the API for operators (`carillon.admin.v1`).
 //! * [`internal`]: the protocol between nodes (`carillon.internal.v1`).
+//! * [`client`]: calls over bytes, and the method of each request.
 //! * [`json`]: the JSON encoding of their messages.
 //! * [`limits`]: the limits of requests and responses.
 //! * [`methods`]: the methods and their properties.
@@ -13,6 +14,7 @@
 
 pub mod audit;
 pub mod backoff;
+pub mod client;
 pub mod codec;
 pub mod errors;
 pub mod json;

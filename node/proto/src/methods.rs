@@ -4,7 +4,7 @@
 //!
 //! The macros `chat_methods!`, `backend_methods!`, `moderation_methods!` and `admin_methods!` give
 //! the same list at compile time, without methods whose requests are a stream. The gateway routes
-//! calls with them, and the SDK defines its stubs. `chat_methods!(callback)` expands to:
+//! calls with them, and so does `call_json` of the SDK. `chat_methods!(callback)` expands to:
 //!
 //! ```text
 //! callback! {

@@ -172,13 +172,13 @@ impl ChangePlan {
         // Rules may name the new members, and only the cluster knows the IDs of their nodes.
         let mut joining_ids = Vec::new();
         if request.added_nodes > 0 {
-            joining_ids = client.plan_placement(request.clone()).await?.added_node_ids;
+            joining_ids = client.call(request.clone()).await?.added_node_ids;
         }
         let next = members.settings(&report.cluster, joining_ids.iter().copied().map(NodeId));
         let next = next.map_err(|reason| impossible(&name, &reason))?;
         request.settings = Some(settings::request(&addresses, &answers.settings, &next));
         request.removed_node_ids = members.leaving_nodes.iter().map(|node| node.0).collect();
-        planned.shards = client.plan_placement(request).await?;
+        planned.shards = client.call(request).await?;
         if !planned.shards.rejection.is_empty() {
             return Err(impossible(&name, &planned.shards.rejection));
         }

@@ -8,9 +8,10 @@ use std::time::Duration;
 use carillon_operator_plan::{
     CanaryClients, ClusterSettings, MemberName, NodeId, NodeState, Promotion, RoleChange,
 };
-use carillon_proto::admin::admin_client::AdminClient;
+use carillon_proto::client::{self, AdminRequest, Rpc};
 use carillon_proto::{ACTOR_METADATA_KEY, admin as proto};
 use k8s_openapi::jiff::Timestamp;
+use tonic::codegen::Bytes;
 use tonic::metadata::MetadataValue;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Identity};
 use tonic::{Code, Request, Status};
@@ -38,7 +39,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(20);
 pub struct Grpc;
 
 pub struct GrpcAdmin {
-    client: AdminClient<Channel>,
+    channel: Channel,
 }
 
 impl Connect for Grpc {
@@ -56,10 +57,9 @@ impl Connect for Grpc {
     /// does not know earlier whether the server accepted its certificate.
     async fn prove(&self, endpoint: &Endpoint, credentials: &Credentials) -> Result<(), String> {
         let asked = async {
-            let mut client = AdminClient::new(channel(endpoint, credentials, CALL_TIMEOUT).await?);
-            let asked = client
-                .get_cluster(request(proto::GetClusterRequest {}))
-                .await;
+            let channel = channel(endpoint, credentials, CALL_TIMEOUT).await?;
+            let admin = GrpcAdmin { channel };
+            let asked = admin.call(proto::GetClusterRequest {}).await;
             asked.map_err(|status| describe(&status))
         };
         match tokio::time::timeout(PROOF_TIMEOUT, asked).await {
@@ -103,18 +103,16 @@ async fn reach(
     credentials: &Credentials,
     call_timeout: Duration,
 ) -> Result<GrpcAdmin, String> {
-    let mut client = AdminClient::new(channel(endpoint, credentials, call_timeout).await?);
-    let asked = client
-        .get_cluster(request(proto::GetClusterRequest {}))
-        .await;
+    let channel = channel(endpoint, credentials, call_timeout).await?;
+    let admin = GrpcAdmin { channel };
+    let asked = admin.call(proto::GetClusterRequest {}).await;
     let cluster = asked.map_err(|status| status.message().to_owned())?;
-    let cluster = cluster.into_inner();
     // This node has just joined, or is creating the cluster. Its answer would look like a cluster
     // without nodes.
     if cluster.nodes == 0 {
         return Err("the node does not know its cluster yet".to_owned());
     }
-    Ok(GrpcAdmin { client })
+    Ok(admin)
 }
 
 async fn channel(
@@ -154,8 +152,8 @@ fn describe(error: &dyn std::error::Error) -> String {
     text
 }
 
-fn request<T>(message: T) -> Request<T> {
-    let mut request = Request::new(message);
+fn request(message: &impl Rpc) -> Request<Bytes> {
+    let mut request = Request::new(message.encoded());
     let metadata = request.metadata_mut();
     metadata.insert(
         ACTOR_METADATA_KEY,
@@ -164,25 +162,30 @@ fn request<T>(message: T) -> Request<T> {
     request
 }
 
-fn admin_error(status: Status) -> AdminError {
-    let message = status.message().to_owned();
-    match status.code() {
-        Code::FailedPrecondition
-        | Code::InvalidArgument
-        | Code::NotFound
-        | Code::PermissionDenied
-        | Code::Unauthenticated => AdminError::Rejected(message),
-        _ => AdminError::Unreachable(message),
+impl From<Status> for AdminError {
+    fn from(status: Status) -> Self {
+        let message = status.message().to_owned();
+        match status.code() {
+            Code::FailedPrecondition
+            | Code::InvalidArgument
+            | Code::NotFound
+            | Code::PermissionDenied
+            | Code::Unauthenticated => AdminError::Rejected(message),
+            _ => AdminError::Unreachable(message),
+        }
     }
 }
 
 impl GrpcAdmin {
+    /// Makes a call, within the timeout of the channel. The next reconciliation is the retry.
+    async fn call<R: AdminRequest>(&self, message: R) -> Result<R::Response, Status> {
+        let response = client::unary(self.channel.clone(), R::PATH, request(&message)).await?;
+        client::decode::<R>(response)
+    }
+
     async fn cluster_settings(&self) -> Result<proto::ClusterSettings, AdminError> {
-        let mut client = self.client.clone();
-        let answer = client
-            .get_cluster_settings(request(proto::GetClusterSettingsRequest {}))
-            .await;
-        let settings = answer.map_err(admin_error)?.into_inner().settings;
+        let answer = self.call(proto::GetClusterSettingsRequest {}).await;
+        let settings = answer?.settings;
         Ok(settings.unwrap_or_default())
     }
 }
@@ -195,17 +198,11 @@ impl Admin for GrpcAdmin {
     ) -> Result<ClusterReport, AdminError> {
         // First, so that no other answer is older than the settings.
         let settings = self.cluster_settings().await;
-        let mut client = self.client.clone();
-        let cluster = client
-            .get_cluster(request(proto::GetClusterRequest {}))
-            .await;
-        let cluster = cluster.map_err(admin_error)?.into_inner();
-        let nodes = client.list_nodes(request(proto::ListNodesRequest {})).await;
-        let shards = client
-            .list_shards(request(proto::ListShardsRequest { shard_id: None }))
-            .await;
-        let moves = client.list_moves(request(proto::ListMovesRequest {})).await;
-        let nodes = nodes.map_err(admin_error)?.into_inner().nodes;
+        let cluster = self.call(proto::GetClusterRequest {}).await?;
+        let nodes = self.call(proto::ListNodesRequest {}).await;
+        let shards = self.call(proto::ListShardsRequest { shard_id: None }).await;
+        let moves = self.call(proto::ListMovesRequest {}).await;
+        let nodes = nodes?.nodes;
         let mut drains = BTreeMap::new();
         for node in &nodes {
             let due = report::member(addresses, node).is_some_and(|name| restarts.contains(&name));
@@ -218,29 +215,23 @@ impl Admin for GrpcAdmin {
                 node_id: node.node_id,
                 target_state: target_state.into(),
             };
-            let drain = client
-                .get_drain(request(asked))
-                .await
-                .map_err(admin_error)?;
-            drains.insert(node.node_id, drain.into_inner());
+            let drain = self.call(asked).await?;
+            drains.insert(node.node_id, drain);
         }
         let answers = Answers {
             cluster,
             nodes,
-            shards: shards.map_err(admin_error)?.into_inner().shards,
+            shards: shards?.shards,
             settings: settings?,
-            moves: moves.map_err(admin_error)?.into_inner().moves.len(),
+            moves: moves?.moves.len(),
             drains,
         };
         Ok(report::parse(addresses, &answers))
     }
 
     async fn diagnose(&self) -> Result<Diagnosis, AdminError> {
-        let mut client = self.client.clone();
-        let answer = client
-            .list_problems(request(proto::ListProblemsRequest {}))
-            .await;
-        Ok(problems::parse(answer.map_err(admin_error)?.into_inner()))
+        let answer = self.call(proto::ListProblemsRequest {}).await;
+        Ok(problems::parse(answer?))
     }
 
     async fn set_node_state(
@@ -261,11 +252,7 @@ impl Admin for GrpcAdmin {
             .into(),
             force,
         };
-        let mut client = self.client.clone();
-        client
-            .set_node_state(request(asked))
-            .await
-            .map_err(admin_error)?;
+        self.call(asked).await?;
         Ok(())
     }
 
@@ -283,31 +270,24 @@ impl Admin for GrpcAdmin {
             managed: true,
             expires_at_ms: 0,
         });
-        let mut client = self.client.clone();
-        let asked = request(proto::SetCanaryRequest { canary, duration_s });
-        client.set_canary(asked).await.map_err(admin_error)?;
+        let asked = proto::SetCanaryRequest { canary, duration_s };
+        self.call(asked).await?;
         Ok(())
     }
 
     async fn clear_canary(&self) -> Result<(), AdminError> {
-        let mut client = self.client.clone();
-        let asked = request(proto::SetCanaryRequest::default());
-        client.set_canary(asked).await.map_err(admin_error)?;
+        let asked = proto::SetCanaryRequest::default();
+        self.call(asked).await?;
         Ok(())
     }
 
     async fn remove_node(&self, node: NodeId) -> Result<(), AdminError> {
-        let mut client = self.client.clone();
         let asked = proto::RemoveNodeRequest { node_id: node.0 };
-        client
-            .remove_node(request(asked))
-            .await
-            .map_err(admin_error)?;
+        self.call(asked).await?;
         Ok(())
     }
 
     async fn change_role(&self, change: RoleChange) -> Result<(), AdminError> {
-        let mut client = self.client.clone();
         let done = match change {
             RoleChange::Promote(promotion) => {
                 let mode = match promotion {
@@ -315,22 +295,19 @@ impl Admin for GrpcAdmin {
                     Promotion::Failover => proto::PromotionMode::Failover,
                 };
                 let asked = proto::PromoteRequest { mode: mode.into() };
-                client.promote(request(asked)).await.map(drop)
+                self.call(asked).await.map(drop)
             }
             RoleChange::CancelPromotion => {
                 let asked = proto::CancelPromotionRequest {};
-                client.cancel_promotion(request(asked)).await.map(drop)
+                self.call(asked).await.map(drop)
             }
-            RoleChange::Demote => client
-                .demote(request(proto::DemoteRequest {}))
-                .await
-                .map(drop),
+            RoleChange::Demote => self.call(proto::DemoteRequest {}).await.map(drop),
             RoleChange::CancelDemotion => {
                 let asked = proto::CancelDemotionRequest::default();
-                client.cancel_demotion(request(asked)).await.map(drop)
+                self.call(asked).await.map(drop)
             }
         };
-        done.map_err(admin_error)
+        Ok(done?)
     }
 
     async fn update_cluster_settings(
@@ -338,21 +315,14 @@ impl Admin for GrpcAdmin {
         addresses: &MemberAddresses<'_>,
         next: &ClusterSettings,
     ) -> Result<(), AdminError> {
-        let mut client = self.client.clone();
         let asked = settings::request(addresses, &self.cluster_settings().await?, next);
-        client
-            .update_cluster_settings(request(asked))
-            .await
-            .map_err(admin_error)?;
+        self.call(asked).await?;
         Ok(())
     }
 
     async fn join_token(&self) -> Result<String, AdminError> {
-        let mut client = self.client.clone();
-        let answer = client
-            .get_join_token(request(proto::GetJoinTokenRequest {}))
-            .await;
-        match answer.map_err(admin_error)?.into_inner().join_token {
+        let answer = self.call(proto::GetJoinTokenRequest {}).await;
+        match answer?.join_token {
             none if none.is_empty() => Err(AdminError::Rejected(
                 "the cluster does not exist yet".to_owned(),
             )),

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::{Context as _, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use carillon_client::admin_proto::FlushShardRequest;
 use carillon_client::{AdminClient, BackendClient, Client, Credentials, text};
 use carillon_proto::json::{CONTRACT, from_value};
 use carillon_proto::v1;
@@ -435,7 +436,11 @@ pub(super) async fn check_disks_before(
     ensure!(!marked_files(media)?.is_empty(), "no upload has the marker");
     let mut compressed = Vec::new();
     for id in cluster.node_ids() {
-        admin.flush_shard(1, Some(id)).await?;
+        let request = FlushShardRequest {
+            shard_id: 1,
+            node_id: id,
+        };
+        admin.call(request).await?;
         let data = cluster.node(id).data_dir();
         let marked = marked_files(data)?;
         let is_in_log = marked.iter().any(|file| file.starts_with(data.join("log")));

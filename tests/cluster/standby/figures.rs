@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use carillon_client::AdminClient;
-use carillon_client::admin_proto::PromotionMode;
+use carillon_client::admin_proto::{DemoteRequest, PromoteRequest, PromotionMode};
 use carillon_tests::bucket::{BUCKET, Bucket};
 use carillon_tests::harness::{Cluster, ClusterOptions};
 use tokio::time::{Instant, sleep};
@@ -74,7 +74,8 @@ async fn measure(mode: PromotionMode) -> Result<()> {
     if is_failover {
         print_lag(&standby_admin).await?;
     } else {
-        standby_admin.promote(mode).await?;
+        let request = PromoteRequest { mode: mode.into() };
+        standby_admin.call(request).await?;
     }
 
     wait_checkpoint_due(&standby_admin).await?;
@@ -83,9 +84,10 @@ async fn measure(mode: PromotionMode) -> Result<()> {
     let load_s = load_began.elapsed().as_secs_f64();
     if is_failover {
         source.kill_all().await?;
-        standby_admin.promote(mode).await?;
+        let request = PromoteRequest { mode: mode.into() };
+        standby_admin.call(request).await?;
     } else {
-        source_admin.demote().await?;
+        source_admin.call(DemoteRequest {}).await?;
     }
     let addresses = standby.client_addresses();
     while !send(&addresses[0], "first").await? {

@@ -66,7 +66,7 @@ async fn phase(arguments: &BackupArguments, targets: &Targets) -> anyhow::Result
         bytes_per_s_max: arguments.upload_rate * 1_000_000,
         ..proto::CreateBackupRequest::default()
     };
-    let mut progress = admin.create_backup(request).await?;
+    let mut progress = admin.start(request).await?;
     let done = loop {
         let now = progress.next().await?;
         if let Some(done) = now.context("the backup stream ended early")?.done {

@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use carillon_client::admin_proto::{GetTiersRequest, OffloadConversationRequest};
 use carillon_client::proto as v1;
 use carillon_client::{
     AdminClient, Api, BackendClient, Client, ConversationId, Credentials, Range,
@@ -132,11 +133,14 @@ pub async fn run(
     say("offloading messages to the cold tier");
     let began = load.now_ns();
     for room in &rooms {
-        admin.offload_conversation(room.clone()).await?;
+        let request = OffloadConversationRequest {
+            conversation_id: room.to_string(),
+        };
+        admin.call(request).await?;
     }
     let leaving_s = seconds(load.now_ns() - began);
     let beside = load.end().await?;
-    let tiers = admin.get_tiers().await?;
+    let tiers = admin.call(GetTiersRequest {}).await?;
     say("reading");
     let [cold_pages, warm_pages] = pages(arguments, &api, &rooms, &clock, &mut random).await?;
     Ok(ColdTierReport {
@@ -156,7 +160,7 @@ pub async fn run(
 
 /// Returns the size of all shards on the disks of their leaders.
 async fn hot_bytes(admin: &AdminClient) -> anyhow::Result<u64> {
-    let shards = admin.get_tiers().await?.shards;
+    let shards = admin.call(GetTiersRequest {}).await?.shards;
     Ok(shards.iter().map(|shard| shard.hot_bytes).sum())
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use carillon_client::AdminClient;
+use carillon_client::admin_proto::{ListMovesRequest, MergeShardsRequest};
 use clap::Args;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -53,7 +54,11 @@ pub async fn run(arguments: &MergeArguments, targets: &Targets) -> anyhow::Resul
     let (mut merges, mut cancelled) = (0, 0);
     let began: Nanos = load.now_ns();
     for shard in pairs {
-        let merge = admin.merge_shards(shard, false).await;
+        let request = MergeShardsRequest {
+            shard_id: shard,
+            force: false,
+        };
+        let merge = admin.call(request).await;
         let gone = merge.with_context(|| format!("cannot merge shard {shard}"))?;
         if ended(&admin, shard, gone.absorbed_shard_id, arguments.timeout).await? {
             merges += 1
@@ -79,7 +84,7 @@ async fn ended(
 ) -> anyhow::Result<bool> {
     let deadline = Instant::now() + timeout;
     loop {
-        if let Ok(moves) = admin.list_moves().await
+        if let Ok(moves) = admin.call(ListMovesRequest {}).await
             && moves.merges.iter().all(|merge| merge.shard_id != shard)
         {
             let shards = admin.list_shards(None).await;

@@ -152,7 +152,7 @@ async fn settle(admin: &AdminClient, arguments: &MovesArguments) -> anyhow::Resu
     let deadline = Instant::now() + arguments.timeout;
     let mut quiet = 0;
     while quiet < QUIET_POLLS {
-        let moves = admin.list_moves().await;
+        let moves = admin.call(proto::ListMovesRequest {}).await;
         let node = node(admin, arguments.node).await?;
         let settled = moves.is_ok_and(|moves| moves.moves.is_empty())
             && node.replicas == node.replicas_placed;

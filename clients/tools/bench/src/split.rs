@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use carillon_client::AdminClient;
+use carillon_client::admin_proto::SplitShardRequest;
 use clap::Args;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -54,7 +55,12 @@ pub async fn run(arguments: &SplitArguments, targets: &Targets) -> anyhow::Resul
     say(&format!("splitting {} shards", ids.len()));
     let began: Nanos = load.now_ns();
     for shard in ids {
-        let split = admin.split_shard(*shard, None, false).await;
+        let request = SplitShardRequest {
+            shard_id: *shard,
+            slot: None,
+            force: false,
+        };
+        let split = admin.call(request).await;
         let new = split.with_context(|| format!("cannot split shard {shard}"))?;
         let deadline = Instant::now() + arguments.timeout;
         loop {

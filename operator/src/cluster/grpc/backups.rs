@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use carillon_proto::admin as proto;
+use carillon_proto::client::{self, StreamingAdminRequest};
 use tokio::sync::watch;
+use tonic::codegen::Bytes;
 use tonic::{Status, Streaming};
 use tonic_types::StatusExt as _;
 
-use super::{GrpcAdmin, admin_error, connect, request};
+use super::{GrpcAdmin, connect, request};
 use crate::cluster::{AdminError, Credentials, Endpoint};
 
 /// Timeout until the first response of such a call. Keep-alive pings detect a dead member sooner.
@@ -35,7 +37,7 @@ fn store_error(status: Status) -> AdminError {
     if has_reason(&status, "BACKUP_INTERRUPTED") {
         AdminError::BackupInterrupted(status.message().to_owned())
     } else {
-        admin_error(status)
+        status.into()
     }
 }
 
@@ -44,10 +46,14 @@ fn interrupted(why: &str) -> AdminError {
 }
 
 /// The next response of a call; `None` at its end.
-async fn next_answer<T>(answers: &mut Streaming<T>) -> Result<Option<T>, AdminError> {
+async fn next_answer<R: StreamingAdminRequest>(
+    answers: &mut Streaming<Bytes>,
+) -> Result<Option<R::Response>, AdminError> {
     let answer = tokio::time::timeout(SILENCE_MAX, answers.message()).await;
     let answer = answer.map_err(|_| interrupted("the member has reported nothing for an hour"))?;
-    answer.map_err(|status| interrupted(status.message()))
+    answer
+        .and_then(|bytes| bytes.map(client::decode::<R>).transpose())
+        .map_err(|status| interrupted(status.message()))
 }
 
 impl GrpcAdmin {
@@ -59,11 +65,19 @@ impl GrpcAdmin {
         connect(endpoints, credentials, LONG_CALL_TIMEOUT).await
     }
 
+    /// Starts a call that reports its progress.
+    async fn start<R: StreamingAdminRequest>(
+        &self,
+        message: R,
+    ) -> Result<Streaming<Bytes>, Status> {
+        client::server_streaming(self.channel.clone(), R::PATH, request(&message)).await
+    }
+
     /// The ID of the member's cluster.
     pub async fn cluster_id(&self) -> Result<String, AdminError> {
-        let asked = request(proto::GetClusterRequest {});
-        let answer = self.client.clone().get_cluster(asked).await;
-        Ok(answer.map_err(admin_error)?.into_inner().cluster_id)
+        let asked = proto::GetClusterRequest {};
+        let answer = self.call(asked).await;
+        Ok(answer?.cluster_id)
     }
 
     /// Creates or continues a backup. Returns `None` if it was completed before. Dropping the
@@ -80,13 +94,13 @@ impl GrpcAdmin {
             name: name.to_owned(),
             bytes_per_s_max: bytes_per_s_max.unwrap_or_default(),
         };
-        let mut answers = match self.client.clone().create_backup(request(asked)).await {
-            Ok(answers) => answers.into_inner(),
+        let mut answers = match self.start(asked).await {
+            Ok(answers) => answers,
             Err(status) if has_reason(&status, "BACKUP_EXISTS") => return Ok(None),
             Err(status) => return Err(store_error(status)),
         };
         loop {
-            let answer = next_answer(&mut answers).await?;
+            let answer = next_answer::<proto::CreateBackupRequest>(&mut answers).await?;
             let answer = answer.ok_or_else(|| interrupted("the member has stopped"))?;
             if answer.done.is_some() {
                 return Ok(answer.done);
@@ -110,11 +124,11 @@ impl GrpcAdmin {
             cluster_id: cluster_id.to_owned(),
             name: name.to_owned(),
         };
-        let answers = self.client.clone().verify_backup(request(asked)).await;
-        let mut answers = answers.map_err(store_error)?.into_inner();
+        let answers = self.start(asked).await;
+        let mut answers = answers.map_err(store_error)?;
         let (mut problem, mut is_complete) = (None, false);
         // Read on after a problem: the node marks each damaged file, so that it is copied again.
-        while let Some(answer) = next_answer(&mut answers).await? {
+        while let Some(answer) = next_answer::<proto::VerifyBackupRequest>(&mut answers).await? {
             is_complete = answer.files == answer.files_total;
             problem = problem.or(answer.problems.into_iter().next());
         }
@@ -144,8 +158,8 @@ impl GrpcAdmin {
         let asked = proto::ListBackupsRequest {
             store: store.to_owned(),
         };
-        let answer = self.client.clone().list_backups(request(asked)).await;
-        Ok(answer.map_err(store_error)?.into_inner())
+        let answer = self.call(asked).await;
+        answer.map_err(store_error)
     }
 
     /// Deletes a backup, and the files that no other backup needs.
@@ -160,8 +174,8 @@ impl GrpcAdmin {
             cluster_id: cluster_id.to_owned(),
             names: vec![name.to_owned()],
         };
-        let answer = self.client.clone().delete_backups(request(asked)).await;
-        if answer.map_err(store_error)?.get_ref().cleanup_deferred {
+        let answer = self.call(asked).await;
+        if answer.map_err(store_error)?.cleanup_deferred {
             Err(AdminError::CleanupDeferred)
         } else {
             Ok(())

@@ -311,7 +311,7 @@ pub async fn run(
 }
 
 async fn finalize_upgrade(admin: &AdminClient, output: Output) -> anyhow::Result<()> {
-    let answer = admin.finalize_upgrade().await;
+    let answer = admin.call(proto::FinalizeUpgradeRequest {}).await;
     let answer = answer.context("cannot finalize the upgrade")?;
     let version = answer.cluster_version;
     match (output, answer.changed) {
@@ -505,7 +505,11 @@ pub async fn transfer_leader(
     selector: &membership::NodeSelector,
     output: Output,
 ) -> anyhow::Result<()> {
-    let answer = admin.transfer_leader(shard, selector.node).await;
+    let request = proto::TransferLeaderRequest {
+        shard_id: shard,
+        target_node_id: selector.node,
+    };
+    let answer = admin.call(request).await;
     let answer = answer.with_context(|| {
         format!("cannot transfer the leadership of shard {shard} to {selector}")
     })?;
@@ -541,8 +545,9 @@ async fn checksum(
     let mut list = Vec::new();
     let mut consistent = true;
     for shard in shards {
+        let request = proto::ChecksumShardRequest { shard_id: shard };
         let answer = admin
-            .checksum_shard(shard)
+            .call(request)
             .await
             .with_context(|| format!("cannot compute the checksum of shard {shard}"))?;
         consistent &= answer.consistent;
@@ -583,8 +588,12 @@ async fn flush(
     output: Output,
 ) -> anyhow::Result<()> {
     let shard = arguments.shard;
+    let request = proto::FlushShardRequest {
+        shard_id: shard,
+        node_id: arguments.node.unwrap_or(0),
+    };
     let answer = admin
-        .flush_shard(shard, arguments.node)
+        .call(request)
         .await
         .with_context(|| format!("cannot flush shard {shard}"))?;
     let text = format!(

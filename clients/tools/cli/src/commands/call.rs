@@ -1,11 +1,11 @@
 //! `carillon call`: makes any unary call of `carillon.v1`, with JSON in and out.
 
 use anyhow::{Context, ensure};
-use carillon_client::{Api, BackendClient};
-use carillon_proto::json::{CONTRACT, from_value, to_value};
-use carillon_proto::v1::{chat_server, moderation_server};
+use carillon_client::BackendClient;
+use carillon_proto::json::{self, CONTRACT};
 use clap::Args;
-use prost_reflect::{Kind, MethodDescriptor};
+use prost_reflect::prost::Message as _;
+use prost_reflect::{DynamicMessage, Kind, MethodDescriptor};
 use serde_json::Value;
 
 use crate::arguments::Cluster;
@@ -40,24 +40,30 @@ pub async fn run(arguments: CallArguments, cluster: &Cluster) -> anyhow::Result<
     })?;
     check_names(&Kind::Message(method.input()), &request)?;
 
-    let is_chat = method.parent_service().full_name() == chat_server::SERVICE_NAME;
-    let response = if is_chat {
+    let doing = || format!("cannot call {name}");
+    let request = DynamicMessage::deserialize(method.input(), request)
+        .context("the request is invalid")
+        .with_context(doing)?
+        .encode_to_vec()
+        .into();
+
+    let service = method.parent_service().full_name();
+    // The process ends after this call.
+    let path = format!("/{service}/{name}").leak();
+    let response = if service == "carillon.v1.Chat" {
         let user = arguments.user;
         let user = user.with_context(|| format!("{name} needs a user; add --as USER"))?;
-        chat::call(&api(cluster, &user)?, name, request).await
+        api(cluster, &user)?.call_encoded(path, request).await
     } else {
         ensure!(
             arguments.user.is_none(),
             "{name} is a call of the application backend, not of a user; remove --as"
         );
         let client = BackendClient::new(&cluster.endpoints, cluster.credentials()?)?;
-        if method.parent_service().full_name() == moderation_server::SERVICE_NAME {
-            moderation::call(&client, name, request).await
-        } else {
-            backend::call(&client, name, request).await
-        }
+        client.call_encoded(path, request).await
     };
-    let response = response.with_context(|| format!("cannot call {name}"))?;
+    let response = DynamicMessage::decode(method.output(), response.with_context(doing)?)?;
+    let response: Value = serde_json::from_slice(&json::write(&response)?)?;
     Ok(output::json(&response)?)
 }
 
@@ -116,32 +122,4 @@ fn unknown(owner: &str, what: &str, name: &str, known: &[String]) -> anyhow::Err
         format!("use one of these: {}", known.join(", "))
     };
     advised(format!("{owner} has no {what} {name:?}"), advice)
-}
-
-/// Defines `call`, which calls a method by its name, for the type that is named `Client`.
-macro_rules! call_by_name {
-    (unary { $($name:ident($request:ty) -> $response:ty;)* } server_streaming {}) => {
-        pub async fn call(client: &Client, method: &str, request: Value) -> anyhow::Result<Value> {
-            $(if stringify!($name).replace('_', "").eq_ignore_ascii_case(method) {
-                let request: $request = from_value(request).context("the request is invalid")?;
-                return Ok(to_value(&client.call(request).await?));
-            })*
-            unreachable!("{method} is a method of the contract")
-        }
-    };
-}
-
-mod chat {
-    use super::{Api as Client, Context as _, Value, from_value, to_value};
-    carillon_proto::chat_methods!(call_by_name);
-}
-
-mod backend {
-    use super::{BackendClient as Client, Context as _, Value, from_value, to_value};
-    carillon_proto::backend_methods!(call_by_name);
-}
-
-mod moderation {
-    use super::{BackendClient as Client, Context as _, Value, from_value, to_value};
-    carillon_proto::moderation_methods!(call_by_name);
 }

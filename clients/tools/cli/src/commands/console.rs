@@ -2,6 +2,7 @@
 
 use anyhow::Context as _;
 use carillon_client::AdminClient;
+use carillon_client::admin_proto::CreateConsoleLinkRequest;
 use clap::Args;
 use serde_json::json;
 
@@ -38,7 +39,7 @@ pub async fn print_link(
     url: Option<&str>,
     output: Output,
 ) -> anyhow::Result<String> {
-    let created = admin.create_console_link().await;
+    let created = admin.call(CreateConsoleLinkRequest {}).await;
     let created = created.context("cannot create a link to the console")?;
     let base = url.unwrap_or(&created.url).trim_end_matches('/');
     let link = match created.token.as_str() {

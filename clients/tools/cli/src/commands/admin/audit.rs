@@ -45,7 +45,7 @@ pub async fn run(
     };
     let mut all = proto::ListAuditRecordsResponse::default();
     loop {
-        let page = admin.list_audit_records(request.clone()).await;
+        let page = admin.call(request.clone()).await;
         let page = page.context("cannot list the audit records")?;
         request.page_size = request.page_size.saturating_sub(page.records.len() as u32);
         request.page_token.clone_from(&page.next_page_token);

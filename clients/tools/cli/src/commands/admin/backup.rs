@@ -126,7 +126,10 @@ pub async fn run(
         BackupCommand::Create(arguments) => create(admin, store, arguments, output).await?,
         BackupCommand::Status => return status(admin, output).await,
         BackupCommand::List => {
-            let all = admin.list_backups(&store).await;
+            let request = proto::ListBackupsRequest {
+                store: store.clone(),
+            };
+            let all = admin.call(request).await;
             list(&all.context("cannot list the backups")?, output)?;
         }
         BackupCommand::Verify(arguments) => {
@@ -143,7 +146,7 @@ pub async fn run(
 
 /// Shows the last backup and the range of the log archive. Fails if a store cannot be read.
 async fn status(admin: &AdminClient, output: Output) -> anyhow::Result<ExitCode> {
-    let status = admin.get_backup_status().await;
+    let status = admin.call(proto::GetBackupStatusRequest {}).await;
     let status = status.context("cannot get the status of the backups")?;
     let backup = match &status.last_backup {
         Some(backup) => format!(
@@ -252,7 +255,7 @@ async fn attempt(
     bar: &ProgressBar,
     furthest: &mut u32,
 ) -> Result<proto::Backup, ClientError> {
-    let mut progress = admin.create_backup(request.clone()).await?;
+    let mut progress = admin.start(request.clone()).await?;
     loop {
         let Some(now) = progress.next().await? else {
             return Err(ClientError::Unavailable {
@@ -347,7 +350,7 @@ async fn verify(
         name: name.clone(),
     };
     let doing = || format!("cannot read backup {name}");
-    let mut progress = admin.verify_backup(request).await.with_context(doing)?;
+    let mut progress = admin.start(request).await.with_context(doing)?;
     let bar = output::progress_bar(output, 0, "{bar:32} {pos}/{len} files  {eta}");
     // Each response has the numbers so far, but only new problems.
     let mut all = proto::VerifyBackupResponse::default();
@@ -391,7 +394,10 @@ async fn verify(
 
 async fn repair(admin: &AdminClient, store: &str, output: Output) -> anyhow::Result<ExitCode> {
     let doing = "cannot check the whole cold tier; run the command again";
-    let mut progress = admin.repair_segments(store).await.context(doing)?;
+    let request = proto::RepairSegmentsRequest {
+        store: store.to_owned(),
+    };
+    let mut progress = admin.start(request).await.context(doing)?;
     let bar = output::progress_bar(output, 0, "{bar:32} {pos}/{len} segments  {eta}");
     // Each response has the numbers so far, but only new names.
     let mut all = proto::RepairSegmentsResponse::default();
@@ -439,7 +445,10 @@ async fn own(
             known.context("cannot get the cluster's ID")?.cluster_id
         }
     };
-    let mut all = admin.list_backups(store).await?.backups;
+    let request = proto::ListBackupsRequest {
+        store: store.to_owned(),
+    };
+    let mut all = admin.call(request).await?.backups;
     all.retain(|backup| backup.cluster_id == cluster && !backup.unfinished);
     all.sort_by_key(|backup| backup.taken_at_ms);
     Ok(all)
@@ -457,7 +466,7 @@ async fn delete(
         cluster_id: cluster.unwrap_or_default(),
         names: names.clone(),
     };
-    let deleted = admin.delete_backups(request).await;
+    let deleted = admin.call(request).await;
     let deleted = deleted.context("cannot delete all backups; run the command again")?;
     if output == Output::Json {
         let mut value = to_value(&deleted);

@@ -59,7 +59,7 @@ pub(super) async fn run(
                 ..Default::default()
             }),
         };
-        let changed = admin.set_canary(request).await;
+        let changed = admin.call(request).await;
         changed.context("cannot change the canary")?;
         if canary.is_some_and(|canary| canary.managed) {
             output::note(

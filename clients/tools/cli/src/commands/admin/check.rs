@@ -23,7 +23,7 @@ struct Finding {
 }
 
 pub async fn run(admin: &AdminClient, output: Output) -> anyhow::Result<ExitCode> {
-    let diagnosis = admin.list_problems().await;
+    let diagnosis = admin.call(proto::ListProblemsRequest {}).await;
     let problems = diagnosis.context("cannot list the problems")?.problems;
     let shards = admin.list_shards(None).await;
     let shards = shards.context("cannot list the shards")?;
@@ -102,7 +102,10 @@ async fn compare(
             ));
             continue;
         }
-        match admin.checksum_shard(shard.shard_id).await {
+        let request = proto::ChecksumShardRequest {
+            shard_id: shard.shard_id,
+        };
+        match admin.call(request).await {
             Ok(answer) if answer.consistent => {}
             Ok(answer) if answer.replicas.len() < shard.replicas.len() => {
                 let (said, all) = (answer.replicas.len(), shard.replicas.len());

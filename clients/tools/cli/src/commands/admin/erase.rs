@@ -63,7 +63,7 @@ pub async fn run(
             printable(&user)
         )
     };
-    let mut progress = admin.erase_user(request).await.with_context(doing)?;
+    let mut progress = admin.start(request).await.with_context(doing)?;
     let bar = output::progress_bar(output, SLOTS.into(), "{bar:32} {percent}%  {msg}");
     let mut last = proto::EraseUserResponse::default();
     while let Some(now) = progress.next().await.with_context(doing)? {

@@ -36,7 +36,7 @@ pub async fn metrics(
         since_ms: 0,
         node_id: arguments.node.unwrap_or(0),
     };
-    let history = admin.get_metric_history(request).await;
+    let history = admin.call(request).await;
     let history = history.context("cannot get the metric history")?;
     if output == Output::Json {
         return Ok(output::json(&to_value(&history))?);
@@ -79,7 +79,7 @@ pub async fn load(
         slots_per_cell: 0,
         shard_id: arguments.shard.unwrap_or(0),
     };
-    let load = admin.get_load(request).await;
+    let load = admin.call(request).await;
     let load = load.context("cannot get the load")?;
     if output == Output::Json {
         return Ok(output::json(&to_value(&load))?);

@@ -277,8 +277,11 @@ fn print_state(
 }
 
 pub async fn remove_node(admin: &AdminClient, node: u64, output: Output) -> anyhow::Result<()> {
-    let changed = admin.remove_node(node).await;
-    let changed = changed.with_context(|| format!("cannot remove node {node}"))?;
+    let request = proto::RemoveNodeRequest { node_id: node };
+    let changed = admin.call(request).await;
+    let changed = changed
+        .with_context(|| format!("cannot remove node {node}"))?
+        .changed;
     match output {
         Output::Table if changed => output::line(&format!("removed node {node}"))?,
         Output::Table => output::line(&format!("node {node} was already removed"))?,
@@ -293,9 +296,15 @@ pub async fn join_token(
     output: Output,
 ) -> anyhow::Result<()> {
     let token = if arguments.rotate {
-        admin.rotate_join_token().await
+        admin
+            .call(proto::RotateJoinTokenRequest {})
+            .await
+            .map(|response| response.join_token)
     } else {
-        admin.get_join_token().await
+        admin
+            .call(proto::GetJoinTokenRequest {})
+            .await
+            .map(|response| response.join_token)
     };
     let token = token.context("cannot get the join token")?;
     let response = proto::GetJoinTokenResponse { join_token: token };
@@ -304,7 +313,7 @@ pub async fn join_token(
 
 /// Shows the replicas that are being moved.
 pub async fn moves(admin: &AdminClient, output: Output) -> anyhow::Result<()> {
-    let answer = admin.list_moves().await;
+    let answer = admin.call(proto::ListMovesRequest {}).await;
     let answer = answer.context("cannot list the moves")?;
     if output == Output::Json {
         return Ok(output::json(&to_value(&answer))?);
@@ -397,8 +406,8 @@ pub fn sent(running: &proto::Move) -> String {
 }
 
 pub async fn events(admin: &AdminClient, output: Output) -> anyhow::Result<()> {
-    let events = admin.list_events().await;
-    let events = events.context("cannot list the events")?;
+    let events = admin.call(proto::ListEventsRequest {}).await;
+    let events = events.context("cannot list the events")?.events;
     if output == Output::Json {
         return Ok(output::json(&to_value(&proto::ListEventsResponse {
             events,

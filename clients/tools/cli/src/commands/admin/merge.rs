@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use carillon_client::AdminClient;
+use carillon_client::admin_proto::{CancelMergeRequest, ListMovesRequest, MergeShardsRequest};
 use carillon_proto::json::to_value;
 use clap::Args;
 use tokio::time::{Instant, sleep};
@@ -59,7 +60,11 @@ pub async fn run(
         return cancel(admin, arguments.shard, output).await;
     }
     let shard = arguments.shard;
-    let merge = admin.merge_shards(shard, arguments.force).await;
+    let request = MergeShardsRequest {
+        shard_id: shard,
+        force: arguments.force,
+    };
+    let merge = admin.call(request).await;
     let merge = merge.with_context(|| format!("cannot merge shard {shard}"))?;
     warn(&merge.warnings)?;
     let gone = merge.absorbed_shard_id;
@@ -100,7 +105,7 @@ async fn wait(
     loop {
         // Query the moves first: if the merge completes between both calls, the list of shards
         // already shows it.
-        let moves = admin.list_moves().await;
+        let moves = admin.call(ListMovesRequest {}).await;
         let shards = admin.list_shards(None).await;
         if let (Ok(shards), Ok(moves)) = (shards, moves) {
             if shards.iter().all(|known| known.shard_id != gone) {
@@ -120,7 +125,8 @@ async fn wait(
 }
 
 async fn cancel(admin: &AdminClient, shard: u32, output: Output) -> anyhow::Result<ExitCode> {
-    let cancelled = admin.cancel_merge(shard).await;
+    let request = CancelMergeRequest { shard_id: shard };
+    let cancelled = admin.call(request).await;
     let cancelled =
         cancelled.with_context(|| format!("cannot cancel the merge of shard {shard}"))?;
     let changed = cancelled.changed;

@@ -26,11 +26,17 @@ impl ClusterResponses {
         let shards = admin.list_shards(None).await;
         let mut shards = shards.context("cannot list the shards")?;
         shards.retain(|shard| shard.shard_id != 0);
-        let moves = admin.list_moves().await.context("cannot list the moves")?;
-        let diagnosis = admin.list_problems().await;
+        let moves = admin
+            .call(proto::ListMovesRequest {})
+            .await
+            .context("cannot list the moves")?;
+        let diagnosis = admin.call(proto::ListProblemsRequest {}).await;
         let diagnosis = diagnosis.context("cannot list the problems")?;
-        let token = admin.get_join_token().await;
-        let join_open = !token.context("cannot get the join token")?.is_empty();
+        let token = admin.call(proto::GetJoinTokenRequest {}).await;
+        let join_open = !token
+            .context("cannot get the join token")?
+            .join_token
+            .is_empty();
         let mut drains = Vec::new();
         for node in nodes.iter().filter(|node| is_draining(node)) {
             // Without a leader of the meta group there is no response. The cluster's health already

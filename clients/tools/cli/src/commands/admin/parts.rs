@@ -55,10 +55,18 @@ impl Part {
                 let shards = admin.list_shards(None).await.with_context(failed)?;
                 to_value(&proto::ListShardsResponse { shards })
             }
-            Self::Moves => to_value(&admin.list_moves().await.with_context(failed)?),
+            Self::Moves => to_value(
+                &admin
+                    .call(proto::ListMovesRequest {})
+                    .await
+                    .with_context(failed)?,
+            ),
             Self::Events => {
-                let events = admin.list_events().await.with_context(failed)?;
-                to_value(&proto::ListEventsResponse { events })
+                let events = admin
+                    .call(proto::ListEventsRequest {})
+                    .await
+                    .with_context(failed)?;
+                to_value(&events)
             }
             Self::Settings => to_value(&admin.get_cluster_settings().await.with_context(failed)?),
         })

@@ -49,7 +49,7 @@ pub async fn dry_run(
     change: proto::PlanPlacementRequest,
     output: Output,
 ) -> anyhow::Result<()> {
-    let plan = admin.plan_placement(change).await;
+    let plan = admin.call(change).await;
     let plan = plan.context("cannot plan the change")?;
     if !plan.rejection.is_empty() {
         let why = anyhow::Error::msg(format::printable(&plan.rejection));

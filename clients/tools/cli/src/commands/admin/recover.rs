@@ -56,7 +56,8 @@ pub async fn run(
     output: Output,
 ) -> anyhow::Result<()> {
     let shard = arguments.shard;
-    let recovery = admin.plan_shard_recovery(shard).await;
+    let request = proto::PlanShardRecoveryRequest { shard_id: shard };
+    let recovery = admin.call(request).await;
     let recovery = recovery.with_context(|| format!("cannot get the replicas of shard {shard}"))?;
     if !arguments.unsafely {
         return show(shard, &recovery, output);
@@ -77,8 +78,13 @@ pub async fn run(
             format!("the name is {:?}", recovery.confirmation),
         ));
     }
+    let request = proto::RecoverShardRequest {
+        shard_id: shard,
+        survivor_replica_id: recovery.survivor_replica_id,
+        confirmation: typed,
+    };
     let answer = admin
-        .recover_shard(shard, recovery.survivor_replica_id, &typed)
+        .call(request)
         .await
         .with_context(|| format!("cannot recover shard {shard}"))?;
     let text = format!(
@@ -182,11 +188,15 @@ async fn unavailable(admin: &AdminClient) -> anyhow::Result<Vec<proto::ShardStat
 /// Starts the recoveries that are possible now. Fails while a shard has no quorum.
 async fn recover_all(admin: &AdminClient, down: &[u64]) -> anyhow::Result<()> {
     let recover = async |shard| {
-        let plan = admin.plan_shard_recovery(shard).await?;
+        let request = proto::PlanShardRecoveryRequest { shard_id: shard };
+        let plan = admin.call(request).await?;
         anyhow::ensure!(plan.blockers.is_empty(), plan.blockers.join("; "));
-        admin
-            .recover_shard(shard, plan.survivor_replica_id, &plan.confirmation)
-            .await?;
+        let request = proto::RecoverShardRequest {
+            shard_id: shard,
+            survivor_replica_id: plan.survivor_replica_id,
+            confirmation: plan.confirmation,
+        };
+        admin.call(request).await?;
         Err(anyhow::anyhow!("shard {shard} has no leader yet"))
     };
     let shards = unavailable(admin).await?;

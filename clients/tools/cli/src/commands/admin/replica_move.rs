@@ -66,7 +66,7 @@ pub async fn run(
         target_node_id: to,
         force: arguments.force,
     };
-    let started = admin.move_replica(request).await;
+    let started = admin.call(request).await;
     let started = started.with_context(|| format!("cannot move shard {shard}"))?;
     warn(&started.warnings)?;
     let outcome = wait(admin, request, started.move_id, arguments.timeout, output).await;
@@ -101,7 +101,7 @@ async fn wait(
     let deadline = Instant::now() + timeout;
     let bar = output::progress_bar(output, 0, "{msg}");
     let outcome = loop {
-        if let Ok(answer) = admin.list_moves().await {
+        if let Ok(answer) = admin.call(proto::ListMovesRequest {}).await {
             if let Some(running) = answer.moves.iter().find(|one| one.move_id == move_id) {
                 bar.set_message(move_line(running));
             } else if let Ok(shards) = admin.list_shards(Some(request.shard_id)).await {
@@ -123,7 +123,8 @@ async fn wait(
 }
 
 async fn cancel(admin: &AdminClient, shard: u32, output: Output) -> anyhow::Result<ExitCode> {
-    let cancelled = admin.cancel_move(shard).await;
+    let request = proto::CancelMoveRequest { shard_id: shard };
+    let cancelled = admin.call(request).await;
     let cancelled =
         cancelled.with_context(|| format!("cannot cancel the move of shard {shard}"))?;
     let text = if cancelled.changed {

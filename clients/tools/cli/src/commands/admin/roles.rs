@@ -117,7 +117,7 @@ pub async fn promote(
     output: Output,
 ) -> anyhow::Result<()> {
     if arguments.cancel {
-        let cancelled = admin.cancel_promotion().await;
+        let cancelled = admin.call(proto::CancelPromotionRequest {}).await;
         cancelled.context("cannot cancel the promotion")?;
         return show(&wait(admin, output, |_| true).await, output);
     }
@@ -126,7 +126,8 @@ pub async fn promote(
     } else {
         PromotionMode::Switchover
     };
-    let requested = admin.promote(mode).await;
+    let request = proto::PromoteRequest { mode: mode.into() };
+    let requested = admin.call(request).await;
     requested.context("cannot promote the standby")?;
     if output == Output::Table {
         output::note(
@@ -156,7 +157,10 @@ pub async fn demote(
         let cancelled = cancel_demotion(admin, arguments).await;
         cancelled.context("cannot cancel the demotion")?;
     } else {
-        admin.demote().await.context("cannot demote the cluster")?;
+        admin
+            .call(proto::DemoteRequest {})
+            .await
+            .context("cannot demote the cluster")?;
     }
     let cluster = wait(admin, output, is_settled).await;
     match &cluster.demotion {
@@ -179,7 +183,7 @@ async fn cancel_demotion(admin: &AdminClient, arguments: &DemoteArguments) -> an
         force: arguments.force,
         standby_deleted: arguments.standby_deleted,
     };
-    if admin.cancel_demotion(request).await?.claim_ignored {
+    if admin.call(request).await?.claim_ignored {
         let warning = if arguments.standby_deleted {
             "the changes in the cluster that had taken over are lost; if it still runs, both \
              clusters accept writes"
@@ -219,7 +223,11 @@ async fn wait(
                 return cluster;
             }
             Ok(cluster) => {
-                let problems = admin.list_problems().await.unwrap_or_default().problems;
+                let problems = admin
+                    .call(proto::ListProblemsRequest {})
+                    .await
+                    .unwrap_or_default()
+                    .problems;
                 let problems = problems.iter().map(|problem| printable(&problem.message));
                 let lines: Vec<String> = role_line(&cluster).into_iter().chain(problems).collect();
                 lines.join("; ")

@@ -124,7 +124,11 @@ impl NodeRestart<'_> {
             Ok((!drain.done).then_some(left).into_iter().collect())
         })
         .await?;
-        let restart = self.admin.restart_node(node, before.boot_id).await;
+        let request = proto::RestartNodeRequest {
+            node_id: node,
+            boot_id: before.boot_id,
+        };
+        let restart = self.admin.call(request).await;
         restart.with_context(|| format!("cannot restart node {node}; it stays drained"))?;
         self.wait("waiting for its restart", async || {
             let nodes = self.admin.list_nodes().await?;

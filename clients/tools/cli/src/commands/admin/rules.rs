@@ -114,7 +114,7 @@ pub async fn run(
         };
         return placement::dry_run(admin, change, output).await;
     }
-    let updated = admin.update_cluster_settings(change).await;
+    let updated = admin.call(change).await;
     let updated = updated.context("cannot change the rules")?;
     placement::warn(&updated.warnings)?;
     let text = format!("{done}; follow the progress with `carillon admin status`");

@@ -144,7 +144,7 @@ pub async fn run(
         let settings = admin.get_cluster_settings().await;
         settings.context("cannot read the cluster settings")?
     } else {
-        let updated = admin.update_cluster_settings(change).await;
+        let updated = admin.call(change).await;
         let updated = updated.context("cannot change the cluster settings")?;
         placement::warn(&updated.warnings)?;
         placement::warn(&warnings)?;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use carillon_client::AdminClient;
+use carillon_client::admin_proto::SplitShardRequest;
 use carillon_proto::json::to_value;
 use clap::Args;
 use tokio::time::{Instant, sleep};
@@ -45,9 +46,12 @@ pub async fn run(
 ) -> anyhow::Result<ExitCode> {
     let shard = arguments.shard;
     let started = Instant::now();
-    let split = admin
-        .split_shard(shard, arguments.slot, arguments.force)
-        .await;
+    let request = SplitShardRequest {
+        shard_id: shard,
+        slot: arguments.slot,
+        force: arguments.force,
+    };
+    let split = admin.call(request).await;
     let split = split.with_context(|| format!("cannot split shard {shard}"))?;
     warn(&split.warnings)?;
     let done = loop {

@@ -39,7 +39,11 @@ pub async fn abandon(
             "repeat the segment's name after --confirm",
         ));
     }
-    let lost = admin.abandon_segment(&segment, confirm.is_none()).await;
+    let request = proto::AbandonSegmentRequest {
+        segment: segment.clone(),
+        dry_run: confirm.is_none(),
+    };
+    let lost = admin.call(request).await;
     let lost = lost.context("cannot handle all messages of the segment; run the command again")?;
     if output == Output::Json {
         return Ok(output::json(&to_value(&lost))?);
@@ -65,7 +69,7 @@ pub async fn abandon(
 /// Shows the size of each shard in each tier.
 pub async fn show(admin: &AdminClient, output: Output) -> anyhow::Result<()> {
     let tiers = admin
-        .get_tiers()
+        .call(proto::GetTiersRequest {})
         .await
         .context("cannot get the usage of the shards")?;
     if output == Output::Json {
@@ -108,8 +112,13 @@ pub async fn offload(
     output: Output,
 ) -> anyhow::Result<()> {
     let OffloadArguments { conversation } = arguments;
-    let moved = admin.offload_conversation(conversation.as_str()).await;
-    let moved = moved.with_context(|| format!("cannot offload messages of {conversation}"))?;
+    let request = proto::OffloadConversationRequest {
+        conversation_id: conversation.clone(),
+    };
+    let moved = admin.call(request).await;
+    let moved = moved
+        .with_context(|| format!("cannot offload messages of {conversation}"))?
+        .messages;
     match output {
         Output::Json => output::json(&to_value(&proto::OffloadConversationResponse {
             messages: moved,

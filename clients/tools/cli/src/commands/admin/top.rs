@@ -90,7 +90,10 @@ pub async fn run(
             _ = tokio::signal::ctrl_c() => return Ok(()),
         }
         let nodes = admin.list_nodes().await.context("cannot list the nodes")?;
-        let moves = admin.list_moves().await.context("cannot list the moves")?;
+        let moves = admin
+            .call(proto::ListMovesRequest {})
+            .await
+            .context("cannot list the moves")?;
         let now = Instant::now();
         let rates: BTreeMap<u64, Rates> = nodes
             .iter()

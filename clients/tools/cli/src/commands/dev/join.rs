@@ -9,6 +9,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use carillon_client::AdminClient;
+use carillon_client::admin_proto::GetJoinTokenRequest;
 
 use super::layout::{self, Layout, NodePlan};
 use super::processes::Processes;
@@ -32,12 +33,16 @@ pub async fn run(dir: &Path, fresh: bool, output: Output) -> anyhow::Result<Exit
     let plans = layout::plan(&layout, dir);
     let endpoints: Vec<String> = plans.iter().map(NodePlan::client_address).collect();
     let admin = AdminClient::new(&endpoints)?;
-    let token = admin.get_join_token().await.with_context(|| {
-        format!(
-            "cannot get the join token of the cluster in {}",
-            dir.display()
-        )
-    })?;
+    let token = admin
+        .call(GetJoinTokenRequest {})
+        .await
+        .with_context(|| {
+            format!(
+                "cannot get the join token of the cluster in {}",
+                dir.display()
+            )
+        })?
+        .join_token;
     let peers: Vec<String> = plans.iter().map(NodePlan::peer_address).collect();
     let joining = next(&layout, dir, fresh)?;
     let mut plans = [joining.plan];

@@ -1,0 +1,44 @@
+//! The methods that take longer than the usual time limits.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use carillon_proto::client::Rpc as _;
+use carillon_proto::{admin, v1};
+use prost::Message as _;
+
+/// Returns the time by which a request extends the limits of its call and of each attempt.
+pub(crate) fn extra_time(path: &str, request: &Bytes) -> Duration {
+    let seconds = match path {
+        v1::SyncRequest::PATH => {
+            let sync = v1::SyncRequest::decode(request.clone()).unwrap_or_default();
+            return Duration::from_millis(sync.wait_ms.into());
+        }
+        // A node waits up to 12 s for a provider.
+        v1::TestPushTargetsRequest::PATH => 10,
+        // A leadership transfer waits for the new leader, and the audit log asks all shards.
+        admin::TransferLeaderRequest::PATH | admin::ListAuditRecordsRequest::PATH => 10,
+        // A forced cancellation first waits for the claim.
+        admin::CancelDemotionRequest::PATH => 25,
+        // These ask all nodes, and call the placement solver.
+        admin::UpdateClusterSettingsRequest::PATH
+        | admin::PlanPlacementRequest::PATH
+        | admin::MoveReplicaRequest::PATH => 30,
+        // These read or write the whole state of a shard.
+        admin::ChecksumShardRequest::PATH
+        | admin::FlushShardRequest::PATH
+        | admin::RecoverShardRequest::PATH => 60,
+        // These read an object store.
+        admin::GetBackupStatusRequest::PATH
+        | admin::CreateBackupRequest::PATH
+        | admin::ListBackupsRequest::PATH
+        | admin::VerifyBackupRequest::PATH
+        | admin::RepairSegmentsRequest::PATH => 60,
+        // The node copies the conversation, and verifies the copy.
+        admin::OffloadConversationRequest::PATH => 120,
+        // These delete many files or messages.
+        admin::DeleteBackupsRequest::PATH | admin::AbandonSegmentRequest::PATH => 600,
+        _ => 0,
+    };
+    Duration::from_secs(seconds)
+}
