@@ -156,7 +156,7 @@ export function SearchField(props: {
 }) {
   return (
     <input
-      className="carillon-search-index-field"
+      className="carillon-search-field"
       type="search"
       autoComplete="off"
       autoCapitalize="off"

@@ -140,7 +140,7 @@ export function InviteLink({ id, pageUrl = location.origin + location.pathname }
         {link ? (
           <div className="carillon-link">
             <input
-              className="carillon-search-index-field"
+              className="carillon-search-field"
               readOnly
               dir="ltr"
               aria-label={texts.inviteLink}
