@@ -71,7 +71,6 @@ use carillon_search::Attributes;
 use carillon_webhooks::client::WebhookClient;
 use carillon_webhooks::review::Review;
 use carillon_webhooks::transient::TransientEvents;
-use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 
@@ -136,8 +135,8 @@ pub struct GatewayOptions {
     pub media: Option<Arc<Media>>,
     /// The records of these files.
     pub files: Arc<Files>,
-    /// The providers of notifications and the runtime of their connections, if `[push]` is configured.
-    pub providers: Option<(Arc<Providers>, Handle)>,
+    /// The providers of notifications, if `[push]` is configured.
+    pub providers: Option<Arc<Providers>>,
     /// Decides which streams go to other nodes.
     pub scheduler: Scheduler,
 }
@@ -160,7 +159,7 @@ pub struct Gateway {
     accounts: Arc<Accounts>,
     read_marks: Arc<ReadMarks>,
     streams: Arc<Streams>,
-    providers: Option<(Arc<Providers>, Handle)>,
+    providers: Option<Arc<Providers>>,
     /// Each running `TestPushTargets` has a permit.
     push_tests: Semaphore,
     webhook: Option<Arc<WebhookClient>>,
@@ -330,7 +329,7 @@ impl Gateway {
     }
 
     /// The providers of notifications, for calls that need them.
-    fn providers(&self) -> Result<&(Arc<Providers>, Handle), Failure> {
+    fn providers(&self) -> Result<&Arc<Providers>, Failure> {
         self.providers.as_ref().ok_or_else(|| {
             let message = "the cluster sends no notifications; add [push] to its configuration";
             Failure::new(Reason::PushNotConfigured, message)

@@ -74,13 +74,9 @@ impl<E: LogEntry> LogEngine<E> {
             groups: Mutex::new(groups.clone()),
         });
         let writer = Writer::new(Arc::clone(&shared), &options, recovered.files, groups)?;
-        let on_start = options.on_writer_start;
         let writer = std::thread::Builder::new()
             .name("carillon-log".to_owned())
-            .spawn(move || {
-                on_start();
-                writer.run()
-            })
+            .spawn(move || writer.run())
             .map_err(LogError::io("start the writer thread for", &options.dir))?;
         Ok(LogEngine {
             owner: Arc::new(Owner {

@@ -45,8 +45,6 @@ pub struct LogOptions {
     pub recycled_segments_max: usize,
     /// Opens the log even if it has lost durable batches at its end. Default false.
     pub accepts_lost_end: bool,
-    /// Called on the thread that writes and syncs, when it starts. Default: does nothing.
-    pub on_writer_start: fn(),
     /// Called when a write or sync fails. The default only logs the error.
     pub on_fatal: FatalHook,
 }
@@ -64,7 +62,6 @@ impl LogOptions {
             garbage_bytes_max: 256 * MIB,
             recycled_segments_max: 2,
             accepts_lost_end: false,
-            on_writer_start: || {},
             on_fatal: Arc::new(|error| tracing::error!(%error, "Raft log failed")),
         }
     }

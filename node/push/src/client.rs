@@ -203,11 +203,8 @@ impl Service<Uri> for Connector {
     }
 }
 
-/// A connection that yields its core before each read and write. Its task handles all requests of a batch
-/// in one poll, and the threads that serve clients would wait for that.
-///
-/// It has no vectored writes. With them, h2 writes each body of 256 bytes or more separately. Without
-/// them, it collects the bodies below 1 KiB.
+/// A connection without vectored writes. With them, h2 writes each body of 256 bytes or more
+/// separately. Without them, it collects the bodies below 1 KiB.
 struct Stream(MaybeHttpsStream<TokioIo<TcpStream>>);
 
 impl Connection for Stream {
@@ -222,7 +219,6 @@ impl Read for Stream {
         context: &mut Context<'_>,
         buffer: ReadBufCursor<'_>,
     ) -> Poll<io::Result<()>> {
-        std::thread::yield_now();
         Pin::new(&mut self.0).poll_read(context, buffer)
     }
 }
@@ -233,7 +229,6 @@ impl Write for Stream {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        std::thread::yield_now();
         Pin::new(&mut self.0).poll_write(context, bytes)
     }
 

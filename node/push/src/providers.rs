@@ -260,24 +260,28 @@ pub struct Permit {
 impl Permit {
     /// Cuts and encrypts a notification, which takes about 0.1 ms, before it returns. The future makes
     /// one attempt. Each request has a timeout. The event of the webhook gets `history_generation`.
-    pub fn send<'a>(
+    pub fn send(
         self,
         notification: &v1::Notification,
-        history_generation: &'a str,
-    ) -> impl Future<Output = PushResult> + use<'a> {
+        history_generation: &str,
+    ) -> impl Future<Output = PushResult> + use<> {
         let payload = Payload::new(&self.target.destination, notification);
-        self.send_payload(payload, notification.created_at_ms, history_generation)
+        self.send_payload(
+            payload,
+            notification.created_at_ms,
+            history_generation.to_owned(),
+        )
     }
 
     async fn send_payload(
         mut self,
         payload: anyhow::Result<Payload>,
         at_ms: i64,
-        generation: &str,
+        generation: String,
     ) -> PushResult {
         let at = clock::now();
         let sent = match payload {
-            Ok(payload) => self.attempt(payload, at_ms, generation).await,
+            Ok(payload) => self.attempt(payload, at_ms, &generation).await,
             Err(error) => Err(SendError::rejected(format!(
                 "cannot encode the notification: {error:#}"
             ))),

@@ -58,11 +58,6 @@ async fn tiered_answer(
     query: &Arc<Query>,
 ) -> Result<Answer, AttemptError> {
     let cold = services.cold.as_ref();
-    let is_background = matches!(
-        **query,
-        Query::NotificationSources(_) | Query::MemberSummaries(_) | Query::NotifiableMembers(_)
-    );
-    let background = services.background.as_ref().filter(|_| is_background);
     // These queries serve many conversations at once, so they leave out lost messages.
     let skips_lost = matches!(
         **query,
@@ -84,8 +79,6 @@ async fn tiered_answer(
         };
         let (mut answer, missing, had) = if is_small {
             read()
-        } else if let Some(background) = background {
-            background.spawn(async { read() }).await.map_err(failed)?
         } else {
             tokio::task::spawn_blocking(read).await.map_err(failed)?
         };

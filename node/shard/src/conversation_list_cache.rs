@@ -9,7 +9,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use carillon_base::background::yielding;
 use carillon_core::UserId;
 use carillon_core::read::{UnreadRows, UserRows, prefetch};
 use carillon_core::view::ReadView;
@@ -121,13 +120,15 @@ impl ConversationListCache {
         result
     }
 
-    /// Like [`Self::unread_rows`] for many users, on a background thread.
+    /// Like [`Self::unread_rows`] for many users, on a blocking thread.
     pub fn unread_rows_of_all(&self, view: &impl ReadView, users: &[&UserId]) -> Vec<UnreadRows> {
         let is_cached = |user: &UserId| self.lists.cached.contains_key(user);
         let prefetched = MemoizingView::new(view);
         let uncached = users.iter().filter(|user| !is_cached(user));
         prefetched.prefetch_ranges(uncached.map(|user| prefetch::rows(user)));
-        let rows = yielding(users).map(|user| self.unread_rows_from(&prefetched, view, user));
+        let rows = users
+            .iter()
+            .map(|user| self.unread_rows_from(&prefetched, view, user));
         rows.collect()
     }
 

@@ -118,8 +118,6 @@ pub struct Services {
     pub tracer: Option<Arc<Tracer>>,
     /// The workers for webhooks and notifications, as far as they are configured.
     pub observers: Observers,
-    /// The threads with a low priority that answer queries for notifications, if they are configured.
-    pub background: Option<tokio::runtime::Handle>,
     /// The worker for due timers.
     pub timers: Timers,
     /// The cold tier, if configured.

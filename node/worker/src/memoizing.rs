@@ -11,12 +11,8 @@ use hashbrown::HashMap;
 
 /// Maximum size of the keys and values that a view holds. It passes further reads on.
 const MEMOIZED_BYTES_MAX: usize = 256 << 10;
-/// Numbers of keys and of ranges after which a prefetch yields its core. Otherwise Linux often takes
-/// the core only at its next tick.
-const KEYS_PER_YIELD: usize = 64;
-const RANGES_PER_YIELD: usize = 8;
-/// The same for the entries of a scan.
-const ENTRIES_PER_YIELD: usize = 256;
+/// Maximum number of keys in one read of a prefetch. So it reads little beyond that size.
+const READ_KEYS_MAX: usize = 64;
 
 /// The start, the end and the direction of a scan.
 type ScanRange = (Vec<u8>, Vec<u8>, bool);
@@ -49,8 +45,7 @@ impl<'a, V: ReadView> MemoizingView<'a, V> {
         keys.sort_unstable();
         let mut values = self.values.borrow_mut();
         values.reserve(keys.len());
-        for chunk in keys.chunks_mut(KEYS_PER_YIELD) {
-            std::thread::yield_now();
+        for chunk in keys.chunks_mut(READ_KEYS_MAX) {
             let found = self
                 .view
                 .get_many(&Vec::from_iter(chunk.iter().map(Vec::as_slice)));
@@ -74,9 +69,6 @@ impl<'a, V: ReadView> MemoizingView<'a, V> {
         self.view.scan_ranges(&bounds, &mut |key, value| {
             while key >= bounds[at].1 {
                 at += 1;
-                if at % RANGES_PER_YIELD == 0 {
-                    std::thread::yield_now();
-                }
             }
             if !self.reserve(key.len() + value.len()) {
                 found.truncate(at);
@@ -121,12 +113,7 @@ impl<V: ReadView> ReadView for MemoizingView<'_, V> {
             return;
         }
         let mut entries = self.reserve(from.len() + to.len()).then(Vec::new);
-        let mut count = 0_usize;
         self.view.scan(from, to, reverse, &mut |key, value| {
-            count += 1;
-            if count.is_multiple_of(ENTRIES_PER_YIELD) {
-                std::thread::yield_now();
-            }
             let flow = f(key, value);
             entries.take_if(|_| flow.is_break() || !self.reserve(key.len() + value.len()));
             if let Some(entries) = &mut entries {

@@ -238,11 +238,8 @@ async fn post(setup: &Setup, senders: &Senders, served: usize) -> Result<()> {
     let (during, ()) = tokio::try_join!(senders.during(all_served), direct)?;
     during.print("meanwhile");
     during.print_slower_than(before.percentile(99) * 2);
-    let factor = during
-        .percentile(99)
-        .div_duration_f64(before.percentile(99));
     let used_s = cpu_s(&setup.cluster)? - before_s;
-    println!("p99 meanwhile / before: {factor:.2}; CPU time of all nodes: {used_s:.1} s");
+    println!("CPU time of all nodes: {used_s:.1} s");
     println!(
         "steal time: {:.1} s before, {:.1} s meanwhile",
         steal_at_post_s - steal_at_start_s,

@@ -207,8 +207,6 @@ replace! {
         match number {
             libc::SYS_futex => to_libc(turn.futex(a as _, b as _, c as _, d as _)),
             libc::SYS_getrandom => Some(turn.random.fill(a as _, b) as c_long),
-            // See `setpriority`.
-            libc::SYS_sched_setattr => Some(0),
             _ => None,
         }
     }

@@ -1,6 +1,6 @@
 //! The keys that the steps of a notification are likely to read.
 //!
-//! A leader fetches them for many users at once, on a background thread. Its commands then find them
+//! A leader fetches them for many users at once, on a blocking thread. Its commands then find them
 //! in the cache, and delay no send. They are only hints: a missing key costs one more read.
 
 use crate::ids::{ConversationId, UserId};

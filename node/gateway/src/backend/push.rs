@@ -13,7 +13,7 @@ use carillon_core::text::Text;
 use carillon_core::{NotificationId, UserId};
 use carillon_proto::v1::{self, notification::Kind};
 use carillon_push::Permit;
-use futures_util::future::{FutureExt as _, join_all, poll_fn, try_join_all};
+use futures_util::future::{join_all, try_join_all};
 use tokio::time::{Instant, timeout};
 
 use crate::PUSH_TESTS_CONCURRENT_MAX;
@@ -46,7 +46,7 @@ impl Call {
         user_id: String,
     ) -> Result<Vec<v1::Device>, Failure> {
         let (gateway, deadline) = (&self.gateway, self.deadline);
-        let (providers, runtime) = gateway.providers()?;
+        let providers = gateway.providers()?;
         let user = UserId::parse(user_id)?;
         let Ok(_turn) = gateway.push_tests.try_acquire() else {
             let (limit, max) = (
@@ -72,14 +72,7 @@ impl Call {
             let permit = providers.reserve_for_test(&user, device, target);
             sends.push(send_within(time_max, permit, &notification, &generation));
         }
-        // Later notifications reuse a connection that the test opens. So its socket and its task must
-        // belong to their runtime, and not to the one that serves clients.
-        let mut sends = join_all(sends);
-        let results = poll_fn(|context| {
-            let _entered = runtime.enter();
-            sends.poll_unpin(context)
-        });
-        let results = results.await;
+        let results = join_all(sends).await;
 
         let (mut devices, mut reports) = (Vec::new(), Vec::new());
         for ((device, mut target), result) in targets.into_iter().zip(results) {

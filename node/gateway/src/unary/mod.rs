@@ -273,7 +273,7 @@ macro_rules! answer {
     ($unary:expr, $request:expr, get_server_info) => {{
         let v1::GetServerInfoRequest {} = $request.into_inner();
         let providers = $unary.gateway.providers.as_ref();
-        let key = providers.map(|(providers, _)| providers.web_push_public_key());
+        let key = providers.map(|providers| providers.web_push_public_key());
         Ok(Response::new(v1::GetServerInfoResponse {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             features: $unary.gateway.features(),

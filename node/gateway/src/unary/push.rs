@@ -24,7 +24,7 @@ impl Call {
         // A deletion needs no `[push]`: the operator may have removed it since the registration.
         let destination = match request.transport {
             Some(_) => {
-                let (providers, _) = self.gateway.providers()?;
+                let providers = self.gateway.providers()?;
                 providers.validate(&request).map_err(target_failure)?
             }
             None if request.public_key.is_empty() && request.auth_secret.is_empty() => None,

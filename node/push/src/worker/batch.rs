@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_base::background::yielding;
 use carillon_base::clock;
 use carillon_base::recent_errors::RecentError;
 use carillon_core::UserId;
@@ -17,6 +16,7 @@ use carillon_proto::v1;
 use carillon_routing::notifications::{Source, Unanswered};
 use carillon_worker::LocalReplica;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::due::Claim;
@@ -88,7 +88,7 @@ impl Notifications {
         let (sources, active) = tokio::join!(self.sources(&all), self.active_devices(&all));
         let worker = self.clone();
         let decide = move || worker.decide(claims, all, sources, active);
-        let mut waiting = self.in_background(decide).await.unwrap_or_default();
+        let mut waiting = spawn_blocking(decide).await.unwrap_or_default();
         let deadline = Instant::now() + PERMIT_WAIT_MAX;
         let mut releases = self.context.providers.watch_releases();
         loop {
@@ -96,12 +96,12 @@ impl Notifications {
                 (self.clone(), replica.clone(), Instant::now() < deadline);
             let reserve = move || {
                 let ready = waiting.extract_if(.., |item| worker.reserve(item, may_wait));
-                let ready = Vec::from_iter(yielding(ready));
+                let ready = Vec::from_iter(ready);
                 let ready = (!ready.is_empty()).then(|| ReadyItems::read(&*shard, ready));
                 (ready, waiting)
             };
             let ready;
-            (ready, waiting) = self.in_background(reserve).await.unwrap_or_default();
+            (ready, waiting) = spawn_blocking(reserve).await.unwrap_or_default();
             if let Some(ready) = ready {
                 tokio::spawn(self.clone().begin(replica.clone(), ready));
             }
@@ -222,39 +222,39 @@ impl Notifications {
             sleep(RETRY_INTERVAL).await;
             return;
         };
-        let worker = self.clone();
-        self.background.spawn(async move {
+        spawn_blocking(move || {
             let mut answers = reply.accepted.into_iter();
             let (badges, mut accepted) = (badges.counts(), Vec::with_capacity(answers.len()));
-            for item in yielding(items) {
+            for item in items {
                 let badge = badges.get(&item.decision.step.user).copied();
                 let claim = take_accepted(item, &mut answers, badge, &names, &mut accepted);
                 claim.finish(replica.reader());
             }
-            let generation = worker.context.cluster.meta().history_generation();
+            let generation = self.context.cluster.meta().history_generation();
             // All are encrypted before the first request, so that the requests share packets.
             let sends = accepted
                 .into_iter()
-                .map(|send| worker.send(send, &generation));
-            FuturesUnordered::from_iter(sends).collect::<()>().await;
+                .map(|send| self.clone().send(send, &generation));
+            tokio::spawn(FuturesUnordered::from_iter(sends).collect::<()>());
         });
     }
 
     /// Encrypts, and returns the future that sends. Each payload needs a new key pair, which takes too
     /// long for the threads that serve clients.
-    fn send(&self, accepted: AcceptedSend, generation: &str) -> impl Future<Output = ()> {
+    fn send(
+        self: Arc<Self>,
+        accepted: AcceptedSend,
+        generation: &str,
+    ) -> impl Future<Output = ()> + use<> {
         let AcceptedSend {
             outgoing,
             permit,
             content,
             entry,
         } = accepted;
-        std::thread::yield_now();
         let request = Box::pin(permit.send(&content, generation));
         async move {
-            std::thread::yield_now();
             let result = request.await;
-            std::thread::yield_now();
             let address = &outgoing.target.destination.address;
             self.context.metrics.count_sent(address, result.outcome);
             if !outgoing.is_clear() {

@@ -7,7 +7,6 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use carillon_base::background::yielding;
 use carillon_base::clock;
 use carillon_core::decision::Pending;
 use carillon_core::keys::{SlotKeys, UserKeys};
@@ -23,8 +22,6 @@ use super::Notifications;
 
 /// Maximum number of slots that are read for one batch. Most slots of a new leader have no job.
 const SLOTS_MAX: usize = 512;
-/// Number of jobs after which a scan yields its core.
-const JOBS_PER_YIELD: usize = 16;
 /// Time after which a slot is read again for a job that was claimed, in milliseconds.
 const RECHECK_MS: i64 = 100;
 
@@ -121,7 +118,7 @@ impl ShardJobs {
         let mut claimed = self.claimed.lock();
         // Each job counts as at least one send.
         let (mut jobs, limit) = (Vec::new(), room.jobs.min(room.sends));
-        for _ in yielding(0..SLOTS_MAX) {
+        for _ in 0..SLOTS_MAX {
             let rest = limit - jobs.len();
             if rest == 0 {
                 break;
@@ -138,7 +135,7 @@ impl ShardJobs {
         }
         let (read_at, view) = (clock::now().max(now), prefetched(reader, &jobs, room.sends));
         let mut found = Claimed::default();
-        for job in yielding(jobs) {
+        for job in jobs {
             if room.sends == 0 {
                 self.release(&job, Some(job.due.at));
                 continue;
@@ -166,12 +163,8 @@ impl ShardJobs {
         limit: usize,
         claimed: &HashSet<Job>,
     ) -> read::DueJobs {
-        let (has_skipped, visited) = (Cell::new(false), Cell::new(0));
+        let has_skipped = Cell::new(false);
         let is_claimed = |job: &Job| {
-            // This includes the first job: the scan has just written the shard's buffered changes.
-            if visited.replace(visited.get() + 1) % JOBS_PER_YIELD == 0 {
-                std::thread::yield_now();
-            }
             let is_claimed = claimed.contains(job);
             has_skipped.set(has_skipped.get() || is_claimed);
             is_claimed

@@ -3,8 +3,8 @@
 //!
 //! The jobs in a shard's state are the source of truth. One task takes the due jobs of all shards
 //! in rounds, by priority, as far as `push.sends_per_s` allows. Without due jobs it sleeps.
-//! The threads that serve clients only pass on small batches. Reads, encryption and requests run on
-//! threads with a low priority, and the node proposes the commands for one shard at a time.
+//! Reads and encryption run on blocking threads, and the node proposes the commands for one shard
+//! at a time.
 //!
 //! Code map:
 //! - `due`: the schedule of a shard, and the claims on its running jobs.
@@ -29,7 +29,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use carillon_base::background::BackgroundRuntime;
 use carillon_base::clock;
 use carillon_base::error::Failure;
 use carillon_config::push::PushConfig;
@@ -41,10 +40,11 @@ use carillon_routing::calls::PeerCalls;
 use carillon_routing::cluster::Cluster;
 use carillon_routing::router::Router;
 use carillon_routing::sessions::Sessions;
-use carillon_worker::{LocalReplica, LocalReplicas, MemoizingView, ShardObserver};
+use carillon_worker::{LocalReplica, LocalReplicas, ShardObserver};
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use self::due::{Claim, Room, ShardJobs};
@@ -94,8 +94,6 @@ pub struct NotificationContext {
 pub struct Notifications {
     context: NotificationContext,
     delays: Delays,
-    /// Reads the store, encrypts, and has the connections to the providers.
-    background: BackgroundRuntime,
     /// The shards that this node leads; none while the cluster is a standby or demoted.
     shards: Mutex<BTreeMap<ShardId, Arc<ShardJobs>>>,
     /// Notified when a job may be due earlier than before.
@@ -116,16 +114,11 @@ type LedShard = (Arc<ShardJobs>, Arc<dyn LocalReplica>);
 
 impl Notifications {
     /// Creates the worker. It sends nothing before [`Self::run`].
-    pub fn new(
-        config: &PushConfig,
-        context: NotificationContext,
-        background: BackgroundRuntime,
-    ) -> Arc<Self> {
+    pub fn new(config: &PushConfig, context: NotificationContext) -> Arc<Self> {
         let millis = |delay: Duration| u32::try_from(delay.as_millis()).unwrap_or(u32::MAX);
         let now = Instant::now();
         Arc::new(Self {
             context,
-            background,
             delays: Delays {
                 delay_ms: millis(config.delay),
                 while_active_ms: millis(config.delay_while_active),
@@ -200,7 +193,7 @@ impl Notifications {
             {
                 let (worker, reader) = (self.clone(), replica.reader().clone());
                 let claim = move || jobs.claim(&worker, &reader, priority, now, room);
-                let Some(claimed) = self.in_background(claim).await else {
+                let Ok(claimed) = spawn_blocking(claim).await else {
                     return;
                 };
                 for claim in claimed.others {
@@ -267,8 +260,7 @@ impl Notifications {
         }
     }
 
-    /// Reads the next steps of a job. It may scan all members, so it takes none of the workers that
-    /// direct notifications need.
+    /// Reads the next steps of a job. It may scan all members.
     async fn read_subpages(
         &self,
         replica: &dyn LocalReplica,
@@ -279,9 +271,8 @@ impl Notifications {
             Priority::Direct | Priority::Group => None,
         };
         let (reader, job) = (replica.reader().clone(), job.clone());
-        // This view yields its core during a long scan.
-        let read = move || read::job_plan(&MemoizingView::new(&reader), &job).map(subpages);
-        self.background.spawn_blocking(read).await.ok()?
+        let read = move || read::job_plan(&reader, &job).map(subpages);
+        spawn_blocking(read).await.ok()?
     }
 
     /// Executes the commands of a plan. The members are told in small parts, each at its time, so
@@ -305,20 +296,6 @@ impl Notifications {
         }
         let deadline = Instant::now() + COMMAND_TIMEOUT;
         router.advance_job(plan, deadline).await
-    }
-
-    /// Runs work that reads the store on a background thread. `None`: the node stops.
-    async fn in_background<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Option<T> {
-        let task = async {
-            std::thread::yield_now();
-            let result = work();
-            std::thread::yield_now();
-            result
-        };
-        self.background.spawn(task).await.ok()
     }
 }
 

@@ -149,7 +149,6 @@ async fn open_checked(
     let store = open_store(config)?;
     let mut log_options = config.log.options(&config.data_dir);
     log_options.accepts_lost_end = accepts_data_loss;
-    log_options.on_writer_start = carillon_base::background::wake_promptly;
     log_options.on_fatal = Arc::new(|error| die(&format!("Raft log: {error}")));
     let log = LogEngine::open(log_options).context("Raft log")?;
     let record = local::read(&store)?;

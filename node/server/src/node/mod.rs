@@ -48,7 +48,6 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use carillon_backup::BackupContext;
 use carillon_backup::{Archive, run_log_archiver, run_roles};
-use carillon_base::background::BackgroundRuntime;
 use carillon_base::clock;
 use carillon_base::disk::{Disk, DiskMonitor};
 use carillon_base::http::bind;
@@ -462,11 +461,6 @@ impl Node {
         let providers = providers
             .transpose()
             .context("configuration section [push]")?;
-        let runtime = push
-            .map(|_| BackgroundRuntime::start("notifications"))
-            .transpose();
-        let runtime = runtime.context("cannot start the threads for notifications")?;
-        let background = runtime.as_deref().cloned();
         let gateway = Gateway::new(GatewayOptions {
             node_id: config.node(),
             limits: limits(&config)?,
@@ -486,7 +480,7 @@ impl Node {
             media: media.clone(),
             files: files.clone(),
             scheduler: scheduler(&config),
-            providers: providers.clone().zip(background.clone()),
+            providers: providers.clone(),
         });
         let cold = config.cold.as_ref();
         let cold = cold.map(|cold| {
@@ -518,8 +512,8 @@ impl Node {
                 webhook_metrics,
             )
         });
-        let notifications = push.zip(providers.clone()).zip(runtime);
-        let notifications = notifications.map(|((push, providers), runtime)| {
+        let notifications = push.zip(providers.clone());
+        let notifications = notifications.map(|(push, providers)| {
             let context = NotificationContext {
                 providers,
                 replicas: replicas.clone(),
@@ -529,7 +523,7 @@ impl Node {
                 sessions: gateway.live(),
                 metrics: NotificationMetrics::register(&mut metrics),
             };
-            Notifications::new(push, context, runtime)
+            Notifications::new(push, context)
         });
         let observers = [
             webhooks
@@ -568,7 +562,6 @@ impl Node {
                 disk_monitor: disk_monitor.clone(),
                 tracer,
                 observers,
-                background,
                 timers,
                 cold,
                 search,

@@ -1,10 +1,9 @@
 //! The queries that prepare notifications: the members with targets, the message, and the unread
-//! counts of large groups. They run on background threads.
+//! counts of large groups.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use carillon_base::background::yielding;
 use carillon_base::convert;
 use carillon_core::keys::UserKeys;
 use carillon_core::notifications::{NotificationKind, SourceQuery, SummaryQuery};
@@ -57,7 +56,7 @@ impl Answerable for internal::NotificationSourcesQuery {
         let (reader, mut previews) = (&MemoizingView::new(reader), Previews::new());
         let queries: Vec<SourceQuery> = all_decoded(&self.queries)?;
         reader.prefetch(queries.iter().flat_map(prefetch::source));
-        for query in yielding(queries) {
+        for query in queries {
             let source = read::notification_source(reader, &query);
             let found = source.map(|source| notification(&query, source, &mut previews));
             answer.notifications.push(found.unwrap_or_default());
@@ -156,7 +155,7 @@ impl Answerable for internal::MemberSummariesQuery {
                 .iter()
                 .flat_map(|query| prefetch::summary(reader, query)),
         );
-        for query in yielding(queries) {
+        for query in queries {
             let (group, user) = (&query.conversation, &query.user);
             let summary = read::large_group_summary(reader, group, user, query.read_seq);
             let encoded = summary.map(|summary| summary.encoded());
