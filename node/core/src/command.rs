@@ -32,7 +32,7 @@ pub use self::batch::{
 pub use self::borrowed::{DeliverRef, SendMessageRef};
 pub use self::feeds::{ChangeFollowers, UpdateFollow};
 pub use self::files::ChangeFile;
-pub use self::filters::{SaveFilters, SpendFilterReportBudget};
+pub use self::filters::SaveFilters;
 pub use self::groups::{
     AddMembers, ChangeGroup, ChangeSupport, CreateGroup, DeclineInvitation, EndGrants, JoinGroup,
     ModerateGroup, RejectJoinRequests, RemoveMembers, SetInviteCode,
@@ -41,9 +41,7 @@ pub use self::messages::{
     AnnotateMessage, ChangeMessage, EraseMessage, EraseTexts, HideMessages, ImportAnnotation,
     ImportMessage, ImportedEdits, SendMessage, UpdateReceipt,
 };
-pub use self::moderation::{
-    CreateReport, EraseFromReport, ModerateMessage, ResolveReport, SpendReportBudget,
-};
+pub use self::moderation::{CreateReport, EraseFromReport, ModerateMessage, ResolveReport};
 pub use self::push::{
     AdvanceJob, BeginNotifications, ChangePushTarget, ClaimPushToken, CompleteNotifications,
     NotifyMembers, ReleasePushToken, SendNotification, SetPushTarget,
@@ -56,8 +54,7 @@ pub use self::shards::{
 pub use self::users::{
     AckCursor, ChangeAccount, ChangeProfile, ChangeRelation, ChangeSchedule, ChangeUserSettings,
     CountInvitations, DeleteDevice, EraseConsentRecords, MarkRead, NotifyHidden, RewindInbox,
-    SpendContactBudget, SpendUploadBudget, UpdateBlocker, UpdateContact, UpdateConversationState,
-    UpdateDevice,
+    SpendBudget, UpdateBlocker, UpdateContact, UpdateConversationState, UpdateDevice,
 };
 use crate::conversation_state::ConversationState;
 use crate::devices::{ConcurrentDevices, DeviceEvent};
@@ -276,7 +273,6 @@ commands! {
         21 AdvanceWebhooks() -> ();
         22 ChangeDeadLetter(event) -> ();
         86 SaveFilters(filters) -> ItemsAccepted;
-        87 SpendFilterReportBudget(spend) -> ();
         96 StoreAuditRecord(record) -> ();
         23 Offload(conversation) -> ();
         24 Rehydrate(conversation) -> ();
@@ -295,17 +291,15 @@ commands! {
         38 MarkRead(user) -> ReadMarked, IS_DEFERRABLE;
         39 ChangeUserSettings(user) -> UserSettings;
         50 SetInviteCode(conversation) -> ();
-        51 SpendContactBudget(user) -> ();
+        51 SpendBudget(user) -> ();
         52 UpdateBlocker(user) -> ();
         53 CountInvitations(user) -> ();
         54 DeclineInvitation(conversation) -> ();
         88 EndGrants(conversation) -> ();
         89 ModerateGroup(conversation) -> GroupChanged;
         55 EraseConsentRecords(owner) -> ();
-        56 SpendUploadBudget(user) -> ();
         70 ChangeFile(file) -> ();
         57 RewindInbox(user) -> ();
-        78 SpendReportBudget(user) -> ();
         79 CreateReport(subject) -> ();
         80 ResolveReport(report) -> Box<Resolution>;
         81 EraseFromReport(report) -> ();

@@ -18,7 +18,8 @@
 //! - [`read`]: queries that do not change the state.
 //! - [`conversation_state`]: a user's own state of a conversation, and changes to it.
 //! - [`contacts`]: contact requests, contacts, blocks, nicknames and tags.
-//! - [`consent`]: who may write to a user or add them, invitations, the budget of new contacts.
+//! - [`consent`]: who may write to a user or add them, and invitations.
+//! - [`budget`]: the daily budgets of new contacts, uploads and reports.
 //! - [`devices`]: device events, and how many devices of a user may be connected.
 //! - [`users`]: profiles and accounts.
 //! - [`names`]: the search for users and groups by name.
@@ -61,6 +62,7 @@ pub mod annotations;
 pub mod apply;
 pub mod audit;
 pub mod batch_context;
+pub mod budget;
 pub mod command;
 pub mod consent;
 pub mod contacts;

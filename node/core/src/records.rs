@@ -33,7 +33,7 @@ use carillon_codec::{Decode, Encode};
 
 pub use self::annotations::{AnnotationRecord, MessageAnnotations, OwnReactions, RevisionRecord};
 pub use self::audit::AuditRecord;
-pub use self::budget::{BudgetRecord, ContactedRecord, RecentGroup, UploadBudgetRecord};
+pub use self::budget::{BudgetRecord, ContactedRecord, RecentGroup};
 pub use self::consent::{BlockedUsers, BlockerRecord};
 pub use self::contacts::{ContactRecord, Relation, Side};
 pub use self::conversation::{
@@ -57,9 +57,7 @@ pub use self::joining::JoinRecord;
 pub use self::notifications::{Attempt, MembersMarker, NotificationRecord, TargetProgress};
 pub use self::offloading::OffloadedRangeRecord;
 pub use self::push::{PushDevices, PushTargetRecord, TokenOwners};
-pub use self::reports::{
-    ReportBudgetRecord, ReportRecord, ReportedMessageRecord, ReporterRecord, StatementRecord,
-};
+pub use self::reports::{ReportRecord, ReportedMessageRecord, ReporterRecord, StatementRecord};
 pub use self::roles::{RoleEpoch, RoleRecord, ShardRole, SourcePosition, SourceShard};
 pub use self::schedule::ScheduledRecord;
 pub use self::support::SupportRecord;
@@ -92,7 +90,7 @@ records! {
     AuthorRecord: "author";
     BlockedUsers: "blocked users";
     BlockerRecord: "blocker", plain: true;
-    BudgetRecord: "budget of new contacts", plain: true;
+    BudgetRecord: "budget";
     ContactRecord: "contact";
     ContactedRecord: "contacted user";
     ConversationHead: "conversation head", plain: true;
@@ -130,7 +128,6 @@ records! {
     ReaderRecord: "reader", plain: true;
     ReferenceRecord: "file reference", plain: true;
     Relation: "relation", plain: true;
-    ReportBudgetRecord: "budget of reports";
     ReportRecord: "report";
     ReportedMessageRecord: "reported message";
     ReporterRecord: "reporter";
@@ -143,7 +140,6 @@ records! {
     StatementRecord: "statement of a reporter";
     SupportRecord: "support";
     TokenOwners: "token owners";
-    UploadBudgetRecord: "budget of uploads", plain: true;
     UserRecord: "user";
     UserSettings: "user settings";
     WebhookRecord: "webhook marker", plain: true;

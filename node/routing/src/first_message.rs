@@ -6,7 +6,8 @@
 
 use carillon_base::convert::chosen_who;
 use carillon_core::CommandError;
-use carillon_core::command::{SendMessage, SendMessageRef, SpendContactBudget};
+use carillon_core::budget::Expense;
+use carillon_core::command::{SendMessage, SendMessageRef, SpendBudget};
 use carillon_core::consent::Who;
 use carillon_proto::internal::SettingsQuery;
 use tokio::time::Instant;
@@ -62,10 +63,10 @@ impl Router {
         if let (Who::Everyone, Some(new_contacts_per_day)) =
             (can_message, rules.new_contacts_per_day)
         {
-            let spend = SpendContactBudget {
+            let spend = SpendBudget {
                 user: message.sender.clone(),
-                others: vec![recipient],
-                new_contacts_per_day,
+                expense: Expense::Contacts(vec![recipient]),
+                per_day: new_contacts_per_day.into(),
             };
             if let Err(error) = self.command(&spend, deadline).await? {
                 return Ok(Err(error));

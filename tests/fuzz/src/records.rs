@@ -39,9 +39,9 @@ const VALUES: &[(&str, Parser)] = round_trips! {
     JoinRecord MemberRecord MessageAnnotations MessageRecord OffloadedRangeRecord OutboxRecord
     InviteCodeRecord OwnerRecord
     OwnReactions ReaderRecord Relation RevisionRecord ScheduledRecord SeqBlock ShardClock
-    SupportRecord UserRecord UserSettings WebhookRecord ContactedRecord UploadBudgetRecord
+    SupportRecord UserRecord UserSettings WebhookRecord ContactedRecord
     IndexedGroupCount
-    ReportRecord ReportedMessageRecord ReporterRecord StatementRecord ReportBudgetRecord
+    ReportRecord ReportedMessageRecord ReporterRecord StatementRecord
     FileRecord ReferenceRecord
     RoleRecord SourceShard PushDevices PushTargetRecord TokenOwners NotificationRecord
     MembersMarker SourceQuery SummaryQuery LargeGroupSummary Question Explanation

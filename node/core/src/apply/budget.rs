@@ -6,129 +6,62 @@
 
 use super::members::distinct;
 use super::{Apply, ApplyContext, count};
-use crate::command::{
-    CountInvitations, SpendContactBudget, SpendFilterReportBudget, SpendReportBudget,
-    SpendUploadBudget,
-};
+use crate::budget::Expense;
+use crate::command::{CountInvitations, SpendBudget};
 use crate::consent::{BUDGET_PERIOD_MS, RECENT_GROUPS_MAX, is_recent, repeat_period_end};
 use crate::error::CommandError;
-use crate::ids::{ConversationId, TimestampMs};
-use crate::keys::{Key, UserKeys};
-use crate::records::{
-    BudgetRecord, ContactedRecord, RecentGroup, ReportBudgetRecord, UploadBudgetRecord,
-};
+use crate::ids::ConversationId;
+use crate::keys::UserKeys;
+use crate::records::{BudgetRecord, ContactedRecord, RecentGroup};
 use crate::view::View;
 
-/// Whether the period that began at `since` still lasts. The clock of a new leader may be behind
-/// that of the old one.
-fn is_current(since: TimestampMs, now: TimestampMs) -> bool {
-    now.0.abs_diff(since.0) < BUDGET_PERIOD_MS as u64
-}
-
-fn period_end(since: TimestampMs) -> TimestampMs {
-    TimestampMs(since.0.saturating_add(BUDGET_PERIOD_MS))
-}
-
-impl Apply for SpendUploadBudget {
-    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
-        let key = UserKeys::new(&self.user).upload_budget();
-        let before = key.get(view);
-        let before = before.filter(|budget| is_current(budget.since, cx.at));
-        if before.is_some_and(|budget| budget.last_upload == self.upload) {
-            return Ok(());
-        }
-        let (since, spent_bytes) =
-            before.map_or((cx.at, 0), |budget| (budget.since, budget.spent_bytes));
-        let budget = UploadBudgetRecord {
-            since,
-            spent_bytes: spent_bytes.saturating_add(self.size_bytes),
-            last_upload: self.upload,
-        };
-        if budget.spent_bytes > self.upload_bytes_per_day {
-            return Err(CommandError::UploadsLimit {
-                max: self.upload_bytes_per_day,
-                until: period_end(since),
-            });
-        }
-        cx.save(view, &key, &budget);
-        Ok(())
-    }
-}
-
-impl Apply for SpendReportBudget {
-    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
-        let key = UserKeys::new(&self.user).report_budget();
-        self.spend(view, cx, key)
-    }
-}
-
-impl Apply for SpendFilterReportBudget {
-    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
-        let key = UserKeys::new(&self.spend.user).filter_report_budget();
-        self.spend.spend(view, cx, key)
-    }
-}
-
-impl SpendReportBudget {
-    fn spend(
-        self,
-        view: &mut impl View,
-        cx: &mut ApplyContext<'_>,
-        key: Key<ReportBudgetRecord>,
-    ) -> Result<(), CommandError> {
-        let last_request = (self.request_id, *self.subject);
-        let (since, spent) = match key
-            .get(view)
-            .filter(|budget| is_current(budget.since, cx.at))
-        {
-            Some(budget) if budget.last_request == last_request => return Ok(()),
-            Some(budget) => (budget.since, budget.spent),
-            None => (cx.at, 0),
-        };
-        if spent >= self.reports_per_day {
-            return Err(CommandError::ReportsLimit {
-                max: self.reports_per_day,
-                until: period_end(since),
-            });
-        }
-        let budget = ReportBudgetRecord {
-            since,
-            spent: spent + 1,
-            last_request,
-        };
-        cx.save(view, &key, &budget);
-        Ok(())
-    }
-}
-
-impl Apply for SpendContactBudget {
+impl Apply for SpendBudget {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         let keys = UserKeys::new(&self.user);
-        let mut strangers = distinct(self.others);
-        strangers.retain(|other| {
-            // With a row, one of the two has sent the other a message or a contact request.
-            let row = keys.rows().key(ConversationId::direct(&self.user, other));
-            *other != self.user
-                && view.get(&keys.contacted().key(other)).is_none()
-                && view.get(&row).is_none()
-        });
-        if strangers.is_empty() {
+        let mut strangers = Vec::new();
+        let price = match &self.expense {
+            Expense::Contacts(others) => {
+                strangers = distinct(others.clone());
+                strangers.retain(|other| {
+                    // With a row, one of the two has sent the other a message or a contact request.
+                    let row = keys.rows().key(ConversationId::direct(&self.user, other));
+                    *other != self.user
+                        && view.get(&keys.contacted().key(other)).is_none()
+                        && view.get(&row).is_none()
+                });
+                strangers.len() as u64
+            }
+            Expense::Upload { size_bytes, .. } => *size_bytes,
+            Expense::Report(..) | Expense::FilterReport(_) => 1,
+        };
+        if price == 0 {
             return Ok(());
         }
-        let budget = keys.budget().get(view);
-        let budget = budget.filter(|budget| is_current(budget.since, cx.at));
-        let mut budget = budget.unwrap_or(BudgetRecord {
-            since: cx.at,
-            spent: 0,
-        });
-        budget.spent = budget.spent.saturating_add(count(strangers.len()));
-        if budget.spent > self.new_contacts_per_day {
-            return Err(CommandError::NewContactsLimit {
-                max: self.new_contacts_per_day,
-                until: period_end(budget.since),
+        let key = keys.budgets().key(self.expense.kind());
+        // The clock of a new leader may be behind that of the old one.
+        let is_current =
+            |budget: &BudgetRecord| cx.at.0.abs_diff(budget.since.0) < BUDGET_PERIOD_MS as u64;
+        let (since, spent) = match key.get(view).filter(is_current) {
+            Some(budget) if budget.last.as_ref() == Some(&self.expense) => return Ok(()),
+            Some(budget) => (budget.since, budget.spent.saturating_add(price)),
+            None => (cx.at, price),
+        };
+        if spent > self.per_day {
+            let until = since.later(BUDGET_PERIOD_MS);
+            let max = u32::try_from(self.per_day).unwrap_or(u32::MAX);
+            return Err(match self.expense {
+                Expense::Contacts(_) => CommandError::NewContactsLimit { max, until },
+                Expense::Upload { .. } => CommandError::UploadsLimit {
+                    max: self.per_day,
+                    until,
+                },
+                Expense::Report(..) | Expense::FilterReport(_) => {
+                    CommandError::ReportsLimit { max, until }
+                }
             });
         }
-        cx.save(view, &keys.budget(), &budget);
+        let last = strangers.is_empty().then_some(self.expense);
+        cx.save(view, &key, &BudgetRecord { since, spent, last });
         for other in &strangers {
             let key = keys.contacted().key(other);
             cx.save(view, &key, &ContactedRecord::default());

@@ -2,7 +2,6 @@
 
 use carillon_codec::{Decode, Encode};
 
-use super::SpendReportBudget;
 use crate::records::FiltersRecord;
 
 /// Replaces the filters, unless they have changed since the proposer has read them. The reply has
@@ -13,12 +12,4 @@ pub struct SaveFilters {
     pub replaces: u64,
     /// The new filters, with a later version.
     pub filters: FiltersRecord,
-}
-
-/// Counts a report of a filter against the user who has caused it. The user's own reports have
-/// another budget, so the user cannot notice it.
-#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
-pub struct SpendFilterReportBudget {
-    /// The report. Its `user` is the reported user.
-    pub spend: SpendReportBudget,
 }

@@ -2,21 +2,8 @@
 
 use carillon_codec::{Decode, Encode};
 
-use crate::ids::{ConversationId, RequestId, Seq, UserId};
+use crate::ids::{ConversationId, Seq, UserId};
 use crate::reports::{ProfileCopy, ReportDecision, ReportId, ReportSubject, Reporter, Statement};
-
-/// Counts a report against its reporter's budget.
-#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
-pub struct SpendReportBudget {
-    /// The reporter.
-    pub user: UserId,
-    /// The request. A retry of the user's last request costs nothing.
-    pub request_id: RequestId,
-    /// What the request reports.
-    pub subject: Box<ReportSubject>,
-    /// The budget.
-    pub reports_per_day: u32,
-}
 
 /// Creates a report and copies its messages, or adds a reporter to the open report of the subject.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]

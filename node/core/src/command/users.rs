@@ -3,6 +3,7 @@
 
 use carillon_codec::{Decode, Encode};
 
+use crate::budget::Expense;
 use crate::consent::RecordOwner;
 use crate::contacts::{ContactChange, RelationChange};
 use crate::conversation_state::{ConversationStateChange, ReadMarker};
@@ -153,30 +154,15 @@ pub struct ChangeUserSettings {
     pub change: UserSettingsChange,
 }
 
-/// Counts the strangers among some users against a user's budget of new contacts. Each user counts
-/// once, so a retry spends nothing.
+/// Counts an expense against the user's budget of its kind.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
-pub struct SpendContactBudget {
-    /// The user who contacts the others.
+pub struct SpendBudget {
+    /// The user.
     pub user: UserId,
-    /// The users who get a first message, a contact request or an invitation, or are added.
-    pub others: Vec<UserId>,
-    /// The budget.
-    pub new_contacts_per_day: u32,
-}
-
-/// Counts a file against a user's budget of uploads. A retry spends nothing, unless another upload
-/// of the user came between.
-#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
-pub struct SpendUploadBudget {
-    /// The user who uploads the file.
-    pub user: UserId,
-    /// The id of the file.
-    pub upload: u128,
-    /// The size for which the file counts, in bytes.
-    pub size_bytes: u64,
-    /// The budget.
-    pub upload_bytes_per_day: u64,
+    /// The expense.
+    pub expense: Expense,
+    /// The budget: a number of strangers, bytes or reports.
+    pub per_day: u64,
 }
 
 /// Counts a group among those to which a user invites each of some others. Each group counts once,

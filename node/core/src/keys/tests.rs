@@ -151,12 +151,10 @@ fn user_keys_keep_their_stored_bytes() {
         "#\x09\x02al\0#\x07",
     );
     check(&keys.settings(), 42, "al\0");
-    check(&keys.budget(), 46, "al\0");
-    check(&keys.filter_report_budget(), 81, "al\0");
+    check(&keys.budgets().key(2_u8), 46, "al\0\x02");
     check(&keys.contacted().key(&bo), 47, "al\0bo");
     check(&keys.blockers().key(&bo), 48, "al\0bo");
     check(&keys.blocked(), 49, "al\0");
-    check(&keys.upload_budget(), 50, "al\0");
     check(&keys.push_devices(), 51, "al\0");
     check(&keys.push_targets().key(&device), 52, "al\0d1");
     let subject = Subject::Conversation(team);
@@ -217,7 +215,6 @@ fn report_keys_keep_their_stored_bytes() {
     check(&keys.statements(number).key(3_u32), 75, "#\x07\0\0\0\x03");
     check(&keys.reports_about(3).key(number), 76, "#\x03#\x07");
     check(&keys.report_webhooks().key(number), 77, "#\x07");
-    assert_layout(&UserKeys::new(&al).report_budget(), al.slot(), 78, "al\0");
     let timer = (at, Timer::DeleteReport(report));
     let key = keys.timers().key(&timer);
     check(&key, 32, "#\x09\x0c\0\0\0\x05#\x07");

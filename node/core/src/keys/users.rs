@@ -9,7 +9,7 @@ use crate::records::{
     BlockedUsers, BlockerRecord, BudgetRecord, ContactRecord, ContactedRecord, ConversationRow,
     CursorRecord, DeviceRecord, DraftRecord, ExpiredRecord, FollowCounts, FollowRecord, InboxEntry,
     InboxRecord, IndexedGroupCount, NotificationRecord, PushDevices, PushTargetRecord,
-    ReportBudgetRecord, ScheduledRecord, SeqBlock, UploadBudgetRecord, UserRecord, WebhookRecord,
+    ScheduledRecord, SeqBlock, UserRecord, WebhookRecord,
 };
 use crate::timers::Timer;
 use crate::user_settings::UserSettings;
@@ -89,20 +89,14 @@ crate::kinds! {
         erase: Keep;
     /// The settings.
     USER_SETTINGS = 42: settings() -> Key<UserSettings>, cached: true, erase: Delete;
-    /// The budget of new contacts.
-    BUDGET = 46: budget() -> Key<BudgetRecord>, erase: Delete;
+    /// The daily budgets, by their kind.
+    BUDGET = 46: budgets() -> Table<u8, BudgetRecord>, erase: Delete;
     /// The other users on whom the user has spent budget.
     CONTACTED = 47: contacted() -> Table<UserId, ContactedRecord>, erase: Delete;
     /// Whether other users block the user.
     BLOCKER = 48: blockers() -> Table<UserId, BlockerRecord>, erase: Delete;
     /// The users whom the user blocks.
     BLOCKED = 49: blocked() -> Key<BlockedUsers>, cached: true, erase: Delete;
-    /// The budget of reports.
-    REPORT_BUDGET = 78: report_budget() -> Key<ReportBudgetRecord>, erase: Delete;
-    /// The budget of reports that filters create about the user.
-    FILTER_REPORT_BUDGET = 81: filter_report_budget() -> Key<ReportBudgetRecord>, erase: Delete;
-    /// The budget of uploads.
-    UPLOAD_BUDGET = 50: upload_budget() -> Key<UploadBudgetRecord>, erase: Delete;
     /// The devices that have a push target.
     PUSH_DEVICES = 51: push_devices() -> Key<PushDevices>, cached: true, erase: DeletePushTargets;
     /// The push targets.

@@ -1,7 +1,8 @@
-//! The records of a user's budgets of new contacts and of uploads.
+//! The records of a user's budgets.
 
 use carillon_codec::{Decode, Encode};
 
+use crate::budget::Expense;
 use crate::ids::{ConversationId, TimestampMs};
 
 /// A user's record of another user on whom they have spent budget, or whom they have invited.
@@ -20,22 +21,13 @@ pub struct RecentGroup {
     pub at: TimestampMs,
 }
 
-/// The part of a user's budget of new contacts that is spent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
+/// The part of a user's budget that is spent.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct BudgetRecord {
     /// When the period began.
     pub since: TimestampMs,
-    /// The number of strangers whom the user has contacted since.
-    pub spent: u32,
-}
-
-/// The part of a user's budget of uploads that is spent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
-pub struct UploadBudgetRecord {
-    /// When the period began.
-    pub since: TimestampMs,
-    /// The size of the uploads since then, in bytes.
-    pub spent_bytes: u64,
-    /// The id of the last of these uploads.
-    pub last_upload: u128,
+    /// The number of strangers, bytes or reports since then.
+    pub spent: u64,
+    /// The last expense. None for contacts: each has a [`ContactedRecord`], which an erasure finds.
+    pub last: Option<Expense>,
 }

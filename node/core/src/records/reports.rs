@@ -1,4 +1,4 @@
-//! The records of reports, and of a user's budget of reports.
+//! The records of reports.
 
 use carillon_codec::{Decode, Encode};
 
@@ -50,15 +50,4 @@ pub struct StatementRecord {
     pub at: TimestampMs,
     /// What the reporter has stated.
     pub statement: Statement,
-}
-
-/// The part of a user's budget of reports that is spent.
-#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
-pub struct ReportBudgetRecord {
-    /// When the period began.
-    pub since: TimestampMs,
-    /// The number of reports since then.
-    pub spent: u32,
-    /// The last of these requests. It includes the subject, because the user chooses the id.
-    pub last_request: (RequestId, ReportSubject),
 }

@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use carillon_core::budget::Expense;
 use carillon_core::command::{
     AddMembers, AdvanceOutbox, ChangeGroup, ChangeUserSettings, CreateGroup, DeclineInvitation,
-    Deliver, JoinGroup, RemoveMembers, SetInviteCode, SpendContactBudget, UpdateContact,
+    Deliver, JoinGroup, RemoveMembers, SetInviteCode, SpendBudget, UpdateContact,
 };
 use carillon_core::consent::{
     Admission, BUDGET_PERIOD_MS, Consent, InviteCode, REPEAT_PERIOD_MS, Who,
@@ -229,10 +230,10 @@ impl Model {
 
     /// Returns whether the budget was large enough.
     fn spend(&mut self, actor: usize, others: &BTreeSet<usize>) -> bool {
-        let reply = self.apply(SpendContactBudget {
+        let reply = self.apply(SpendBudget {
             user: id(actor),
-            others: ids(others),
-            new_contacts_per_day: BUDGET as u32,
+            expense: Expense::Contacts(ids(others)),
+            per_day: BUDGET as u64,
         });
         let (now_ms, user) = (self.now_ms, &mut self.users[actor]);
         let strangers: Vec<usize> = others

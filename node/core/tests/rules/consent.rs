@@ -1,9 +1,10 @@
 //! First messages, repeated requests and invitations, and the records of blocks. The model test has
 //! the other rules of consent.
 
+use carillon_core::budget::Expense;
 use carillon_core::command::{
     AddMembers, ChangeAccount, ChangeRelation, CountInvitations, DeclineInvitation,
-    EraseConsentRecords, JoinGroup, SendMessage, SpendContactBudget, UpdateBlocker,
+    EraseConsentRecords, JoinGroup, SendMessage, SpendBudget, UpdateBlocker,
 };
 use carillon_core::consent::{
     Consent, INVITATIONS_MAX, RECENT_GROUPS_MAX, RECENT_INVITERS_MAX, Who,
@@ -124,10 +125,10 @@ fn answer_to_a_user_who_wrote_first_spends_no_budget() {
     chat.sent(BOTH, "bo", "1");
     chat.deliver_all(BOTH);
     let mut spend = |other| {
-        let command = SpendContactBudget {
+        let command = SpendBudget {
             user: user("al"),
-            others: users(&[other]),
-            new_contacts_per_day: 1,
+            expense: Expense::Contacts(users(&[other])),
+            per_day: 1,
         };
         chat.apply(command).reply == Reply::Done
     };
@@ -378,10 +379,10 @@ fn erased_user_leaves_consent_records_of_others() {
     };
     chat.change_settings("asked", change);
     join(&mut chat, "asked", "ed");
-    chat.apply(SpendContactBudget {
+    chat.apply(SpendBudget {
         user: user("al"),
-        others: users(&["ed"]),
-        new_contacts_per_day: 1,
+        expense: Expense::Contacts(users(&["ed"])),
+        per_day: 1,
     });
     for (blocked, blocker) in [("bo", "ed"), ("bo", "cy"), ("ed", "cy")] {
         chat.apply(UpdateBlocker {

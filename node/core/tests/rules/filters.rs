@@ -1,7 +1,8 @@
 //! Changes of the filters, and the budget of their reports.
 
 use carillon_core::Reply;
-use carillon_core::command::{SaveFilters, SpendFilterReportBudget, SpendReportBudget};
+use carillon_core::budget::Expense;
+use carillon_core::command::{SaveFilters, SpendBudget};
 use carillon_core::records::FiltersRecord;
 use carillon_core::reply::ItemsAccepted;
 use carillon_core::reports::ReportSubject;
@@ -31,16 +32,24 @@ fn change_of_filters_never_overwrites_an_unread_one() {
 #[test]
 fn reports_of_filters_have_their_own_budget() {
     let mut chat = Chat::new();
-    let spend = |request_id: &str| SpendReportBudget {
+    let spend = |expense| SpendBudget {
         user: user("eve"),
-        request_id: request_id.parse().expect("a valid id"),
-        subject: Box::new(ReportSubject::User(user("eve"))),
-        reports_per_day: 1,
+        expense,
+        per_day: 1,
     };
-    for (request_id, is_allowed) in [("a", true), ("a", true), ("b", false)] {
-        let spend = spend(request_id);
-        let reply = chat.apply(SpendFilterReportBudget { spend }).reply;
-        assert_eq!(reply == Reply::Done, is_allowed, "{request_id}: {reply:?}");
+    for (id, is_allowed) in [(1, true), (1, true), (2, false)] {
+        let reply = chat.apply(spend(Expense::FilterReport(id))).reply;
+        assert_eq!(reply == Reply::Done, is_allowed, "{id}: {reply:?}");
     }
-    assert_eq!(chat.apply(spend("c")).reply, Reply::Done);
+    let subject = Box::new(ReportSubject::User(user("eve")));
+    for expense in [
+        Expense::Report("c".parse().expect("a valid id"), subject),
+        Expense::Contacts(vec![user("bob")]),
+        Expense::Upload {
+            id: 1,
+            size_bytes: 1,
+        },
+    ] {
+        assert_eq!(chat.apply(spend(expense)).reply, Reply::Done);
+    }
 }

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use carillon_core::apply::received;
+use carillon_core::budget::Expense;
 use carillon_core::command::{
     AdvanceWebhooks, ChangeMessage, CreateReport, EraseFromReport, ResolveReport, RunTimer,
-    SpendReportBudget,
+    SpendBudget,
 };
 use carillon_core::consent::BUDGET_PERIOD_MS;
 use carillon_core::records::ReportRecord;
@@ -358,12 +359,11 @@ fn erasure_deletes_what_the_user_wrote_from_reports() {
 fn user_reports_at_most_the_budget_in_a_day() {
     let mut chat = Chat::new();
     let spend = |chat: &mut Chat, seq: u64| {
-        let command = SpendReportBudget {
+        let command = SpendBudget {
             user: user("bob"),
             // The same id does not make another subject free.
-            request_id: request_id("r"),
-            subject: Box::new(about_eve(DIRECT, &[seq])),
-            reports_per_day: 2,
+            expense: Expense::Report(request_id("r"), Box::new(about_eve(DIRECT, &[seq]))),
+            per_day: 2,
         };
         chat.apply(command).reply
     };

@@ -1,6 +1,7 @@
 //! The budget of uploads.
 
-use carillon_core::command::SpendUploadBudget;
+use carillon_core::budget::Expense;
+use carillon_core::command::SpendBudget;
 use carillon_core::consent::BUDGET_PERIOD_MS;
 use carillon_core::{CommandError, Reply, TimestampMs};
 
@@ -9,11 +10,13 @@ use crate::chat::{Chat, rejected, user};
 const BUDGET_BYTES: u64 = 100;
 
 fn spend(chat: &mut Chat, uploader: &str, upload: u128, size_bytes: u64) -> Reply {
-    let command = SpendUploadBudget {
+    let command = SpendBudget {
         user: user(uploader),
-        upload,
-        size_bytes,
-        upload_bytes_per_day: BUDGET_BYTES,
+        expense: Expense::Upload {
+            id: upload,
+            size_bytes,
+        },
+        per_day: BUDGET_BYTES,
     };
     chat.apply(command).reply
 }

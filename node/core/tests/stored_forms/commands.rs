@@ -1,6 +1,7 @@
 //! All commands.
 
 use carillon_core::annotations::Annotation;
+use carillon_core::budget::Expense;
 use carillon_core::command::*;
 use carillon_core::consent::{Consent, InvitationChange, RecordOwner, Who};
 use carillon_core::contacts::{ContactChange, RelationChange};
@@ -197,16 +198,10 @@ fn group_commands() -> Vec<Command> {
             actor: id("ann"),
             invite_code: text("code"),
         }),
-        Command::from(SpendContactBudget {
+        Command::from(SpendBudget {
             user: id("ann"),
-            others: vec![id("bob")],
-            new_contacts_per_day: 300,
-        }),
-        Command::from(SpendUploadBudget {
-            user: id("ann"),
-            upload: 7,
-            size_bytes: 300,
-            upload_bytes_per_day: 400,
+            expense: Expense::Contacts(vec![id("bob")]),
+            per_day: 300,
         }),
         Command::from(CountInvitations {
             user: id("ann"),
@@ -400,14 +395,6 @@ fn shard_commands() -> Vec<Command> {
                 seq: 300,
             },
             change: DeadLetterChange::Remove,
-        }),
-        Command::from(SpendFilterReportBudget {
-            spend: SpendReportBudget {
-                user: id("ann"),
-                request_id: id("r1"),
-                subject: Box::new(carillon_core::reports::ReportSubject::User(id("bob"))),
-                reports_per_day: 300,
-            },
         }),
         Command::from(SaveFilters {
             replaces: 300,

@@ -1,11 +1,12 @@
 //! The values and records of consent.
 
+use carillon_core::budget::Expense;
 use carillon_core::consent::{InvitationChange, RecordOwner, Who};
 use carillon_core::ids::{Seq, TimestampMs};
 use carillon_core::records::{
     AuthorRecord, BlockedUsers, BudgetRecord, ContactedRecord, ConversationRow, DepartureRecord,
     IndexedGroupCount, InvitationRecord, InviteCodeRecord, Offer, OwnerRecord, RecentGroup,
-    RecentInviter, UploadBudgetRecord,
+    RecentInviter,
 };
 use carillon_core::user_settings::UserSettings;
 
@@ -58,13 +59,9 @@ pub fn add(forms: &mut Forms) {
     forms.add(&BudgetRecord {
         since: TimestampMs(400),
         spent: 300,
+        last: Some(Expense::FilterReport(7)),
     });
     forms.add(&IndexedGroupCount { count: 300 });
-    forms.add(&UploadBudgetRecord {
-        since: TimestampMs(400),
-        spent_bytes: 300,
-        last_upload: 7,
-    });
     forms.add(&BlockedUsers {
         named: vec![id("bob")],
         unnamed: 300,

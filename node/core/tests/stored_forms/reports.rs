@@ -1,12 +1,12 @@
 //! The commands, values and records of reports and moderators.
 
+use carillon_core::budget::Expense;
 use carillon_core::command::{
-    Command, CreateReport, EraseFromReport, ModerateMessage, ResolveReport, SpendReportBudget,
+    Command, CreateReport, EraseFromReport, ModerateMessage, ResolveReport,
 };
 use carillon_core::ids::{MessageId, Seq, Slot, TimestampMs};
 use carillon_core::records::{
-    EditRecord, MessageRecord, ReportBudgetRecord, ReportRecord, ReportedMessageRecord,
-    ReporterRecord, StatementRecord,
+    EditRecord, MessageRecord, ReportRecord, ReportedMessageRecord, ReporterRecord, StatementRecord,
 };
 use carillon_core::reports::{
     ProfileCopy, ReportDecision, ReportId, ReportReason, ReportSubject, Reporter, Resolution,
@@ -64,12 +64,6 @@ pub fn commands() -> Vec<Command> {
         received: Some(vec![Seq(302)]),
     };
     vec![
-        Command::from(SpendReportBudget {
-            user: id("ann"),
-            request_id: id("r-1"),
-            subject: Box::new(subject()),
-            reports_per_day: 20,
-        }),
         Command::from(CreateReport {
             subject: Box::new(subject()),
             reporter: Some(Box::new(reporter)),
@@ -147,9 +141,13 @@ pub fn add(forms: &mut Forms) {
         at: TimestampMs(400),
         statement: statement(),
     });
-    forms.add(&ReportBudgetRecord {
-        since: TimestampMs(400),
-        spent: 19,
-        last_request: (id("r-1"), subject()),
-    });
+    forms.add_variants(&[
+        Expense::Contacts(vec![id("bob")]),
+        Expense::Upload {
+            id: 7,
+            size_bytes: 300,
+        },
+        Expense::Report(id("r-1"), Box::new(subject())),
+        Expense::FilterReport(300),
+    ]);
 }

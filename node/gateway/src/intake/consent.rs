@@ -7,7 +7,8 @@ use carillon_auth::caller::Caller;
 use carillon_base::convert::who;
 use carillon_base::error::Failure;
 use carillon_config::consent::ConsentRules;
-use carillon_core::command::{CountInvitations, SpendContactBudget};
+use carillon_core::budget::Expense;
+use carillon_core::command::{CountInvitations, SpendBudget};
 use carillon_core::consent::{Admission, Consent};
 use carillon_core::{ConversationId, UserId};
 use carillon_proto::internal;
@@ -51,10 +52,10 @@ impl Intake {
         let Some(new_contacts_per_day) = budget.filter(|_| !others.is_empty()) else {
             return Ok(());
         };
-        let command = SpendContactBudget {
+        let command = SpendBudget {
             user: user.clone(),
-            others: others.to_vec(),
-            new_contacts_per_day,
+            expense: Expense::Contacts(others.to_vec()),
+            per_day: new_contacts_per_day.into(),
         };
         self.shards.execute(&command, deadline).await
     }

@@ -9,9 +9,10 @@ use std::sync::Arc;
 use carillon_auth::caller::Caller;
 use carillon_base::clock::now;
 use carillon_base::error::Failure;
-use carillon_core::command::{CreateReport, SpendFilterReportBudget, SpendReportBudget};
+use carillon_core::budget::Expense;
+use carillon_core::command::{CreateReport, SpendBudget};
 use carillon_core::reports::{ReportComment, ReportReason, ReportSubject, Statement};
-use carillon_core::{ConversationId, Reply, RequestId, Seq, UserId};
+use carillon_core::{ConversationId, Reply, Seq, UserId};
 use carillon_proto::v1::filter::Pattern;
 use carillon_proto::{internal, v1};
 use carillon_routing::operation::{CommandSink, OperationError, RequestContext};
@@ -201,14 +202,12 @@ impl Intake {
             },
             None => ReportSubject::User(user.clone()),
         });
-        let spend = SpendReportBudget {
+        let spend = SpendBudget {
             user: user.clone(),
             // A repeated subject counts, too: each new profile would get a new report.
-            request_id: RequestId::parse(format!("{:016x}", rand::random::<u64>()))?,
-            subject: subject.clone(),
-            reports_per_day: REPORTS_PER_DAY,
+            expense: Expense::FilterReport(rand::random()),
+            per_day: REPORTS_PER_DAY.into(),
         };
-        let spend = SpendFilterReportBudget { spend };
         self.shards.execute(&spend, deadline).await?;
         let command = CreateReport {
             subject,

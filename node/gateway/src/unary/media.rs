@@ -1,6 +1,7 @@
 //! `CreateUpload` and `GetMediaUrls`. Clients transfer the files directly to and from the store.
 
-use carillon_core::command::SpendUploadBudget;
+use carillon_core::budget::Expense;
+use carillon_core::command::SpendBudget;
 use carillon_core::records::FileRecord;
 use carillon_proto::v1;
 use tokio::time::Instant;
@@ -18,11 +19,13 @@ impl Call {
         let media = self.gateway.intake.media()?;
         let upload = media.create(&request.mime_type, request.size_bytes).await?;
         if let Some(budget) = media.config().budget(&self.caller) {
-            let spend = SpendUploadBudget {
+            let spend = SpendBudget {
                 user: self.user.clone(),
-                upload: upload.id.0,
-                size_bytes: budget.price_bytes(request.size_bytes),
-                upload_bytes_per_day: budget.bytes_per_day,
+                expense: Expense::Upload {
+                    id: upload.id.0,
+                    size_bytes: budget.price_bytes(request.size_bytes),
+                },
+                per_day: budget.bytes_per_day,
             };
             self.gateway.execute(&spend, self.deadline).await?;
         }

@@ -1,6 +1,7 @@
 //! `CreateReport`.
 
-use carillon_core::command::{CreateReport, SpendReportBudget};
+use carillon_core::budget::Expense;
+use carillon_core::command::{CreateReport, SpendBudget};
 use carillon_core::reports::{
     REPORT_MESSAGES_MAX, ReportSubject, Reporter, Statement, UNVERIFIED_BYTES_MAX,
 };
@@ -24,11 +25,10 @@ impl Call {
         work::prepay(REPORT_PRICE)?;
         let rules = self.gateway.limits.reports;
         if let Some(reports_per_day) = rules.budget(&self.caller) {
-            let spend = SpendReportBudget {
+            let spend = SpendBudget {
                 user: self.user.clone(),
-                request_id: request_id.clone(),
-                subject: subject.clone(),
-                reports_per_day,
+                expense: Expense::Report(request_id.clone(), subject.clone()),
+                per_day: reports_per_day.into(),
             };
             self.execute(&spend).await?;
         }
