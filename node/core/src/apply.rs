@@ -70,9 +70,9 @@ use crate::ids::{
     ConversationId, DeviceId, InboxSeq, MessageId, Replica, Seq, ShardId, Slot, SlotRange,
     TimestampMs, UserId,
 };
-use crate::keys::{Key, SlotKeys};
+use crate::jobs::Wakeup;
+use crate::keys::{Key, SlotKeys, wakeup_of};
 use crate::merge::{MergeId, MergeState};
-use crate::notifications::Wakeup;
 use crate::records::{
     ContactRecord, MessageRecord, Record, RoleRecord, ShardClock, ShardRole, UserRecord,
 };
@@ -125,8 +125,7 @@ pub struct ApplyContext<'a> {
     is_replayed: bool,
     with_deliveries: bool,
     batch: BatchContext,
-    timer_set: Option<TimestampMs>,
-    /// The jobs for notifications that were set in this context.
+    /// The jobs that were set in this context.
     wakeups: Vec<Wakeup>,
     /// The result of [`Self::version`] for the command that is being applied.
     version: Option<MessageId>,
@@ -154,7 +153,6 @@ impl<'a> ApplyContext<'a> {
             is_replayed: false,
             with_deliveries: true,
             batch: BatchContext::default(),
-            timer_set: None,
             wakeups: Vec::new(),
             version: None,
             side_effect: None,
@@ -189,12 +187,7 @@ impl<'a> ApplyContext<'a> {
         self
     }
 
-    /// The earliest timer that was set in this context.
-    pub fn timer_set(&self) -> Option<TimestampMs> {
-        self.timer_set
-    }
-
-    /// The jobs for notifications that were set in this context.
+    /// The jobs that were set in this context.
     pub fn wakeups(&self) -> &[Wakeup] {
         &self.wakeups
     }
@@ -224,10 +217,10 @@ impl<'a> ApplyContext<'a> {
         *self.role.insert(stored.unwrap_or_default())
     }
 
-    /// Sets a timer: writes `key`, which contains the time `at`.
-    fn set_timer(&mut self, view: &mut impl View, at: TimestampMs, key: &Key<()>) {
+    /// Writes the key of a job, and reports it to the leader.
+    fn set_job(&mut self, view: &mut impl View, key: &Key<()>) {
         view.put(key, b"");
-        self.timer_set = Some(self.timer_set.map_or(at, |earlier| earlier.min(at)));
+        self.wakeups.extend(wakeup_of(key));
     }
 
     /// Reports a new timeline entry as the command's side effect. A command stores two at most.

@@ -71,7 +71,7 @@ impl fmt::Display for MediaId {
 }
 
 /// The owner of records that refer to files.
-#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Decode, Encode)]
 pub enum Holder {
     /// A conversation, with its messages, their copies in reports, and its avatar.
     #[codec(tag = Holder::CONVERSATION)]
@@ -141,7 +141,7 @@ pub struct ReferenceCheck {
 }
 
 /// A timer about files.
-#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Decode, Encode)]
 pub enum FileTimer {
     /// Tells a file that a holder has got its first use, or lost its last. The id keeps two such
     /// changes apart.

@@ -24,6 +24,7 @@ pub use self::slots::*;
 pub use self::table::{Entry, Key, KeyRange, Layout, Table};
 pub use self::users::*;
 use crate::ids::{Slot, TimestampMs};
+use crate::jobs::{Due, Job, Priority, Wakeup};
 
 /// Declares the kinds of keys of one owner. A row has:
 ///
@@ -167,11 +168,11 @@ impl<'a, Owner> Keys<'a, Owner> {
         RawKey::new(slot, kind(&Self::of(slot, b"")).kind()).into()
     }
 
-    /// The key of a timer of this owner. It equals the key in [`SlotKeys::timers`], but needs no
+    /// The key of a timer of this owner. It equals [`crate::timers::Timer::key`], but needs no
     /// copy of the ids.
     fn timer(&self, at: TimestampMs, tag: u8, rest: &impl Part) -> Key<()> {
-        let parts = (at, (tag, (self.id, rest)));
-        RawKey::new(self.slot, TIMER).with(&parts).into()
+        let parts = (Priority::Timer, (at, (Job::TIMER, (tag, (self.id, rest)))));
+        RawKey::new(self.slot, JOB).with(&parts).into()
     }
 }
 
@@ -186,6 +187,15 @@ pub fn kind_of(key: &[u8]) -> Option<u8> {
 pub fn slot_of(key: &[u8]) -> Option<Slot> {
     let bytes = key.get(..2)?;
     Some(Slot(u16::from_be_bytes([bytes[0], bytes[1]])))
+}
+
+/// The slot, the priority and the time in the key of a job.
+pub(crate) fn wakeup_of(key: &[u8]) -> Option<Wakeup> {
+    let slot = slot_of(key)?;
+    let (number, at) = <(u8, TimestampMs)>::parse(key.get(3..12)?)?;
+    let priority = Priority::all().find(|priority| *priority as u8 == number)?;
+    let due = Due { priority, at };
+    Some(Wakeup { slot, due })
 }
 
 #[cfg(test)]

@@ -42,6 +42,7 @@
 //! - [`reports`]: what users report to moderators.
 //! - [`files`]: uploaded files, and what keeps them.
 //! - [`offloading`]: messages in the cold tier.
+//! - [`jobs`]: the index of due work.
 //! - [`timers`]: expiry, retention and scheduled messages.
 //! - [`permissions`]: what each role may do in a group.
 //! - [`merge`]: a shard's merge state.
@@ -76,6 +77,7 @@ pub mod explanation;
 pub mod feeds;
 pub mod files;
 pub mod ids;
+pub mod jobs;
 pub mod joining;
 pub mod keys;
 pub mod memory;

@@ -11,15 +11,13 @@
 //!    former leader sends nothing that is read, and a later one knows what a device may show.
 //! 5. The leader sends, and [`crate::command::CompleteNotifications`] records the results.
 //!
-//! Invariant: each record has exactly one [`Job`] in its slot.
+//! Invariant: each record has exactly one [`crate::jobs::Job`] in its slot.
 
-mod jobs;
+mod announcements;
 
 use carillon_codec::{Decode, Encode, Record};
 
-pub use self::jobs::{
-    Announcement, Due, DueJob, Job, JobSchedule, JobStep, NewMessages, Priority, Wakeup,
-};
+pub use self::announcements::{Announcement, JobStep, NewMessages};
 use crate::ids::{ConversationId, DeviceId, MessageId, NotificationId, Seq, TimestampMs, UserId};
 use crate::push::PushResult;
 use crate::text::Text;

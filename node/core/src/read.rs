@@ -38,7 +38,6 @@ mod schedule;
 mod sent;
 mod slots;
 mod support;
-mod timers;
 mod user_rows;
 mod users;
 mod webhooks;
@@ -102,7 +101,6 @@ pub use self::schedule::scheduled;
 pub use self::sent::{MessagesBySenderPage, messages_by_sender};
 pub use self::slots::used_slots;
 pub use self::support::{SupportPage, support, support_page};
-pub use self::timers::{DueTimers, due_timers};
 pub use self::user_rows::UserRows;
 pub use self::users::{each_user, user, user_settings};
 pub use self::webhooks::{

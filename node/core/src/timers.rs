@@ -1,9 +1,8 @@
 //! Timers of a shard: expiring messages, retention of timelines and inboxes, and scheduled
 //! messages.
 //!
-//! A timer is a key of the state, and the keys of one slot are ordered by time. So a new leader
-//! finds the timers of its predecessor. The leader proposes due timers, and [`crate::apply`] checks
-//! again that they are due.
+//! A timer is a [job](crate::jobs), so a new leader finds the timers of its predecessor. The leader
+//! proposes due timers, and [`crate::apply`] checks again that they are due.
 
 use bytes::Bytes;
 use carillon_codec::{Decode, Encode};
@@ -41,7 +40,7 @@ impl Expiry {
 }
 
 /// A timer.
-#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Decode, Encode)]
 pub enum Timer {
     /// Deletes an expired message.
     #[codec(tag = Timer::EXPIRE)]

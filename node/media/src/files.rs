@@ -1,9 +1,6 @@
 //! The records of uploaded files in the shards, and the timers that end their life.
 //! [`carillon_core::files`] describes the steps.
-//!
-//! Owner of the state: the keys of the timers that run on this node.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +18,6 @@ use carillon_routing::cluster::Cluster;
 use carillon_routing::router::Router;
 use carillon_routing::scatter_gather::in_order;
 use futures_util::future::{join_all, try_join_all};
-use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -29,8 +25,6 @@ use crate::{Media, Upload};
 
 /// Timeout for one command or query that has no caller's deadline.
 const SHARD_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum number of timers that run on a node. The others stay due.
-const TIMERS_RUNNING_MAX: usize = 1_024;
 /// Time until a failed deletion of an object is repeated.
 const STORE_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// Time until a node looks again whether it may delete an object.
@@ -60,7 +54,6 @@ pub struct Files {
     rewind: watch::Receiver<Option<RecordRewind>>,
     /// Time from the release of a reference to its removal.
     deletion_delay: Duration,
-    running: Mutex<BTreeSet<Vec<u8>>>,
 }
 
 fn millis(duration: Duration) -> u64 {
@@ -94,7 +87,6 @@ impl Files {
             cluster,
             rewind,
             deletion_delay: orphan_ttl.max(archive_retention.unwrap_or_default()),
-            running: Mutex::default(),
         })
     }
 
@@ -199,25 +191,11 @@ impl Files {
         owns_store(&self.cluster.meta(), is_told)
     }
 
-    /// Runs a due timer in a task of its own, so that a slow store delays no other timer. Does
-    /// nothing if it runs already.
-    pub fn start_timer(self: &Arc<Self>, at: TimestampMs, timer: FileTimer) {
-        let key = timer.clone().key(at).to_vec();
-        let mut running = self.running.lock();
-        if running.len() >= TIMERS_RUNNING_MAX || !running.insert(key.clone()) {
-            return;
-        }
-        drop(running);
-        let files = self.clone();
-        tokio::spawn(async move {
-            if let Err(failure) = files.run_timer(at, timer).await {
-                tracing::debug!(?failure, "cannot run the timer of a file; will retry");
-            }
-            files.running.lock().remove(&key);
-        });
-    }
-
-    async fn run_timer(&self, at: TimestampMs, timer: FileTimer) -> Result<(), Failure> {
+    /// Runs a due timer.
+    ///
+    /// # Errors
+    /// When a shard does not answer. The timer then stays due.
+    pub async fn run_timer(&self, at: TimestampMs, timer: FileTimer) -> Result<(), Failure> {
         let run = RunTimer {
             at,
             timer: Timer::File(timer.clone()),

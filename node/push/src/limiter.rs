@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use carillon_core::notifications::Priority;
+use carillon_core::jobs::Priority;
 use carillon_proto::backoff::Backoff;
 use tokio::time::Instant;
 
@@ -141,7 +141,7 @@ impl<L: Clone> Limiter<L> {
         let window = match ticket.priority {
             Priority::Direct => window,
             Priority::Group => window - window / 8,
-            Priority::Bulk => window - window / 4,
+            _ => window - window / 4,
         };
         // A host gets fewer requests than remain free, so slow hosts always leave some to others.
         let reserved = if has_responded {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use carillon_base::{clock, grid};
 use carillon_config::push::{AllowedHosts, PushConfig};
 use carillon_config::{WebhookEventKind, WebhooksConfig};
-use carillon_core::notifications::Priority;
+use carillon_core::jobs::Priority;
 use carillon_core::push::{Address, Destination, Outcome, PushResult};
 use carillon_core::records::PushTargetRecord;
 use carillon_core::{DeviceId, UserId};

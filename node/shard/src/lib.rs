@@ -59,6 +59,7 @@ use carillon_raft::{Group, Leadership};
 use carillon_store::ShardReader;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
 
 use crate::checksums::Checksums;
 use crate::conversation_list_cache::ConversationListCache;
@@ -71,7 +72,7 @@ use crate::queue::Queue;
 use crate::queue::Urgency;
 use crate::replicas::Replicas;
 use crate::subscribers::Subscribers;
-use crate::timers::{TimerWakeup, Timers};
+use crate::timers::Timers;
 use carillon_base::disk::DiskMonitor;
 use carillon_base::leader_epoch::LeaderEpoch;
 use carillon_base::metrics::NodeMetrics;
@@ -83,7 +84,7 @@ use carillon_routing::operation::Route;
 use carillon_routing::router::Router;
 use carillon_routing::sessions::Sessions;
 use carillon_search::{Changes, Search};
-use carillon_worker::Observers;
+use carillon_worker::{ShardJobs, ShardObserver};
 
 /// Number of conversations that are read from the outbox at once.
 const OUTBOX_PAGE: usize = 1_000;
@@ -116,8 +117,10 @@ pub struct Services {
     pub disk_monitor: Arc<DiskMonitor>,
     /// The tracer, if tracing is configured.
     pub tracer: Option<Arc<Tracer>>,
-    /// The workers for webhooks and notifications, as far as they are configured.
-    pub observers: Observers,
+    /// The worker for webhooks, if they are configured.
+    pub observer: Option<Arc<dyn ShardObserver>>,
+    /// The delay of notifications in milliseconds, if they are configured.
+    pub push_delay_ms: Option<u32>,
     /// The worker for due timers.
     pub timers: Timers,
     /// The cold tier, if configured.
@@ -131,12 +134,14 @@ pub struct Services {
 impl Services {
     /// The settings that apply to all commands that this node proposes to shards.
     pub fn batch_context(&self) -> BatchContext {
-        let observers = || self.observers.iter();
-        let webhooks = observers().find_map(|observer| observer.webhook_policy());
+        let webhooks = self
+            .observer
+            .as_ref()
+            .map(|observer| observer.webhook_policy());
         BatchContext {
             webhooks: webhooks.unwrap_or_default(),
             inbox_ttl_s: self.inbox_ttl_s,
-            push_delay_ms: observers().find_map(|observer| observer.push_delay_ms()),
+            push_delay_ms: self.push_delay_ms,
         }
     }
 }
@@ -158,8 +163,8 @@ pub struct Shared {
     pub merges: Arc<watch::Sender<MergeState>>,
     /// The merge whose prepared state is durable; 0 for none.
     pub persisted_merge: Arc<AtomicU64>,
-    /// Wakes the worker for due timers.
-    pub wakeup: Arc<TimerWakeup>,
+    /// When the jobs of the shard are due.
+    pub jobs: Arc<ShardJobs>,
     /// Records stored messages for the search index, if search is enabled.
     pub searched: Option<Arc<Changes>>,
     /// The nodes that subscribe to topics of the shard.
@@ -192,6 +197,8 @@ pub struct Replica {
     /// Whether the replica is being deleted.
     retired: AtomicBool,
     machine_ended: Mutex<Option<MachineEnded>>,
+    /// The tasks that start due timers while the replica is active. Dropping them ends them.
+    timers: Mutex<Option<JoinSet<()>>>,
     me: Weak<Replica>,
 }
 
@@ -210,6 +217,7 @@ carillon_base::shareable! {
         idle,
         retired,
         machine_ended,
+        timers,
         me,
     }
 }
@@ -238,6 +246,7 @@ impl Replica {
             idle: Notify::new(),
             retired: AtomicBool::new(false),
             machine_ended: Mutex::new(machine_ended),
+            timers: Mutex::new(None),
             me: me.clone(),
         })
     }
@@ -384,13 +393,10 @@ impl Replica {
         self.services
             .fanout
             .on_leadership_change(self.shard, is_active);
-        if !is_active {
-            self.shared.wakeup.end();
-        } else if self.shard != META_SHARD {
-            let (timers, wakeup) = (self.services.timers.clone(), self.shared.wakeup.clone());
-            let run = wakeup.begin();
-            tokio::spawn(timers.run(self.me.clone(), wakeup, run));
-        }
+        *self.timers.lock() = (is_active && self.shard != META_SHARD).then(|| {
+            self.shared.jobs.restart();
+            self.services.timers.start(&self.shared.jobs, &self.reader)
+        });
     }
 
     /// Handles the loss of a node's link: its sessions are gone, or it will subscribe again.
@@ -458,7 +464,7 @@ impl Replica {
         self.retired.store(true, Ordering::Release);
         self.stop();
         self.shared.is_active.store(false, Ordering::Release);
-        self.shared.wakeup.end();
+        *self.timers.lock() = None;
         self.services.fanout.on_leadership_change(self.shard, false);
         watched(self.shard, "its group", self.group.shutdown()).await;
         let ended = self.machine_ended.lock().take();

@@ -9,9 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use carillon_base::clock;
 use carillon_core::apply::{ApplyContext, Effects, SideEffect, apply};
 use carillon_core::command::BatchReader;
-use carillon_core::ids::{ConversationId, NodeId, Seq, ShardId, TimestampMs};
+use carillon_core::ids::{ConversationId, NodeId, Seq, ShardId};
 use carillon_core::merge::MergeState;
 use carillon_core::records::{MessageRecord, ShardClock};
 use carillon_log::failpoint;
@@ -97,8 +98,8 @@ impl ShardMachine {
         // anyway.
         let is_active = self.shared.is_active.load(Ordering::Acquire);
         self.fanout.on_absorbed(self.shard, right, is_active);
-        // The timers of the absorbed shard are new here.
-        self.shared.wakeup.set(TimestampMs(0));
+        // The jobs of the absorbed shard are new here.
+        self.shared.jobs.restart();
         self.shared.slots_changed.notify_one();
     }
 
@@ -140,7 +141,6 @@ impl Machine for ShardMachine {
         let slots = self.state.slots();
         let before = self.state.merges();
         let mut merges = before;
-        let mut timer = None;
         let mut wakeups = Vec::new();
         let mut batch = self.state.begin();
         for entry in entries {
@@ -247,11 +247,7 @@ impl Machine for ShardMachine {
                 }
             }
             merges = context.merge_state();
-            let set = context.timer_set();
-            timer = timer.into_iter().chain(set).min();
-            if is_active {
-                wakeups.extend_from_slice(context.wakeups());
-            }
+            wakeups.extend_from_slice(context.wakeups());
             all.push(effects);
         }
         let committed = match (&split, &merged) {
@@ -287,12 +283,9 @@ impl Machine for ShardMachine {
         if is_replaced {
             self.on_state_replaced();
         }
-        if let Some(at) = timer {
-            // Later scans will find the timer.
-            self.shared.wakeup.set(at);
-        }
-        if !wakeups.is_empty() {
-            self.fanout.on_jobs_set(self.shard, &wakeups);
+        // Use the current flag: a replica that becomes active after this write reads all slots.
+        if !wakeups.is_empty() && self.shared.is_active.load(Ordering::Acquire) {
+            self.shared.jobs.note(&wakeups, clock::now());
         }
         if let Some((new_shard, at, _)) = split {
             failpoint::hit("shard.split_applied");

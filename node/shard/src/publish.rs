@@ -46,7 +46,7 @@ impl Replica {
                 },
                 Origin::Deliver { message, .. },
             ) => {
-                for observer in self.services.observers.iter() {
+                if let Some(observer) = &self.services.observer {
                     let mut users = deliveries.iter().map(|delivery| &delivery.user);
                     observer.delivered(self.shard, &mut users);
                 }
@@ -102,12 +102,12 @@ impl Replica {
                 self.notify_feeds([user]);
             }
             (SideEffect::Reported { report }, _) => {
-                for observer in self.services.observers.iter() {
+                if let Some(observer) = &self.services.observer {
                     observer.reported(self.shard, *report);
                 }
             }
             (SideEffect::DeadLettersEvicted { events }, _) => {
-                for observer in self.services.observers.iter() {
+                if let Some(observer) = &self.services.observer {
                     observer.on_dead_letters_dropped(events);
                 }
             }

@@ -12,8 +12,9 @@ use carillon_core::{ConversationId, NodeId, ShardId, UserId};
 use carillon_routing::local::{LocalShards, RequestSource};
 use carillon_routing::operation::{AttemptError, Payload, Route};
 use carillon_store::ShardReader;
-use carillon_worker::{LocalReplica, LocalReplicas};
+use carillon_worker::{LocalReplica, LocalReplicas, ShardJobs};
 use parking_lot::RwLock;
+use tokio::sync::Notify;
 
 use crate::Replica;
 
@@ -21,6 +22,7 @@ use crate::Replica;
 #[derive(Default)]
 pub struct Replicas {
     replicas: RwLock<BTreeMap<ShardId, Arc<Replica>>>,
+    jobs_changed: Arc<Notify>,
 }
 
 impl Replicas {
@@ -95,6 +97,10 @@ impl LocalReplicas for Replicas {
             .map(|replica| replica as _)
             .collect()
     }
+
+    fn jobs_changed(&self) -> &Arc<Notify> {
+        &self.jobs_changed
+    }
 }
 
 impl LocalReplica for Replica {
@@ -108,6 +114,10 @@ impl LocalReplica for Replica {
 
     fn is_active(&self) -> bool {
         Replica::is_active(self)
+    }
+
+    fn jobs(&self) -> &Arc<ShardJobs> {
+        &self.shared.jobs
     }
 
     fn may_be_online(&self, user: &UserId) -> bool {

@@ -1,20 +1,19 @@
 //! Runs due timers of the shards led by this node: expires messages, applies the retention of
-//! conversations and inboxes, sends scheduled messages, and starts the timers of uploaded files.
+//! conversations and inboxes, sends scheduled messages, and runs the timers of uploaded files.
 //!
-//! The timers in a shard's state are the truth (`carillon_core::timers`). This worker sleeps until
-//! the next timer is due. When a shard applies an earlier timer, it wakes the worker. A node with a
-//! skewed clock runs no timers.
+//! A timer is a job, which [`ShardJobs`] finds. A node with a skewed clock runs no timers.
 //!
-//! Owner of the state: one task for each shard led here. It shares [`TimerWakeup`] with the shard.
+//! Owner of the state: one task for each active replica and priority of timers.
 
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
+use carillon_base::error::Failure;
 use carillon_base::grid;
 use carillon_core::command::{ChangeFile, ChangeSchedule, RoutedCommand, RunTimer, SendMessageRef};
 use carillon_core::consent::Who;
 use carillon_core::files::{CONTENT_FILES_MAX, FileChange, Holder, named_files};
+use carillon_core::jobs::{DueJob, Job, Priority};
 use carillon_core::records::ScheduledRecord;
 use carillon_core::timers::{ScheduleChange, Timer};
 use carillon_core::users::Account;
@@ -22,93 +21,26 @@ use carillon_core::{ClientMessageId, TimestampMs, UserId, read};
 use carillon_media::Files;
 use carillon_routing::first_message::FirstMessageRules;
 use carillon_store::ShardReader;
-use futures_util::StreamExt as _;
-use tokio::sync::Notify;
+use tokio::sync::Semaphore;
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::Instant;
 
-use crate::Replica;
 use carillon_base::clock::{self, now};
 use carillon_routing::operation::{CommandResult, OperationError};
 use carillon_routing::router::Router;
+use carillon_worker::ShardJobs;
 
 /// Maximum number of timers that are read at once.
 const DUE_MAX: usize = 1_024;
 /// Maximum number of these that run at the same time.
 const CONCURRENT_MAX: usize = 64;
-/// Minimum interval between two scans, which is also the maximum delay of a timer.
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Interval at which a waiting worker reads the time. A longer sleep would miss the time that
-/// passes while the machine sleeps.
-const CLOCK_INTERVAL: Duration = Duration::from_millis(250);
+/// Interval at which a worker compares its schedule with the time. The timers of one interval share
+/// log entries. A sleep until the next timer would miss the time in which the machine sleeps.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// Time for which a timer stays claimed after it has failed.
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// Timeout for a command of a timer. After that it is retried.
 const SHARD_LIMIT: Duration = Duration::from_secs(10);
-
-/// Time of a shard's next timer, as set when the shard applies commands.
-pub struct TimerWakeup {
-    /// Milliseconds since 1970.
-    next_ms: AtomicI64,
-    /// Number of runs so far. Grows when this node starts or stops leading the shard.
-    run: AtomicU64,
-    changed: Notify,
-}
-
-impl Default for TimerWakeup {
-    fn default() -> Self {
-        Self {
-            next_ms: AtomicI64::new(i64::MAX),
-            run: AtomicU64::new(0),
-            changed: Notify::new(),
-        }
-    }
-}
-
-impl TimerWakeup {
-    /// Records a new timer, and wakes the worker if it is the next one.
-    pub fn set(&self, at: TimestampMs) {
-        if self.next_ms.fetch_min(at.0, Ordering::AcqRel) > at.0 {
-            self.changed.notify_one();
-        }
-    }
-
-    /// Records the next timer that the worker has read itself, without waking it.
-    fn expect(&self, at: TimestampMs) {
-        self.next_ms.fetch_min(at.0, Ordering::AcqRel);
-    }
-
-    /// Begins a run of the worker and returns its number for [`Timers::run`]. Ends the previous
-    /// run.
-    pub fn begin(&self) -> u64 {
-        let run = self.run.fetch_add(1, Ordering::AcqRel) + 1;
-        self.changed.notify_one();
-        run
-    }
-
-    /// Ends the current run, because the shard is no longer led here.
-    pub fn end(&self) {
-        self.begin();
-    }
-
-    /// Begins a scan. Every timer that is set after this wakes the worker.
-    fn begin_scan(&self) {
-        self.next_ms.store(i64::MAX, Ordering::Release);
-    }
-
-    /// Waits until the next timer is due or the worker is woken.
-    async fn wait(&self) {
-        loop {
-            let next_ms = self.next_ms.load(Ordering::Acquire);
-            let wait = match timer_time() {
-                Some(now) if now.0 >= next_ms => return,
-                Some(now) => CLOCK_INTERVAL.min(Duration::from_millis(next_ms.abs_diff(now.0))),
-                None => CLOCK_INTERVAL,
-            };
-            let woken = tokio::time::timeout_at(grid::after(wait), self.changed.notified());
-            if woken.await.is_ok() {
-                return;
-            }
-        }
-    }
-}
 
 /// The time through which timers are due; `None` while this node must not run timers.
 fn timer_time() -> Option<TimestampMs> {
@@ -134,89 +66,61 @@ impl Timers {
         }
     }
 
-    /// Runs due timers of a shard until the next run begins. Everything that was committed before
-    /// is applied.
-    pub async fn run(self, replica: Weak<Replica>, wakeup: Arc<TimerWakeup>, run: u64) {
-        // Timers that keep failing are retried after all others.
-        let mut last = None;
-        let mut scan_until = Instant::now();
+    /// Runs the due timers of a shard until the result is dropped.
+    pub(crate) fn start(&self, jobs: &Arc<ShardJobs>, reader: &ShardReader) -> JoinSet<()> {
+        let run = |priority| self.clone().run(jobs.clone(), reader.clone(), priority);
+        JoinSet::from_iter(Priority::TIMERS.map(run))
+    }
+
+    async fn run(self, jobs: Arc<ShardJobs>, reader: ShardReader, priority: Priority) {
+        let permits = Arc::new(Semaphore::new(CONCURRENT_MAX));
+        let is_due = |now: &TimestampMs| jobs.next_at(priority).is_some_and(|at| at <= *now);
         loop {
-            let has_stopped = wakeup.run.load(Ordering::Acquire) != run;
-            let Some(replica) = replica.upgrade().filter(|_| !has_stopped) else {
-                // The wakeup may have been meant for the next run.
-                wakeup.changed.notify_one();
-                return;
-            };
-            if last.is_none() {
-                scan_until = Instant::now() + CHECK_INTERVAL;
-                wakeup.begin_scan();
-            }
-            let (shard, reader) = (replica.shard(), replica.reader().clone());
-            // The replica may be deleted while this task sleeps.
-            drop(replica);
-            let Some(through) = timer_time() else {
-                // Scan as soon as timers may run again.
-                wakeup.expect(TimestampMs(0));
-                wakeup.wait().await;
-                continue;
-            };
-            let scan = reader.clone();
-            let after = last.take();
-            let scan =
-                move || read::due_timers(&scan, scan.slots(), through, after.as_ref(), DUE_MAX);
-            let due = match tokio::task::spawn_blocking(scan).await {
-                Ok(due) => due,
-                Err(error) => {
-                    tracing::error!(shard = shard.0, %error, "cannot read due timers; will retry");
-                    wakeup.set(now());
-                    tokio::time::sleep(CHECK_INTERVAL).await;
+            if let Some(now) = timer_time().filter(is_due) {
+                let jobs = jobs.clone();
+                let view = reader.clone();
+                let scan = move || jobs.claim(&view, || view.slots(), priority, now, DUE_MAX);
+                // This fails only when the node stops.
+                let Ok(claims) = spawn_blocking(scan).await else {
+                    return;
+                };
+                for claim in claims {
+                    let permit = permits.clone().acquire_owned().await;
+                    let timers = self.clone();
+                    let reader = reader.clone();
+                    tokio::spawn(async move {
+                        let result = timers.run_timer(&reader, &claim.job).await;
+                        drop(permit);
+                        if let Err(error) = result {
+                            let slot = claim.job.slot.0;
+                            tracing::debug!(slot, %error, "cannot run due timer; will retry");
+                            tokio::time::sleep(RETRY_INTERVAL).await;
+                        }
+                        drop(claim);
+                    });
+                }
+                if is_due(&now) {
                     continue;
                 }
-            };
-            let (count, reader) = (due.timers.len(), &reader);
-            last = due.timers.last().filter(|_| count >= DUE_MAX).cloned();
-            futures_util::stream::iter(due.timers)
-                .for_each_concurrent(CONCURRENT_MAX, async |(at, timer)| {
-                    if let Err(error) = self.run_timer(reader, at, timer).await {
-                        tracing::debug!(shard = shard.0, %error, "cannot run due timer; will retry");
-                    }
-                })
-                .await;
-            // If timers were due, some may have failed: scan again at once.
-            if let Some(next) = (count > 0).then_some(through).or(due.next) {
-                wakeup.expect(next);
             }
-            if last.is_none() {
-                tokio::time::sleep_until(scan_until).await;
-                wakeup.wait().await;
-            }
+            grid::sleep(CHECK_INTERVAL).await;
         }
     }
 
     /// Runs one timer.
-    async fn run_timer(
-        &self,
-        reader: &ShardReader,
-        at: TimestampMs,
-        timer: Timer,
-    ) -> Result<(), OperationError> {
-        let message = match &timer {
-            Timer::Send(user, id) => Some((user.clone(), id.clone())),
-            Timer::File(timer) => {
-                self.files.start_timer(at, timer.clone());
-                return Ok(());
-            }
-            Timer::Expire(..)
-            | Timer::ExpireAuditRecord(..)
-            | Timer::Trim(_)
-            | Timer::DeleteReport(_)
-            | Timer::ExpireInbox(..)
-            | Timer::PurgeReactions(..) => None,
+    async fn run_timer(&self, reader: &ShardReader, job: &DueJob) -> Result<(), Failure> {
+        let at = job.due.at;
+        let timer = match job.job.clone() {
+            Job::Timer(Timer::File(timer)) => return self.files.run_timer(at, timer).await,
+            Job::Timer(timer) => timer,
+            _ => return Err(Failure::internal("the job is no timer")),
         };
-        let due = self.command(&RunTimer { at, timer }).await?;
-        if let (Ok(Some(record)), Some((user, id))) = (due, message) {
-            let account = read::user(reader, &user).account;
-            self.send(&user, &id, &account, *record).await?;
+        let command = RunTimer { at, timer };
+        if let Some(record) = self.command(&command).await??
+            && let Timer::Send(user, id) = &command.timer
+        {
+            let account = read::user(reader, user).account;
+            self.send(user, id, &account, *record).await?;
         }
         Ok(())
     }
@@ -279,30 +183,5 @@ impl Timers {
             },
         };
         self.command(&command).await.map(|_| ())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const SOON: Duration = Duration::from_millis(50);
-
-    #[tokio::test]
-    async fn timer_worker_wakes_for_due_and_earlier_timers() {
-        let wakeup = TimerWakeup::default();
-        let in_an_hour = TimestampMs(now().0 + 3_600_000);
-        wakeup.begin_scan();
-        wakeup.expect(in_an_hour);
-        let waited = tokio::time::timeout(SOON, wakeup.wait()).await;
-        waited.expect_err("woken without a reason");
-        // A timer after the next one does not wake the worker.
-        wakeup.set(TimestampMs(in_an_hour.0 + 1));
-        let waited = tokio::time::timeout(SOON, wakeup.wait()).await;
-        waited.expect_err("woken without a reason");
-        wakeup.set(TimestampMs(in_an_hour.0 - 1));
-        wakeup.wait().await;
-        wakeup.expect(now());
-        wakeup.wait().await;
     }
 }

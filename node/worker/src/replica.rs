@@ -5,6 +5,9 @@ use std::sync::Arc;
 use carillon_core::read::UnreadRows;
 use carillon_core::{ShardId, UserId};
 use carillon_store::ShardReader;
+use tokio::sync::Notify;
+
+use crate::due::ShardJobs;
 
 /// All replicas on this node, including that of the meta group.
 pub trait LocalReplicas: Send + Sync {
@@ -13,6 +16,9 @@ pub trait LocalReplicas: Send + Sync {
 
     /// All replicas, in the order of their shards.
     fn all(&self) -> Vec<Arc<dyn LocalReplica>>;
+
+    /// Notifies one waiter when a job of a replica may be due earlier than before.
+    fn jobs_changed(&self) -> &Arc<Notify>;
 }
 
 /// A replica of a shard on this node.
@@ -26,6 +32,9 @@ pub trait LocalReplica: Send + Sync {
     /// Whether this replica does the shard's background work: it leads, and the cluster is neither a
     /// standby nor demoted.
     fn is_active(&self) -> bool;
+
+    /// The shard's jobs. Only an active replica may run them.
+    fn jobs(&self) -> &Arc<ShardJobs>;
 
     /// Whether a user of this shard may have a session on any node.
     fn may_be_online(&self, user: &UserId) -> bool;

@@ -9,8 +9,9 @@ use carillon_control::streams::NodeReport;
 use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{self, BatchReader};
 use carillon_core::explanation::{Explanation, Question};
+use carillon_core::jobs::Priority;
 use carillon_core::keys::{self, ConversationKeys, SlotKeys, UserKeys};
-use carillon_core::notifications::{Priority, SourceQuery, SummaryQuery};
+use carillon_core::notifications::{SourceQuery, SummaryQuery};
 use carillon_core::read::LargeGroupSummary;
 use carillon_core::records::*;
 use carillon_core::user_settings::UserSettings;
@@ -86,7 +87,6 @@ fn key(key: &Bytes) -> bool {
     let accepted = [
         SlotKeys(slot).audit_records().parse(key).is_ok(),
         SlotKeys(slot).dead_letters().parse(key).is_ok(),
-        SlotKeys(slot).timers().parse(key).is_ok(),
         SlotKeys(slot).jobs(Priority::Direct).parse(key).is_ok(),
         ConversationKeys::in_slot(slot, ConversationKeys::head)
             .parse(key)

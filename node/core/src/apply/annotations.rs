@@ -352,7 +352,7 @@ fn purge(
     records.iter().for_each(|key| view.delete(key));
     if let Some(next) = next {
         let timer = keys.purging(cx.at, seq);
-        cx.set_timer(view, cx.at, &timer);
+        cx.set_job(view, &timer);
         // The timer continues at this key. A scan from the first one would pass all deleted keys.
         view.put(&timer, &next);
     }

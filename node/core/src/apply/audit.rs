@@ -8,7 +8,7 @@ use crate::audit::AuditId;
 use crate::command::StoreAuditRecord;
 use crate::error::CommandError;
 use crate::ids::{Slot, TimestampMs};
-use crate::keys::{Key, SlotKeys};
+use crate::keys::SlotKeys;
 use crate::timers::Timer;
 use crate::view::View;
 
@@ -22,7 +22,7 @@ impl Apply for StoreAuditRecord {
             Some(_) => {}
             None => {
                 let at = cx.at.later(i64::from(self.retention_s) * 1_000);
-                cx.set_timer(view, at, &timer(slot, self.id, at));
+                cx.set_job(view, &Timer::ExpireAuditRecord(slot, self.id).key(at));
             }
         }
         cx.save(view, &key, &*self.record);
@@ -32,14 +32,9 @@ impl Apply for StoreAuditRecord {
 
 /// Deletes a record, if its timer has the time `at`.
 pub(super) fn expire(view: &mut impl View, slot: Slot, id: AuditId, at: TimestampMs) {
-    let timer = timer(slot, id, at);
+    let timer = Timer::ExpireAuditRecord(slot, id).key(at);
     if view.get(&timer).is_some() {
         view.delete(&timer);
         view.delete(&SlotKeys(slot).audit_records().key(id));
     }
-}
-
-fn timer(slot: Slot, id: AuditId, at: TimestampMs) -> Key<()> {
-    let timer = Timer::ExpireAuditRecord(slot, id);
-    SlotKeys(slot).timers().key((at, timer))
 }

@@ -60,6 +60,6 @@ pub(super) fn expire(
     if next < end {
         let wait_ms = if next < sent_end { 0 } else { WEBHOOK_RETRY_MS };
         let again = TimestampMs(cx.at.0 + wait_ms);
-        cx.set_timer(view, again, &keys.expiring(again, before));
+        cx.set_job(view, &keys.expiring(again, before));
     }
 }

@@ -39,7 +39,7 @@ pub(super) fn set(
             FileTimer::ReportUse(cx.version(), file, holder.clone()),
             cx.at,
         );
-        cx.set_timer(view, at, &timer.key(at));
+        cx.set_job(view, &timer.key(at));
     }
 }
 
@@ -153,7 +153,7 @@ pub(super) fn release_all(view: &mut impl View, cx: &mut ApplyContext<'_>, group
     });
     if uses.len() == RELEASED_MAX {
         let at = cx.at;
-        cx.set_timer(view, at, &FileTimer::ReleaseAll(group.clone()).key(at));
+        cx.set_job(view, &FileTimer::ReleaseAll(group.clone()).key(at));
     }
     for file_use in uses {
         set(view, cx, &holder, file_use, false);

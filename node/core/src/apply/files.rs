@@ -255,7 +255,7 @@ impl OpenFile {
                 at: later(cx, delay_ms),
                 id: cx.version(),
             };
-            cx.set_timer(view, check.at, &timer(check));
+            cx.set_job(view, &timer(check));
             new.check = Some(check);
             if is_released {
                 let released = old.filter(|old| old.is_released);
@@ -278,7 +278,7 @@ impl OpenFile {
             view.delete(&FileTimer::Delete(self.id).key(old));
         }
         if let Some(at) = at {
-            cx.set_timer(view, at, &FileTimer::Delete(self.id).key(at));
+            cx.set_job(view, &FileTimer::Delete(self.id).key(at));
         }
     }
 

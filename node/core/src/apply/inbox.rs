@@ -94,7 +94,7 @@ pub(super) fn plan_expiry(
     if new.0.is_multiple_of(EXPIRED_TOGETHER)
         && let Some(at) = cx.batch.expires(cx.at)
     {
-        cx.set_timer(view, at, &keys.expiring(at, new));
+        cx.set_job(view, &keys.expiring(at, new));
     }
 }
 

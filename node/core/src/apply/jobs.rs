@@ -9,10 +9,9 @@ use crate::command::AdvanceJob;
 use crate::delivery::Mentions;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, Slot};
+use crate::jobs::{Due, DueJob, Job, Priority};
 use crate::keys::{ConversationKeys, SlotKeys};
-use crate::notifications::{
-    Announcement, Due, DueJob, Job, JobStep, NewMessages, Priority, Wakeup,
-};
+use crate::notifications::{Announcement, JobStep, NewMessages};
 use crate::read::notification_sources::may_mention_all;
 use crate::records::{ConversationHead, MembersMarker, MessageRecord};
 use crate::view::View;
@@ -39,8 +38,7 @@ impl ApplyContext<'_> {
             view.delete(&SlotKeys(slot).job(due, &job));
         }
         if let Some(due) = to {
-            view.put(&SlotKeys(slot).job(due, &job), b"");
-            self.wakeups.push(Wakeup { slot, due });
+            self.set_job(view, &SlotKeys(slot).job(due, &job));
         }
     }
 }
@@ -161,7 +159,7 @@ impl Apply for AdvanceJob {
             (Job::Members(conversation), step) => {
                 advance_marker(view, cx, conversation, step, postponed)
             }
-            (Job::Notify(..), _) | (_, JobStep::Page { .. }) => return Ok(()),
+            (Job::Notify(..) | Job::Timer(_), _) | (_, JobStep::Page { .. }) => return Ok(()),
             (_, JobStep::Postpone) => Some(postponed),
             (_, JobStep::Finish) => None,
         };

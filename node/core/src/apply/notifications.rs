@@ -9,10 +9,10 @@ use crate::command::{NotifyMembers, SendNotification};
 use crate::delivery::DeliveryInfo;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
+use crate::jobs::{Job, Priority};
 use crate::keys::UserKeys;
 use crate::notifications::{
-    CUSTOM_NOTIFICATIONS_MAX, CustomContent, EXPIRY_MS, Job, MessageSpan, Priority, Request,
-    RequestKind, Subject,
+    CUSTOM_NOTIFICATIONS_MAX, CustomContent, EXPIRY_MS, MessageSpan, Request, RequestKind, Subject,
 };
 use crate::read::notifications::{Recipient, is_blocked};
 use crate::records::{

@@ -4,8 +4,8 @@
 
 use super::ApplyContext;
 use crate::ids::{DeviceId, UserId};
+use crate::jobs::{Due, Job, Priority};
 use crate::keys::UserKeys;
-use crate::notifications::{Due, Job, Priority};
 use crate::view::View;
 
 /// How long the release of an unconfirmed target waits, in milliseconds. Its claim may be in flight.

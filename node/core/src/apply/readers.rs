@@ -83,7 +83,7 @@ fn begin_expiry(
         message.expires = Some(Expires::At(at));
         message.changes_mut().revision = revise_record(view, cx, keys, head, seq);
         cx.save(view, &keys.messages().key(seq), &message);
-        cx.set_timer(view, at, &keys.expiring(at, seq));
+        cx.set_job(view, &keys.expiring(at, seq));
         view.delete(&keys.awaiting_readers().key(seq));
         head.awaiting_readers -= 1;
     }

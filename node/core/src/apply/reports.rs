@@ -266,11 +266,7 @@ impl Apply for ResolveReport {
         view.delete(&keys.reports(ReportState::Open).key(id.number));
         save(view, cx, id, &report);
         let end = cx.at.later(RESOLVED_RETENTION_MS);
-        cx.set_timer(
-            view,
-            end,
-            &keys.timers().key((end, Timer::DeleteReport(id))),
-        );
+        cx.set_job(view, &Timer::DeleteReport(id).key(end));
         Ok(Box::new(resolution))
     }
 }
@@ -283,7 +279,7 @@ pub(super) fn delete(
     at: TimestampMs,
 ) {
     let (keys, number) = (SlotKeys(id.slot), id.number);
-    let timer = keys.timers().key((at, Timer::DeleteReport(id)));
+    let timer = Timer::DeleteReport(id).key(at);
     if view.get(&timer).is_none() {
         return;
     }

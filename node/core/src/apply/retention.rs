@@ -80,5 +80,5 @@ pub(super) fn set(
         view.delete(&keys.trimming(head.trim_at));
     }
     head.trim_at = at;
-    cx.set_timer(view, at, &keys.trimming(at));
+    cx.set_job(view, &keys.trimming(at));
 }

@@ -75,7 +75,7 @@ impl Apply for ChangeSchedule {
                 file_uses::set_scheduled(view, cx, (&user, &id), &record.scheduled.content, true);
                 if record.rejected.is_none() {
                     let at = record.scheduled.at;
-                    cx.set_timer(view, at, &keys.sending(at, &id));
+                    cx.set_job(view, &keys.sending(at, &id));
                 }
             }
         }

@@ -96,7 +96,7 @@ pub(super) fn append(
     };
     match message.expires {
         None => {}
-        Some(Expires::At(at)) => cx.set_timer(view, at, &keys.expiring(at, seq)),
+        Some(Expires::At(at)) => cx.set_job(view, &keys.expiring(at, seq)),
         Some(Expires::AfterRead(_)) => {
             view.put(&keys.awaiting_readers().key(seq), b"");
             head.awaiting_readers += 1;

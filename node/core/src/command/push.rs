@@ -3,9 +3,8 @@
 use carillon_codec::{Decode, Encode};
 
 use crate::ids::{ConversationId, DeviceId, MessageId, NotificationId, UserId};
-use crate::notifications::{
-    Announcement, CustomContent, DueJob, JobStep, NotificationStep, Priority, PushReport,
-};
+use crate::jobs::{DueJob, Priority};
+use crate::notifications::{Announcement, CustomContent, JobStep, NotificationStep, PushReport};
 use crate::push::{Destination, PushTargetChange, TokenHash, TokenOwner};
 
 /// Stores the push target of a device: the first step of a registration ([`crate::push`]).

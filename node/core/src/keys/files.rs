@@ -1,6 +1,6 @@
 //! The parts of the keys about files.
 
-use super::{Key, ParsePart, Part, RawKey, SlotKeys};
+use super::{Key, ParsePart, Part, RawKey};
 use crate::files::{FileTimer, FileUse, Holder};
 use crate::ids::TimestampMs;
 use crate::timers::Timer;
@@ -8,7 +8,7 @@ use crate::timers::Timer;
 impl FileTimer {
     /// The key of this timer.
     pub fn key(self, at: TimestampMs) -> Key<()> {
-        SlotKeys(self.slot()).timers().key((at, Timer::File(self)))
+        Timer::File(self).key(at)
     }
 }
 

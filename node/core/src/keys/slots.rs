@@ -7,8 +7,8 @@ use super::{Key, KeyRange, ParsePart, Part, RawKey, SharedErasure, Table};
 use crate::audit::AuditId;
 use crate::files::{FileUse, Holder, MediaId};
 use crate::ids::{ConversationId, MessageId, SLOTS, Seq, Slot, TimestampMs, UserId};
+use crate::jobs::{Due, Job, Priority};
 use crate::names::{Term, UserList};
-use crate::notifications::{Due, Job, Priority};
 use crate::push::TokenHash;
 use crate::records::{
     AuditRecord, DeadLetterRecord, FileRecord, FiltersRecord, ReferenceRecord, ReportRecord,
@@ -25,8 +25,6 @@ pub struct SlotKeys(pub Slot);
 crate::kinds! {
     SlotKeys, erase: SharedErasure;
 
-    /// The timers, earliest first. Those of scheduled messages are erased with their messages.
-    TIMER = 32: timers() -> Table<(TimestampMs, Timer), ()>, erase: Keep;
     /// The dead letters, in the order of their rejection.
     DEAD_LETTER = 37: dead_letters() -> Table<(TimestampMs, EventId), DeadLetterRecord>,
         erase: Keep;
@@ -51,8 +49,8 @@ crate::kinds! {
     /// The audit log, oldest first. It has no content, and must still show who has read or erased
     /// the data of an erased user.
     AUDIT = 90: audit_records() -> Table<AuditId, AuditRecord>, erase: Keep;
-    /// The jobs for notifications, earliest first. Those of a user's notifications are erased with
-    /// them.
+    /// The jobs, earliest first. Those of a user's notifications and scheduled messages are erased
+    /// with them.
     JOB = 55: jobs(priority: Priority) -> Table<(TimestampMs, Job), ()>, erase: Keep;
     /// The claims of push tokens.
     TOKEN_OWNERS = 56: token_owners() -> Table<TokenHash, TokenOwners>, erase: WithPushTargets;
@@ -112,6 +110,17 @@ impl SlotKeys {
         let mut range = self.dead_letters().all();
         range.from = range.from.with(&at);
         range
+    }
+}
+
+impl Timer {
+    /// The key of this timer's job.
+    pub fn key(self, at: TimestampMs) -> Key<()> {
+        let priority = match self {
+            Timer::File(_) => Priority::File,
+            _ => Priority::Timer,
+        };
+        SlotKeys(self.slot()).job(Due { priority, at }, &Job::Timer(self))
     }
 }
 
@@ -218,6 +227,7 @@ impl Part for Job {
             Job::Members(of) => (Job::MEMBERS, of).write(key),
             Job::Mentions(of, seq) => (Job::MENTIONS, (of, seq)).write(key),
             Job::Release(token, id) => (Job::RELEASE, (token, id)).write(key),
+            Job::Timer(timer) => (Job::TIMER, timer).write(key),
         }
     }
 }
@@ -230,6 +240,7 @@ impl ParsePart for Job {
             Job::MEMBERS => ParsePart::parse(rest).map(Job::Members),
             Job::MENTIONS => ParsePart::parse(rest).map(|(of, seq)| Job::Mentions(of, seq)),
             Job::RELEASE => ParsePart::parse(rest).map(|(token, id)| Job::Release(token, id)),
+            Job::TIMER => ParsePart::parse(rest).map(Job::Timer),
             _ => None,
         }
     }

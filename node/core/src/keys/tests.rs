@@ -6,9 +6,11 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::annotations::{REACTION_BYTES_MAX, Reaction, Revision};
+use crate::files::FileTimer;
 use crate::ids::{ClientMessageId, ConversationId, DeviceId, InboxSeq, MessageId, Seq, UserId};
+use crate::jobs::{Due, Job, Priority};
 use crate::names::{Term, UserList};
-use crate::notifications::{Due, Job, Priority, Subject};
+use crate::notifications::Subject;
 use crate::push::TokenHash;
 use crate::reports::{ReportId, ReportState};
 use crate::support::SupportState;
@@ -73,10 +75,10 @@ fn conversation_keys_keep_their_stored_bytes() {
     check(&keys.webhook(), 26, "team\0");
     check(&keys.join_requests().key(&al), 29, "team\0al");
     check(&keys.awaiting_readers().key(seq), 30, "team\0#\x07");
-    check(&keys.expiring(at, seq), 32, "#\x09\x01team\0#\x07");
-    check(&keys.trimming(at), 32, "#\x09\x02team\0");
-    check(&keys.trimming(TimestampMs(-1)), 32, "#\0\x02team\0");
-    check(&keys.purging(at, seq), 32, "#\x09\x05team\0#\x07");
+    check(&keys.expiring(at, seq), 55, "\x04#\x09\x05\x01team\0#\x07");
+    check(&keys.trimming(at), 55, "\x04#\x09\x05\x02team\0");
+    check(&keys.trimming(TimestampMs(-1)), 55, "\x04#\0\x05\x02team\0");
+    check(&keys.purging(at, seq), 55, "\x04#\x09\x05\x05team\0#\x07");
     check(&keys.support(), 33, "team\0");
     let queued = keys.queue(SupportState::Open).key((at, al.clone()));
     check(&queued, 34, "team\0\x02#\x09al");
@@ -140,8 +142,12 @@ fn user_keys_keep_their_stored_bytes() {
     check(&keys.webhook(), 27, "al\0");
     check(&keys.user(), 28, "al\0");
     check(&keys.scheduled().key(&id), 31, "al\0m1");
-    check(&keys.sending(at, &id), 32, "#\x09\x03al\0m1");
-    check(&keys.expiring(at, InboxSeq(7)), 32, "#\x09\x04al\0#\x07");
+    check(&keys.sending(at, &id), 55, "\x04#\x09\x05\x03al\0m1");
+    check(
+        &keys.expiring(at, InboxSeq(7)),
+        55,
+        "\x04#\x09\x05\x04al\0#\x07",
+    );
     check(&keys.expired(), 35, "al\0");
     check(&block(BlockKind::ExpiredUnread), 36, "al\0team\0#\x02");
     let event = EventId::parse("message_missed/al/7").expect("an event");
@@ -186,9 +192,12 @@ fn shard_keys_keep_their_stored_bytes() {
     }
     check(&keys.audit_records().key((at, 7_u64)), 90, "#\x09#\x07");
     let timer = Timer::ExpireAuditRecord(Slot(5), (TimestampMs(8), 7));
-    let key = keys.timers().key((at, timer.clone()));
-    check(&key, 32, "#\x09\x10\0\0\0\x05#\x08#\x07");
-    assert_eq!(keys.timers().parse(&key), Ok((at, timer)));
+    let key = timer.clone().key(at);
+    check(&key, 55, "\x04#\x09\x05\x10\0\0\0\x05#\x08#\x07");
+    assert_eq!(
+        keys.jobs(Priority::Timer).parse(&key),
+        Ok((at, Job::Timer(timer)))
+    );
     check(&keys.role(), 60, "");
     check(&keys.source_role(), 61, "");
     check(&keys.filters(), 80, "");
@@ -215,10 +224,13 @@ fn report_keys_keep_their_stored_bytes() {
     check(&keys.statements(number).key(3_u32), 75, "#\x07\0\0\0\x03");
     check(&keys.reports_about(3).key(number), 76, "#\x03#\x07");
     check(&keys.report_webhooks().key(number), 77, "#\x07");
-    let timer = (at, Timer::DeleteReport(report));
-    let key = keys.timers().key(&timer);
-    check(&key, 32, "#\x09\x0c\0\0\0\x05#\x07");
-    assert_eq!(keys.timers().parse(&key), Ok(timer));
+    let timer = Timer::DeleteReport(report);
+    let key = timer.clone().key(at);
+    check(&key, 55, "\x04#\x09\x05\x0c\0\0\0\x05#\x07");
+    assert_eq!(
+        keys.jobs(Priority::Timer).parse(&key),
+        Ok((at, Job::Timer(timer)))
+    );
     let letter = (
         at,
         EventId::parse("report_created/5-7/1").expect("an event"),
@@ -421,7 +433,9 @@ fn key_parsers_invert_key_builders() {
     assert!(within(&waiting().all(), &queued));
     assert!(!within(&keys.queue(SupportState::Open).all(), &queued));
     assert!(!within(&waiting().after(Some(&position)), &queued));
+    let of_file = FileTimer::ReleaseAll(team.clone());
     let timers = [
+        (of_file.clone().key(at), Timer::File(of_file)),
         (
             keys.expiring(at, Seq(9)),
             Timer::Expire(team.clone(), Seq(9)),
@@ -441,12 +455,18 @@ fn key_parsers_invert_key_builders() {
         ),
     ];
     for (key, timer) in timers {
-        let slot_keys = SlotKeys(timer.slot());
-        let (timers, position) = (slot_keys.timers(), (at, timer));
-        assert!(within(&slot_keys.timers().all(), &key));
-        assert_eq!(slot_keys.timers().key(&position)[..], key[..]);
-        assert_eq!(timers.parse(&key), Ok(position));
-        assert!((0..14).all(|end| timers.parse(&key[..end]).is_err()));
+        let slot = timer.slot();
+        let priority = match timer {
+            Timer::File(_) => Priority::File,
+            _ => Priority::Timer,
+        };
+        let due = Due { priority, at };
+        assert_eq!(wakeup_of(&key), Some(Wakeup { slot, due }));
+        assert_eq!(timer.clone().key(at)[..], key[..]);
+        let jobs = || SlotKeys(slot).jobs(priority);
+        assert!(within(&jobs().all(), &key));
+        assert_eq!(jobs().parse(&key), Ok((at, Job::Timer(timer))));
+        assert!((0..16).all(|end| jobs().parse(&key[..end]).is_err()));
     }
     assert_eq!(
         user_keys.scheduled().parse(&user_keys.scheduled().key(&id)),

@@ -1,4 +1,4 @@
-//! Queries on the due jobs for notifications.
+//! Queries on due jobs.
 
 use std::collections::BinaryHeap;
 use std::ops::ControlFlow;
@@ -7,10 +7,9 @@ use super::{members_page, message, outbox_marker};
 use crate::command::{AdvanceJob, NotifyMembers, ReleasePushToken};
 use crate::delivery::Mentions;
 use crate::ids::{ConversationId, Seq, Slot, TimestampMs, UserId};
+use crate::jobs::{Due, DueJob, Job, Priority, Wakeup};
 use crate::keys::{ConversationKeys, SlotKeys};
-use crate::notifications::{
-    Announcement, Due, DueJob, Job, JobStep, NewMessages, Priority, Wakeup,
-};
+use crate::notifications::{Announcement, JobStep, NewMessages};
 use crate::view::ReadView;
 
 /// The number of members in a plan. A page of a group scans all its members.
@@ -60,11 +59,11 @@ pub struct JobPlan {
     pub advance: AdvanceJob,
 }
 
-/// Reads the next step of a job. None for [`Job::Notify`], and for a job that has ended.
+/// Reads the next step of a job. None for [`Job::Notify`], a timer, and a job that has ended.
 pub fn job_plan(view: &impl ReadView, job: &DueJob) -> Option<JobPlan> {
     let (mut notify, mut release) = (None, None);
     let step = match &job.job {
-        Job::Notify(..) => return None,
+        Job::Notify(..) | Job::Timer(_) => return None,
         Job::Release(token, registration) => {
             release = Some(ReleasePushToken {
                 token: *token,

@@ -3,8 +3,9 @@
 use carillon_codec::{Decode, Encode};
 
 use crate::ids::{DeviceId, MessageId, Seq, TimestampMs, UserId};
+use crate::jobs::{Due, Priority};
 use crate::notifications::{
-    Announcement, AttemptId, CustomContent, Due, MessageSpan, Priority, RETENTION_MS, Request,
+    Announcement, AttemptId, CustomContent, MessageSpan, RETENTION_MS, Request,
 };
 
 /// The number of failures after which a target waits behind all other work.

@@ -382,10 +382,11 @@ proptest! {
         let _ = <(ConversationId, ())>::parse(&bytes);
         let _ = <(ConversationId, (Seq, u32))>::parse(&bytes);
         let _ = <(UserId, UserId)>::parse(&bytes);
-        let _ = notifications::Job::parse(&bytes);
-        let timers = keys::SlotKeys(Slot(0)).timers();
+        let _ = jobs::Job::parse(&bytes);
+        let _ = timers::Timer::parse(&bytes);
+        let timers = keys::SlotKeys(Slot(0)).jobs(jobs::Priority::Timer);
         let _ = timers.parse(&bytes);
-        let _ = timers.parse(&[&[0, 0, keys::TIMER][..], &bytes].concat());
+        let _ = timers.parse(&[&[0, 0, keys::JOB, 4][..], &bytes].concat());
     }
 
     /// A batch with one changed byte decodes to an error or to other commands.

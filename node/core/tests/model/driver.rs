@@ -20,8 +20,8 @@ use carillon_core::settings::GroupPermission;
 use carillon_core::timers::Expiry;
 use carillon_core::{
     ApplyContext, ClientMessageId, Command, CommandError, ConversationId, DeviceId, Effects,
-    InboxSeq, MESSAGE_ID_EPOCH_MS, Reply, Seq, ShardId, SideEffect, SlotRange, TimestampMs, UserId,
-    apply,
+    InboxSeq, MESSAGE_ID_EPOCH_MS, ReadView as _, Reply, Seq, ShardId, SideEffect, SlotRange,
+    TimestampMs, UserId, apply, keys,
 };
 
 pub use self::operations::{Op, SENDER};
@@ -153,6 +153,16 @@ impl Driver {
         self.latest = self.latest.max(self.now);
         let mut cx = ApplyContext::new(SHARD, SlotRange::ALL, self.now, &mut self.clock);
         let effects = apply(&mut self.view, &mut cx, decoded);
+        for (key, _) in self.view.iter() {
+            if keys::kind_of(key) == Some(keys::JOB) && before.get(key).is_none() {
+                let is_reported = cx.wakeups().iter().any(|wakeup| {
+                    let jobs = keys::SlotKeys(wakeup.slot).jobs(wakeup.due.priority);
+                    let job = jobs.parse(key);
+                    job.is_ok_and(|(_, job)| jobs.key((wakeup.due.at, job))[..] == key[..])
+                });
+                assert!(is_reported, "the leader learns of each new timer");
+            }
+        }
         if matches!(effects.reply, Reply::Rejected(_)) {
             assert_eq!(self.view, before, "a rejected command changes nothing");
         }

@@ -16,14 +16,16 @@ use carillon_core::command::{
 };
 use carillon_core::decision::Decision;
 use carillon_core::delivery::Mentions;
-use carillon_core::notifications::{Job, RETENTION_MS, Subject};
+use carillon_core::jobs::Job;
+use carillon_core::notifications::{RETENTION_MS, Subject};
 use carillon_core::records::ConversationKind;
 use carillon_core::user_settings::NotificationLevel;
-use carillon_core::{DeviceId, Reply, Seq, UserId, View as _, keys, read};
+use carillon_core::{DeviceId, Reply, Seq, TimestampMs, UserId, View as _, keys, read};
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
 use self::world::{ACCEPTED, Answer, BROWSER, OVERLOADED, Registration, TIMED_OUT, World, id};
+use crate::due::due_timers;
 
 /// The first one owns the groups.
 const USERS: [&str; 3] = ["al", "bo", "cy"];
@@ -340,7 +342,11 @@ impl Model {
         }
         assert_eq!(self.world.pass(RETENTION_MS), [""; 0]);
         let kinds = [keys::NOTIFICATION, keys::MEMBERS_MARKER, keys::JOB];
-        assert_eq!(kinds.map(|kind| self.world.keys_of(kind)), [0; 3]);
+        let timers = due_timers(&self.world.view, TimestampMs(i64::MAX), usize::MAX).timers;
+        assert_eq!(
+            kinds.map(|kind| self.world.keys_of(kind)),
+            [0, 0, timers.len()]
+        );
     }
 }
 

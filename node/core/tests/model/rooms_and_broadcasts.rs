@@ -16,10 +16,11 @@ use carillon_core::reply::{GroupChanged, MessageChanged, MessageSent};
 use carillon_core::settings::{GroupChange, GroupPermission, HistoryVisibility, SettingsChange};
 use carillon_core::{
     ClientMessageId, Command, CommandError, ConversationId, ConversationName, Reply, RequestId,
-    Seq, SlotRange, TimestampMs, UserId,
+    Seq, TimestampMs, UserId,
 };
 
 use crate::driver::{Driver, user, words};
+use crate::due::due_timers;
 
 const DAY_MS: i64 = 24 * 3_600_000;
 /// The retention of broadcasts.
@@ -325,7 +326,7 @@ impl PublicDriver {
 
     fn run_timers(&mut self) {
         loop {
-            let due = read::due_timers(&self.driver.view, SlotRange::ALL, self.driver.now, None, 3);
+            let due = due_timers(&self.driver.view, self.driver.now, 3);
             if due.timers.is_empty() {
                 return;
             }

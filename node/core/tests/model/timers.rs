@@ -6,18 +6,18 @@ use carillon_core::settings::{GroupChange, Retention, SettingsChange};
 use carillon_core::system_message;
 use carillon_core::timers::Timer;
 use carillon_core::{
-    CommandError, ConversationId, Effects, InboxSeq, Reply, Seq, SlotRange, TimestampMs, UserId,
-    read,
+    CommandError, ConversationId, Effects, InboxSeq, Reply, Seq, TimestampMs, UserId, read,
 };
 
 use crate::driver::Driver;
+use crate::due::due_timers;
 use crate::oracle::DAY_MS;
 
 impl Driver {
     /// Runs timers until none is due.
     pub fn run_timers(&mut self) {
         loop {
-            let due = read::due_timers(&self.view, SlotRange::ALL, self.now, None, 3);
+            let due = due_timers(&self.view, self.now, 3);
             for (at, timer) in &due.timers {
                 let command = RunTimer {
                     at: *at,

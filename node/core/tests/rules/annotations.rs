@@ -168,7 +168,7 @@ fn timers_purge_many_reactions_of_a_deleted_message() {
         (vec![1], RECORDS)
     );
     assert_eq!(
-        [keys::PIN, keys::TIMER].map(|kind| chat.keys_of(kind)),
+        [keys::PIN, keys::JOB].map(|kind| chat.keys_of(kind)),
         [0, 0]
     );
 }

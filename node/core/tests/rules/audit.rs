@@ -8,6 +8,7 @@ use carillon_core::text::Text;
 use carillon_core::{Reply, SlotRange, TimestampMs};
 
 use crate::chat::{Chat, START};
+use crate::due::due_timers;
 
 const RETENTION_S: u32 = 100;
 
@@ -98,7 +99,7 @@ fn audit_record_stays_for_the_retention_of_its_first_version() {
     command.retention_s = 1;
     chat.apply(command);
     let end = START.later(i64::from(RETENTION_S) * 1_000);
-    let due = read::due_timers(&chat.view, SlotRange::ALL, end, None, 9).timers;
+    let due = due_timers(&chat.view, end, 9).timers;
     let [(at, timer)] = <[_; 1]>::try_from(due).expect("one timer");
     assert_eq!(at, end);
     // Neither an early command nor one with another time deletes the record.

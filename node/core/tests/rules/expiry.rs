@@ -2,11 +2,12 @@
 
 use carillon_core::apply::EXPIRED_TOGETHER;
 use carillon_core::command::{AdvanceWebhooks, RunTimer};
-use carillon_core::read::{self, inbox_page};
+use carillon_core::read::inbox_page;
 use carillon_core::webhooks::{TimelineId, WebhookPolicy, WebhookPosition};
 use carillon_core::*;
 
 use crate::chat::{Chat, user};
+use crate::due::due_timers;
 
 const TTL_S: u32 = 3_600;
 const DIRECT: &str = "direct:al,bo";
@@ -32,7 +33,7 @@ impl Chat {
     pub fn expire(&mut self, later_ms: i64) {
         self.now.0 += later_ms;
         loop {
-            let due = read::due_timers(&self.view, SlotRange::ALL, self.now, None, 100).timers;
+            let due = due_timers(&self.view, self.now, 100).timers;
             if due.is_empty() {
                 return;
             }

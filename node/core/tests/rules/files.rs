@@ -23,6 +23,7 @@ use carillon_core::users::{AccountChange, ProfileChange};
 use carillon_core::*;
 
 use crate::chat::{Chat, conversation, hello, rejected, user};
+use crate::due::due_timers;
 
 const PHOTO: MediaId = MediaId(1);
 const DIRECT: &str = "direct:al,bo";
@@ -104,7 +105,7 @@ impl Chat {
 
     /// The commands with which a leader would end the due timers, from the present state.
     fn file_steps(&self) -> Vec<Command> {
-        let due = read::due_timers(&self.view, SlotRange::ALL, self.now, None, 10_000);
+        let due = due_timers(&self.view, self.now, 10_000);
         let mut steps: Vec<Command> = Vec::new();
         for (at, timer) in due.timers {
             let step = match timer.clone() {

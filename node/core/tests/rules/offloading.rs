@@ -18,6 +18,7 @@ use carillon_core::*;
 
 use crate::annotations::pin;
 use crate::chat::{Chat, changed, conversation, hello, rejected, user};
+use crate::due::due_timers;
 use crate::revisions::changes;
 
 /// Slightly longer than the window in which a retried send is recognised.
@@ -332,7 +333,7 @@ fn expiring_messages_are_not_offloaded() {
     // A new message may reuse the client message id, as for all old messages.
     assert!(!chat.sent(DIRECT, "al", "short").1);
     chat.now.0 += 2 * WEEK_MS;
-    let due = read::due_timers(&chat.view, SlotRange::ALL, chat.now, None, 10).timers;
+    let due = due_timers(&chat.view, chat.now, 10).timers;
     assert_eq!(due.len(), 1);
     for (at, timer) in due {
         assert_eq!(
@@ -370,7 +371,7 @@ fn offloaded_messages_are_rehydrated_before_trimming() {
     chat.now.0 += 2 * WEEK_MS;
     let mut came_back = 0;
     loop {
-        let due = read::due_timers(&chat.view, SlotRange::ALL, chat.now, None, 10).timers;
+        let due = due_timers(&chat.view, chat.now, 10).timers;
         let Some((at, timer @ Timer::Trim(_))) = due.into_iter().next() else {
             break;
         };

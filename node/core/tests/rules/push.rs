@@ -2,7 +2,7 @@
 
 use carillon_core::command::Deliver;
 use carillon_core::delivery::DeliveryInfo;
-use carillon_core::notifications::Priority;
+use carillon_core::jobs::Priority;
 use carillon_core::records::ConversationKind;
 use carillon_core::{SLOTS, Seq, TimestampMs, read};
 

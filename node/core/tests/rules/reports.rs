@@ -21,6 +21,7 @@ use carillon_core::{
 };
 
 use crate::chat::{Chat, conversation, rejected, user};
+use crate::due::due_timers;
 
 const DIRECT: &str = "direct:bob,eve";
 
@@ -292,7 +293,7 @@ fn first_decision_stays_and_report_is_deleted_after_30_days() {
     assert!(queue(&chat, ReportState::Open).is_empty(), "a retry");
     assert_eq!(queue(&chat, ReportState::Resolved), [id]);
 
-    let due = |chat: &Chat, now| read::due_timers(&chat.view, SlotRange::ALL, now, None, 10).timers;
+    let due = |chat: &Chat, now| due_timers(&chat.view, now, 10).timers;
     assert!(due(&chat, end.later(-1)).is_empty());
     chat.now = end;
     for (at, timer) in due(&chat, end) {

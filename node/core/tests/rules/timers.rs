@@ -11,6 +11,7 @@ use carillon_core::timers::{
 use carillon_core::*;
 
 use crate::chat::{Chat, conversation, hello, rejected, user};
+use crate::due::{DueTimers, due_timers};
 
 const DAY_MS: i64 = 24 * 3_600_000;
 const DIRECT: &str = "direct:al,bo";
@@ -38,8 +39,8 @@ impl Chat {
         assert_eq!(kept.reply, Reply::Done);
     }
 
-    fn due(&self) -> read::DueTimers {
-        read::due_timers(&self.view, SlotRange::ALL, self.now, None, 100)
+    fn due(&self) -> DueTimers {
+        due_timers(&self.view, self.now, 100)
     }
 
     /// Runs all due timers. Returns their number.
@@ -195,7 +196,7 @@ fn scheduled_message_is_sent_once() {
     );
     assert_eq!(
         (chat.due(), chat.begin("m1", at)),
-        (read::DueTimers::default(), None)
+        (DueTimers::default(), None)
     );
     // A late command of the previous leader changes nothing.
     chat.change_schedule(
@@ -219,7 +220,7 @@ fn rejected_scheduled_message_is_returned_to_its_user() {
         "m1",
         ScheduleChange::Rejected(CommandError::BlockedByRecipient),
     );
-    assert_eq!(chat.due(), read::DueTimers::default());
+    assert_eq!(chat.due(), DueTimers::default());
     let (page, next) = read::scheduled(&chat.view, &user("al"), None, 1, 1);
     assert_eq!((page.len(), next), (1, None));
     assert_eq!(page[0].1.rejected, Some(CommandError::BlockedByRecipient));
@@ -316,7 +317,7 @@ fn retention_trims_old_messages() {
         chat.run_timers();
         chat.deliver_all("team");
     }
-    assert_eq!(chat.due(), read::DueTimers::default());
+    assert_eq!(chat.due(), DueTimers::default());
     assert_eq!(chat.list("bo", None, 10).unread_total, 0);
     chat.sent("team", "al", "m301");
     assert!(
@@ -370,12 +371,15 @@ fn due_timers_are_paged() {
     assert_eq!(all.len(), 9);
     let mut pages = Vec::new();
     loop {
-        let due = read::due_timers(&chat.view, SlotRange::ALL, chat.now, pages.last(), 2);
+        let due = due_timers(&chat.view, chat.now, 2);
         assert!(due.timers.len() <= 2);
         if due.timers.is_empty() {
             break;
         }
-        pages.extend(due.timers);
+        for (at, timer) in due.timers {
+            chat.view.delete(&timer.clone().key(at));
+            pages.push((at, timer));
+        }
     }
     assert_eq!(pages, all);
 }

@@ -14,6 +14,7 @@ use carillon_core::users::{Account, AccountChange, ProfileChange, ProfileField, 
 use carillon_core::{read, *};
 
 use crate::chat::{Chat, conversation, user};
+use crate::due::due_timers;
 
 const PHONE: &str = "phone";
 
@@ -311,7 +312,7 @@ fn erased_user_leaves_no_records() {
     );
     assert_eq!(read::devices(&chat.view, &user("al")), []);
     chat.now.0 += 2_000;
-    let due = read::due_timers(&chat.view, SlotRange::ALL, chat.now, None, 10);
+    let due = due_timers(&chat.view, chat.now, 10);
     assert!(due.timers.is_empty(), "{:?}", due.timers);
     let state = read::row_state(&chat.view, &user("al"), &conversation("direct:al,bo"));
     assert!(state.is_some_and(|state| state.draft.is_none()));

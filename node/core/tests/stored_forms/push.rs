@@ -3,6 +3,7 @@
 use carillon_core::command::*;
 use carillon_core::explanation::{Cause, Explanation, MessageKey, Question, Stage, Step};
 use carillon_core::ids::{MessageId, Seq, Slot, TimestampMs};
+use carillon_core::jobs::{Due, DueJob, Job, Priority};
 use carillon_core::notifications::*;
 use carillon_core::push::*;
 use carillon_core::read::LargeGroupSummary;
@@ -10,6 +11,7 @@ use carillon_core::records::{
     Attempt, LastMessage, MembersMarker, NotificationRecord, PushDevices, PushTargetRecord,
     TargetProgress, TokenOwners,
 };
+use carillon_core::timers::Timer;
 use carillon_core::user_settings::NotificationLevel;
 
 use crate::fixture::Forms;
@@ -212,7 +214,7 @@ fn add_variants(forms: &mut Forms) {
         Subject::Custom(id("n-1")),
     ];
     forms.add_variants(&subjects);
-    forms.add_variants(&Priority::ALL);
+    forms.add_variants(&Vec::from_iter(Priority::all()));
     forms.add_variants(&[
         RequestKind::Contact,
         RequestKind::Invitation,
@@ -235,6 +237,7 @@ fn add_variants(forms: &mut Forms) {
         Job::Members(id("team")),
         Job::Mentions(id("team"), Seq(300)),
         Job::Release(TokenHash(7), registration),
+        Job::Timer(Timer::Trim(id("team"))),
     ]);
     forms.add_variants(&[
         JobStep::Postpone,

@@ -14,12 +14,12 @@ use carillon_core::command::BeginNotifications;
 use carillon_core::decision::{Decision, Outgoing, Pending};
 use carillon_proto::v1;
 use carillon_routing::notifications::{Source, Unanswered};
-use carillon_worker::LocalReplica;
+use carillon_worker::{Claim, LocalReplica};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::due::Claim;
+use super::due::{Running, Share};
 use super::lookups::{Active, Badges};
 use super::payload::Names;
 use super::{COMMAND_TIMEOUT, Notifications, RETRY_INTERVAL, ROUND_INTERVAL};
@@ -32,6 +32,7 @@ const PERMIT_WAIT_MAX: Duration = Duration::from_millis(500);
 /// A pending notification with its decision.
 struct Item {
     claim: Claim,
+    share: Share,
     pending: Pending,
     decision: Decision,
     /// What the conversation's shard has found.
@@ -82,9 +83,9 @@ impl Notifications {
     pub(super) async fn run_batch(
         self: Arc<Self>,
         replica: Arc<dyn LocalReplica>,
-        due: Vec<(Claim, Pending)>,
+        due: Vec<(Running, Pending)>,
     ) {
-        let (claims, all): (Vec<Claim>, Vec<Pending>) = due.into_iter().unzip();
+        let (claims, all): (Vec<Running>, Vec<Pending>) = due.into_iter().unzip();
         let (sources, active) = tokio::join!(self.sources(&all), self.active_devices(&all));
         let worker = self.clone();
         let decide = move || worker.decide(claims, all, sources, active);
@@ -116,14 +117,15 @@ impl Notifications {
 
     fn decide(
         &self,
-        claims: Vec<Claim>,
+        claims: Vec<Running>,
         all: Vec<Pending>,
         sources: Vec<Result<Option<Source>, Unanswered>>,
         active: Vec<Active>,
     ) -> Vec<Item> {
         let mut items = Vec::with_capacity(all.len());
         let answers = sources.into_iter().zip(active);
-        for ((claim, pending), (found, active)) in claims.into_iter().zip(all).zip(answers) {
+        for (((claim, share), pending), (found, active)) in claims.into_iter().zip(all).zip(answers)
+        {
             let (decision, source) = match found {
                 Ok(Some(Source {
                     candidate,
@@ -141,6 +143,7 @@ impl Notifications {
             };
             items.push(Item {
                 claim,
+                share,
                 pending,
                 decision,
                 source,
@@ -284,7 +287,7 @@ fn take_accepted(
     for (outgoing, permit) in item.decision.outgoing.into_iter().zip(item.permits) {
         let entry = decisions::entry(step, &outgoing.device);
         if answers.next() == Some(true) {
-            item.claim.sends += 1;
+            item.share.sends += 1;
             accepted.push(AcceptedSend {
                 outgoing,
                 permit,

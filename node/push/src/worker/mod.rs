@@ -7,7 +7,7 @@
 //! at a time.
 //!
 //! Code map:
-//! - `due`: the schedule of a shard, and the claims on its running jobs.
+//! - `due`: claims due jobs within the limits.
 //! - `batch`: decides on pending notifications, and sends them. `lookups`: its questions to other
 //!   shards and nodes. `payload`: what it sends. `reports`: stores the results.
 //! - `pace`: the rates and delays. `metrics`: the counters.
@@ -24,7 +24,7 @@ mod pace;
 mod payload;
 mod reports;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -33,21 +33,22 @@ use carillon_base::clock;
 use carillon_base::error::Failure;
 use carillon_config::push::PushConfig;
 use carillon_core::decision::Delays;
-use carillon_core::notifications::{DueJob, JobStep, Priority, Wakeup};
+use carillon_core::jobs::{DueJob, Priority};
+use carillon_core::notifications::JobStep;
 use carillon_core::read::{self, JobPlan};
-use carillon_core::{ShardId, TimestampMs, UserId};
+use carillon_core::{TimestampMs, UserId};
 use carillon_routing::calls::PeerCalls;
 use carillon_routing::cluster::Cluster;
 use carillon_routing::router::Router;
 use carillon_routing::sessions::Sessions;
-use carillon_worker::{LocalReplica, LocalReplicas, ShardObserver};
+use carillon_worker::{LocalReplica, LocalReplicas};
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use self::due::{Claim, Room, ShardJobs};
+use self::due::{Room, Running};
 pub use self::metrics::NotificationMetrics;
 use self::pace::{Budget, EarlyRetries, PagePace};
 use self::reports::Reports;
@@ -94,12 +95,8 @@ pub struct NotificationContext {
 pub struct Notifications {
     context: NotificationContext,
     delays: Delays,
-    /// The shards that this node leads; none while the cluster is a standby or demoted.
-    shards: Mutex<BTreeMap<ShardId, Arc<ShardJobs>>>,
-    /// Notified when a job may be due earlier than before.
-    wake: Notify,
     budget: Mutex<Budget>,
-    /// The number of claims, for each of [`Priority::ALL`].
+    /// The number of claims, for each of [`Priority::NOTIFICATIONS`].
     running: [AtomicUsize; 3],
     pages: Mutex<PagePace>,
     page_permits: Semaphore,
@@ -108,9 +105,6 @@ pub struct Notifications {
     early_retries: Mutex<EarlyRetries>,
     reports: Reports,
 }
-
-/// A shard that this node leads.
-type LedShard = (Arc<ShardJobs>, Arc<dyn LocalReplica>);
 
 impl Notifications {
     /// Creates the worker. It sends nothing before [`Self::run`].
@@ -123,8 +117,6 @@ impl Notifications {
                 delay_ms: millis(config.delay),
                 while_active_ms: millis(config.delay_while_active),
             },
-            shards: Mutex::default(),
-            wake: Notify::new(),
             budget: Mutex::new(Budget::new(config.sends_per_s, now)),
             running: Default::default(),
             pages: Mutex::new(PagePace::new(config.sends_per_s, now)),
@@ -138,13 +130,14 @@ impl Notifications {
     /// Runs the due jobs until the node stops.
     pub async fn run(self: Arc<Self>) {
         tokio::spawn(self.clone().store_reports());
+        let wake = self.context.replicas.jobs_changed();
         loop {
             let now = clock::now();
             let next_at = self.next_times().into_iter().min();
             match next_at {
-                None => self.wake.notified().await,
+                None => wake.notified().await,
                 Some(at) if at > now => {
-                    let _ = timeout(between(now, at), self.wake.notified()).await;
+                    let _ = timeout(between(now, at), wake.notified()).await;
                 }
                 Some(_) => {
                     let end = Instant::now() + ROUND_INTERVAL;
@@ -163,21 +156,24 @@ impl Notifications {
         oldest.map_or(Duration::ZERO, |at| between(at, clock::now()))
     }
 
-    fn led_shards(&self) -> Vec<LedShard> {
-        let shards = self.shards.lock().clone();
-        let led = shards.into_iter().filter_map(|(shard, jobs)| {
-            let replica = self.context.replicas.get(shard)?;
-            replica.is_active().then_some((jobs, replica))
-        });
-        led.collect()
+    /// The delay of notifications, in milliseconds.
+    pub fn delay_ms(&self) -> u32 {
+        self.delays.delay_ms
+    }
+
+    /// The shards that this node leads; none while the cluster is a standby or demoted.
+    fn led_shards(&self) -> Vec<Arc<dyn LocalReplica>> {
+        let mut replicas = self.context.replicas.all();
+        replicas.retain(|replica| replica.is_active() && !replica.reader().is_merged());
+        replicas
     }
 
     /// When each shard must be read next, for each priority.
     fn next_times(&self) -> Vec<TimestampMs> {
         let mut times = Vec::new();
-        for (jobs, _) in self.led_shards() {
-            for priority in Priority::ALL {
-                times.extend(jobs.next_at(priority));
+        for replica in self.led_shards() {
+            for priority in Priority::NOTIFICATIONS {
+                times.extend(replica.jobs().next_at(priority));
             }
         }
         times
@@ -187,12 +183,13 @@ impl Notifications {
     async fn round(self: &Arc<Self>, now: TimestampMs) {
         self.budget.lock().refill(Instant::now());
         let shards = self.led_shards();
-        for priority in Priority::ALL {
+        for priority in Priority::NOTIFICATIONS {
             while let Some(room) = self.room(priority)
-                && let Some((jobs, replica)) = longest_due(&shards, priority, now)
+                && let Some(replica) = longest_due(&shards, priority, now)
             {
-                let (worker, reader) = (self.clone(), replica.reader().clone());
-                let claim = move || jobs.claim(&worker, &reader, priority, now, room);
+                let worker = self.clone();
+                let shard = replica.clone();
+                let claim = move || worker.claim(&*shard, priority, now, room);
                 let Ok(claimed) = spawn_blocking(claim).await else {
                     return;
                 };
@@ -225,7 +222,7 @@ impl Notifications {
 
     /// Runs a job that is no pending notification. It goes through all pages of members, so that
     /// the other nodes need not wait for this node's sends.
-    async fn run_job(self: Arc<Self>, replica: Arc<dyn LocalReplica>, claim: Claim) {
+    async fn run_job(self: Arc<Self>, replica: Arc<dyn LocalReplica>, (claim, _share): Running) {
         let (mut previous, mut subpages, mut _page_permit) = (None, VecDeque::new(), None);
         while replica.is_active() && replica.reader().slots().contains(claim.job.slot) {
             if subpages.is_empty() {
@@ -268,7 +265,7 @@ impl Notifications {
     ) -> Option<VecDeque<JobPlan>> {
         let _permit = match job.due.priority {
             Priority::Bulk => self.scan_permit.acquire().await.ok(),
-            Priority::Direct | Priority::Group => None,
+            _ => None,
         };
         let (reader, job) = (replica.reader().clone(), job.clone());
         let read = move || read::job_plan(&reader, &job).map(subpages);
@@ -296,30 +293,6 @@ impl Notifications {
         }
         let deadline = Instant::now() + COMMAND_TIMEOUT;
         router.advance_job(plan, deadline).await
-    }
-}
-
-impl ShardObserver for Notifications {
-    fn push_delay_ms(&self) -> Option<u32> {
-        Some(self.delays.delay_ms)
-    }
-
-    fn on_leadership_change(&self, shard: ShardId, is_leader: bool) {
-        let mut shards = self.shards.lock();
-        if is_leader && shard != ShardId::META {
-            shards.entry(shard).or_default().restart();
-            self.wake.notify_one();
-        } else {
-            shards.remove(&shard);
-        }
-    }
-
-    fn on_jobs_set(&self, shard: ShardId, wakeups: &[Wakeup]) {
-        // A later leader needs no wake-ups: it reads all slots.
-        let jobs = self.shards.lock().get(&shard).cloned();
-        if jobs.is_some_and(|jobs| jobs.note_new(wakeups, clock::now())) {
-            self.wake.notify_one();
-        }
     }
 }
 
@@ -354,9 +327,13 @@ fn subpages(mut plan: JobPlan) -> VecDeque<JobPlan> {
 }
 
 /// The shard whose jobs of a priority have been due for the longest time.
-fn longest_due(shards: &[LedShard], priority: Priority, now: TimestampMs) -> Option<LedShard> {
+fn longest_due(
+    shards: &[Arc<dyn LocalReplica>],
+    priority: Priority,
+    now: TimestampMs,
+) -> Option<Arc<dyn LocalReplica>> {
     let due = shards.iter().filter_map(|shard| {
-        let at = shard.0.next_at(priority)?;
+        let at = shard.jobs().next_at(priority)?;
         (at <= now).then_some((at, shard))
     });
     due.min_by_key(|(at, _)| *at)
@@ -372,7 +349,8 @@ fn between(from: TimestampMs, to: TimestampMs) -> Duration {
 mod tests {
     use carillon_core::ConversationId;
     use carillon_core::command::{AdvanceJob, NotifyMembers};
-    use carillon_core::notifications::{Announcement, Due, Job};
+    use carillon_core::jobs::{Due, Job};
+    use carillon_core::notifications::Announcement;
 
     use super::*;
 

@@ -93,7 +93,7 @@ use carillon_webhooks::client::WebhookClient;
 use carillon_webhooks::review::Review;
 use carillon_webhooks::transient::TransientEvents;
 use carillon_webhooks::worker::{WebhookMetrics, Webhooks};
-use carillon_worker::{Observers, ShardObserver};
+use carillon_worker::ShardObserver;
 use futures_util::future::LocalBoxFuture;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
@@ -525,21 +525,15 @@ impl Node {
             };
             Notifications::new(push, context)
         });
-        let observers = [
-            webhooks
-                .clone()
-                .map(|worker| worker as Arc<dyn ShardObserver>),
-            notifications
-                .clone()
-                .map(|worker| worker as Arc<dyn ShardObserver>),
-        ];
-        let observers: Observers = observers.into_iter().flatten().collect();
+        let observer = webhooks
+            .clone()
+            .map(|worker| worker as Arc<dyn ShardObserver>);
         let fanout = Fanout::new(
             config.raft.deferral_interval,
             cluster.clone(),
             router.clone(),
             replicas.clone(),
-            observers.clone(),
+            observer.clone(),
         );
         let can_message = config.clients.consent_rules()?.can_message;
         let timers = Timers::new(router.clone(), files, can_message);
@@ -561,7 +555,8 @@ impl Node {
                 metrics: node_metrics,
                 disk_monitor: disk_monitor.clone(),
                 tracer,
-                observers,
+                observer,
+                push_delay_ms: notifications.as_ref().map(|worker| worker.delay_ms()),
                 timers,
                 cold,
                 search,

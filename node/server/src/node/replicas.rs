@@ -30,6 +30,7 @@ use carillon_shard::meta::MetaMachine;
 use carillon_shard::snapshot::Sender;
 use carillon_shard::{Replica, Shared, watched};
 use carillon_store::{ShardReader, StoreError};
+use carillon_worker::{LocalReplicas as _, ShardJobs};
 
 use crate::node::data::die_of;
 use crate::node::local::{LocalReplica, LocalReplicaState};
@@ -307,6 +308,7 @@ impl Node {
         let state = self.restore(meta, shard, state).await?;
         let reader = state.reader();
         let shared = Shared {
+            jobs: ShardJobs::new(self.replicas().jobs_changed().clone()),
             lists: Arc::new(self.services.lists.for_replica()),
             slots_changed: self.slots_changed.clone(),
             searched: self

@@ -16,7 +16,6 @@ use bytes::Bytes;
 use carillon_core::command::{AdvanceOutbox, TypedCommand as _};
 use carillon_core::delivery::DeliveryInfo;
 use carillon_core::ids::{ConversationId, NodeId, Seq, ShardId, UserId};
-use carillon_core::notifications::Wakeup;
 use carillon_core::read;
 use carillon_core::records::MessageRecord;
 use futures_util::FutureExt as _;
@@ -33,7 +32,7 @@ use carillon_routing::cluster::{Cluster, Routing};
 use carillon_routing::operation::{DeliverSink, OperationError};
 use carillon_routing::pushes::{LiveMessage, Push};
 use carillon_routing::router::Router;
-use carillon_worker::Observers;
+use carillon_worker::ShardObserver;
 
 /// Minimum time between two updates of the outbox. A crash in between only repeats deliveries.
 const ADVANCE_INTERVAL: Duration = Duration::from_millis(250);
@@ -65,7 +64,7 @@ pub struct Fanout {
     overdue: Notify,
     /// An outbox can be advanced.
     advanced: Notify,
-    observers: Observers,
+    observer: Option<Arc<dyn ShardObserver>>,
     me: Weak<Fanout>,
 }
 
@@ -76,7 +75,7 @@ impl Fanout {
         cluster: Arc<Cluster>,
         router: Arc<Router>,
         replicas: Arc<Replicas>,
-        observers: Observers,
+        observer: Option<Arc<dyn ShardObserver>>,
     ) -> Arc<Self> {
         Arc::new_cyclic(|me| Self {
             cluster,
@@ -89,7 +88,7 @@ impl Fanout {
             wake: Notify::new(),
             overdue: Notify::new(),
             advanced: Notify::new(),
-            observers,
+            observer,
             me: me.clone(),
         })
     }
@@ -100,7 +99,7 @@ impl Fanout {
         if let Some(replica) = self.replicas.get(shard) {
             replica.push_timeline_entries(entries);
         }
-        for observer in self.observers.iter() {
+        if let Some(observer) = &self.observer {
             let mut conversations = entries.iter().map(|(conversation, ..)| conversation);
             observer.stored(shard, &mut conversations);
         }
@@ -117,7 +116,7 @@ impl Fanout {
     /// Called when this node starts or stops leading a shard, after everything committed before is
     /// applied. Reads the outbox on a separate thread, because it may be long.
     pub fn on_leadership_change(&self, shard: ShardId, is_leader: bool) {
-        for observer in self.observers.iter() {
+        if let Some(observer) = &self.observer {
             observer.on_leadership_change(shard, is_leader);
         }
         let generation = {
@@ -128,13 +127,6 @@ impl Fanout {
             state.begin_recovery(shard)
         };
         self.read_outbox(shard, generation);
-    }
-
-    /// Tells the observers of the jobs for notifications that a shard led here has set.
-    pub fn on_jobs_set(&self, shard: ShardId, wakeups: &[Wakeup]) {
-        for observer in self.observers.iter() {
-            observer.on_jobs_set(shard, wakeups);
-        }
     }
 
     /// Pushes the live messages of a shard led here to their nodes.
@@ -151,7 +143,7 @@ impl Fanout {
     /// worker stops delivering for the absorbed shard. If this node leads the absorbing shard, it
     /// continues with both outboxes.
     pub fn on_absorbed(&self, shard: ShardId, absorbed: ShardId, is_leader: bool) {
-        for observer in self.observers.iter() {
+        if let Some(observer) = &self.observer {
             observer.on_leadership_change(absorbed, false);
             observer.on_leadership_change(shard, is_leader);
         }

@@ -290,8 +290,8 @@ impl Webhooks {
 }
 
 impl ShardObserver for Webhooks {
-    fn webhook_policy(&self) -> Option<WebhookPolicy> {
-        Some(self.policy)
+    fn webhook_policy(&self) -> WebhookPolicy {
+        self.policy
     }
 
     /// Starts or stops the worker of a shard whose leadership changed. Must be called after all

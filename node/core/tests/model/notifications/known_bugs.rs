@@ -1,16 +1,17 @@
 //! Sequences from the bug reports of other chat products.
 
+use carillon_core::Reply;
 use carillon_core::command::{ChangeGroup, ChangeMessage, Command, RemoveMembers, RunTimer};
 use carillon_core::delivery::Mentions;
 use carillon_core::notifications::EXPIRY_MS;
 use carillon_core::records::ConversationKind::{Channel, Group};
 use carillon_core::settings::{GroupChange, SettingsChange};
 use carillon_core::user_settings::NotificationLevel;
-use carillon_core::{Reply, SlotRange, read};
 
 use super::USERS;
 use super::sequences::{DIRECT, MINUTE_MS, NOTHING, world};
 use super::world::{World, id};
+use crate::due::due_timers;
 
 /// Enough for a pass over the members of a large group, and for the pause after it.
 const PASS_MS: i64 = 2 * MINUTE_MS;
@@ -86,7 +87,7 @@ fn trimming_clears_a_notification_and_later_messages_notify() {
         world.read("team", "bo", read);
         expect_next_message_notifies(&mut world);
         assert_eq!(world.pass(2 * EXPIRY_MS), NOTHING, "large: {is_large}");
-        let due = read::due_timers(&world.view, SlotRange::ALL, world.now, None, 100);
+        let due = due_timers(&world.view, world.now, 100);
         for (at, timer) in due.timers {
             change_team(&mut world, RunTimer { at, timer });
         }

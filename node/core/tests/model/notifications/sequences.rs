@@ -8,9 +8,9 @@ use carillon_core::contacts::{
 use carillon_core::decision::Outgoing;
 use carillon_core::delivery::{DeliveryInfo, Mentions};
 use carillon_core::devices::{ConcurrentDevices, DeviceEvent};
+use carillon_core::jobs::{Job, Priority};
 use carillon_core::notifications::{
-    Announcement, CUSTOM_NOTIFICATIONS_MAX, CustomContent, EXPIRY_MS, Job, Priority, PushReport,
-    Subject,
+    Announcement, CUSTOM_NOTIFICATIONS_MAX, CustomContent, EXPIRY_MS, PushReport, Subject,
 };
 use carillon_core::push::{Outcome, PUSH_TARGETS_MAX, PushResult};
 use carillon_core::records::ConversationKind::{Channel, Group, Room, SupportTeam};

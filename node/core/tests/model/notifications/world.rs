@@ -9,10 +9,9 @@ use carillon_core::consent::Who;
 use carillon_core::conversation_state::{ConversationStateChange, ReadMarker};
 use carillon_core::decision::{Decision, Delays, Outgoing};
 use carillon_core::delivery::{DeliveryInfo, Mentions};
+use carillon_core::jobs::{DueJob, Job, JobSchedule, Priority, Wakeup};
 use carillon_core::memory::MemoryView;
-use carillon_core::notifications::{
-    DueJob, Job, JobSchedule, NotificationKind, Priority, PushReport, Subject, Wakeup,
-};
+use carillon_core::notifications::{NotificationKind, PushReport, Subject};
 use carillon_core::push::{
     Address, Destination, Outcome, PushResult, PushTargetChange, TokenOwner,
 };
@@ -252,13 +251,17 @@ impl World {
     /// A new leader reads all slots that have keys.
     pub fn change_leader(&mut self) {
         let all = self.slots;
-        self.schedule = JobSchedule::new(read::used_slots(&self.view, all, all.first));
+        self.schedule = JobSchedule::default();
+        for priority in Priority::NOTIFICATIONS {
+            let used = read::used_slots(&self.view, all, all.first);
+            self.schedule.note_slots(priority, used);
+        }
     }
 
     /// The due jobs, by priority. They stay in the schedule.
     pub fn due_jobs(&mut self) -> Vec<DueJob> {
         let (mut jobs, mut wakeups) = (Vec::new(), Vec::new());
-        for priority in Priority::ALL {
+        for priority in Priority::NOTIFICATIONS {
             while let Some(slot) = self.schedule.take(priority, self.slots, self.now) {
                 let due = read::due_jobs(&self.view, (slot, priority), self.now, 3, |_| false);
                 wakeups.extend(due.next);
@@ -347,7 +350,7 @@ impl World {
         assert!(is_equal, "the state depends on the cache");
         let end = self.now.later(for_ms);
         for _ in 0..100_000 {
-            let times = Priority::ALL.map(|priority| self.schedule.next_at(priority));
+            let times = Priority::NOTIFICATIONS.map(|priority| self.schedule.next_at(priority));
             let Some(next) = times.into_iter().flatten().min().filter(|at| *at <= end) else {
                 self.now = self.now.max(end);
                 self.log.sort();

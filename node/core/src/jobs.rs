@@ -1,4 +1,4 @@
-//! The jobs of a shard's leader for notifications, and when they are due.
+//! The jobs of a shard's leader, and when they are due: timers, and the work for notifications.
 //!
 //! A job is a key of the state. The keys of a slot are ordered by priority and time, so a leader
 //! holds only the due jobs that it runs, and a [`JobSchedule`] of its slots.
@@ -7,11 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use carillon_codec::{Decode, Encode};
 
-use super::Subject;
 use crate::ids::{ConversationId, MessageId, Seq, Slot, SlotRange, TimestampMs, UserId};
+use crate::notifications::Subject;
 use crate::push::TokenHash;
+use crate::timers::Timer;
 
-/// The order in which due jobs run. The smallest comes first.
+/// The queue of a job. Each has its own limits, so a backlog in one does not block the others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Decode, Encode)]
 pub enum Priority {
     /// Direct messages, mentions by name, requests and waiting customers.
@@ -21,11 +22,22 @@ pub enum Priority {
     /// Messages for all members of a large group, and targets that keep failing.
     #[default]
     Bulk = 3,
+    /// Timers, except those of files.
+    Timer = 4,
+    /// The timers of files, which may wait for an object store.
+    File = 5,
 }
 
 impl Priority {
-    /// All priorities, in the order in which they run.
-    pub const ALL: [Priority; 3] = [Priority::Direct, Priority::Group, Priority::Bulk];
+    /// The priorities of notifications, in the order in which they run.
+    pub const NOTIFICATIONS: [Priority; 3] = [Priority::Direct, Priority::Group, Priority::Bulk];
+    /// The priorities of timers.
+    pub const TIMERS: [Priority; 2] = [Priority::Timer, Priority::File];
+
+    /// All priorities.
+    pub fn all() -> impl Iterator<Item = Priority> {
+        Self::NOTIFICATIONS.into_iter().chain(Self::TIMERS)
+    }
 }
 
 /// When a job runs.
@@ -38,12 +50,12 @@ pub struct Due {
 }
 
 /// Work of a shard's leader.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Decode, Encode)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Decode, Encode)]
 pub enum Job {
     /// Decide on a pending notification of a user.
     #[codec(tag = Job::NOTIFY)]
     Notify(UserId, Subject),
-    /// Tell the next page of members of a large group or support team of an [`Announcement`].
+    /// Tell the next page of members of a large group or support team of its news.
     #[codec(tag = Job::MEMBERS)]
     Members(ConversationId),
     /// Tell the members whom a message of a large group mentions by name.
@@ -52,6 +64,9 @@ pub enum Job {
     /// Remove a deleted registration from the claim of its token.
     #[codec(tag = Job::RELEASE)]
     Release(TokenHash, MessageId),
+    /// Run a timer.
+    #[codec(tag = Job::TIMER)]
+    Timer(Timer),
 }
 
 impl Job {
@@ -59,6 +74,7 @@ impl Job {
     pub(crate) const MEMBERS: u8 = 2;
     pub(crate) const MENTIONS: u8 = 3;
     pub(crate) const RELEASE: u8 = 4;
+    pub(crate) const TIMER: u8 = 5;
 }
 
 /// A job with its place in the state.
@@ -79,73 +95,6 @@ impl DueJob {
     }
 }
 
-/// How a job other than [`Job::Notify`] has advanced.
-#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
-pub enum JobStep {
-    /// It must wait for the fan-out.
-    #[codec(tag = 1)]
-    Postpone,
-    /// It is complete.
-    #[codec(tag = 2)]
-    Finish,
-    /// A page of members was told.
-    #[codec(tag = 3)]
-    Page {
-        /// What they were told.
-        announcement: Box<Announcement>,
-        /// The member before the page.
-        after: Option<UserId>,
-        /// The last member of the page; none at the end.
-        next: Option<UserId>,
-    },
-}
-
-/// Messages of a large group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
-pub struct NewMessages {
-    /// The first one.
-    pub first: Seq,
-    /// The last one.
-    pub last: Seq,
-    /// When the last one was sent.
-    pub at: TimestampMs,
-    /// One of them mentions the users who are told.
-    pub has_mention: bool,
-    /// The group is a channel.
-    pub is_channel: bool,
-}
-
-/// News of a conversation that reaches no inbox.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
-pub struct Announcement {
-    /// New messages.
-    pub messages: Option<NewMessages>,
-    /// Entries within this range no longer notify.
-    pub removed: Option<(Seq, Seq)>,
-    /// The entry with which the customer began to wait, and its time.
-    pub waiting: Option<(Seq, TimestampMs)>,
-}
-
-impl Announcement {
-    /// Whether it has no news.
-    pub fn is_empty(&self) -> bool {
-        *self == Announcement::default()
-    }
-
-    /// Adds later news.
-    pub(crate) fn merge(&mut self, later: Announcement) {
-        let messages = self.messages.into_iter().chain(later.messages);
-        self.messages = messages.reduce(|earlier, later| NewMessages {
-            first: earlier.first,
-            has_mention: earlier.has_mention || later.has_mention,
-            ..later
-        });
-        let removed = self.removed.into_iter().chain(later.removed);
-        self.removed = removed.reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)));
-        self.waiting = later.waiting.or(self.waiting);
-    }
-}
-
 /// Says that a slot may have a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Wakeup {
@@ -159,22 +108,18 @@ pub struct Wakeup {
 #[derive(Debug, Default)]
 pub struct JobSchedule {
     times: BTreeMap<(Priority, Slot), TimestampMs>,
-    /// The same by time, for each of [`Priority::ALL`].
-    queues: [BTreeSet<(TimestampMs, Slot)>; 3],
+    /// The same by time, for each priority.
+    queues: [BTreeSet<(TimestampMs, Slot)>; 5],
 }
 
 impl JobSchedule {
-    /// The schedule of a new leader: each slot may have due jobs.
-    pub fn new(slots: impl IntoIterator<Item = Slot>) -> JobSchedule {
-        let mut schedule = JobSchedule::default();
+    /// Ensures that slots are read at once. A new leader does not know the times of its jobs.
+    pub fn note_slots(&mut self, priority: Priority, slots: impl IntoIterator<Item = Slot>) {
+        let at = TimestampMs(0);
+        let due = Due { priority, at };
         for slot in slots {
-            for priority in Priority::ALL {
-                let at = TimestampMs(0);
-                let due = Due { priority, at };
-                schedule.note(Wakeup { slot, due });
-            }
+            self.note(Wakeup { slot, due });
         }
-        schedule
     }
 
     /// Ensures that a slot is read at a time, or earlier.
