@@ -8,13 +8,12 @@ use prost::Message;
 use protox::prost_reflect::DescriptorPool;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    const FILES: [&str; 6] = [
+    const FILES: [&str; 5] = [
         "carillon/v1/chat.proto",
         "carillon/v1/backend.proto",
         "carillon/v1/moderation.proto",
         "carillon/admin/v1/admin.proto",
         "carillon/internal/v1/peer.proto",
-        "carillon/internal/v1/query.proto",
     ];
     // Lists the files instead of the directory, because the directory's modification time is that
     // of the clone.
@@ -29,6 +28,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::fs::write(out.join("requests.rs"), request_impls(&contract)?)?;
     std::fs::write(out.join("methods.rs"), method_macros(&contract)?)?;
     std::fs::write(out.join("client.rs"), client_impls(&contract)?)?;
+    std::fs::write(out.join("embedded.rs"), embedded_messages(&contract))?;
     let mut config = tonic_prost_build::Config::new();
     config.bytes(["."]);
     // The JSON encoding finds the descriptor of a type by its name.
@@ -41,10 +41,6 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.boxed(".carillon.v1.Disconnect.next_node");
     config.boxed(".carillon.v1.InboxEntry.state");
     config.boxed(".carillon.v1.InboxEntry.contact");
-    config.boxed(".carillon.internal.v1.InboxRef.state");
-    config.boxed(".carillon.internal.v1.InboxRef.contact");
-    config.boxed(".carillon.internal.v1.SearchQuery.filter");
-    config.boxed(".carillon.internal.v1.TopicState.restricted_user");
     config.boxed(".carillon.v1.WebhookEvent.event.message_missed");
     config.boxed(".carillon.v1.WebhookEvent.event.message_created");
     for kind in ["image", "audio", "video", "file", "link", "location"] {
@@ -95,6 +91,17 @@ fn client_impls(contract: &DescriptorPool) -> Result<String, fmt::Error> {
         }
     }
     Ok(code)
+}
+
+/// Calls `embed!` of src/embedded.rs for the messages of `carillon.v1`, except nested ones.
+fn embedded_messages(contract: &DescriptorPool) -> String {
+    let calls = contract
+        .all_messages()
+        .filter(|message| {
+            message.package_name() == "carillon.v1" && message.parent_message().is_none()
+        })
+        .map(|message| format!("embed!(crate::v1::{});", message.name()));
+    Vec::from_iter(calls).join("\n")
 }
 
 /// Implements `ClientRequest` of src/requests.rs for all requests of `carillon.v1`.

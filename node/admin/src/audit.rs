@@ -6,9 +6,9 @@ use std::time::Duration;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::pages::PageToken;
 use carillon_core::audit::{AuditId, AuditTarget};
-use carillon_core::{Slot, SlotRange, TimestampMs};
+use carillon_core::{Page, SlotRange, TimestampMs};
 use carillon_proto::admin::{AuditRecord, ListAuditRecordsRequest, ListAuditRecordsResponse};
-use carillon_proto::internal::{AuditRecordsAnswer, AuditRecordsQuery};
+use carillon_routing::query;
 use tokio::time::Instant;
 
 use crate::AdminService;
@@ -23,35 +23,31 @@ impl AdminService {
         &self,
         request: ListAuditRecordsRequest,
     ) -> Result<ListAuditRecordsResponse, Failure> {
-        let slots: Vec<Slot> = match request.target.as_str() {
-            "" => SlotRange::ALL.slots().collect(),
-            target => vec![parse_target(target)?.slot()],
+        let target = match request.target.as_str() {
+            "" => None,
+            target => Some(parse_target(target)?),
         };
         let page = TOKEN.page(request.page_size, &request.page_token)?;
         let until = match request.until_ms {
             0 => (TimestampMs(i64::MAX), 0),
             until_ms => (TimestampMs(until_ms), 0),
         };
-        let (before_at, before_id) = page.after.map_or(until, |after| after.min(until));
         let deadline = Instant::now() + PAGE_TIMEOUT;
-        let ask = |first: Slot, slots: Vec<Slot>| {
-            let query = AuditRecordsQuery {
-                first_slot: first.0.into(),
-                last_slot: slots.last().unwrap_or(&first).0.into(),
-                target: request.target.clone(),
+        let ask = |slots| {
+            let query = query::AuditRecords {
+                slots,
+                target: target.clone(),
                 actor: request.actor.clone(),
-                since_ms: request.since_ms,
-                before_ms: before_at.0,
-                before_id,
-                limit: page.limit as u32,
+                since: TimestampMs(request.since_ms),
+                before: page.after.map_or(until, |after| after.min(until)),
+                limit: page.limit,
             };
-            self.gateway.query(first, query, deadline)
+            self.gateway.query(query, deadline)
         };
-        let router = &self.jobs.router;
-        let parts = router
-            .ask_shards(&slots, |slot| *slot, deadline, ask)
-            .await?;
-        let parts = parts.into_iter().map(|(_, part)| part).collect();
+        let slots = target
+            .as_ref()
+            .map_or(SlotRange::ALL, |target| target.slot().into());
+        let parts = self.jobs.router.ask_range(slots, deadline, ask).await?;
         let (records, through) = merge(parts, page.limit);
         Ok(ListAuditRecordsResponse {
             records,
@@ -76,11 +72,12 @@ fn id_of(record: &AuditRecord) -> AuditId {
 
 /// Merges the shards' pages, newest record first. The result ends where the first shard has stopped
 /// reading. Also returns where the next page continues, if there is one.
-fn merge(parts: Vec<AuditRecordsAnswer>, limit: usize) -> (Vec<AuditRecord>, Option<AuditId>) {
-    let cut = parts.iter().filter(|part| part.more);
-    let ends = cut.map(|part| (TimestampMs(part.through_ms), part.through_id));
-    let mut through = ends.max();
-    let mut records: Vec<_> = parts.into_iter().flat_map(|part| part.records).collect();
+fn merge(
+    parts: Vec<Page<AuditRecord, AuditId>>,
+    limit: usize,
+) -> (Vec<AuditRecord>, Option<AuditId>) {
+    let mut through = parts.iter().filter_map(|part| part.next).max();
+    let mut records: Vec<_> = parts.into_iter().flat_map(|part| part.items).collect();
     records.retain(|record| Some(id_of(record)) >= through);
     records.sort_by_key(|record| Reverse(id_of(record)));
     if records.len() > limit {
@@ -94,16 +91,14 @@ fn merge(parts: Vec<AuditRecordsAnswer>, limit: usize) -> (Vec<AuditRecord>, Opt
 mod tests {
     use super::*;
 
-    fn part(times: &[i64], through_ms: Option<i64>) -> AuditRecordsAnswer {
+    fn part(times: &[i64], through_ms: Option<i64>) -> Page<AuditRecord, AuditId> {
         let record = |at_ms: &i64| AuditRecord {
             first_at_ms: *at_ms,
             ..AuditRecord::default()
         };
-        AuditRecordsAnswer {
-            records: times.iter().map(record).collect(),
-            more: through_ms.is_some(),
-            through_ms: through_ms.unwrap_or(0),
-            through_id: 0,
+        Page {
+            items: times.iter().map(record).collect(),
+            next: through_ms.map(|at| (TimestampMs(at), 0)),
         }
     }
 

@@ -15,21 +15,18 @@ use std::time::Duration;
 use carillon_base::clock::now;
 use carillon_base::error::{Failure, Reason};
 use carillon_control::map::{MetaState, NodeState};
-use carillon_core::command::{EraseConsentRecords, EraseFromReport, EraseMessage, EraseTexts};
-use carillon_core::consent::RecordOwner;
-use carillon_core::files::MediaId;
+use carillon_core::command::{
+    EraseConsentRecords, EraseFromReport, EraseMessage, EraseTexts, RoutedCommand,
+};
 use carillon_core::ids::NodeId;
-use carillon_core::reports::ReportId;
-use carillon_core::{ConversationId, SLOTS, Seq, Slot, SlotRange, UserId};
+use carillon_core::{SLOTS, Slot, SlotRange, UserId};
 use carillon_gateway::{ACCOUNT_CACHE_TTL, Gateway};
 use carillon_proto::admin::{EraseUserRequest, EraseUserResponse};
-use carillon_proto::internal::{
-    self, EraseFromDiskRequest, MessageRef, MessagesBySenderQuery, RewriteSegmentsQuery,
-    UploadsAnswer, UploadsQuery, UsedSlotsQuery,
-};
+use carillon_proto::internal::EraseFromDiskRequest;
 use carillon_proto::v1::user::Restriction;
 use carillon_routing::calls::PeerCalls;
 use carillon_routing::cluster::Cluster;
+use carillon_routing::query::{self, TypedQuery};
 use carillon_routing::router::Router;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -140,7 +137,10 @@ impl Erasure {
             }
             // The first pass may overtake deliveries and reports that were still in flight.
             let (before, is_quiet) = (all.messages, all.pass_number > 0);
-            let used = self.used_slots().await?;
+            let used = self
+                .ask_all(|slots| query::UsedSlots { slots })
+                .await?
+                .concat();
             all = EraseUserResponse {
                 pass_number: all.pass_number + 1,
                 slots: u32::from(SLOTS) - used.len() as u32,
@@ -160,8 +160,11 @@ impl Erasure {
             }
             if self.is_dry || (is_quiet && all.messages == before) {
                 if self.is_dry {
-                    let shards = self.uploads().await?;
-                    all.files = shards.iter().map(|shard| shard.count).sum();
+                    let count = |slots| query::UploadCount {
+                        slots,
+                        user: self.user.clone(),
+                    };
+                    all.files = self.ask_all(count).await?.iter().sum();
                 } else {
                     // A node that was unreachable may have changed the user's own records.
                     let (accounts, deadline) =
@@ -230,19 +233,14 @@ impl Erasure {
         Ok(EraseUserResponse { done: true, ..all })
     }
 
-    /// The slots that have keys. A small cluster has few.
-    async fn used_slots(&self) -> Result<Vec<Slot>, Failure> {
+    /// Sends a query to each shard, for its own slots.
+    async fn ask_all<Q: TypedQuery>(
+        &self,
+        query: impl Fn(SlotRange) -> Q,
+    ) -> Result<Vec<Q::Answer>, Failure> {
         let deadline = Instant::now() + PAGE_LIMIT;
-        let ask = |slots: SlotRange| {
-            let query = UsedSlotsQuery {
-                first_slot: slots.first.0.into(),
-                last_slot: slots.last.0.into(),
-            };
-            self.gateway.query(slots.first, query, deadline)
-        };
-        let shards = self.router.ask_all(deadline, ask).await?;
-        let numbers = shards.into_iter().flat_map(|shard| shard.slots);
-        Ok(numbers.filter_map(carillon_routing::query::slot).collect())
+        let ask = |slots| self.gateway.query(query(slots), deadline);
+        self.router.ask_range(SlotRange::ALL, deadline, ask).await
     }
 
     /// Rewrites the segments of the cold tier that have messages of the user, and waits until that
@@ -252,21 +250,13 @@ impl Erasure {
         all: &mut EraseUserResponse,
         answers: &mpsc::Sender<Result<EraseUserResponse, Status>>,
     ) -> Result<(), Failure> {
-        let (gateway, request) = (&self.gateway, rand::random());
+        let request = rand::random();
         loop {
-            let deadline = Instant::now() + PAGE_LIMIT;
-            let ask = |slots: SlotRange| {
-                let query = RewriteSegmentsQuery {
-                    first_slot: slots.first.0.into(),
-                    last_slot: slots.last.0.into(),
-                    request,
-                };
-                gateway.query(slots.first, query, deadline)
-            };
-            let shards = self.router.ask_all(deadline, ask).await?;
-            let shards = shards.iter();
-            all.shards_rewriting = shards.clone().filter(|shard| !shard.done).count() as u32;
-            all.segments_damaged = shards.map(|shard| shard.damaged).sum();
+            let shards = self
+                .ask_all(|slots| query::RewriteSegments { slots, request })
+                .await?;
+            all.shards_rewriting = shards.iter().filter(|damaged| damaged.is_none()).count() as u32;
+            all.segments_damaged = shards.iter().flatten().sum();
             // If the client is slow, drop this progress report.
             let _ = answers.try_send(Ok(*all));
             if all.shards_rewriting == 0 {
@@ -332,21 +322,6 @@ impl Erasure {
         }
     }
 
-    /// Some files of the user from each shard; in a dry run, their number.
-    async fn uploads(&self) -> Result<Vec<UploadsAnswer>, Failure> {
-        let deadline = Instant::now() + PAGE_LIMIT;
-        let ask = |slots: SlotRange| {
-            let query = UploadsQuery {
-                first_slot: slots.first.0.into(),
-                last_slot: slots.last.0.into(),
-                user_id: self.user.as_str().to_owned(),
-                is_count: self.is_dry,
-            };
-            self.gateway.query(slots.first, query, deadline)
-        };
-        self.router.ask_all(deadline, ask).await
-    }
-
     /// Deletes all files that the user has uploaded, until the shards list none. They list a file
     /// until its object is gone.
     async fn delete_uploads(
@@ -355,10 +330,11 @@ impl Erasure {
         answers: &mpsc::Sender<Result<EraseUserResponse, Status>>,
     ) -> Result<(), Failure> {
         loop {
-            let mut files = Vec::new();
-            for shard in self.uploads().await? {
-                files.extend(shard.urls.iter().filter_map(|url| MediaId::parse(url)));
-            }
+            let uploads = |slots| query::Uploads {
+                slots,
+                user: self.user.clone(),
+            };
+            let files = self.ask_all(uploads).await?.concat();
             if files.is_empty() {
                 return Ok(());
             }
@@ -373,92 +349,67 @@ impl Erasure {
     async fn slot(&self, slot: Slot) -> Result<SlotResult, Failure> {
         let gateway = &self.gateway;
         let mut result = SlotResult::default();
-        let mut request = MessagesBySenderQuery {
-            user_id: self.user.as_str().to_owned(),
-            slot: slot.0.into(),
-            ..MessagesBySenderQuery::default()
+        let mut request = query::MessagesBySender {
+            user: self.user.clone(),
+            slot,
+            from: None,
         };
         loop {
             let deadline = Instant::now() + PAGE_LIMIT;
-            let page = gateway.query(slot, request.clone(), deadline).await?;
+            let page = gateway.query(request.clone(), deadline).await?;
             result.entries += page.entries;
             result.ranges_lost += page.ranges_lost;
             result.messages += page.messages.len() as u64;
             if !self.is_dry {
-                let messages = page.messages.into_iter().chain(page.reacted);
-                let erased = stream::iter(messages.map(|message| self.message(message, deadline)));
-                let erased = erased.buffer_unordered(ERASED_CONCURRENT_MAX);
-                erased.try_collect::<()>().await?;
-                let texts = page.texts.into_iter();
-                let erased = stream::iter(texts.map(|place| self.texts(place, deadline)));
-                let erased = erased.buffer_unordered(ERASED_CONCURRENT_MAX);
-                erased.try_collect::<()>().await?;
-                let has_reports = !page.report_ids.is_empty();
-                let reports = page.report_ids.into_iter();
-                let erased = stream::iter(reports.map(|report| self.report(report, deadline)));
-                let erased = erased.buffer_unordered(ERASED_CONCURRENT_MAX);
-                erased.try_collect::<()>().await?;
-                if has_reports || !page.record_owners.is_empty() {
-                    let owners = page.record_owners.into_iter();
-                    let erased = stream::iter(owners.map(|owner| self.records(owner, deadline)));
-                    let erased = erased.buffer_unordered(ERASED_CONCURRENT_MAX);
-                    erased.try_collect::<()>().await?;
+                let user = || self.user.clone();
+                let is_repeated = !page.reports.is_empty() || !page.record_owners.is_empty();
+                let messages = [page.messages, page.reacted].concat();
+                self.erase_each(messages, deadline, |(conversation, seq)| EraseMessage {
+                    conversation,
+                    sender: user(),
+                    seq,
+                })
+                .await?;
+                self.erase_each(page.texts, deadline, |(conversation, seq)| EraseTexts {
+                    conversation,
+                    user: user(),
+                    seq,
+                })
+                .await?;
+                self.erase_each(page.reports, deadline, |report| EraseFromReport {
+                    report,
+                    user: user(),
+                })
+                .await?;
+                self.erase_each(page.record_owners, deadline, |owner| EraseConsentRecords {
+                    owner,
+                    user: user(),
+                })
+                .await?;
+                if is_repeated {
                     // The same page names the owners and reports that did not fit.
                     continue;
                 }
             }
-            if page.next_conversation_id.is_empty() {
+            if page.next.is_none() {
                 return Ok(result);
             }
-            request.from_conversation_id = page.next_conversation_id;
-            request.from_seq = page.next_seq;
+            request.from = page.next;
         }
     }
 
-    async fn records(
+    /// Executes a command for each item, several at a time.
+    async fn erase_each<T, C: RoutedCommand<Reply = ()>>(
         &self,
-        owner: internal::RecordOwner,
+        items: Vec<T>,
         deadline: Instant,
+        command: impl Fn(T) -> C,
     ) -> Result<(), Failure> {
-        let user = UserId::parse(owner.user_id)?;
-        let command = EraseConsentRecords {
-            owner: if owner.group_id.is_empty() {
-                RecordOwner::User(user)
-            } else {
-                RecordOwner::Group {
-                    group: ConversationId::parse(owner.group_id)?,
-                    outsider: user,
-                }
-            },
-            user: self.user.clone(),
-        };
-        self.gateway.execute(&command, deadline).await
-    }
-
-    async fn report(&self, id: String, deadline: Instant) -> Result<(), Failure> {
-        let report = ReportId::parse(&id);
-        let command = EraseFromReport {
-            report: report.ok_or_else(|| Failure::internal("a shard named an invalid report"))?,
-            user: self.user.clone(),
-        };
-        self.gateway.execute(&command, deadline).await
-    }
-
-    async fn texts(&self, place: MessageRef, deadline: Instant) -> Result<(), Failure> {
-        let command = EraseTexts {
-            conversation: ConversationId::parse(place.conversation_id)?,
-            user: self.user.clone(),
-            seq: (place.seq > 0).then_some(Seq(place.seq)),
-        };
-        self.gateway.execute(&command, deadline).await
-    }
-
-    async fn message(&self, message: MessageRef, deadline: Instant) -> Result<(), Failure> {
-        let command = EraseMessage {
-            conversation: ConversationId::parse(message.conversation_id)?,
-            sender: self.user.clone(),
-            seq: Seq(message.seq),
-        };
-        self.gateway.execute(&command, deadline).await
+        stream::iter(items)
+            .map(command)
+            .map(|command| async move { self.gateway.execute(&command, deadline).await })
+            .buffer_unordered(ERASED_CONCURRENT_MAX)
+            .try_collect()
+            .await
     }
 }

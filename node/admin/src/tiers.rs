@@ -12,7 +12,7 @@ use carillon_core::offloading::SegmentId;
 use carillon_proto::admin::{
     AbandonSegmentRequest, AbandonSegmentResponse, GetTiersResponse, LostRange, ShardTiers,
 };
-use carillon_proto::internal::{OffloadQuery, RehydrateQuery};
+use carillon_routing::query;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::Instant;
 use tonic::Status;
@@ -53,7 +53,7 @@ impl AdminService {
             if let Some((_, shard)) = shard {
                 shard.cold_messages += cold.messages;
                 shard.cold_bytes += cold.bytes;
-                shard.segments += cold.segment_ids.len() as u32;
+                shard.segments += cold.segments.len() as u32;
             }
         }
         Ok(GetTiersResponse {
@@ -76,11 +76,11 @@ impl AdminService {
         check_cluster_exists(&self.jobs.cluster.meta())?;
         check_primary(&self.jobs.cluster.meta())?;
         let router = &self.jobs.router;
-        let query = OffloadQuery { conversation_id };
         let deadline = Instant::now() + OFFLOAD_LIMIT;
-        let answer = router.query(conversation.slot(), query, deadline).await;
-        let answer = answer.map_err(Failure::from)?.map_err(Failure::from)?;
-        Ok(answer.messages)
+        let answer = router
+            .query(query::Offload { conversation }, deadline)
+            .await;
+        Ok(answer.map_err(Failure::from)?.map_err(Failure::from)?)
     }
 
     /// Loads all ranges of a segment back into the state, and the lost ones as deleted messages.
@@ -104,17 +104,14 @@ impl AdminService {
             .flat_map(|(_, shard)| shard.ranges)
             .collect();
         let handled = stream::iter(ranges).map(async |range| {
-            let slot = ConversationId::copied(&range.conversation_id)?.slot();
-            let query = RehydrateQuery {
-                conversation_id: range.conversation_id.clone(),
-                last_seq: range.last_seq,
+            let query = query::Rehydrate {
+                conversation: range.conversation.clone(),
+                last: range.last,
                 abandon_if_lost: true,
                 dry_run: request.dry_run,
             };
-            let answer = router
-                .query(slot, query, Instant::now() + COUNT_LIMIT)
-                .await??;
-            Ok::<_, Failure>((range, answer.messages_lost))
+            let lost = router.query(query, Instant::now() + COUNT_LIMIT).await??;
+            Ok::<_, Failure>((range, lost))
         });
         let mut handled = std::pin::pin!(handled.buffered(RANGES_CONCURRENT_MAX));
         let mut response = AbandonSegmentResponse::default();
@@ -122,9 +119,9 @@ impl AdminService {
             response.messages += messages;
             if messages > 0 && response.ranges.len() < RANGES_LISTED_MAX {
                 response.ranges.push(LostRange {
-                    conversation_id: range.conversation_id,
-                    first_seq: range.first_seq,
-                    last_seq: range.last_seq,
+                    conversation_id: range.conversation.to_string(),
+                    first_seq: range.first.0,
+                    last_seq: range.last.0,
                 });
             }
         }

@@ -22,14 +22,11 @@ use carillon_control::map::{
 use carillon_core::command::RoleStep;
 use carillon_core::keys::SlotKeys;
 use carillon_core::offloading::SegmentId;
-use carillon_core::records::{
-    FILTERS_SLOT, FiltersRecord, Record as _, RoleEpoch, SourcePosition, SourceShard,
-};
+use carillon_core::records::{FILTERS_SLOT, Record as _, RoleEpoch, SourcePosition, SourceShard};
 use carillon_core::{ShardId, Slot, SlotRange, TimestampMs};
 use carillon_log::failpoint;
-use carillon_proto::internal::{
-    CopySourceFileRequest, FiltersAnswer, FiltersQuery, SourceFileKind,
-};
+use carillon_proto::internal::{CopySourceFileRequest, SourceFileKind};
+use carillon_routing::query;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -452,12 +449,10 @@ impl<'a> Follower<'a> {
         run_in_all(router, meta, |_| RoleStep::Activate { clock }).await?;
         failpoint::hit("standby.activated");
         // Before the first send is accepted, so that none has to wait for the filters.
-        let query = FiltersQuery {
-            slot: FILTERS_SLOT.0.into(),
-        };
-        let stored = router.query(FILTERS_SLOT, query, Instant::now() + COMMAND_TIMEOUT);
-        let FiltersAnswer { version, list } = stored.await??;
-        let filters = FiltersRecord { version, list };
+        let query = query::Filters { slot: FILTERS_SLOT };
+        let filters = router
+            .query(query, Instant::now() + COMMAND_TIMEOUT)
+            .await??;
         propose(router, PublishFilters { filters }).await?;
         Ok(Next::Promoted)
     }

@@ -1,13 +1,14 @@
 //! Pages of lists: their sizes, and the tokens with which callers continue a list.
 //!
-//! A token is lower-case hexadecimal of the version, the list's kind, the last key of a page, and a
-//! four-byte hash of these. The hash detects tokens of other calls and truncated ones.
+//! A token is lower-case hexadecimal of the version, the list's kind, the binary form of the last key
+//! of a page, and a four-byte hash of these. The hash detects tokens of other calls and truncated
+//! ones.
 
 use std::marker::PhantomData;
 
-use bytes::{Buf as _, BufMut as _};
-use carillon_core::webhooks::EventId;
-use carillon_core::{ClientMessageId, ConversationId, TimestampMs, UserId};
+use bytes::{BufMut as _, BytesMut};
+use carillon_codec::{Decode, Encode, Reader};
+use carillon_core::UserId;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::error::{Failure, Reason};
@@ -40,7 +41,8 @@ pub fn invalid_page_token() -> Failure {
 }
 
 /// The page that a caller requests.
-pub struct Page<K> {
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct PageRequest<K> {
     /// The last key of the previous page; `None` for the first page.
     pub after: Option<K>,
     /// Maximum number of entries.
@@ -53,7 +55,7 @@ pub struct PageToken<K> {
     key: PhantomData<K>,
 }
 
-impl<K: PageKey> PageToken<K> {
+impl<K: Decode + Encode> PageToken<K> {
     /// Each list has its own `kind`. Kinds from 100 are the tags of clients' reads in `queries!`.
     pub const fn new(kind: u8) -> Self {
         Self {
@@ -65,7 +67,7 @@ impl<K: PageKey> PageToken<K> {
     /// The token of the page after `last`. Without a key it is empty, which ends the list.
     pub fn after(&self, last: Option<&K>) -> String {
         last.map_or_else(String::new, |last| {
-            let mut key = Vec::new();
+            let mut key = BytesMut::new();
             last.write(&mut key);
             encode(self.kind, &key)
         })
@@ -79,77 +81,24 @@ impl<K: PageKey> PageToken<K> {
         if token.is_empty() {
             return Ok(None);
         }
-        let key = decode(self.kind, token).and_then(|key| K::read(&key));
-        key.map(Some).ok_or_else(invalid_page_token)
+        let key = decode(self.kind, token).ok_or_else(invalid_page_token)?;
+        // A caller may have forged the key.
+        let reader = Reader::borrowed("page token", &key).checking_ids();
+        reader
+            .read_all()
+            .map(Some)
+            .map_err(|_| invalid_page_token())
     }
 
     /// The page for a request's `page_size` and `page_token`.
     ///
     /// # Errors
     /// The same as [`PageToken::parse`].
-    pub fn page(&self, page_size: u32, token: &str) -> Result<Page<K>, Failure> {
-        Ok(Page {
+    pub fn page(&self, page_size: u32, token: &str) -> Result<PageRequest<K>, Failure> {
+        Ok(PageRequest {
             after: self.parse(token)?,
             limit: page_entries(page_size, PAGE_ENTRIES_DEFAULT) as usize,
         })
-    }
-}
-
-/// A key by which a list is sorted.
-pub trait PageKey: Sized {
-    /// Appends the key.
-    fn write(&self, bytes: &mut Vec<u8>);
-
-    /// Parses all of `bytes`, which a caller may have forged; `None` if they are no key.
-    fn read(bytes: &[u8]) -> Option<Self>;
-}
-
-macro_rules! id_keys {
-    ($($id:ty),+) => {$(
-        impl PageKey for $id {
-            fn write(&self, bytes: &mut Vec<u8>) {
-                bytes.put_slice(self.as_bytes());
-            }
-
-            fn read(bytes: &[u8]) -> Option<Self> {
-                Self::parse(bytes.to_vec()).ok()
-            }
-        }
-    )+};
-}
-
-id_keys!(ClientMessageId, ConversationId, UserId);
-
-impl PageKey for u64 {
-    fn write(&self, bytes: &mut Vec<u8>) {
-        bytes.put_u64(*self);
-    }
-
-    fn read(bytes: &[u8]) -> Option<Self> {
-        bytes.try_into().ok().map(Self::from_be_bytes)
-    }
-}
-
-impl PageKey for EventId {
-    fn write(&self, bytes: &mut Vec<u8>) {
-        bytes.put_slice(self.to_string().as_bytes());
-    }
-
-    fn read(bytes: &[u8]) -> Option<Self> {
-        Self::parse(std::str::from_utf8(bytes).ok()?)
-    }
-}
-
-impl<K: PageKey> PageKey for (TimestampMs, K) {
-    fn write(&self, bytes: &mut Vec<u8>) {
-        let (time, key) = self;
-        bytes.put_i64(time.0);
-        key.write(bytes);
-    }
-
-    fn read(mut bytes: &[u8]) -> Option<Self> {
-        let time = TimestampMs(bytes.try_get_i64().ok()?);
-        Some((time, K::read(bytes)?))
     }
 }
 
@@ -198,6 +147,8 @@ fn decode(kind: u8, token: &str) -> Option<Vec<u8>> {
 mod tests {
     use std::fmt::Debug;
 
+    use carillon_core::webhooks::EventId;
+    use carillon_core::{ClientMessageId, TimestampMs};
     use rand::{Rng, SeedableRng};
 
     use super::*;
@@ -206,7 +157,7 @@ mod tests {
         UserId::copied("alice").expect("an id")
     }
 
-    fn assert_round_trip<K: PageKey + Debug + PartialEq>(key: K) {
+    fn assert_round_trip<K: Decode + Encode + Debug + PartialEq>(key: K) {
         let list = PageToken::new(1);
         assert_eq!(list.parse(&list.after(Some(&key))), Ok(Some(key)));
         assert_eq!(list.parse(&list.after(None)), Ok(None));
@@ -238,7 +189,7 @@ mod tests {
         for bad in [
             &token[..token.len() - 2],
             &PageToken::new(RECEIPTS.kind + 1).after(Some(&alice())),
-            &encode(RECEIPTS.kind, b"no id"),
+            &encode(RECEIPTS.kind, b"\x05no id"),
             &changed,
             &token.to_uppercase(),
             "x",

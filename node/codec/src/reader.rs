@@ -34,6 +34,7 @@ pub struct Reader<'a> {
     data: &'a [u8],
     shared: Option<&'a Bytes>,
     skips_contents: bool,
+    checks_ids: bool,
     at: usize,
     depth: u8,
 }
@@ -56,6 +57,7 @@ impl<'a> Reader<'a> {
             data,
             shared: None,
             skips_contents: false,
+            checks_ids: false,
             at: 0,
             depth: 0,
         }
@@ -69,6 +71,22 @@ impl<'a> Reader<'a> {
             skips_contents: true,
             ..Reader::borrowed(what, data)
         }
+    }
+
+    /// The same reader for values that are not stored ones. Each id must follow all rules of its type.
+    /// It is copied, so that it does not keep a shared buffer alive.
+    #[must_use]
+    pub fn checking_ids(self) -> Self {
+        Reader {
+            checks_ids: true,
+            ..self
+        }
+    }
+
+    /// Whether this reader is [`Reader::checking_ids`].
+    #[inline]
+    pub fn checks_ids(&self) -> bool {
+        self.checks_ids
     }
 
     /// A decode error at the current position.

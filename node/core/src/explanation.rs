@@ -6,7 +6,7 @@
 //!
 //! The numbers of the enums are those of `DeliveryStep` in backend.proto, which explains the values.
 
-use carillon_codec::{Decode, Encode, Record};
+use carillon_codec::{Decode, Encode};
 
 use crate::consent::Who;
 use crate::ids::{ClientMessageId, ConversationId, DeviceId, Seq, TimestampMs, UserId};
@@ -249,12 +249,4 @@ impl Explanation {
     pub fn summary(&self) -> Option<&Step> {
         self.steps.iter().min_by_key(|step| step.rank())
     }
-}
-
-impl Record for Question {
-    const NAME: &'static str = "question";
-}
-
-impl Record for Explanation {
-    const NAME: &'static str = "explanation";
 }

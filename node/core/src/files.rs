@@ -22,7 +22,7 @@ mod contents;
 
 use std::fmt;
 
-use carillon_codec::{Decode, Encode, Record};
+use carillon_codec::{Decode, Encode};
 
 pub use self::contents::{NamedFile, may_name_files, named_files};
 use crate::ids::{ClientMessageId, ConversationId, MessageId, Seq, Slot, TimestampMs, UserId};
@@ -92,10 +92,6 @@ impl Holder {
             Holder::User(user) => user.slot(),
         }
     }
-}
-
-impl Record for Holder {
-    const NAME: &'static str = "holder";
 }
 
 /// A record of a holder that refers to a file.

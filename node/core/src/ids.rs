@@ -199,9 +199,12 @@ macro_rules! text_id {
         impl Decode for $name {
             #[inline]
             fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-                let id = reader.bytes()?;
-                $name::from_stored(id)
-                    .ok_or_else(|| reader.corrupt(concat!("the ", $what, " is invalid")))
+                let id = if reader.checks_ids() {
+                    $name::parse(Bytes::copy_from_slice(reader.slice()?)).ok()
+                } else {
+                    $name::from_stored(reader.bytes()?)
+                };
+                id.ok_or_else(|| reader.corrupt(concat!("the ", $what, " is invalid")))
             }
         }
 

@@ -16,6 +16,7 @@
 //! - [`version`]: the cluster version, which defines the commands that nodes may write.
 //! - [`error`]: why commands are rejected.
 //! - [`read`]: queries that do not change the state.
+//! - [`page`]: the pages of lists.
 //! - [`conversation_state`]: a user's own state of a conversation, and changes to it.
 //! - [`contacts`]: contact requests, contacts, blocks, nicknames and tags.
 //! - [`consent`]: who may write to a user or add them, and invitations.
@@ -85,6 +86,7 @@ pub mod merge;
 pub mod names;
 pub mod notifications;
 pub mod offloading;
+pub mod page;
 pub mod permissions;
 pub mod push;
 pub mod read;
@@ -108,5 +110,6 @@ pub use carillon_codec::DecodeError;
 pub use command::{BatchReader, Command};
 pub use error::CommandError;
 pub use ids::*;
+pub use page::Page;
 pub use reply::Reply;
 pub use view::{ReadView, View};

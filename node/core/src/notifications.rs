@@ -15,7 +15,7 @@
 
 mod announcements;
 
-use carillon_codec::{Decode, Encode, Record};
+use carillon_codec::{Decode, Encode};
 
 pub use self::announcements::{Announcement, JobStep, NewMessages};
 use crate::ids::{ConversationId, DeviceId, MessageId, NotificationId, Seq, TimestampMs, UserId};
@@ -149,14 +149,6 @@ pub struct SummaryQuery {
     pub conversation: ConversationId,
     /// The member's read position.
     pub read_seq: Seq,
-}
-
-impl Record for SourceQuery {
-    const NAME: &'static str = "source query";
-}
-
-impl Record for SummaryQuery {
-    const NAME: &'static str = "summary query";
 }
 
 /// What the leader has decided for one target.

@@ -34,7 +34,6 @@ mod pages;
 pub mod prefetch;
 mod readers;
 mod reports;
-mod schedule;
 mod sent;
 mod slots;
 mod support;
@@ -45,7 +44,7 @@ mod webhooks;
 use std::ops::ControlFlow;
 
 pub use self::annotations::{annotations, own_reactions, pins, reactions_page};
-pub use self::audit::{AUDIT_SCANNED_MAX, AuditPage, AuditQuery, audit_records};
+pub use self::audit::{AUDIT_SCANNED_MAX, AuditQuery, audit_records};
 pub use self::consent::{admission, blockers, needs_consent};
 pub use self::contacts::{ContactFilter, contact, contacts_page, relation};
 pub use self::conversation_rows::{
@@ -57,9 +56,7 @@ pub use self::devices::devices;
 pub use self::erasure::record_owners;
 pub(crate) use self::erasure::{author, commented_support, removal_of_texts};
 pub use self::feed::{FeedPage, FeedQuery, FeedSources, channels, feed, feed_sources};
-pub use self::files::{
-    FileHolders, file, referenced_files, upload_count, uploads, used_files, uses_file,
-};
+pub use self::files::{file, referenced_files, upload_count, uploads, used_files, uses_file};
 pub use self::filters::filters;
 pub use self::followers::{
     changes_posts, feed_delivery, follow_counts, follow_of, follow_state, following_page,
@@ -74,8 +71,7 @@ pub use self::large::{
 };
 pub use self::live::LiveAudience;
 pub use self::moderation::{
-    SenderConversations, conversations_with_row, conversations_without_row, moderated_page,
-    reacted_since, sent_since,
+    conversations_with_row, conversations_without_row, moderated_page, reacted_since, sent_since,
 };
 pub use self::names::{
     NAME_ENTRIES_READ_MAX, NameMatches, NameSearch, Searcher, listed_member, search_public_groups,
@@ -91,16 +87,16 @@ pub use self::offloading::{
     trimmed_through,
 };
 pub use self::pages::{
-    Changes, Page, PageLimit, PageQuery, PageStart, VisibleTimeline, changes, entries, revision,
+    Changes, PageLimit, PageQuery, PageStart, TimelinePage, VisibleTimeline, changes, entries,
+    revision,
 };
 pub use self::readers::{HiddenMessages, ReadCheck, read_check, receipt};
 pub use self::reports::{
     has_pending_report_event, report, report_ids, reported_messages, reports_with, statements,
 };
-pub use self::schedule::scheduled;
 pub use self::sent::{MessagesBySenderPage, messages_by_sender};
 pub use self::slots::used_slots;
-pub use self::support::{SupportPage, support, support_page};
+pub use self::support::{support, support_page};
 pub use self::user_rows::UserRows;
 pub use self::users::{each_user, user, user_settings};
 pub use self::webhooks::{
@@ -108,6 +104,7 @@ pub use self::webhooks::{
 };
 use crate::ids::{ConversationId, DeviceId, InboxSeq, Seq, SlotRange, UserId};
 use crate::keys::{ConversationKeys, UserKeys};
+use crate::page::Page;
 use crate::records::{
     ConversationHead, ConversationKind, ConversationRow, EDITS_MAX, EditRecord, InboxEntry,
     MemberRecord, MessageRecord,
@@ -401,34 +398,22 @@ pub fn edit_records(
     (0..EDITS_MAX).map_while(former).collect()
 }
 
-/// A page of a conversation's members.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MembersPage {
-    /// The members by user id, in byte order.
-    pub members: Vec<(UserId, MemberRecord)>,
-    /// The cursor of the next page; none at the end.
-    pub next: Option<UserId>,
-}
-
 /// Reads at most `limit` current members of a conversation, after `after`.
 pub fn members_page(
     view: &impl ReadView,
     conversation: &ConversationId,
     after: Option<&UserId>,
     limit: usize,
-) -> MembersPage {
+) -> Page<(UserId, MemberRecord), UserId> {
     let keys = ConversationKeys::new(conversation);
     let head = keys.head().get(view);
     if head.is_none_or(|head| head.member_count == 0) {
-        return MembersPage::default();
+        return Page::EMPTY;
     }
-    let (members, more) = keys.members().after(after).page(view, limit, |entry| {
+    keys.members().after(after).page(view, limit, |entry| {
         let member = entry.record();
         member.is_current().then(|| (entry.id(), member))
-    });
-    let last = members.last().filter(|_| more);
-    let next = last.map(|(user, _)| user.clone());
-    MembersPage { members, next }
+    })
 }
 
 /// All members of a conversation by user id, including some who have left. Not for large groups.

@@ -141,6 +141,15 @@ impl SlotRange {
     }
 }
 
+impl From<Slot> for SlotRange {
+    fn from(slot: Slot) -> Self {
+        SlotRange {
+            first: slot,
+            last: slot,
+        }
+    }
+}
+
 impl fmt::Display for SlotRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.first, self.last)

@@ -8,7 +8,8 @@
 //!
 //! To begin the next version: add the constant `V2`, set [`ClusterVersion::MAX`] to it, and add its
 //! release to [`ClusterVersion::release`]. Then list its new commands under `since
-//! ClusterVersion::V2` in the table of [`crate::command`].
+//! ClusterVersion::V2` in the table of [`crate::command`]. The table of queries in
+//! `carillon-routing` has the same blocks.
 
 use std::fmt;
 

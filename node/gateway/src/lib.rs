@@ -57,8 +57,8 @@ use carillon_base::security::Security;
 use carillon_base::trace::Tracer;
 use carillon_config::AuditConfig;
 use carillon_control::streams::Scheduler;
+use carillon_core::NodeId;
 use carillon_core::command::RoutedCommand;
-use carillon_core::{NodeId, Slot};
 use carillon_media::{Files, Media};
 use carillon_proto::methods::Method;
 use carillon_push::Providers;
@@ -457,18 +457,12 @@ impl Gateway {
         self.shards.execute(command, deadline).await
     }
 
-    /// Queries the shard that owns `slot`. A rejection becomes an error.
-    pub async fn query<Q: TypedQuery>(
+    /// Queries a shard. A rejection becomes an error.
+    pub fn query<Q: TypedQuery>(
         &self,
-        slot: Slot,
         query: Q,
         deadline: Instant,
-    ) -> Result<Q::Answer, Failure> {
-        self.shards.query(slot, query, deadline).await
+    ) -> impl Future<Output = Result<Q::Answer, Failure>> {
+        self.shards.query(query, deadline)
     }
-}
-
-/// The cluster time, milliseconds since the Unix epoch.
-fn now_ms() -> i64 {
-    carillon_base::clock::now().0
 }

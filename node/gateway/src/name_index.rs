@@ -2,15 +2,14 @@
 //!
 //! Has no state.
 
-use bytes::{Buf as _, BufMut as _, Bytes};
+use bytes::Bytes;
 use carillon_base::error::Failure;
 use carillon_base::limits::PAGE_BYTES_MAX;
-use carillon_base::pages::PageKey;
+use carillon_codec::{Decode, Encode};
 use carillon_core::keys::{KEY_BYTES_MAX, slot_of};
 use carillon_core::names::{NameQuery, NameRank};
-use carillon_core::{SLOTS, Slot};
-use carillon_proto::internal::{NameHit, NameIndex, NameIndexQuery, NameSearch};
-use prost::Message as _;
+use carillon_core::{SLOTS, Slot, SlotRange};
+use carillon_routing::query::{self, NameHit, NameIndex, NameSearch};
 use tokio::time::Instant;
 
 use crate::Gateway;
@@ -21,7 +20,8 @@ use crate::admission::work::{self, SEEK_PRICE};
 const ROUND_SLOTS: [u16; 3] = [64, 512, SLOTS];
 
 /// The key after which a search continues. It begins with a slot.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Decode, Encode)]
+#[codec(check = NamePosition::check)]
 pub(crate) struct NamePosition(Bytes);
 
 impl Default for NamePosition {
@@ -30,67 +30,30 @@ impl Default for NamePosition {
     }
 }
 
-impl PageKey for NamePosition {
-    fn write(&self, bytes: &mut Vec<u8>) {
-        bytes.put_slice(&self.0);
-    }
-
-    fn read(bytes: &[u8]) -> Option<Self> {
-        let is_valid = slot_of(bytes)?.0 < SLOTS && bytes.len() <= KEY_BYTES_MAX;
-        is_valid.then(|| Self(Bytes::copy_from_slice(bytes)))
+impl NamePosition {
+    fn check(&self) -> Result<(), &'static str> {
+        match slot_of(&self.0) {
+            Some(slot) if slot.0 < SLOTS && self.0.len() <= KEY_BYTES_MAX => Ok(()),
+            _ => Err("the position is no key"),
+        }
     }
 }
 
 /// Where a search continues whose first page has the whole names.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Decode, Encode)]
 pub(crate) struct RankedPosition {
     after: NamePosition,
     /// The first page had all whole names up to this key.
     whole_through: NamePosition,
 }
 
-impl PageKey for RankedPosition {
-    fn write(&self, bytes: &mut Vec<u8>) {
-        bytes.put_u16(u16::try_from(self.after.0.len()).unwrap_or(u16::MAX));
-        self.after.write(bytes);
-        self.whole_through.write(bytes);
-    }
-
-    fn read(mut bytes: &[u8]) -> Option<Self> {
-        let length = bytes.try_get_u16().ok()?;
-        let (after, whole_through) = bytes.split_at_checked(length.into())?;
-        Some(Self {
-            after: NamePosition::read(after)?,
-            whole_through: NamePosition::read(whole_through)?,
-        })
-    }
-}
-
 /// Where a search continues that reads the members of a conversation.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, Decode, Encode)]
 pub(crate) struct MemberPosition {
     /// The rank and the id of the last result.
     pub last: (u8, String),
     /// The token of the page of members that has it.
     pub members_token: String,
-}
-
-impl PageKey for MemberPosition {
-    fn write(&self, bytes: &mut Vec<u8>) {
-        bytes.push(self.last.0);
-        bytes.extend_from_slice(self.last.1.as_bytes());
-        bytes.push(0);
-        bytes.extend_from_slice(self.members_token.as_bytes());
-    }
-
-    fn read(bytes: &[u8]) -> Option<Self> {
-        let (rank, rest) = bytes.split_first()?;
-        let (id, token) = std::str::from_utf8(rest).ok()?.split_once('\0')?;
-        Some(Self {
-            last: (*rank, id.to_owned()),
-            members_token: token.to_owned(),
-        })
-    }
 }
 
 fn name_of(hit: &NameHit) -> &str {
@@ -167,30 +130,29 @@ impl Gateway {
     ) -> Result<(Vec<NameHit>, Option<NamePosition>), Failure> {
         let (mut hits, mut bytes) = (Vec::new(), 0);
         let mut start = slot_of(&position.0).map_or(0, |slot| slot.0);
-        let has_two_lists = search.index() == NameIndex::Profiles && search.default_searchable;
+        let has_two_lists = search.index == NameIndex::Profiles { by_default: true };
         let lists = 1 + usize::from(has_two_lists);
         for count in ROUND_SLOTS {
             let end = SLOTS.min(start + count);
-            let slots: Vec<Slot> = (start..end).map(Slot).collect();
-            work::add(work::price(SEEK_PRICE, lists * slots.len()));
+            let slots = SlotRange {
+                first: Slot(start),
+                last: Slot(end - 1),
+            };
+            work::add(work::price(SEEK_PRICE, lists * usize::from(end - start)));
             // One more hit tells whether there is a next page.
             let (after, wanted) = (position.0.clone(), limit - hits.len() + 1);
-            let ask = |first: Slot, slots: Vec<Slot>| {
-                let query = NameIndexQuery {
-                    search: Some(search.clone()),
-                    first_slot: first.0.into(),
-                    last_slot: slots.last().unwrap_or(&first).0.into(),
+            let ask = |slots| {
+                let query = query::Names {
+                    slots,
+                    search: search.clone(),
                     after: after.clone(),
-                    limit: u32::try_from(wanted).unwrap_or(u32::MAX),
+                    limit: wanted,
                 };
-                self.query(first, query, deadline)
+                self.query(query, deadline)
             };
-            let answers = self.router.ask_shards(&slots, |slot| *slot, deadline, ask);
-            let mut answers = answers.await?;
-            answers.sort_by_key(|(positions, _)| positions.first().copied());
-            for (_, answer) in answers {
-                for hit in answer.hits {
-                    bytes += hit.encoded_len();
+            for page in self.router.ask_range(slots, deadline, ask).await? {
+                for hit in page.items {
+                    bytes += hit.bytes();
                     let is_too_large = bytes > PAGE_BYTES_MAX as usize && !hits.is_empty();
                     if hits.len() == limit || is_too_large {
                         return Ok((hits, Some(position)));
@@ -198,9 +160,12 @@ impl Gateway {
                     position = NamePosition(hit.key.clone());
                     hits.push(hit);
                 }
-                if !answer.stopped_at.is_empty() {
-                    return Ok((hits, Some(NamePosition(answer.stopped_at))));
+                if let Some(key) = page.next {
+                    return Ok((hits, Some(NamePosition(key))));
                 }
+            }
+            if end == SLOTS {
+                break;
             }
             start = end;
         }

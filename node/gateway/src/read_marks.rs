@@ -17,9 +17,9 @@ use carillon_core::command::{MarkRead, UpdateReceipt};
 use carillon_core::conversation_state::ReadMarker;
 use carillon_core::reply::ReadMarked;
 use carillon_core::{CommandError, ConversationId, Seq, UserId};
-use carillon_proto::internal;
 use carillon_proto::v1::{self, ephemeral_event};
 use carillon_routing::cluster::Cluster;
+use carillon_routing::query;
 use carillon_webhooks::transient::TransientEvents;
 use tokio::time::Instant;
 
@@ -137,16 +137,16 @@ impl ReadMarks {
         deadline: Instant,
     ) -> Result<(ReadMarked, bool), Failure> {
         let (router, seq) = (&self.shards.router, mark.seq);
-        let query = internal::ReadCheckQuery {
-            user_id: mark.user.as_str().to_owned(),
-            conversation_id: mark.conversation.as_str().to_owned(),
-            read_seq: seq.0,
+        let query = query::ReadCheck {
+            user: mark.user.clone(),
+            conversation: mark.conversation.clone(),
+            read_seq: seq,
         };
         let check = router
-            .counted_query(mark.conversation.slot(), query, deadline, work::add_query)
+            .counted_query(query, deadline, work::add_query)
             .await?;
-        let verified_end = check.as_ref().ok().map(|check| Seq(check.last_seq));
-        let found = check.as_ref().ok().filter(|check| seq.0 <= check.last_seq);
+        let verified_end = check.as_ref().ok().map(|check| check.last_seq);
+        let found = check.as_ref().ok().filter(|check| seq <= check.last_seq);
         let may_start_expiry = found.is_none_or(|found| found.awaits_readers);
         let command = MarkRead {
             user: mark.user.clone(),
@@ -166,7 +166,7 @@ impl ReadMarks {
         match result {
             Ok(marked) => Ok((marked, may_start_expiry)),
             Err(CommandError::SeqBeyondEnd { .. }) => {
-                let end = Seq(check?.last_seq);
+                let end = check?.last_seq;
                 Err(CommandError::SeqBeyondEnd { end }.into())
             }
             Err(rejection) => Err(rejection.into()),
@@ -180,13 +180,14 @@ impl ReadMarks {
         read_seq: u64,
         deadline: Instant,
     ) -> Result<u32, Failure> {
-        let refs = [internal::MessageRef {
-            conversation_id: mark.conversation.as_str().to_owned(),
-            seq: read_seq,
-        }];
+        let refs = [(mark.conversation.clone(), Seq(read_seq))];
         let summaries = self
             .shards
             .large_group_summaries(&mark.user, &refs, deadline);
-        Ok(summaries.await?.first().map_or(0, |summary| summary.unread))
+        Ok(summaries
+            .await?
+            .values()
+            .map(|summary| summary.unread)
+            .sum())
     }
 }

@@ -2,20 +2,30 @@
 
 use std::sync::Arc;
 
-use carillon_base::clock::now;
 use carillon_base::error::Failure;
 use carillon_core::command::{ChangeFile, CreateReport, RoutedCommand};
 use carillon_core::files::{FileChange, FileName};
+use carillon_core::read::LargeGroupSummaries;
 use carillon_core::reports::ProfileCopy;
-use carillon_core::{ConversationId, Slot, TimestampMs, UserId};
-use carillon_proto::{internal, v1};
-use carillon_routing::query::TypedQuery;
+use carillon_core::{ConversationId, Seq, TimestampMs, UserId};
+use carillon_proto::v1;
+use carillon_routing::query::{self, MessageRef, TypedQuery};
 use carillon_routing::resolve::slot_of;
 use carillon_routing::router::Router;
 use prost::Message as _;
 use tokio::time::Instant;
 
 use crate::admission::work;
+
+/// The conversation and the read position of each state.
+pub(crate) fn read_positions<'a>(
+    states: impl IntoIterator<Item = &'a v1::ConversationState>,
+) -> Result<Vec<MessageRef>, Failure> {
+    states
+        .into_iter()
+        .map(|state| Ok((state.conversation_id.parse()?, Seq(state.read_seq))))
+        .collect()
+}
 
 /// The shards, as the parts of the gateway reach them.
 #[derive(Clone)]
@@ -33,17 +43,13 @@ impl Shards {
         Ok(self.router.command(command, deadline).await??)
     }
 
-    /// Queries the shard that owns `slot`, and adds that work to the current call. A rejection
-    /// becomes an error.
+    /// Queries a shard, and adds that work to the current call. A rejection becomes an error.
     pub async fn query<Q: TypedQuery>(
         &self,
-        slot: Slot,
         query: Q,
         deadline: Instant,
     ) -> Result<Q::Answer, Failure> {
-        let answer = self
-            .router
-            .counted_query(slot, query, deadline, work::add_query);
+        let answer = self.router.counted_query(query, deadline, work::add_query);
         Ok(answer.await??)
     }
 
@@ -52,19 +58,16 @@ impl Shards {
     pub async fn large_group_summaries(
         &self,
         user: &UserId,
-        refs: &[internal::MessageRef],
+        refs: &[MessageRef],
         deadline: Instant,
-    ) -> Result<Vec<internal::LargeGroupSummary>, Failure> {
-        let ask = |slot, refs| async move {
-            let query = internal::LargeGroupSummariesQuery {
-                user_id: user.as_str().to_owned(),
-                refs,
-            };
-            self.query(slot, query, deadline).await
+    ) -> Result<LargeGroupSummaries, Failure> {
+        let ask = |refs| {
+            let user = user.clone();
+            self.query(query::Summaries { user, refs }, deadline)
         };
         let answers = self.router.ask_shards(refs, slot_of, deadline, ask);
         let answers = answers.await?.into_iter();
-        Ok(answers.flat_map(|(_, answer)| answer.summaries).collect())
+        Ok(answers.flat_map(|(_, summaries)| summaries).collect())
     }
 
     /// Creates a report of a user or a filter. Adds the profile of the reported user to `command`.
@@ -74,13 +77,9 @@ impl Shards {
         deadline: Instant,
     ) -> Result<(), Failure> {
         if let Some(user) = command.subject.user() {
-            let query = internal::UsersQuery {
-                user_ids: vec![user.as_str().to_owned()],
-                now_ms: now().0,
-                ..Default::default()
-            };
-            let mut answer = self.query(user.slot(), query, deadline).await?;
-            let profile = answer.users.pop().and_then(|user| user.profile);
+            let query = query::Users::of(vec![user.clone()]);
+            let found = self.query(query, deadline).await?.pop();
+            let profile = found.and_then(|user| user.profile);
             command.profile = profile.map(|profile| {
                 Box::new(ProfileCopy {
                     changed_at: TimestampMs(profile.changed_at_ms),
@@ -108,11 +107,11 @@ impl Shards {
         id: &ConversationId,
         deadline: Instant,
     ) -> Result<v1::Conversation, Failure> {
-        let query = internal::ConversationQuery {
-            user_id: user.as_str().to_owned(),
-            conversation_id: id.as_str().to_owned(),
+        let query = query::Conversation {
+            user: user.clone(),
+            conversation: id.clone(),
             with_invitations: false,
         };
-        self.query(id.slot(), query, deadline).await
+        self.query(query, deadline).await
     }
 }

@@ -4,17 +4,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::QUERIES_CONCURRENT_MAX;
 use carillon_control::map::{AdvanceReferenceRebuild, MetaState, RecordRewind};
 use carillon_core::command::{ChangeFile, RunTimer};
 use carillon_core::files::{FileChange, FileInfo, FileName, FileTimer, Holder, MediaId};
-use carillon_core::records::{FileRecord, FileState, Record as _};
+use carillon_core::records::{FileRecord, FileState};
 use carillon_core::timers::Timer;
-use carillon_core::{SLOTS, Slot, TimestampMs, UserId};
-use carillon_proto::internal::{FileHolder, FileHoldersQuery, FileUseQuery, FilesQuery};
+use carillon_core::{SLOTS, Slot, SlotRange, TimestampMs, UserId};
 use carillon_routing::cluster::Cluster;
+use carillon_routing::query;
 use carillon_routing::router::Router;
 use carillon_routing::scatter_gather::in_order;
 use futures_util::future::{join_all, try_join_all};
@@ -138,21 +137,10 @@ impl Files {
         deadline: Instant,
     ) -> Result<Vec<Option<FileRecord>>, Failure> {
         let router = &*self.router;
-        let ask = |slot: Slot, part: Vec<MediaId>| async move {
-            let urls = part.iter().map(ToString::to_string).collect();
-            let answer = router.query(slot, FilesQuery { urls }, deadline).await??;
-            Ok::<Vec<Bytes>, Failure>(answer.records)
-        };
+        let ask = |files| async move { Ok(router.query(query::Files { files }, deadline).await??) };
         let answers = router.ask_shards(files, MediaId::slot, deadline, ask);
         let answers = in_order(files.len(), answers.await?);
-        let answers = answers.ok_or_else(|| Failure::internal("a shard has left out a file"))?;
-        let mut records = Vec::with_capacity(answers.len());
-        for encoded in answers {
-            let record = (!encoded.is_empty()).then(|| FileRecord::decode(&encoded));
-            let record = record.transpose();
-            records.push(record.map_err(|error| Failure::internal(error.to_string()))?);
-        }
-        Ok(records)
+        answers.ok_or_else(|| Failure::internal("a shard has left out a file"))
     }
 
     /// Deletes files and their objects, whatever refers to them.
@@ -210,17 +198,15 @@ impl Files {
                 self.router.command(&run, shard_deadline()).await??;
             }
             FileTimer::CheckReference(check, file, holder) => {
-                let slot = holder.slot();
-                let query = FileUseQuery {
-                    slot: slot.0.into(),
-                    holder: holder.encoded(),
-                    url: file.to_string(),
+                let query = query::FileUse {
+                    holder: holder.clone(),
+                    file,
                 };
-                let answer = self.router.query(slot, query, shard_deadline()).await??;
+                let is_used = self.router.query(query, shard_deadline()).await??;
                 let change = FileChange::Checked {
                     holder,
                     check,
-                    is_used: answer.is_used,
+                    is_used,
                     delay_ms: millis(self.deletion_delay),
                 };
                 self.change(file, change, shard_deadline()).await?;
@@ -268,21 +254,18 @@ impl Files {
         let end_max = SLOTS.min(first.0 + REBUILD_STEP_SLOTS_MAX);
         let end = (first.0 + 1..end_max).find(|slot| self.router.shard_of(Slot(*slot)) != shard);
         let end = end.unwrap_or(end_max);
+        let last = Slot(end - 1);
         for of_references in [false, true] {
-            let mut query = FileHoldersQuery {
-                first_slot: first.0.into(),
-                last_slot: (end - 1).into(),
-                of_references,
-                ..FileHoldersQuery::default()
-            };
-            loop {
-                let page = self.router.query(first, query.clone(), shard_deadline());
-                let page = page.await??;
-                self.recheck(&page.holders).await?;
-                if page.next_after_key.is_empty() {
-                    break;
-                }
-                query.after_key = page.next_after_key;
+            let mut next = Some(Vec::new());
+            while let Some(after_key) = next {
+                let query = query::FileHolders {
+                    slots: SlotRange { first, last },
+                    of_references,
+                    after_key,
+                };
+                let page = self.router.query(query, shard_deadline()).await??;
+                self.recheck(&page.items).await?;
+                next = page.next;
             }
         }
         let next = (end < SLOTS).then_some(Slot(end));
@@ -292,14 +275,15 @@ impl Files {
         Ok(next)
     }
 
-    async fn recheck(&self, holders: &[FileHolder]) -> Result<(), Failure> {
+    async fn recheck(&self, holders: &[(MediaId, Holder)]) -> Result<(), Failure> {
         for part in holders.chunks(QUERIES_CONCURRENT_MAX) {
             let mut changes = Vec::with_capacity(part.len());
-            for FileHolder { url, holder } in part {
-                let parsed = MediaId::parse(url).zip(Holder::decode(holder).ok());
-                let (file, holder) =
-                    parsed.ok_or_else(|| Failure::internal("a shard named an invalid holder"))?;
-                changes.push(self.change(file, FileChange::Recheck(holder), shard_deadline()));
+            for (file, holder) in part {
+                changes.push(self.change(
+                    *file,
+                    FileChange::Recheck(holder.clone()),
+                    shard_deadline(),
+                ));
             }
             try_join_all(changes).await?;
         }

@@ -16,6 +16,7 @@ pub mod audit;
 pub mod backoff;
 pub mod client;
 pub mod codec;
+mod embedded;
 pub mod errors;
 pub mod json;
 pub mod limits;

@@ -4,15 +4,14 @@
 //! Only the conversation's shard knows that a message is the first, and it rejects such a message
 //! with [`CommandError::FirstMessage`]. So all later messages cost one command.
 
-use carillon_base::convert::chosen_who;
 use carillon_core::CommandError;
 use carillon_core::budget::Expense;
 use carillon_core::command::{SendMessage, SendMessageRef, SpendBudget};
 use carillon_core::consent::Who;
-use carillon_proto::internal::SettingsQuery;
 use tokio::time::Instant;
 
 use crate::operation::{CommandResult, OperationError};
+use crate::query;
 use crate::router::Router;
 
 /// The rules for the first messages of a sender.
@@ -52,11 +51,9 @@ impl Router {
             Some((first, _)) => first,
             None => return Ok(Err(CommandError::ConversationNotFound)),
         };
-        let query = SettingsQuery {
-            user_id: recipient.as_str().to_owned(),
-        };
-        let can_message = match self.query(recipient.slot(), query, deadline).await? {
-            Ok(settings) => chosen_who(settings.can_message()).unwrap_or(rules.default_can_message),
+        let user = recipient.clone();
+        let can_message = match self.query(query::Settings { user }, deadline).await? {
+            Ok(settings) => settings.can_message.unwrap_or(rules.default_can_message),
             Err(error) => return Ok(Err(error)),
         };
         // With any other setting, the conversation rejects the message of a stranger.

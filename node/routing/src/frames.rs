@@ -26,7 +26,7 @@ use carillon_base::leader_epoch::LeaderEpoch;
 
 /// An encoded core command.
 pub const COMMAND: FrameKind = FrameKind(FrameKind::USER_FIRST);
-/// An encoded `internal.Query`.
+/// An encoded [`Query`](crate::query::Query).
 pub const QUERY: FrameKind = FrameKind(FrameKind::USER_FIRST + 1);
 /// A batch of deliveries.
 pub const DELIVER: FrameKind = FrameKind(FrameKind::USER_FIRST + 2);

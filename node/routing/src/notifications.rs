@@ -2,19 +2,17 @@
 //!
 //! Has no state.
 
-use bytes::Bytes;
 use carillon_base::error::Failure;
 use carillon_core::command::NotifyMembers;
 use carillon_core::notifications::{Candidate, NotificationKind, SourceQuery, SummaryQuery};
 use carillon_core::read::{JobPlan, LargeGroupSummary};
-use carillon_core::records::Record;
-use carillon_core::{ConversationId, Seq, Slot, UserId};
+use carillon_core::{Seq, UserId};
+use carillon_proto::v1;
 use carillon_proto::v1::notification::Kind;
-use carillon_proto::{internal, v1};
 use tokio::time::Instant;
 
 use crate::operation::OperationError;
-use crate::query::TypedQuery;
+use crate::query::{self, Subject, TypedQuery};
 use crate::router::Router;
 
 /// A shard has not answered before the deadline, or has rejected the query.
@@ -51,9 +49,6 @@ impl Source {
     }
 }
 
-/// An encoded query about a conversation.
-type Question = (ConversationId, Bytes);
-
 impl Router {
     /// Asks the shards of conversations what notifies. Returns one result for each query; `None`:
     /// nothing notifies. A shard that fails affects only its own results.
@@ -62,16 +57,12 @@ impl Router {
         queries: &[SourceQuery],
         deadline: Instant,
     ) -> Vec<Result<Option<Source>, Unanswered>> {
-        let question = |query: &SourceQuery| (query.conversation.clone(), query.encoded());
-        let questions: Vec<Question> = queries.iter().map(question).collect();
-        let query = |conversation_ids, queries| internal::NotificationSourcesQuery {
-            conversation_ids,
-            queries,
-        };
-        let items = |answer: internal::NotificationSourcesAnswer| -> Vec<Option<Source>> {
-            answer.notifications.into_iter().map(Source::of).collect()
-        };
-        self.ask_each(&questions, query, items, deadline).await
+        let query = |queries| query::NotificationSources { queries };
+        let answers = self.ask_each(queries, query, deadline).await;
+        answers
+            .into_iter()
+            .map(|answer| answer.map(Source::of))
+            .collect()
     }
 
     /// The same for the summaries that badges need; `None`: the user is no member.
@@ -80,36 +71,21 @@ impl Router {
         queries: &[SummaryQuery],
         deadline: Instant,
     ) -> Vec<Result<Option<LargeGroupSummary>, Unanswered>> {
-        let question = |query: &SummaryQuery| (query.conversation.clone(), query.encoded());
-        let questions: Vec<Question> = queries.iter().map(question).collect();
-        let query = |conversation_ids, queries| internal::MemberSummariesQuery {
-            conversation_ids,
-            queries,
-        };
-        let items = |answer: internal::MemberSummariesAnswer| -> Vec<Option<LargeGroupSummary>> {
-            let summaries = answer.summaries.iter();
-            summaries
-                .map(|summary| LargeGroupSummary::decode(summary).ok())
-                .collect()
-        };
-        self.ask_each(&questions, query, items, deadline).await
+        let query = |queries| query::MemberSummaries { queries };
+        self.ask_each(queries, query, deadline).await
     }
 
     /// Sends one query to each shard with some of the conversations.
-    async fn ask_each<Q: TypedQuery, T>(
+    async fn ask_each<S: Subject + Clone, Q: TypedQuery<Answer = Vec<T>>, T>(
         &self,
-        questions: &[Question],
-        query: fn(Vec<String>, Vec<Bytes>) -> Q,
-        items: fn(Q::Answer) -> Vec<T>,
+        questions: &[S],
+        query: fn(Vec<S>) -> Q,
         deadline: Instant,
     ) -> Vec<Result<T, Unanswered>> {
-        let ask = |slot: Slot, questions: Vec<Question>| async move {
-            let (ids, queries): (Vec<String>, Vec<Bytes>) = questions
-                .into_iter()
-                .map(|(id, question)| (id.as_str().to_owned(), question))
-                .unzip();
-            match self.query(slot, query(ids, queries), deadline).await {
-                Ok(Ok(answer)) => Ok(items(answer)),
+        let slot_of = |question: &S| question.span().first;
+        let ask = |questions| async move {
+            match self.query(query(questions), deadline).await {
+                Ok(Ok(items)) => Ok(items),
                 Err(OperationError::Moved) => Err(Failure::from(OperationError::Moved)),
                 Ok(Err(_)) | Err(_) => Ok(Vec::new()),
             }
@@ -133,17 +109,16 @@ impl Router {
         users: &[UserId],
         deadline: Instant,
     ) -> Result<(), Failure> {
-        let ask = |slot: Slot, mut users: Vec<UserId>| async move {
-            let query = internal::NotifiableMembersQuery {
-                conversation_id: notify.conversation.as_str().to_owned(),
-                user_ids: users.iter().map(|user| user.as_str().to_owned()).collect(),
+        let ask = |users| async move {
+            let conversation = notify.conversation.clone();
+            let query = query::NotifiableMembers {
+                conversation,
+                users,
             };
-            let answer = self.query(slot, query, deadline).await??;
-            let mut has_targets = answer.has_targets.into_iter();
-            users.retain(|_| has_targets.next() != Some(false));
-            if users.is_empty() {
+            let users = self.query(query, deadline).await??;
+            let Some(slot) = users.first().map(UserId::slot) else {
                 return Ok(());
-            }
+            };
             let command = NotifyMembers {
                 conversation: notify.conversation.clone(),
                 announcement: notify.announcement.clone(),
@@ -168,8 +143,4 @@ impl Router {
         }
         Ok(self.accepted(&plan.advance, deadline).await?)
     }
-}
-
-fn slot_of((conversation, _): &Question) -> Slot {
-    conversation.slot()
 }

@@ -7,12 +7,12 @@ use carillon_core::command::{
     ChangePushTarget, ClaimPushToken, ReleasePushToken, RoutedCommand, SetPushTarget,
 };
 use carillon_core::push::{PushTargetChange, TOKEN_OWNERS_MAX, TokenOwner};
-use carillon_core::records::{PushTargetRecord, Record as _};
+use carillon_core::records::PushTargetRecord;
 use carillon_core::{CommandError, DeviceId, UserId};
-use carillon_proto::internal;
 use tokio::time::Instant;
 
 use crate::operation::OperationError;
+use crate::query;
 use crate::router::Router;
 
 /// How often a registration tries a claim that is full.
@@ -73,17 +73,8 @@ impl Router {
         user: &UserId,
         deadline: Instant,
     ) -> Result<Vec<(DeviceId, PushTargetRecord)>, Failure> {
-        let query = internal::PushTargetsQuery {
-            user_id: user.as_str().to_owned(),
-        };
-        let answer = self.query(user.slot(), query, deadline).await??;
-        let mut targets = Vec::new();
-        for (device, target) in answer.device_ids.iter().zip(&answer.targets) {
-            let target = PushTargetRecord::decode(target)
-                .map_err(|error| Failure::internal(error.to_string()))?;
-            targets.push((DeviceId::copied(device)?, target));
-        }
-        Ok(targets)
+        let query = query::PushTargets { user: user.clone() };
+        Ok(self.query(query, deadline).await??)
     }
 
     /// Executes a command that no shard rejects.

@@ -18,6 +18,7 @@
 //! Has no state.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use carillon_codec::{Decode, Encode};
 use carillon_core::annotations::Revision;
 use carillon_core::ids::{ConversationId, Seq, ShardId, UserId};
 use carillon_raft::Link;
@@ -60,11 +61,13 @@ const FEED: u8 = 11;
 const FEED_SOURCE: u8 = 12;
 
 /// Something whose changes a stream needs while it watches its feed or a support team.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Decode, Encode)]
 pub enum FeedTopic {
     /// What is delivered to a user: posts of ordinary authors, follows, blocks and channels.
+    #[codec(tag = 1)]
     User(UserId),
     /// The messages of a channel, posts that are not delivered, or a support team's conversations.
+    #[codec(tag = 2)]
     Source(ConversationId),
 }
 

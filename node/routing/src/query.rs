@@ -1,354 +1,555 @@
-//! The queries to shards. Each is one row of `queries!`, from which its encoding, its type of answer
-//! and the check of its slots follow.
+//! The queries to shards. Each is one row of `queries!`, from which its struct, its binary form, its
+//! shard, its type of answer and its cluster version follow.
 //!
-//! An encoded query is its tag and its protobuf message. An encoded answer is that tag, the number of
-//! records that the shard has read (8 bytes), and the answer's protobuf message.
+//! The form of a released query or answer never changes, because a node cannot skip unknown fields.
+//! Add a row with a new tag to the block of the next cluster version instead. Only the embedded
+//! messages of `carillon.v1` may grow.
 //!
-//! Has no state.
+//! A field `now` is the clock of the asking node. Has no state.
 
+mod answers;
+mod parts;
+mod subject;
 mod table;
+mod wire;
 
-use std::any::type_name;
-use std::fmt::Debug;
-
-use bytes::{Buf as _, BufMut as _, Bytes};
+use bytes::Bytes;
 use carillon_base::error::Failure;
-use carillon_base::pages::{Page, PageToken};
-use carillon_core::error::CommandError;
-use carillon_core::records::Record as _;
-use carillon_core::reply::Reply;
-use carillon_core::{
-    ClientMessageId, ConversationId, ParseIdError, SLOTS, Slot, SlotRange, TimestampMs, UserId,
+use carillon_base::pages::{PageRequest, PageToken};
+use carillon_codec::{Decode, Encode};
+use carillon_core::annotations::Revision;
+use carillon_core::audit::{AuditId, AuditTarget};
+use carillon_core::consent::{Consent, Who};
+use carillon_core::explanation::{Explanation, Question};
+use carillon_core::files::{Holder, MediaId};
+use carillon_core::notifications::{SourceQuery, SummaryQuery};
+use carillon_core::offloading::SegmentId;
+use carillon_core::read::{
+    self, LargeGroupSummaries, LargeGroupSummary, PageStart, RowCursor, RowFilter,
 };
-use carillon_proto::{internal, v1};
-use prost::Message;
+use carillon_core::records::{FileRecord, FiltersRecord, PushTargetRecord};
+use carillon_core::reports::ReportId;
+use carillon_core::user_settings::UserSettings;
+use carillon_core::version::ClusterVersion;
+use carillon_core::webhooks::EventId;
+use carillon_core::{
+    ClientMessageId, ConversationId, DeviceId, InboxSeq, MessageId, NodeId, Page, Seq, Slot,
+    SlotRange, TimestampMs, UserId,
+};
+use carillon_proto::{admin, v1};
 
-use crate::operation::OperationError;
-use crate::query::table::{client_reads, queries, typed_queries};
+pub use self::answers::*;
+pub use self::parts::*;
+pub use self::subject::Subject;
+use self::table::{client_reads, queries, typed_queries};
+pub use self::wire::*;
 
 queries! {
-    $
-    // `tag Request(the field that selects the shard: its type) -> Response`
-    // - `after Key`: the list has pages, and is sorted by this key.
-    // - `for method`: the gateway needs no code for this call. Without it, the gateway's own method
-    //   checks further fields, and then calls `read`.
-    client_reads {
-        100 ListMembersRequest(request.conversation_id: ConversationId)
-            -> ListMembersResponse, after UserId;
-        101 ListInvitationsRequest(request.conversation_id: ConversationId)
-            -> ListInvitationsResponse, after UserId, for list_invitations;
-        102 ListJoinRequestsRequest(request.conversation_id: ConversationId)
-            -> ListJoinRequestsResponse, after UserId, for list_join_requests;
-        103 ListPinsRequest(request.conversation_id: ConversationId)
-            -> ListPinsResponse, after u64, for list_pins;
-        104 ListScheduledMessagesRequest(user_id: UserId)
-            -> ListScheduledMessagesResponse, after ClientMessageId, for list_scheduled_messages;
-        105 ListContactsRequest(user_id: UserId)
-            -> ListContactsResponse, after UserId;
-        106 ListReactionsRequest(request.conversation_id: ConversationId)
-            -> ListReactionsResponse, after UserId;
-        107 ListSupportConversationsRequest(request.team_id: ConversationId)
-            -> ListSupportConversationsResponse, after (TimestampMs, UserId);
-        108 ListEditsRequest(request.conversation_id: ConversationId)
-            -> ListEditsResponse;
-        111 ListFollowersRequest(user_id: UserId)
-            -> ListFollowersResponse, after UserId, for list_followers;
-        112 ListFollowingRequest(user_id: UserId)
-            -> ListFollowingResponse, after UserId, for list_following;
+    $ since ClusterVersion::V1 => {
+        // `tag Request(the field that selects the shard) -> Response`
+        // - `after Key`: the list has pages, and is sorted by this key.
+        // - `for method`: the gateway needs no code for this call. Without it, the gateway's own
+        //   method checks further fields, and then calls `read`.
+        client_reads {
+            100 ListMembersRequest(request.conversation_id)
+                -> ListMembersResponse, after UserId;
+            101 ListInvitationsRequest(request.conversation_id)
+                -> ListInvitationsResponse, after UserId, for list_invitations;
+            102 ListJoinRequestsRequest(request.conversation_id)
+                -> ListJoinRequestsResponse, after UserId, for list_join_requests;
+            103 ListPinsRequest(request.conversation_id)
+                -> ListPinsResponse, after u64, for list_pins;
+            104 ListScheduledMessagesRequest(user)
+                -> ListScheduledMessagesResponse, after ClientMessageId, for list_scheduled_messages;
+            105 ListContactsRequest(user)
+                -> ListContactsResponse, after UserId;
+            106 ListReactionsRequest(request.conversation_id)
+                -> ListReactionsResponse, after UserId;
+            107 ListSupportConversationsRequest(request.team_id)
+                -> ListSupportConversationsResponse, after (TimestampMs, UserId);
+            108 ListEditsRequest(request.conversation_id)
+                -> ListEditsResponse;
+            111 ListFollowersRequest(user)
+                -> ListFollowersResponse, after UserId, for list_followers;
+            112 ListFollowingRequest(user)
+                -> ListFollowingResponse, after UserId, for list_following;
+        }
+
+        // The other rows: `tag Query(the field that selects the shard) { fields } -> Answer`
+
+        // Conversations and their messages
+
+        /// A page of a timeline, without a token and profiles, and the seq or the revision at which
+        /// the next page starts.
+        1 Messages(conversation) {
+            user: UserId,
+            conversation: ConversationId,
+            /// Validated, with its page size set, its seqs sorted, and its token turned into the
+            /// start.
+            request: v1::ListMessagesRequest,
+        } -> (v1::ListMessagesResponse, Option<u64>);
+
+        /// The changed messages of a conversation, read once for many watchers.
+        2 Changes(conversation) {
+            conversation: ConversationId,
+            /// `None`: only the last revision.
+            after: Option<Revision>,
+            /// Each user, and whether the answer must have the user's own reactions.
+            watchers: Vec<(UserId, bool)>,
+        } -> ChangesAnswer;
+
+        /// Messages of an inbox or a list. The delivery to the inbox has checked the membership. A
+        /// former member gets no content that was edited since.
+        50 MessagesByRef(refs) {
+            refs: Vec<MessageRef>,
+            /// `None`: the application backend, which may read all messages.
+            user: Option<UserId>,
+            /// Instead of each entry: the newest message of a user through it that `user` can see.
+            previews: bool,
+        } -> MessagesByRefAnswer;
+
+        /// A conversation, for a member.
+        3 Conversation(conversation) {
+            user: UserId,
+            conversation: ConversationId,
+            /// Also answers invited users, and adds the invite code for members who may see it.
+            with_invitations: bool,
+        } -> v1::Conversation;
+
+        /// The read positions of the other members.
+        4 Receipts(conversation) {
+            user: UserId,
+            conversation: ConversationId,
+            /// The message whose readers are counted; 0: the last one.
+            seq: Seq,
+            page: PageRequest<UserId>,
+            /// The answer to [`Blockers`]. Their read positions count as 0.
+            blockers: Option<Vec<UserId>>,
+        } -> v1::ListReceiptsResponse;
+
+        /// What a read mark must know of its conversation. A leader that has `read_seq` answers
+        /// without confirming that it still leads.
+        18 ReadCheck(conversation) {
+            user: UserId,
+            conversation: ConversationId,
+            read_seq: Seq,
+        } -> read::ReadCheck;
+
+        /// Those of `members` who are members. `user` must be allowed to list the members.
+        96 MembersById(conversation) {
+            user: UserId,
+            conversation: ConversationId,
+            members: Vec<UserId>,
+        } -> MembersByIdAnswer;
+
+        /// Subscribes a node to topics, and ends other subscriptions. The leader pushes everything
+        /// after the answered states, until it loses its leadership or its link to the node.
+        51 Subscribe(topics) {
+            node: NodeId,
+            topics: Topics,
+        } -> Vec<TopicState>;
+
+        // Consent
+
+        /// Those of `users` who are no members and have not asked to join. Rejected unless `actor`
+        /// may add members.
+        5 Candidates(conversation) {
+            actor: UserId,
+            conversation: ConversationId,
+            users: Vec<UserId>,
+        } -> Vec<UserId>;
+
+        /// Whether users let `actor` add them to a group.
+        55 Admissions(users) {
+            actor: UserId,
+            users: Vec<UserId>,
+            /// The setting of users who have not chosen one.
+            default_can_add: Who,
+        } -> Consent;
+
+        /// The members on whose right a user would join: the inviters, and the creator of the code.
+        75 Grantors(conversation) {
+            user: UserId,
+            conversation: ConversationId,
+            invite_code: String,
+        } -> Vec<UserId>;
+
+        /// The users who block a user, in order. `None`: there are too many, so all users count.
+        15 Blockers(user) {
+            user: UserId,
+        } -> Option<Vec<UserId>>;
+
+        // Users, their inboxes and their lists
+
+        /// The profiles and account states of users, in their order.
+        54 Users(users) {
+            users: Vec<UserId>,
+            now: TimestampMs,
+            /// Only to show names and pictures: without attributes, and read by lease.
+            is_brief: bool,
+            /// Users who block the reader have no status.
+            reader: Option<UserId>,
+        } -> Vec<v1::User>;
+
+        /// The devices of users, in their order, as far as `reader` may see them.
+        53 Devices(users) {
+            users: Vec<UserId>,
+            reader: UserId,
+            now: TimestampMs,
+        } -> Vec<UserDevices>;
+
+        /// The settings of a user.
+        13 Settings(user) {
+            user: UserId,
+        } -> UserSettings;
+
+        /// A page of an inbox.
+        8 Inbox(user) {
+            user: UserId,
+            after: InboxSeq,
+            limit: u32,
+        } -> InboxAnswer;
+
+        /// The last inbox entry that a device has acknowledged.
+        9 Cursor(user) {
+            user: UserId,
+            device: DeviceId,
+        } -> InboxSeq;
+
+        /// The last entry of a direct conversation that a device of `user` has acknowledged; 0 if
+        /// `user` blocks `reader`.
+        14 Delivered(user) {
+            user: UserId,
+            conversation: ConversationId,
+            reader: UserId,
+        } -> Seq;
+
+        /// A page of a user's conversation list.
+        10 ConversationList(user) {
+            user: UserId,
+            filter: RowFilter,
+            after: Option<RowCursor>,
+            limit: u32,
+            now: TimestampMs,
+            summaries: LargeGroupSummaries,
+        } -> ConversationListAnswer;
+
+        /// The current and former conversations of a user.
+        11 ConversationIds(user) {
+            user: UserId,
+        } -> Vec<ConversationId>;
+
+        /// A user's states of the groups whose messages may be in no inbox, without these messages.
+        12 LargeGroups(user) {
+            user: UserId,
+        } -> Vec<v1::ConversationState>;
+
+        /// The summaries of those large groups in which the user is a member.
+        52 Summaries(refs) {
+            user: UserId,
+            /// The groups, each with the user's read position.
+            refs: Vec<MessageRef>,
+        } -> LargeGroupSummaries;
+
+        // Feeds
+
+        /// The conversations that a page of a user's feed must read.
+        86 FeedSources(user) {
+            user: UserId,
+            before: Option<MessageId>,
+            /// With 0, only conversations whose messages are not delivered to the feed.
+            limit: u32,
+            /// Names the user's large groups instead of the channels.
+            all_groups: bool,
+        } -> read::FeedSources;
+
+        /// The newest messages of those conversations in which the user is a member. The page's key
+        /// is the message id before which the others are.
+        56 Feed(conversations) {
+            user: UserId,
+            conversations: Vec<ConversationId>,
+            before: Option<MessageId>,
+            /// Only messages from this id on.
+            floor: MessageId,
+            limit: u32,
+            /// Includes large groups that are not channels. Rooms are never included.
+            all_groups: bool,
+        } -> Page<FeedMessage, u64>;
+
+        /// A user as an author, as `reader` sees them.
+        87 Author(user) {
+            user: UserId,
+            reader: UserId,
+            /// Further users whose records the answer has.
+            followers: Vec<UserId>,
+        } -> AuthorAnswer;
+
+        // Searches
+
+        /// Searches messages.
+        57 Search(scope) {
+            /// `None`: the application backend, which may read all messages.
+            user: Option<UserId>,
+            scope: SearchScope,
+            terms: Box<SearchTerms>,
+            limit: usize,
+            /// Maximum length of [`SearchAnswer::conversations`].
+            conversations_max: usize,
+        } -> SearchAnswer;
+
+        /// Searches the name index after one of its keys.
+        94 Names(slots) {
+            slots: SlotRange,
+            search: NameSearch,
+            after: Bytes,
+            limit: usize,
+        } -> Page<NameHit, Bytes>;
+
+        /// Those of some users whom a search for profiles or members finds, without the index.
+        95 NamedUsers(users) {
+            search: NameSearch,
+            users: Vec<UserId>,
+        } -> Vec<v1::User>;
+
+        /// The users of a slot, by id.
+        20 UsersOfSlot(slot) {
+            slot: Slot,
+            page: PageRequest<UserId>,
+            now: TimestampMs,
+        } -> Vec<(UserId, v1::User)>;
+
+        /// The groups of a slot whose names, ids or attributes match `query`, by id.
+        17 GroupsOfSlot(slot) {
+            slot: Slot,
+            page: PageRequest<ConversationId>,
+            query: String,
+        } -> Vec<(ConversationId, v1::Conversation)>;
+
+        // Notifications
+
+        /// The confirmed push targets of a user, with their tokens and keys.
+        19 PushTargets(user) {
+            user: UserId,
+        } -> Vec<(DeviceId, PushTargetRecord)>;
+
+        /// For each query, what the conversation's shard knows of its notification. That is empty
+        /// if nothing notifies.
+        61 NotificationSources(queries) {
+            queries: Vec<SourceQuery>,
+        } -> Vec<v1::Notification>;
+
+        /// For each query, the summary that a badge needs; `None` if the user is no member.
+        62 MemberSummaries(queries) {
+            queries: Vec<SummaryQuery>,
+        } -> Vec<Option<LargeGroupSummary>>;
+
+        /// Those of `users` who have push targets. Their shard prefetches what `NotifyMembers`
+        /// reads.
+        74 NotifiableMembers(users) {
+            conversation: ConversationId,
+            users: Vec<UserId>,
+        } -> Vec<UserId>;
+
+        // Moderation
+
+        /// The filters of the cluster.
+        73 Filters(slot) {
+            slot: Slot,
+        } -> FiltersRecord;
+
+        /// Those of `seqs` that are in a user's inbox; `None` if the user has no row of the
+        /// conversation.
+        67 Received(user) {
+            user: UserId,
+            conversation: ConversationId,
+            seqs: Vec<Seq>,
+        } -> Option<Vec<Seq>>;
+
+        /// The oldest reports after a number. The page has a key only if the shard has stopped
+        /// checking the filters at that number.
+        72 ReportIds(slots) {
+            slots: SlotRange,
+            filters: v1::ListReportsRequest,
+            after: MessageId,
+            limit: usize,
+        } -> Page<ReportId, u64>;
+
+        /// One report with its copies.
+        68 Report(id.slot) {
+            id: ReportId,
+        } -> Option<v1::Report>;
+
+        /// A page of a timeline for a moderator. Its key is a seq.
+        69 ModeratedMessages(conversation) {
+            conversation: ConversationId,
+            start: PageStart,
+            limit: u32,
+        } -> Page<v1::Message, u64>;
+
+        /// The recent messages and reactions of a user, newest first. Each of the two scans
+        /// continues before its own seq.
+        70 SentSince(conversation) {
+            user: UserId,
+            conversation: ConversationId,
+            since: TimestampMs,
+            messages_before: u64,
+            reactions_before: u64,
+        } -> SentSinceAnswer;
+
+        /// The conversations of which a user has a row, also those that the user has left.
+        71 ConversationsWithRow(user) {
+            user: UserId,
+            after: Option<ConversationId>,
+        } -> Page<ConversationId, ConversationId>;
+
+        /// The conversations in which a user may have written since a time, without having a row.
+        110 ConversationsWithoutRow(slots) {
+            slots: SlotRange,
+            user: UserId,
+            since: TimestampMs,
+            after: Option<ConversationId>,
+        } -> Page<ConversationId, ConversationId>;
+
+        // Files and erasure
+
+        /// The record of each file.
+        63 Files(files) {
+            files: Vec<MediaId>,
+        } -> Vec<Option<FileRecord>>;
+
+        /// Whether some record of a holder refers to a file.
+        64 FileUse(holder) {
+            holder: Holder,
+            file: MediaId,
+        } -> bool;
+
+        /// Files with their holders.
+        99 FileHolders(slots) {
+            slots: SlotRange,
+            /// Lists the references that wait for no check, instead of the uses.
+            of_references: bool,
+            /// Empty for the first page.
+            after_key: Vec<u8>,
+        } -> Page<(MediaId, Holder), Vec<u8>>;
+
+        /// Some or all files that a user has uploaded, and whose objects may exist.
+        65 Uploads(slots) {
+            slots: SlotRange,
+            user: UserId,
+        } -> Vec<MediaId>;
+
+        /// The number of all files of [`Uploads`].
+        21 UploadCount(slots) {
+            slots: SlotRange,
+            user: UserId,
+        } -> u64;
+
+        /// The slots that have keys, in order, and possibly some empty ones.
+        66 UsedSlots(slots) {
+            slots: SlotRange,
+        } -> Vec<Slot>;
+
+        /// What a user has sent in the conversations of a slot.
+        16 MessagesBySender(slot) {
+            slot: Slot,
+            user: UserId,
+            from: Option<MessageRef>,
+        } -> MessagesBySenderAnswer;
+
+        // The cold tier
+
+        /// Copies the range that ends with `last` into the shard's state. Returns the number of
+        /// lost messages.
+        6 Rehydrate(conversation) {
+            conversation: ConversationId,
+            last: Seq,
+            /// If the range is lost, its messages become deleted ones.
+            abandon_if_lost: bool,
+            /// Only reads the range.
+            dry_run: bool,
+        } -> u64;
+
+        /// Offloads the old messages of a conversation now. Returns their number.
+        7 Offload(conversation) {
+            conversation: ConversationId,
+        } -> u64;
+
+        /// The size of the messages in the cold tier, and the ranges in `segment`.
+        59 ColdTier(slots) {
+            slots: SlotRange,
+            segment: Option<SegmentId>,
+        } -> ColdTierAnswer;
+
+        /// Rewrites all segments of a shard without the deleted messages. Returns the number of
+        /// damaged segments; `None` until it is done.
+        60 RewriteSegments(slots) {
+            slots: SlotRange,
+            /// A caller that asks again whether it is done uses the same number.
+            request: u64,
+        } -> Option<u32>;
+
+        // Inspection
+
+        /// What the user's shard knows for `InspectUser`.
+        118 InspectUser(user) {
+            user: UserId,
+            now: TimestampMs,
+            summaries: LargeGroupSummaries,
+        } -> Box<v1::InspectUserResponse>;
+
+        /// What the conversation's shard knows for `InspectConversation`, with a page of members.
+        119 InspectConversation(conversation) {
+            conversation: ConversationId,
+            page: PageRequest<UserId>,
+        } -> Box<v1::InspectConversationResponse>;
+
+        /// The first steps of a delivery.
+        120 ExplainInConversation(question.conversation) {
+            question: Question,
+        } -> Explanation;
+
+        /// The further steps of a delivery.
+        121 ExplainForUser(question.user) {
+            question: Question,
+            /// The answer of the conversation's shard.
+            begun: Explanation,
+            /// The user's devices that have a stream.
+            online: Vec<DeviceId>,
+        } -> Explanation;
+
+        /// A page of the audit log, newest first. It may be short although older records match.
+        80 AuditRecords(slots) {
+            slots: SlotRange,
+            target: Option<AuditTarget>,
+            /// Empty: all actors.
+            actor: String,
+            since: TimestampMs,
+            before: AuditId,
+            limit: usize,
+        } -> Page<admin::AuditRecord, AuditId>;
+
+        /// The webhook events that the application backend has rejected, oldest first. A missed
+        /// message has only its position.
+        58 DeadLetters(slots) {
+            slots: SlotRange,
+            after: Option<(TimestampMs, EventId)>,
+            limit: usize,
+            /// Of these results, only this event.
+            only: Option<EventId>,
+        } -> DeadLettersPage;
     }
-    // `tag Kind: Message(the fields that select the shard) -> Answer`; query.proto has the messages.
-    of_one_slot {
-        1 Messages: MessagesQuery(request) -> internal::MessagesAnswer;
-        2 Changes: ChangesQuery(conversation_id) -> internal::ChangesAnswer;
-        3 Conversation: ConversationQuery(conversation_id) -> v1::Conversation;
-        4 Receipts: ReceiptsQuery(request) -> v1::ListReceiptsResponse;
-        5 Candidates: CandidatesQuery(conversation_id) -> internal::CandidatesAnswer;
-        75 Grantors: GrantorsQuery(conversation_id) -> internal::GrantorsAnswer;
-        6 Rehydrate: RehydrateQuery(conversation_id) -> internal::RehydrateAnswer;
-        7 Offload: OffloadQuery(conversation_id) -> internal::OffloadAnswer;
-        8 Inbox: InboxQuery(user_id) -> internal::InboxAnswer;
-        9 Cursor: CursorQuery(user_id) -> internal::CursorAnswer;
-        10 ConversationList: ConversationListQuery(user_id) -> internal::ConversationListAnswer;
-        11 ConversationIds: ConversationIdsQuery(user_id) -> internal::ConversationIdsAnswer;
-        12 LargeGroups: LargeGroupsQuery(user_id) -> internal::LargeGroupsAnswer;
-        86 FeedSources: FeedSourcesQuery(user_id) -> internal::FeedSourcesAnswer;
-        87 Author: AuthorQuery(user_id) -> internal::AuthorAnswer;
-        118 InspectUser: InspectUserQuery(user_id) -> Box<v1::InspectUserResponse>;
-        119 InspectConversation: InspectConversationQuery(conversation_id)
-            -> Box<v1::InspectConversationResponse>;
-        120 ExplainInConversation: ExplainInConversationQuery(conversation_id)
-            -> internal::ExplanationAnswer;
-        121 ExplainForUser: ExplainForUserQuery(user_id) -> internal::ExplanationAnswer;
-        13 Settings: SettingsQuery(user_id) -> v1::UserSettings;
-        73 Filters: FiltersQuery(slot) -> internal::FiltersAnswer;
-        14 Delivered: DeliveredQuery(user_id) -> internal::DeliveredAnswer;
-        15 Blockers: BlockersQuery(user_id) -> internal::BlockersAnswer;
-        16 MessagesBySender: MessagesBySenderQuery(slot) -> internal::MessagesBySenderAnswer;
-        67 Received: ReceivedQuery(user_id) -> internal::ReceivedAnswer;
-        68 Report: ReportQuery(slot) -> internal::ReportAnswer;
-        69 ModeratedMessages: ModeratedMessagesQuery(conversation_id)
-            -> internal::ModeratedMessagesAnswer;
-        70 SentSince: SentSinceQuery(conversation_id) -> internal::SentSinceAnswer;
-        71 ConversationsWithRow: ConversationsWithRowQuery(user_id)
-            -> internal::SenderConversationsAnswer;
-        64 FileUse: FileUseQuery(slot) -> internal::FileUseAnswer;
-        17 SearchNames: SearchNamesQuery(slot) -> internal::SearchNamesAnswer;
-        96 MembersById: MembersByIdQuery(conversation_id) -> internal::MembersByIdAnswer;
-        18 ReadCheck: ReadCheckQuery(conversation_id) -> internal::ReadCheckAnswer;
-        19 PushTargets: PushTargetsQuery(user_id) -> internal::PushTargetsAnswer;
-    }
-    of_several_slots {
-        50 MessagesByRef: MessagesByRefQuery(refs) -> internal::MessagesByRefAnswer;
-        51 Subscribe: SubscribeQuery(topics) -> internal::SubscribeAnswer;
-        52 LargeGroupSummaries: LargeGroupSummariesQuery(refs)
-            -> internal::LargeGroupSummariesAnswer;
-        53 Devices: DevicesQuery(user_ids) -> internal::DevicesAnswer;
-        54 Users: UsersQuery(user_ids) -> internal::UsersAnswer;
-        94 NameIndex: NameIndexQuery(first_slot, last_slot) -> internal::NameIndexAnswer;
-        95 NamedUsers: NamedUsersQuery(user_ids) -> internal::UsersAnswer;
-        55 Consent: ConsentQuery(user_ids) -> internal::ConsentAnswer;
-        56 Feed: FeedQuery(conversation_ids) -> internal::FeedAnswer;
-        // The shard's leader checks the slots of an application backend's search.
-        57 Search: SearchQuery(conversation_ids) -> internal::SearchAnswer;
-        58 DeadLetters: DeadLettersQuery(first_slot, last_slot) -> internal::DeadLettersAnswer;
-        72 ReportIds: ReportIdsQuery(first_slot, last_slot) -> internal::ReportIdsAnswer;
-        110 ConversationsWithoutRow: ConversationsWithoutRowQuery(first_slot, last_slot)
-            -> internal::SenderConversationsAnswer;
-        63 Files: FilesQuery(urls) -> internal::FilesAnswer;
-        65 Uploads: UploadsQuery(first_slot, last_slot) -> internal::UploadsAnswer;
-        99 FileHolders: FileHoldersQuery(first_slot, last_slot) -> internal::FileHoldersAnswer;
-        66 UsedSlots: UsedSlotsQuery(first_slot, last_slot) -> internal::UsedSlotsAnswer;
-        80 AuditRecords: AuditRecordsQuery(first_slot, last_slot) -> internal::AuditRecordsAnswer;
-        59 ColdTier: ColdTierQuery(first_slot, last_slot) -> internal::ColdTierAnswer;
-        60 RewriteSegments: RewriteSegmentsQuery(first_slot, last_slot)
-            -> internal::RewriteSegmentsAnswer;
-        61 NotificationSources: NotificationSourcesQuery(conversation_ids)
-            -> internal::NotificationSourcesAnswer;
-        62 MemberSummaries: MemberSummariesQuery(conversation_ids)
-            -> internal::MemberSummariesAnswer;
-        74 NotifiableMembers: NotifiableMembersQuery(user_ids) -> internal::NotifiableMembersAnswer;
-    }
 }
 
-/// The tag of the answer to a malformed query. Nothing follows the number of records.
-const MALFORMED: u8 = 0;
-/// The tag of the answer to a rejected query. It has an encoded [`Reply::Rejected`].
-const REJECTED: u8 = 255;
-
-/// A query with its own type of answer.
-pub trait TypedQuery: Message + Sized {
-    /// The answer if the query is not rejected.
-    type Answer: Message + Default;
-    /// The first byte of the encoded query and of its answer.
-    const TAG: u8;
-    /// Whether the query is about users or conversations of several slots.
-    const IS_ABOUT_SEVERAL: bool;
-
-    /// The answer in the form that all answers share.
-    fn answer_kind(answer: Self::Answer) -> AnswerKind;
-
-    /// Encodes the query for [`Query::decode`].
-    fn encoded(&self) -> Bytes {
-        with_header(&[Self::TAG], self)
-    }
-}
-
-/// A client's request that one shard answers, with the user who reads.
-#[derive(Clone, PartialEq, Message)]
-pub struct ClientRead<R: Message + Debug + Default> {
-    /// The user who reads.
-    #[prost(string, tag = "1")]
-    pub user_id: String,
-    /// The client's request, with its page size and page token as the client sent them.
-    #[prost(message, required, tag = "2")]
-    pub request: R,
-}
-
-/// What the gateway checks of each [`ClientRead`] before it sends it.
-pub trait CheckedRead: TypedQuery {
-    /// The slot whose shard answers the read.
-    ///
-    /// # Errors
-    /// When the id that selects the shard is invalid, or else the page token.
-    fn checked_slot(&self) -> Result<Slot, Failure>;
-}
-
-/// Why a query has no answer of its kind.
-#[derive(Debug, PartialEq, Eq)]
-pub enum QueryError {
-    /// The query is rejected; the caller gets this error.
-    Rejected(CommandError),
-    /// The query is malformed. Gateways never send such queries, so the caller gets an internal
-    /// error.
-    Malformed,
-}
-
-impl From<CommandError> for QueryError {
-    fn from(error: CommandError) -> Self {
-        QueryError::Rejected(error)
-    }
-}
-
-impl From<ParseIdError> for QueryError {
-    fn from(_: ParseIdError) -> Self {
-        QueryError::Malformed
-    }
-}
-
-/// The gateway has done the same check, and has sent the failure to the client.
-impl From<Failure> for QueryError {
-    fn from(_: Failure) -> Self {
-        QueryError::Malformed
-    }
-}
-
-/// A shard's answer to a query of any kind.
-#[derive(Debug)]
-pub struct Answer {
-    /// The answer, which has the kind of the query.
-    pub result: Result<AnswerKind, QueryError>,
-    /// The number of records that the shard has read for this answer. The user pays for them.
-    pub records_read: u64,
-}
-
-impl Answer {
-    /// An answer that reports no records.
-    pub fn of(kind: AnswerKind) -> Self {
-        Self {
-            result: Ok(kind),
-            records_read: 0,
+impl Users {
+    /// The query for all that is known about some users.
+    pub fn of(users: Vec<UserId>) -> Self {
+        Users {
+            users,
+            now: carillon_base::clock::now(),
+            is_brief: false,
+            reader: None,
         }
     }
-
-    /// A rejection that reports no records.
-    pub fn rejected(rejection: CommandError) -> Self {
-        Self {
-            result: Err(rejection.into()),
-            records_read: 0,
-        }
-    }
-
-    /// Encodes the answer for the router that sent the query.
-    pub fn into_bytes(self) -> Bytes {
-        let header = |tag| {
-            let mut header = [tag; 9];
-            header[1..].copy_from_slice(&self.records_read.to_be_bytes());
-            header
-        };
-        match self.result {
-            Ok(kind) => kind.encoded(&header(kind.tag())),
-            Err(QueryError::Rejected(error)) => {
-                let reply = Reply::Rejected(error).encoded();
-                [&header(REJECTED)[..], &reply[..]].concat().into()
-            }
-            Err(QueryError::Malformed) => header(MALFORMED).to_vec().into(),
-        }
-    }
-}
-
-/// The answer to a query, or why the shard rejected it.
-pub type QueryResult<Q> = Result<<Q as TypedQuery>::Answer, CommandError>;
-
-/// The work that a query has caused.
-#[derive(Debug, Clone, Copy)]
-pub struct QueryWork {
-    /// The number of records that the shard has read.
-    pub records_read: u64,
-    /// The size of the encoded answer, in bytes.
-    pub answer_bytes: usize,
-}
-
-/// Decodes the answer to a query, and passes its work to `count`.
-///
-/// # Errors
-/// [`OperationError::Internal`] when the query was malformed, or the answer is damaged or of another
-/// kind. That is a bug.
-pub(crate) fn decode_answer<Q: TypedQuery>(
-    mut answer: Bytes,
-    count: fn(QueryWork),
-) -> Result<QueryResult<Q>, OperationError> {
-    let unexpected = |what: &dyn Debug| OperationError::unexpected_answer(type_name::<Q>(), what);
-    let (Ok(tag), Ok(records_read)) = (answer.try_get_u8(), answer.try_get_u64()) else {
-        return Err(unexpected(&"too short"));
-    };
-    count(QueryWork {
-        records_read,
-        answer_bytes: answer.len(),
-    });
-    match tag {
-        REJECTED => match Reply::decode(&answer) {
-            Ok(Reply::Rejected(error)) => Ok(Err(error)),
-            other => Err(unexpected(&other)),
-        },
-        tag if tag == Q::TAG => match Q::Answer::decode(answer) {
-            Ok(answer) => Ok(Ok(answer)),
-            Err(error) => Err(unexpected(&error)),
-        },
-        _ => Err(unexpected(&format_args!("empty or of another kind"))),
-    }
-}
-
-fn with_header(header: &[u8], message: &impl Message) -> Bytes {
-    let mut bytes = Vec::with_capacity(header.len() + message.encoded_len());
-    bytes.put_slice(header);
-    message.encode(&mut bytes).expect("a vector grows");
-    bytes.into()
-}
-
-/// The slot with this number; `None` if it does not exist.
-pub fn slot(number: u32) -> Option<Slot> {
-    let slot = u16::try_from(number).ok().map(Slot);
-    slot.filter(|slot| slot.0 < SLOTS)
-}
-
-/// A field of a query that selects the shard.
-trait Subject {
-    /// Whether a shard with these slots has all that the field names.
-    fn is_within(&self, slots: SlotRange) -> bool;
-}
-
-/// The id of a user or a conversation, or the address of a file.
-impl Subject for String {
-    fn is_within(&self, slots: SlotRange) -> bool {
-        slots.contains(Slot::of(self.as_bytes()))
-    }
-}
-
-/// The number of a slot.
-impl Subject for u32 {
-    fn is_within(&self, slots: SlotRange) -> bool {
-        slot(*self).is_some_and(|slot| slots.contains(slot))
-    }
-}
-
-impl<T: Subject> Subject for Vec<T> {
-    fn is_within(&self, slots: SlotRange) -> bool {
-        self.iter().all(|item| item.is_within(slots))
-    }
-}
-
-/// Every shard finds that a query without its request is malformed.
-impl<T: Subject> Subject for Option<T> {
-    fn is_within(&self, slots: SlotRange) -> bool {
-        self.as_ref().is_none_or(|request| request.is_within(slots))
-    }
-}
-
-macro_rules! subjects {
-    ($($message:ty => $field:ident,)+) => {$(
-        impl Subject for $message {
-            fn is_within(&self, slots: SlotRange) -> bool {
-                self.$field.is_within(slots)
-            }
-        }
-    )+};
-}
-
-subjects! {
-    internal::MessageRef => conversation_id,
-    internal::TopicRequest => id,
-    v1::ListMessagesRequest => conversation_id,
-    v1::ListReceiptsRequest => conversation_id,
 }
 
 #[cfg(test)]

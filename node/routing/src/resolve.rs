@@ -3,13 +3,12 @@
 
 use std::collections::HashMap;
 
-use carillon_core::{Slot, UserId};
-use carillon_proto::internal::{self, MessageRef};
+use carillon_core::{ConversationId, Seq, Slot, UserId};
 use carillon_proto::v1;
 use prost::Message;
 use tokio::time::Instant;
 
-use crate::query::QueryWork;
+use crate::query::{self, MessageRef, MessagesByRefAnswer, QueryWork};
 use crate::router::Router;
 use carillon_base::error::Failure;
 use carillon_base::limits::{PAGE_BYTES_MAX, RESOLVE_CHUNK};
@@ -25,7 +24,7 @@ pub struct ResolvedMessages {
     /// The conversations of the messages.
     pub conversations: HashMap<String, v1::Conversation>,
     /// The last entry of the conversation of each preview, and of each message that does not exist.
-    pub ends: HashMap<String, u64>,
+    pub ends: HashMap<ConversationId, Seq>,
 }
 
 /// Reads messages for a user, until a deadline.
@@ -41,8 +40,8 @@ pub struct Reader<'a> {
 }
 
 /// The slot of the conversation that a reference names.
-pub fn slot_of(reference: &MessageRef) -> Slot {
-    Slot::of(reference.conversation_id.as_bytes())
+pub fn slot_of((conversation, _): &MessageRef) -> Slot {
+    conversation.slot()
 }
 
 impl Reader<'_> {
@@ -67,10 +66,7 @@ impl Reader<'_> {
                 for (position, (message, id)) in positions.into_iter().zip(found) {
                     messages[position] = ((message.seq > 0).then_some(message), id);
                 }
-                let ends = answer.ends.into_iter();
-                resolved
-                    .ends
-                    .extend(ends.map(|end| (end.conversation_id, end.seq)));
+                resolved.ends.extend(answer.ends);
                 for conversation in answer.conversations {
                     resolved
                         .conversations
@@ -95,18 +91,17 @@ impl Reader<'_> {
         &self,
         chunk: &[MessageRef],
         previews: bool,
-    ) -> Result<Vec<(Vec<usize>, internal::MessagesByRefAnswer)>, Failure> {
-        let ask = |slot, refs: Vec<MessageRef>| async move {
+    ) -> Result<Vec<(Vec<usize>, MessagesByRefAnswer)>, Failure> {
+        let ask = |refs: Vec<MessageRef>| async move {
             let count = refs.len();
-            let query = internal::MessagesByRefQuery {
+            let query = query::MessagesByRef {
                 refs,
-                user_id: self.user.as_str().to_owned(),
-                for_backend: false,
+                user: Some(self.user.clone()),
                 previews,
             };
             let answer = self
                 .router
-                .counted_query(slot, query, self.deadline, self.count)
+                .counted_query(query, self.deadline, self.count)
                 .await??;
             if answer.messages.len() != count {
                 return Err(Failure::internal(

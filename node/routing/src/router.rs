@@ -34,7 +34,6 @@ use carillon_core::error::CommandError;
 use carillon_core::ids::{ConversationId, NodeId, Seq, ShardId, Slot, UserId};
 use carillon_core::records::Record as _;
 use carillon_core::reply::Reply;
-use carillon_proto::internal;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
@@ -46,7 +45,7 @@ use crate::operation::{
     AttemptError, AttemptResult, CommandResult, CommandSink, DeliverSink, MetaCommandResult,
     OperationError, Payload, RequestContext, Response, typed_meta_reply, typed_reply,
 };
-use crate::query::{QueryResult, QueryWork, TypedQuery, decode_answer};
+use crate::query::{self, QueryResult, QueryWork, Subject, TypedQuery, decode_answer};
 use crate::router::lane::{
     CompletedOperations, Lane, LaneState, Operation, OperationScope, RETRY_INTERVAL, Sink,
     acquire_share, expire_all, finish, retract, settle_one,
@@ -236,12 +235,13 @@ impl Router {
         last: Seq,
         deadline: Instant,
     ) -> Result<Result<(), CommandError>, OperationError> {
-        let query = internal::RehydrateQuery {
-            conversation_id: conversation.as_str().to_owned(),
-            last_seq: last.0,
-            ..Default::default()
+        let query = query::Rehydrate {
+            conversation: conversation.clone(),
+            last,
+            abandon_if_lost: false,
+            dry_run: false,
         };
-        let answer = self.query(conversation.slot(), query, deadline).await?;
+        let answer = self.query(query, deadline).await?;
         Ok(answer.map(drop))
     }
 
@@ -283,34 +283,46 @@ impl Router {
         typed_meta_reply::<C>(reply.await?)
     }
 
-    /// Reads from the leader of the shard that owns `slot`. A query about several users or
+    /// Reads from the leader of the shard that has the query's subject. A query about several users or
     /// conversations fails with [`OperationError::Moved`] if they are no longer in one shard.
-    pub async fn query<Q: TypedQuery>(
+    pub fn query<Q: TypedQuery>(
         &self,
-        slot: Slot,
         query: Q,
         deadline: Instant,
-    ) -> Result<QueryResult<Q>, OperationError> {
-        self.counted_query(slot, query, deadline, |_| {}).await
+    ) -> impl Future<Output = Result<QueryResult<Q>, OperationError>> {
+        self.counted_query(query, deadline, |_| {})
     }
 
     /// Like [`Router::query`], and passes the work that the shard reports to `count`.
     pub async fn counted_query<Q: TypedQuery>(
         &self,
-        slot: Slot,
         query: Q,
         deadline: Instant,
         count: fn(QueryWork),
     ) -> Result<QueryResult<Q>, OperationError> {
+        let answer = self
+            .send_query(query.subject(), query.encoded(), deadline)
+            .await?;
+        decode_answer::<Q>(answer, count)
+    }
+
+    /// The part of a query's way that is compiled once for all kinds.
+    async fn send_query(
+        &self,
+        subject: &dyn Subject,
+        query: Bytes,
+        deadline: Instant,
+    ) -> Result<Bytes, OperationError> {
+        let slot = subject.span().first;
         let shard = self.shard_of(slot);
-        let scope = if Q::IS_ABOUT_SEVERAL {
+        let scope = if subject.is_several() {
             self.several_slots()
         } else {
             OperationScope::Slot(slot)
         };
-        let payload = Payload::Query(query.encoded());
-        let response = self.call(shard, scope, payload, deadline).await?;
-        decode_answer::<Q>(response.into_answer()?, count)
+        self.call(shard, scope, Payload::Query(query), deadline)
+            .await?
+            .into_answer()
     }
 
     async fn call(

@@ -7,13 +7,13 @@ use carillon_core::{ShardId, Slot, SlotRange};
 use futures_util::{StreamExt, TryStreamExt};
 use tokio::time::Instant;
 
+use crate::query::Subject as _;
 use crate::router::Router;
 use carillon_base::error::Failure;
 use carillon_base::limits::QUERIES_CONCURRENT_MAX;
 
 /// The items in one shard.
 struct Part<T> {
-    slot: Slot,
     /// The positions of the items in the whole list.
     positions: Vec<usize>,
     items: Vec<T>,
@@ -27,7 +27,7 @@ impl Router {
         items: &[T],
         slot_of: impl Fn(&T) -> Slot,
         deadline: Instant,
-        ask: impl Fn(Slot, Vec<T>) -> F,
+        ask: impl Fn(Vec<T>) -> F,
     ) -> Result<Vec<(Vec<usize>, A)>, Failure>
     where
         T: Clone,
@@ -39,7 +39,6 @@ impl Router {
             for (position, item) in items.iter().enumerate() {
                 let slot = slot_of(item);
                 let part = parts.entry(self.shard_of(slot)).or_insert_with(|| Part {
-                    slot,
                     positions: Vec::new(),
                     items: Vec::new(),
                 });
@@ -47,7 +46,7 @@ impl Router {
                 part.items.push(item.clone());
             }
             let queries = parts.into_values().map(|part| {
-                let answer = ask(part.slot, part.items);
+                let answer = ask(part.items);
                 async move { Ok((part.positions, answer.await?)) }
             });
             let answers: Result<Vec<_>, Failure> = futures_util::stream::iter(queries)
@@ -63,26 +62,22 @@ impl Router {
         }
     }
 
-    /// Queries every shard, each for its own slots.
-    pub async fn ask_all<A, F>(
+    /// Queries every shard that has a part of `range`, each for its own slots. Returns the answers in
+    /// the order of the slots.
+    pub async fn ask_range<A, F>(
         &self,
+        range: SlotRange,
         deadline: Instant,
         ask: impl Fn(SlotRange) -> F,
     ) -> Result<Vec<A>, Failure>
     where
         F: Future<Output = Result<A, Failure>>,
     {
-        let slots: Vec<Slot> = SlotRange::ALL.slots().collect();
-        let ask = |first, slots: Vec<Slot>| {
-            let last = slots.last().copied().unwrap_or(first);
-            ask(SlotRange { first, last })
-        };
-        let answers = self.ask_shards(&slots, |slot| *slot, deadline, ask);
-        Ok(answers
-            .await?
-            .into_iter()
-            .map(|(_, answer)| answer)
-            .collect())
+        let slots: Vec<Slot> = range.slots().collect();
+        let ask = |slots: Vec<Slot>| ask(slots.span());
+        let mut answers = self.ask_shards(&slots, |slot| *slot, deadline, ask).await?;
+        answers.sort_unstable_by_key(|(positions, _)| positions[0]);
+        Ok(answers.into_iter().map(|(_, answer)| answer).collect())
     }
 }
 

@@ -2,9 +2,9 @@
 //! caller's time zone, and adds its own declarations of attributes. So all shards search for the
 //! same, also while nodes have different configurations.
 
-use carillon_proto::internal::{DeclaredAttribute, QueryPeriod, SearchQuery};
 use carillon_proto::v1;
 use carillon_proto::v1::SearchOrder;
+use carillon_routing::query::{QueryPeriod, SearchTerms};
 use carillon_search_index::{
     AttributeType, Attributes, Calendar, FILTER_DEPTH_MAX, FILTER_PARTS_MAX, QUERY_CHARACTERS_MAX,
     QUERY_WORDS_MAX, Query, QueryError, QueryInput, QueryLimitError,
@@ -18,8 +18,7 @@ const TIME_ZONE_DEFAULT: &str = "UTC";
 /// Maximum number of characters of an unknown time zone in the error about it.
 const TIME_ZONE_CHARACTERS_SHOWN: usize = 64;
 
-/// Checks what a request searches for, and returns it as a query for the shards, without a scope
-/// and a page.
+/// Checks what a request searches for, and returns it in the form for the shards.
 ///
 /// # Errors
 /// If the time zone is unknown, or the query, the filter or the order is invalid or too large.
@@ -27,7 +26,7 @@ pub fn search_query(
     request: &v1::SearchRequest,
     attributes: &Attributes,
     now_ms: i64,
-) -> Result<SearchQuery, Failure> {
+) -> Result<SearchTerms, Failure> {
     let name = match request.time_zone.as_str() {
         "" => TIME_ZONE_DEFAULT,
         name => name,
@@ -41,20 +40,11 @@ pub fn search_query(
         let why = "order_attribute and an order by attribute need each other; set both or neither";
         return Err(Failure::new(Reason::InvalidFilter, why));
     }
-    let declared = attributes.iter().map(|attribute| DeclaredAttribute {
-        name: attribute.name.clone(),
-        type_name: attribute.kind.name().to_owned(),
-    });
-    let mut query = SearchQuery {
-        query: request.query.clone(),
-        filter: request.filter.clone().map(Box::new),
-        order: request.order,
-        order_attribute: request.order_attribute.clone(),
-        attributes: declared.collect(),
-        ..SearchQuery::default()
-    };
+    let declared = attributes
+        .iter()
+        .map(|attribute| (attribute.name.clone(), attribute.kind.name().to_owned()));
     let mut periods = Vec::new();
-    parse(&query, attributes, |typed| {
+    parse(request, attributes, |typed| {
         let period = calendar.period(typed)?;
         periods.push(QueryPeriod {
             text: typed.to_owned(),
@@ -63,32 +53,34 @@ pub fn search_query(
         });
         Some(period)
     })?;
-    query.periods = periods;
-    Ok(query)
+    Ok(SearchTerms {
+        request: request.clone(),
+        periods,
+        attributes: declared.collect(),
+    })
 }
 
 /// Parses a query that [`search_query`] has returned.
 ///
 /// # Errors
 /// If the query is invalid.
-pub fn parse_query(query: &SearchQuery) -> Result<Query, Failure> {
-    let declared = query.attributes.iter();
-    let declared = declared.filter_map(|attribute| {
-        let kind = AttributeType::named(&attribute.type_name)?;
-        Some((attribute.name.clone(), kind))
-    });
-    parse(query, &declared.collect::<Attributes>(), |typed| {
+pub fn parse_query(query: &SearchTerms) -> Result<Query, Failure> {
+    let declared = query
+        .attributes
+        .iter()
+        .filter_map(|(name, kind)| Some((name.clone(), AttributeType::named(kind)?)));
+    parse(&query.request, &declared.collect::<Attributes>(), |typed| {
         let period = query.periods.iter().find(|period| period.text == typed)?;
         Some(period.start_ms..period.end_ms)
     })
 }
 
 fn parse(
-    query: &SearchQuery,
+    query: &v1::SearchRequest,
     attributes: &Attributes,
     period: impl FnMut(&str) -> Option<std::ops::Range<i64>>,
 ) -> Result<Query, Failure> {
-    let filter = query.filter.as_deref().map(filter_of).transpose()?;
+    let filter = query.filter.as_ref().map(filter_of).transpose()?;
     let input = QueryInput {
         text: &query.query,
         filter: filter.as_ref(),
@@ -132,7 +124,7 @@ mod tests {
     const WINTER_MS: i64 = 1_768_478_400_000;
     const HOUR_MS: i64 = 3_600_000;
 
-    fn typed(text: &str, time_zone: &str) -> Result<SearchQuery, Failure> {
+    fn typed(text: &str, time_zone: &str) -> Result<SearchTerms, Failure> {
         let request = v1::SearchRequest {
             query: text.to_owned(),
             time_zone: time_zone.to_owned(),

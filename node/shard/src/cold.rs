@@ -11,9 +11,6 @@ use carillon_core::offloading::{MessageRangeValue, OffloadedRange};
 use carillon_core::read::{self, RehydratedRanges, TieredView, offloaded_range_at};
 use carillon_core::records::{MessageRecord, Record as _};
 use carillon_core::{CommandError, ConversationId, Seq};
-use carillon_proto::internal::{
-    OffloadAnswer, OffloadQuery, RehydrateAnswer, RehydrateQuery, RewriteSegmentsAnswer, TopicKind,
-};
 use carillon_store::ShardReader;
 use tokio::time::Instant;
 
@@ -21,7 +18,7 @@ use crate::conversation_list_cache::ConversationListCache;
 use crate::{READ_INDEX_TIMEOUT, Replica, Services};
 use carillon_cold::{ColdError, ColdTier};
 use carillon_routing::operation::AttemptError;
-use carillon_routing::query::{Answer, AnswerKind, Query};
+use carillon_routing::query::{self, Answer, AnswerKind, Query, Topic};
 
 /// Maximum number of rounds in which a query reads further ranges from the cold tier. A page of the
 /// longest messages needs fewer.
@@ -37,10 +34,10 @@ fn is_small(query: &Query) -> bool {
     match query {
         Query::ReadCheck(_) | Query::Cursor(_) => true,
         Query::Conversation(query) => !query.with_invitations,
-        Query::Users(query) => query.user_ids.len() == 1,
-        Query::Subscribe(query) => match query.topics.as_slice() {
+        Query::Users(query) => query.users.len() == 1,
+        Query::Subscribe(query) => match query.topics.needed.as_slice() {
             [] => true,
-            [topic] => topic.user_ids.len() <= 1 && query.kind() != TopicKind::LargeGroups,
+            [one] => one.users.len() <= 1 && !matches!(one.topic, Topic::LargeGroups(_)),
             _ => false,
         },
         _ => false,
@@ -154,12 +151,10 @@ impl Replica {
     }
 
     /// Loads an offloaded range back into the shard's state.
-    pub(super) async fn rehydrate(&self, query: &RehydrateQuery) -> Result<Answer, AttemptError> {
-        let conversation = ConversationId::copied(&query.conversation_id).map_err(failed)?;
-        let back =
-            |messages_lost| Answer::of(AnswerKind::Rehydrate(RehydrateAnswer { messages_lost }));
-        let Some(range) = offloaded_range_at(&self.reader, &conversation, Seq(query.last_seq))
-        else {
+    pub(super) async fn rehydrate(&self, query: &query::Rehydrate) -> Result<Answer, AttemptError> {
+        let conversation = query.conversation.clone();
+        let back = |messages_lost| Answer::of(AnswerKind::Rehydrate(messages_lost));
+        let Some(range) = offloaded_range_at(&self.reader, &conversation, query.last) else {
             return Ok(back(0));
         };
         let last = range.last;
@@ -209,17 +204,14 @@ impl Replica {
             Some(cold) => cold.request_compaction(self.shard, request).await,
             None => Some(0),
         };
-        Ok(Answer::of(AnswerKind::RewriteSegments(
-            RewriteSegmentsAnswer {
-                done: damaged.is_some(),
-                damaged: damaged.unwrap_or(0),
-            },
-        )))
+        Ok(Answer::of(AnswerKind::RewriteSegments(damaged)))
     }
 
     /// Offloads the old messages of a conversation.
-    pub(super) async fn offload(&self, query: &OffloadQuery) -> Result<Answer, AttemptError> {
-        let conversation = ConversationId::copied(&query.conversation_id).map_err(failed)?;
+    pub(super) async fn offload(
+        &self,
+        conversation: ConversationId,
+    ) -> Result<Answer, AttemptError> {
         let Some(cold) = &self.services.cold else {
             return Err(AttemptError::Failed(
                 "no cold tier is configured".to_owned(),
@@ -229,7 +221,7 @@ impl Replica {
         let router = &self.services.router;
         let offloaded = cold.offload(&self.reader, &conversation, webhooks_enabled, router);
         match offloaded.await {
-            Ok(messages) => Ok(Answer::of(AnswerKind::Offload(OffloadAnswer { messages }))),
+            Ok(messages) => Ok(Answer::of(AnswerKind::Offload(messages))),
             Err(error) => {
                 tracing::warn!(%conversation, error = %format!("{error:#}"), "cannot offload conversation to the cold tier");
                 let last = Seq(0);

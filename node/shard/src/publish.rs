@@ -12,7 +12,8 @@ use carillon_core::read;
 use carillon_core::records::{MessageRecord, UserRecord};
 use carillon_core::settings::GroupSize;
 use carillon_core::system_message::{self, AffectedUsers};
-use carillon_proto::{internal, v1};
+use carillon_proto::v1;
+use carillon_routing::query::UserDevices;
 use prost::Message as _;
 
 use crate::Replica;
@@ -168,20 +169,16 @@ impl Replica {
     }
 
     /// Adds to each device whether it is connected. The state only has its last node.
-    pub(super) fn add_online_state(&self, answer: &mut internal::DevicesAnswer) {
+    pub(super) fn add_online_state(&self, users: &mut [UserDevices]) {
         let now_ms = now().0;
         let inboxes = self.subscribers.inboxes.lock();
-        for user in &mut answer.users {
-            for known in &mut user.devices {
-                let node = NodeId(known.node_id);
+        for user in users {
+            for (device, node) in &mut user.devices {
                 let is_connected =
-                    node != NodeId(0) && inboxes.may_subscribe(user.user_id.as_bytes(), node);
-                if let Some(device) = &mut known.device {
-                    // Its node may have died with the device, and have another session of the user
-                    // now.
-                    let is_recent = now_ms - device.last_seen_ms < ONLINE_MS_MAX;
-                    device.online = is_connected && is_recent;
-                }
+                    *node != NodeId(0) && inboxes.may_subscribe(user.user_id.as_bytes(), *node);
+                // Its node may have died with the device, and have another session of the user now.
+                let is_recent = now_ms - device.last_seen_ms < ONLINE_MS_MAX;
+                device.online = is_connected && is_recent;
             }
         }
     }

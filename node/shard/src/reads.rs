@@ -73,14 +73,15 @@ impl Replica {
     }
 
     async fn execute_query(&self, query: Bytes) -> Result<Answer, AttemptError> {
-        let query = Query::decode(query).map_err(AttemptError::Failed)?;
+        let query =
+            Query::decode(&query).map_err(|error| AttemptError::Failed(error.to_string()))?;
         if let Query::Subscribe(subscribe) = &query {
             // Subscribe before reading, so that later changes are pushed.
             self.subscribers.update(subscribe);
         }
         match &query {
             Query::Rehydrate(query) => return self.rehydrate(query).await,
-            Query::Offload(query) => return self.offload(query).await,
+            Query::Offload(query) => return self.offload(query.conversation.clone()).await,
             Query::RewriteSegments(request) => {
                 return self.request_compaction(&query, request.request).await;
             }
@@ -133,7 +134,7 @@ impl Replica {
         {
             changes.watcher_count = self
                 .subscribers
-                .watcher_count(query.conversation_id.as_bytes());
+                .watcher_count(query.conversation.as_bytes());
         }
         // The state may have been deleted during the read.
         if self.is_retired() {

@@ -7,16 +7,16 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use carillon_core::read::{self, HiddenMessages, Membership};
-use carillon_core::{CommandError, ConversationId, Slot, UserId};
-use carillon_proto::internal::{
-    MessageRef, MessagesByRefQuery, SearchAnswer, SearchHit, SearchQuery, SearchRank,
-};
+use carillon_core::{CommandError, ConversationId, Seq, Slot, UserId};
 use carillon_proto::v1;
 use carillon_search_index::{Hit, Order, Page, Scope, SearchError};
 
 use crate::{READ_INDEX_TIMEOUT, Replica};
 use carillon_routing::operation::AttemptError;
-use carillon_routing::query::{Answer, AnswerKind, Query, QueryError};
+use carillon_routing::query::{
+    self, Answer, AnswerKind, Query, QueryError, SearchAnswer, SearchRank, SearchScope,
+    Subject as _,
+};
 use carillon_search::{parse_query, text_of};
 
 /// Maximum length of a snippet, in characters.
@@ -28,7 +28,8 @@ fn failed(error: impl std::fmt::Display) -> AttemptError {
 
 impl Replica {
     /// Searches messages of the requested conversations that the user may see.
-    pub(super) async fn search(&self, request: &SearchQuery) -> Result<Answer, AttemptError> {
+    pub(super) async fn search(&self, query: &query::Search) -> Result<Answer, AttemptError> {
+        let request = &query.terms.request;
         let Some(search) = self.services.search.clone() else {
             let off = SearchAnswer {
                 is_off: true,
@@ -43,38 +44,35 @@ impl Replica {
         if !matches!(confirmed, Ok(Ok(()))) || self.persisted_merge().is_some() {
             return Err(AttemptError::Retry(None));
         }
-        let ids = request.conversation_ids.iter();
-        let ids: Result<Vec<_>, _> = ids.map(|id| ConversationId::copied(id)).collect();
-        let ids = ids.map_err(failed)?;
-        let slots = self.reader.slots();
-        if !ids.iter().all(|id| slots.contains(id.slot())) {
+        if !query.scope.is_within(self.reader.slots()) {
             return Err(AttemptError::Moved);
         }
-        let is_whole_shard = request.user_id.is_empty() && ids.is_empty();
-        let searched: BTreeSet<Slot> = ids.iter().map(|id| id.slot()).collect();
-        let is_searched =
-            |slot: Slot| searched.contains(&slot) || is_whole_shard && slots.contains(slot);
+        let searched: BTreeSet<Slot> = match &query.scope {
+            SearchScope::Slots(slots) => slots.slots().collect(),
+            SearchScope::Conversations(ids) => ids.iter().map(ConversationId::slot).collect(),
+        };
+        let is_searched = |slot: Slot| searched.contains(&slot);
         let has_gap = search.slots_with_gaps().into_iter().any(is_searched)
             || search.lacks_general_part(is_searched);
-        let scope = match request.user_id.as_str() {
-            "" if ids.is_empty() => {
-                let ends = [request.first_slot, request.last_slot].map(u16::try_from);
-                let [Ok(first), Ok(last)] = ends else {
-                    return Err(failed("invalid slots"));
-                };
-                if !slots.contains(Slot(first)) || !slots.contains(Slot(last)) {
-                    return Err(AttemptError::Moved);
-                }
-                Ok(Scope::slots(first..=last))
+        let scope = match (&query.scope, &query.user) {
+            (SearchScope::Slots(slots), None) => Ok(Scope::slots(slots.first.0..=slots.last.0)),
+            (SearchScope::Slots(_), Some(_)) => {
+                return Err(failed("a user must name conversations"));
             }
-            "" => Ok(Scope::conversations(ids.iter().map(|id| (id.as_str(), 0)))),
-            user => self.visible_scope(user, ids, request.is_one).await?,
+            (SearchScope::Conversations(ids), None) => {
+                Ok(Scope::conversations(ids.iter().map(|id| (id.as_str(), 0))))
+            }
+            (SearchScope::Conversations(ids), Some(user)) => {
+                let is_one = !request.conversation_id.is_empty();
+                self.visible_scope(user.clone(), ids.clone(), is_one)
+                    .await?
+            }
         };
         let scope = match scope {
             Ok(scope) => scope,
             Err(rejection) => return Ok(Answer::rejected(rejection)),
         };
-        let parsed = parse_query(request).map_err(failed)?;
+        let parsed = parse_query(&query.terms).map_err(failed)?;
         let parsed = parsed.with_word_forms(search.languages());
         if let Some(unindexed_attribute) = search.unindexed_attribute(&parsed, is_searched) {
             return Ok(Answer::of(AnswerKind::Search(SearchAnswer {
@@ -89,12 +87,14 @@ impl Replica {
                 v1::SearchOrder::AttributeAscending => Order::Ascending,
                 v1::SearchOrder::AttributeDescending => Order::Descending,
             },
-            limit: request.limit as usize,
-            after: (!request.after.is_empty()).then(|| request.after.clone()),
-            conversations: request.conversations as usize,
+            limit: query.limit,
+            after: (!request.page_token.is_empty()).then(|| request.page_token.clone()),
+            conversations: query.conversations_max,
             ..Page::default()
         };
-        let place = search.place(&request.user_id).await;
+        let place = search
+            .place(query.user.as_ref().map_or("", UserId::as_str))
+            .await;
         let place = place.map_err(|full| AttemptError::Overloaded {
             limit: "searches_waiting_max",
             max: full.max as u64,
@@ -107,7 +107,7 @@ impl Replica {
         let last = result.hits.last().filter(|_| result.next.is_some());
         let last = last.map(search_rank);
         let messages = self
-            .messages_of_hits(&request.user_id, &result.hits)
+            .messages_of_hits(query.user.clone(), &result.hits)
             .await?;
         let messages = match messages {
             Ok(messages) => messages,
@@ -125,15 +125,13 @@ impl Replica {
                 start: range.start as u32,
                 end: range.end as u32,
             });
-            Some(SearchHit {
-                rank: Some(search_rank(hit)),
-                hit: Some(v1::SearchHit {
-                    message: Some(message.clone()),
-                    snippet: shown.text.clone(),
-                    ranges: ranges.collect(),
-                    page_token: hit.after.clone(),
-                }),
-            })
+            let found = v1::SearchHit {
+                message: Some(message.clone()),
+                snippet: shown.text.clone(),
+                ranges: ranges.collect(),
+                page_token: hit.after.clone(),
+            };
+            Some((search_rank(hit), found))
         });
         let conversations = result.conversations.iter();
         Ok(Answer::of(AnswerKind::Search(SearchAnswer {
@@ -154,11 +152,10 @@ impl Replica {
     /// The part of each conversation that the user may see. The user is or was a member of them.
     async fn visible_scope(
         &self,
-        user: &str,
+        user: UserId,
         ids: Vec<ConversationId>,
         is_one: bool,
     ) -> Result<Result<Scope, CommandError>, AttemptError> {
-        let user = UserId::copied(user).map_err(failed)?;
         let reader = self.reader.clone();
         let visible = move || {
             let mut visible = Vec::new();
@@ -183,23 +180,25 @@ impl Replica {
     /// The found messages as the user sees them now, by position. Leaves out deleted ones.
     async fn messages_of_hits<'a>(
         &self,
-        user: &str,
+        user: Option<UserId>,
         hits: &'a [Hit],
     ) -> Result<Result<HashMap<(&'a str, u64), v1::Message>, CommandError>, AttemptError> {
-        let refs = hits.iter().map(|hit| MessageRef {
-            conversation_id: hit.conversation.clone(),
-            seq: hit.seq,
-        });
-        let query = Query::MessagesByRef(MessagesByRefQuery {
-            user_id: user.to_owned(),
-            for_backend: user.is_empty(),
+        let mut refs = Vec::with_capacity(hits.len());
+        for hit in hits {
+            refs.push((
+                ConversationId::copied(&hit.conversation).map_err(failed)?,
+                Seq(hit.seq),
+            ));
+        }
+        let query = Query::MessagesByRef(query::MessagesByRef {
+            user,
             previews: false,
-            refs: refs.collect(),
+            refs,
         });
         let answer = match self.tiered_answer(&Arc::new(query)).await?.result {
             Ok(AnswerKind::MessagesByRef(answer)) => answer,
             Err(QueryError::Rejected(rejection)) => return Ok(Err(rejection)),
-            _ => return Err(failed("the index has an invalid id")),
+            _ => return Err(failed("the answer is of another kind")),
         };
         let found = hits.iter().zip(answer.messages);
         let found = found.filter(|(hit, message)| message.seq == hit.seq);

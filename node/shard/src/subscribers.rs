@@ -13,8 +13,8 @@ use carillon_core::ids::{ConversationId, NodeId, Seq, Slot, SlotRange, UserId};
 use carillon_core::read::LiveAudience;
 use carillon_core::records::MessageRecord;
 use carillon_core::view::ReadView;
-use carillon_proto::internal::{SubscribeQuery, TopicKind, TopicRequest};
-use carillon_routing::pushes::LiveMessage;
+use carillon_routing::pushes::{FeedTopic, LiveMessage};
+use carillon_routing::query::{self, Topic, TopicRequest};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
@@ -31,15 +31,11 @@ pub struct TopicSubscribers<T = ()> {
 }
 
 impl<T> TopicSubscribers<T> {
-    /// Changes the subscriptions of a node.
-    fn update(&mut self, query: &SubscribeQuery, reported: impl Fn(&TopicRequest) -> T) {
-        let node = NodeId(query.node_id);
-        for id in &query.ended_ids {
-            self.remove(id.as_bytes(), node);
-        }
-        for topic in &query.topics {
-            let id = Bytes::copy_from_slice(topic.id.as_bytes());
-            self.add(id, node, reported(topic));
+    /// Subscribes a node to a topic; without a reported value, ends its subscription.
+    fn set(&mut self, topic: &Topic, node: NodeId, reported: Option<T>) {
+        match reported {
+            Some(reported) => self.add(Bytes::copy_from_slice(topic.id()), node, reported),
+            None => self.remove(topic.id(), node),
         }
     }
 
@@ -136,28 +132,37 @@ pub struct Subscribers {
 
 impl Subscribers {
     /// Subscribes a node to topics, and ends other subscriptions.
-    pub fn update(&self, query: &SubscribeQuery) {
-        match query.kind() {
-            TopicKind::Inbox => self.inboxes.lock().update(query, |_| ()),
-            TopicKind::Timeline => {
-                let mut timelines = self.timelines.lock();
-                timelines.update(query, |topic| topic.participant_count);
-            }
-            TopicKind::Presence => self.presence.lock().update(query, |_| ()),
-            TopicKind::Feed => self.feeds.lock().update(query, |_| ()),
-            TopicKind::FeedSource => self.feed_sources.lock().update(query, |_| ()),
-            TopicKind::Watchers => self.watchers.lock().update(query, |topic| NodeWatchers {
-                count: topic.participant_count,
-                users: topic
-                    .user_ids
-                    .iter()
-                    .flat_map(|id| UserId::copied(id))
-                    .collect(),
-                live_count: topic.live_user_count as usize,
-            }),
-            // The inbox reports changes of these.
-            TopicKind::LargeGroups | TopicKind::Unspecified => {}
+    pub fn update(&self, query: &query::Subscribe) {
+        for topic in &query.topics.ended {
+            self.set(topic, query.node, None);
         }
+        for request in &query.topics.needed {
+            self.set(&request.topic, query.node, Some(request));
+        }
+    }
+
+    fn set(&self, topic: &Topic, node: NodeId, request: Option<&TopicRequest>) {
+        let subscribers = match topic {
+            Topic::Inbox(_) => &self.inboxes,
+            Topic::Presence(_) => &self.presence,
+            Topic::Feed(FeedTopic::User(_)) => &self.feeds,
+            Topic::Feed(FeedTopic::Source(_)) => &self.feed_sources,
+            Topic::Timeline(_) => {
+                let count = request.map(|request| request.participant_count);
+                return self.timelines.lock().set(topic, node, count);
+            }
+            Topic::Watchers(_) => {
+                let watchers = request.map(|request| NodeWatchers {
+                    count: request.participant_count,
+                    users: request.users.clone(),
+                    live_count: request.live_user_count as usize,
+                });
+                return self.watchers.lock().set(topic, node, watchers);
+            }
+            // The inbox reports changes of these.
+            Topic::LargeGroups(_) => return,
+        };
+        subscribers.lock().set(topic, node, request.map(|_| ()));
     }
 
     /// The approximate number of current participants of a room.
@@ -269,17 +274,28 @@ impl Subscribers {
 mod tests {
     use super::*;
 
-    fn update(subscribers: &Subscribers, kind: TopicKind, node: u64, ids: &[&str], ended: &[&str]) {
-        let topic = |id: &&str| TopicRequest {
-            id: (*id).to_owned(),
+    fn update<I>(
+        subscribers: &Subscribers,
+        kind: fn(I) -> Topic,
+        node: u64,
+        ids: &[&str],
+        ended: &[&str],
+    ) where
+        I: std::str::FromStr<Err = carillon_core::ParseIdError>,
+    {
+        let topic = |id: &&str| kind(id.parse().expect("an id"));
+        let request = |topic| TopicRequest {
+            topic,
+            users: Vec::new(),
             participant_count: node as u32,
-            ..Default::default()
+            live_user_count: 0,
         };
-        subscribers.update(&SubscribeQuery {
-            node_id: node,
-            kind: kind.into(),
-            topics: ids.iter().map(topic).collect(),
-            ended_ids: ended.iter().map(|id| (*id).to_owned()).collect(),
+        subscribers.update(&query::Subscribe {
+            node: NodeId(node),
+            topics: query::Topics {
+                needed: ids.iter().map(topic).map(request).collect(),
+                ended: ended.iter().map(topic).collect(),
+            },
         });
     }
 
@@ -292,10 +308,10 @@ mod tests {
     fn tracks_nodes_with_user_sessions() {
         let subscribers = Subscribers::default();
         for node in [1, 1, 2] {
-            update(&subscribers, TopicKind::Inbox, node, &["alice"], &[]);
+            update(&subscribers, Topic::Inbox, node, &["alice"], &[]);
         }
         assert_eq!(nodes(&subscribers.inboxes, "alice"), [1, 2]);
-        update(&subscribers, TopicKind::Inbox, 1, &[], &["alice"]);
+        update(&subscribers, Topic::Inbox, 1, &[], &["alice"]);
         assert_eq!(nodes(&subscribers.inboxes, "alice"), [2]);
         let may_have = |user: &[u8], node| {
             let inboxes = subscribers.inboxes.lock();
@@ -305,7 +321,7 @@ mod tests {
         subscribers.remove_node(NodeId(2));
         assert!(!may_have(b"alice", 2));
         assert!(subscribers.inboxes.lock().is_empty());
-        update(&subscribers, TopicKind::Inbox, 1, &["alice", "bob"], &[]);
+        update(&subscribers, Topic::Inbox, 1, &["alice", "bob"], &[]);
         let slot = Slot::of(b"bob");
         subscribers.retain_slots(SlotRange {
             first: slot,
@@ -322,10 +338,10 @@ mod tests {
     fn participants_of_all_nodes_are_counted() {
         let subscribers = Subscribers::default();
         for node in [5, 7, 5] {
-            update(&subscribers, TopicKind::Timeline, node, &["live"], &[]);
+            update(&subscribers, Topic::Timeline, node, &["live"], &[]);
         }
         assert_eq!(subscribers.participant_count("live"), 12);
-        update(&subscribers, TopicKind::Timeline, 7, &[], &["live"]);
+        update(&subscribers, Topic::Timeline, 7, &[], &["live"]);
         assert_eq!(subscribers.participant_count("live"), 5);
         assert!(subscribers.inboxes.lock().is_empty());
     }
@@ -333,10 +349,10 @@ mod tests {
     #[test]
     fn lost_node_changes_presence_of_its_watched_users() {
         let subscribers = Subscribers::default();
-        update(&subscribers, TopicKind::Inbox, 1, &["al", "bo"], &[]);
-        update(&subscribers, TopicKind::Inbox, 2, &["cy"], &[]);
-        update(&subscribers, TopicKind::Presence, 1, &["bo"], &[]);
-        update(&subscribers, TopicKind::Presence, 2, &["al", "cy"], &[]);
+        update(&subscribers, Topic::Inbox, 1, &["al", "bo"], &[]);
+        update(&subscribers, Topic::Inbox, 2, &["cy"], &[]);
+        update(&subscribers, Topic::Presence, 1, &["bo"], &[]);
+        update(&subscribers, Topic::Presence, 2, &["al", "cy"], &[]);
         assert_eq!(subscribers.remove_node(NodeId(1)), ["al"]);
         assert_eq!(nodes(&subscribers.presence, "al"), [2]);
         assert!(nodes(&subscribers.presence, "bo").is_empty());

@@ -197,10 +197,10 @@ pub fn page_token(input: &[u8]) -> bool {
 
 pub fn page_token_seeds() -> Vec<Vec<u8>> {
     let seeds: [&[u8]; 5] = [
-        b"\x01\0\0\0\0\0\0\0\0\x07team",
-        b"\x05ann",
-        b"\x0cteam\nthe team",
-        b"\x0d\0\0\0\0\0\0\0\x07message_created/team/7",
+        b"\x01\0\x07\x04team",
+        b"\x05\x03ann",
+        b"\x0c\x08the team\x04team",
+        b"\x0d\x07\x01\x04team\x07",
         b"\x18\0\0\0\0\0\0\0\x07abcde",
     ];
     seeds.map(Vec::from).into()

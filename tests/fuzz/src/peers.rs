@@ -4,25 +4,24 @@ use std::fs;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
+use carillon_core::SlotRange;
 use carillon_core::ids::{NodeId, ReplicaId, SLOTS};
 use carillon_core::records::Record as _;
 use carillon_core::reply::Reply;
 use carillon_peer::{SnapshotInbox, read_header};
 use carillon_proto::internal::snapshot_chunk::Part;
 use carillon_proto::internal::{SnapshotChunk, SnapshotFile, SnapshotHeader};
-use carillon_proto::json::CONTRACT;
 use carillon_raft::fuzzing::reencode;
 use carillon_raft::{AppliedRecord, RaftReplica, next_frame};
 use carillon_routing::frames::read_attempt_result;
 use carillon_routing::pushes::{Push, ReceivedPush};
-use carillon_routing::query::Query;
+use carillon_routing::query::{Query, TypedQuery};
 use carillon_shard::fanout::batch::read_batch;
 use futures_util::stream;
 use prost::Message as _;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::input::{named, split_name};
-use crate::samples::samples;
 
 const SENDER: NodeId = NodeId(2);
 /// Size of a frame without its body.
@@ -94,7 +93,16 @@ pub fn relay(input: &[u8]) -> bool {
     let (name, body) = split_name(input);
     let body = Bytes::copy_from_slice(body);
     match name {
-        "Query" => Query::decode(body).is_ok(),
+        "Query" => {
+            let Ok(query) = Query::decode(&body) else {
+                return false;
+            };
+            assert!(query.is_within(SlotRange::ALL));
+            let encoded =
+                carillon_routing::with_query!(&query, query => TypedQuery::encoded(query));
+            assert!(Query::decode(&encoded).is_ok());
+            true
+        }
         "Answer" => read_attempt_result(body).is_some(),
         "Deliveries" => read_batch(body).is_some(),
         "Push" => {
@@ -127,15 +135,30 @@ pub fn relay_seeds() -> Vec<Vec<u8>> {
         named("Deliveries", joined(&[one, one, b"x", one, b"y"])),
         named("Push", joined(&[b"\x08\x04team", number, b"ann"])),
     ];
-    for (tag, kind) in Query::KINDS {
-        // A client's read has no message of its own; its seed is empty.
-        let message = CONTRACT.get_message_by_name(&format!("carillon.internal.v1.{kind}Query"));
-        let bodies = message.map_or_else(|| [Vec::new()].into(), |message| samples(&message));
-        for body in bodies {
-            seeds.push(named("Query", [&[*tag], &body[..]].concat()));
-        }
-    }
+    seeds.extend(
+        Query::TAGS
+            .iter()
+            .map(|tag| named("Query", shortest_query(*tag))),
+    );
     seeds
+}
+
+/// Builds a query of a kind byte by byte. Each is the first one that the decoder does not reject.
+fn shortest_query(tag: u8) -> Vec<u8> {
+    let decode = |bytes: &[u8]| Query::decode(&Bytes::copy_from_slice(bytes));
+    let truncated = decode(&[]).expect_err("a query has a tag").why;
+    let mut query = vec![tag];
+    while decode(&query).is_err() {
+        query = (0..=u8::MAX)
+            .map(|byte| joined(&[&query, &[byte]]))
+            .find(|longer| {
+                decode(longer)
+                    .err()
+                    .is_none_or(|error| error.why == truncated)
+            })
+            .expect("some byte continues a query");
+    }
+    query
 }
 
 /// A received snapshot has the announced files, and a rejected one leaves none. The input is a

@@ -2,7 +2,10 @@
 
 use proc_macro2::{Ident, TokenStream};
 use quote::{format_ident, quote};
-use syn::{Attribute, Data, DeriveInput, Error, Expr, Fields, Member, Path, Type, Variant};
+use syn::{
+    Attribute, Data, DeriveInput, Error, Expr, Fields, Generics, Member, Path, Type,
+    TypeParamBound, Variant, parse_quote,
+};
 
 /// Derives `Encode` for a struct or an enum.
 #[proc_macro_derive(Encode, attributes(codec))]
@@ -194,6 +197,15 @@ fn read_fields(name: &TokenStream, fields: &[Field]) -> TokenStream {
     quote!({ #read_flags #name { #(#members: #values),* } })
 }
 
+/// The generics of a type, with this bound on each type parameter.
+fn bounded(input: &DeriveInput, bound: &TypeParamBound) -> Generics {
+    let mut generics = input.generics.clone();
+    for parameter in generics.type_params_mut() {
+        parameter.bounds.push(bound.clone());
+    }
+    generics
+}
+
 fn encode(input: &DeriveInput) -> syn::Result<TokenStream> {
     let name = &input.ident;
     let (inline, write) = match &input.data {
@@ -216,7 +228,8 @@ fn encode(input: &DeriveInput) -> syn::Result<TokenStream> {
         }
         Data::Union(_) => return Err(Error::new_spanned(name, "a union has no binary form")),
     };
-    let (impl_generics, generics, bounds) = input.generics.split_for_impl();
+    let generics = bounded(input, &parse_quote!(::carillon_codec::Encode));
+    let (impl_generics, generics, bounds) = generics.split_for_impl();
     Ok(quote! {
         impl #impl_generics ::carillon_codec::Encode for #name #generics #bounds {
             #inline
@@ -264,7 +277,8 @@ fn decode(input: &DeriveInput) -> syn::Result<TokenStream> {
             }
         }
     });
-    let (impl_generics, generics, bounds) = input.generics.split_for_impl();
+    let generics = bounded(input, &parse_quote!(::carillon_codec::Decode));
+    let (impl_generics, generics, bounds) = generics.split_for_impl();
     let check_tags = if tags.is_empty() {
         quote!()
     } else {

@@ -13,7 +13,7 @@ use carillon_base::error::Failure;
 use carillon_core::offloading::SegmentId;
 use carillon_core::{Slot, SlotRange, TimestampMs};
 use carillon_log::failpoint;
-use carillon_proto::internal::{ColdTierAnswer, ColdTierQuery};
+use carillon_routing::query::{self, ColdTierAnswer};
 use carillon_routing::router::Router;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -111,11 +111,7 @@ pub async fn referred_to(
 ) -> Result<BTreeSet<SegmentId>, Failure> {
     let mut needed = BTreeSet::new();
     for (_, shard) in shards(router, None, deadline).await? {
-        for id in shard.segment_ids {
-            let id = <[u8; 16]>::try_from(&id[..]).map(u128::from_be_bytes);
-            let id = id.map_err(|_| Failure::internal("a segment id does not have 16 bytes"))?;
-            needed.insert(SegmentId(id));
-        }
+        needed.extend(shard.segments);
     }
     Ok(needed)
 }
@@ -127,16 +123,9 @@ pub async fn shards(
     segment: Option<SegmentId>,
     deadline: Instant,
 ) -> Result<Vec<(Slot, ColdTierAnswer)>, Failure> {
-    let ask = |slots: SlotRange| {
-        let query = ColdTierQuery {
-            first_slot: slots.first.0.into(),
-            last_slot: slots.last.0.into(),
-            segment_id: segment.iter().flat_map(|id| id.0.to_be_bytes()).collect(),
-        };
-        async move {
-            let answer = router.query(slots.first, query, deadline).await??;
-            Ok((slots.first, answer))
-        }
+    let ask = |slots: SlotRange| async move {
+        let query = query::ColdTier { slots, segment };
+        Ok((slots.first, router.query(query, deadline).await??))
     };
-    router.ask_all(deadline, ask).await
+    router.ask_range(SlotRange::ALL, deadline, ask).await
 }

@@ -13,8 +13,8 @@ use super::versions::{ClusterVersion, SupportedVersions};
 pub enum VersionedRequest<'a> {
     /// An encoded [`Command`](carillon_core::Command).
     Command(&'a [u8]),
-    /// An encoded query. Its first byte is the tag of the query's kind.
-    Query(&'a [u8]),
+    /// A query, with the version of its row in the table of queries.
+    Query(ClusterVersion),
     /// A command of the meta group.
     Meta(&'a MetaCommand),
 }
@@ -25,7 +25,8 @@ impl VersionedRequest<'_> {
     pub fn required_version(self) -> ClusterVersion {
         match self {
             VersionedRequest::Command(command) => required_version(command),
-            VersionedRequest::Query(_) | VersionedRequest::Meta(_) => ClusterVersion::V1,
+            VersionedRequest::Query(version) => version,
+            VersionedRequest::Meta(_) => ClusterVersion::V1,
         }
     }
 }

@@ -11,6 +11,7 @@ use carillon_codec::DecodeError;
 
 use super::{ParsePart, RawKey};
 use crate::ids::Seq;
+use crate::page::Page;
 use crate::records::Stored;
 use crate::view::{ReadView, intact};
 
@@ -284,17 +285,43 @@ impl<I: ParsePart, R> KeyRange<I, R> {
         found
     }
 
-    /// The first `limit` results of `select`, and whether there are more.
+    /// The first `limit` results of `select`, as a page. `limit` must be at least 1.
     pub fn page<T>(
         &self,
         view: &impl ReadView,
         limit: usize,
         select: impl FnMut(Entry<'_, I, R>) -> Option<T>,
-    ) -> (Vec<T>, bool) {
-        let mut page = self.select(view, limit.saturating_add(1), select);
-        let more = page.len() > limit;
-        page.truncate(limit);
-        (page, more)
+    ) -> Page<T, I> {
+        self.page_within(view, limit, usize::MAX, select)
+    }
+
+    /// Like [`Self::page`], with at most `bytes_max` bytes of records, but at least one record.
+    pub fn page_within<T>(
+        &self,
+        view: &impl ReadView,
+        limit: usize,
+        bytes_max: usize,
+        mut select: impl FnMut(Entry<'_, I, R>) -> Option<T>,
+    ) -> Page<T, I> {
+        let mut page = Page::EMPTY;
+        let mut bytes = 0;
+        let mut last_key: Vec<u8> = Vec::new();
+        self.scan(view, |entry| {
+            let Entry { key, value, .. } = entry;
+            let Some(item) = select(entry) else {
+                return ControlFlow::Continue(());
+            };
+            bytes += value.len();
+            if !page.items.is_empty() && (page.items.len() >= limit || bytes > bytes_max) {
+                let id = I::parse(&last_key[self.id_at..]);
+                page.next = Some(intact(&last_key, id.ok_or(INVALID_KEY)));
+                return ControlFlow::Break(());
+            }
+            page.items.push(item);
+            key.clone_into(&mut last_key);
+            ControlFlow::Continue(())
+        });
+        page
     }
 
     /// The first `limit` ids.

@@ -3,6 +3,7 @@
 use crate::annotations::Reaction;
 use crate::ids::{ConversationId, Seq, UserId};
 use crate::keys::ConversationKeys;
+use crate::page::Page;
 use crate::records::{AnnotationRecord, MessageAnnotations};
 use crate::view::ReadView;
 
@@ -27,8 +28,7 @@ pub fn own_reactions(
     own.get(view, user).unwrap_or_default().reactions
 }
 
-/// Reads at most `limit` members with this reaction to a message, by user id, after `after`. The
-/// flag says whether there are more.
+/// Reads at most `limit` members with this reaction to a message, by user id, after `after`.
 pub fn reactions_page(
     view: &impl ReadView,
     conversation: &ConversationId,
@@ -36,7 +36,7 @@ pub fn reactions_page(
     reaction: &Reaction,
     after: Option<&UserId>,
     limit: usize,
-) -> (Vec<AnnotationRecord>, bool) {
+) -> Page<AnnotationRecord, UserId> {
     let members = ConversationKeys::new(conversation).reactions(seq, reaction);
     let range = members.after(after);
     range.page(view, limit, |entry| Some(entry.record()))

@@ -6,6 +6,7 @@ use super::used_slots;
 use crate::audit::{AuditId, AuditTarget, WINDOW_MS_MAX};
 use crate::ids::{Slot, SlotRange, TimestampMs};
 use crate::keys::SlotKeys;
+use crate::page::Page;
 use crate::records::AuditRecord;
 use crate::view::ReadView;
 
@@ -36,18 +37,13 @@ impl AuditQuery<'_> {
     }
 }
 
-/// A page of the audit log.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AuditPage {
-    /// The records, newest first.
-    pub records: Vec<(AuditId, AuditRecord)>,
-    /// The last record that was compared; none if no older one remains.
-    pub through: Option<AuditId>,
-}
-
 /// Reads the newest matching records of a slot range. The page may be short, or empty, although
 /// older records match.
-pub fn audit_records(view: &impl ReadView, slots: SlotRange, query: &AuditQuery<'_>) -> AuditPage {
+pub fn audit_records(
+    view: &impl ReadView,
+    slots: SlotRange,
+    query: &AuditQuery<'_>,
+) -> Page<(AuditId, AuditRecord), AuditId> {
     // A record that began before `since` may have later calls.
     let oldest: AuditId = (query.since.later(-WINDOW_MS_MAX), 0);
     let newest_before = |slot: Slot, before: AuditId| {
@@ -60,15 +56,16 @@ pub fn audit_records(view: &impl ReadView, slots: SlotRange, query: &AuditQuery<
     for slot in used_slots(view, slots, slots.first) {
         heads.extend(newest_before(slot, query.before));
     }
-    let (mut page, mut scanned) = (AuditPage::default(), 0);
+    let mut page = Page::EMPTY;
+    let mut scanned = 0;
     while let Some(((id, slot), record)) = heads.pop_last() {
         heads.extend(newest_before(slot, id));
         scanned += 1;
         if query.matches(&record) {
-            page.records.push((id, record));
+            page.items.push((id, record));
         }
-        if page.records.len() >= query.limit || scanned >= AUDIT_SCANNED_MAX {
-            page.through = (!heads.is_empty()).then_some(id);
+        if page.items.len() >= query.limit || scanned >= AUDIT_SCANNED_MAX {
+            page.next = (!heads.is_empty()).then_some(id);
             break;
         }
     }

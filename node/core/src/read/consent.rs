@@ -37,8 +37,8 @@ pub fn needs_consent(view: &impl ReadView, group: &ConversationId, user: &UserId
 /// The users who block a user, in byte order; none if there are more than `limit`.
 pub fn blockers(view: &impl ReadView, user: &UserId, limit: usize) -> Option<Vec<UserId>> {
     let range = UserKeys::new(user).blockers().all();
-    let (blockers, more) = range.page(view, limit, |entry| {
+    let blockers = range.select(view, limit.saturating_add(1), |entry| {
         entry.record().is_blocking.then(|| entry.id())
     });
-    (!more).then_some(blockers)
+    (blockers.len() <= limit).then_some(blockers)
 }

@@ -3,6 +3,7 @@
 use crate::contacts::ContactState;
 use crate::ids::{ConversationId, UserId};
 use crate::keys::{ConversationKeys, UserKeys};
+use crate::page::Page;
 use crate::records::{ContactRecord, Relation};
 use crate::view::ReadView;
 
@@ -32,15 +33,14 @@ impl ContactFilter {
     }
 }
 
-/// Reads at most `limit` records of a contact list, by user id, after `after`. The flag says
-/// whether there are more.
+/// Reads at most `limit` records of a contact list, by user id, after `after`.
 pub fn contacts_page(
     view: &impl ReadView,
     user: &UserId,
     filter: ContactFilter,
     after: Option<&UserId>,
     limit: usize,
-) -> (Vec<(UserId, ContactRecord)>, bool) {
+) -> Page<(UserId, ContactRecord), UserId> {
     let range = UserKeys::new(user).contacts().after(after);
     range.page(view, limit, |entry| {
         let record = entry.record();

@@ -4,6 +4,8 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
+use carillon_codec::{Decode, Encode};
+
 use super::{LargeGroupSummaries, UserRows, devices_have, row, user_settings};
 use crate::conversation_state::ConversationState;
 use crate::ids::{ConversationId, InboxSeq, Seq, TimestampMs, UserId};
@@ -13,7 +15,7 @@ use crate::user_settings::NotificationLevel;
 use crate::view::ReadView;
 
 /// A position in a conversation list: the last row of a page.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct RowCursor {
     /// Whether the conversation is pinned.
     pub pinned: bool,
@@ -24,18 +26,23 @@ pub struct RowCursor {
 }
 
 /// A filter for pages of a conversation list.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
 pub enum RowFilter {
     /// Listed conversations that are not archived.
+    #[codec(tag = 1)]
     Inbox,
     /// Archived conversations.
+    #[codec(tag = 2)]
     Archived,
     /// All listed conversations, archived or not.
+    #[codec(tag = 3)]
     All,
     /// Groups to which the user is invited.
+    #[codec(tag = 4)]
     Invitations,
     /// Conversations that changed after this inbox entry, including those that left the list, and
     /// large groups with news.
+    #[codec(tag = 5)]
     ChangedAfter(InboxSeq),
 }
 

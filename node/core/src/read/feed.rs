@@ -9,6 +9,8 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::ops::ControlFlow;
 
+use carillon_codec::{Decode, Encode};
+
 use super::{HiddenMessages, first_visible, hides_posts, message};
 use crate::feeds::FEED_CHANNELS_MAX;
 use crate::ids::{ConversationId, MessageId, Seq, TimestampMs, UserId};
@@ -17,7 +19,7 @@ use crate::records::{ConversationHead, MessageRecord, SeqBlock};
 use crate::view::ReadView;
 
 /// The conversations with posts that a page of a feed must read.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
 pub struct FeedSources {
     /// The conversations, each once.
     pub conversations: Vec<ConversationId>,

@@ -4,6 +4,7 @@ use super::{slots, used_slots};
 use crate::files::{FileUse, Holder, MediaId};
 use crate::ids::{Slot, SlotRange, UserId};
 use crate::keys::{Entry, ParsePart, SlotKeys, Table, slot_of};
+use crate::page::Page;
 use crate::records::FileRecord;
 use crate::view::ReadView;
 
@@ -43,22 +44,13 @@ pub fn upload_count(view: &impl ReadView, slots: SlotRange, uploader: &UserId) -
     used_slots(view, slots, slots.first).map(count).sum()
 }
 
-/// A page of files with their holders.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FileHolders {
-    /// The files, each with one holder.
-    pub holders: Vec<(MediaId, Holder)>,
-    /// The next page starts after this key; empty at the end.
-    pub next_after_key: Vec<u8>,
-}
-
 /// The files that the holders in these slots use, from at most `limit` uses after a key.
 pub fn used_files(
     view: &impl ReadView,
     slots: SlotRange,
     after_key: &[u8],
     limit: usize,
-) -> FileHolders {
+) -> Page<(MediaId, Holder), Vec<u8>> {
     let uses = |slot| SlotKeys(slot).all_file_uses();
     file_holders(view, slots, uses, (after_key, limit), |entry| {
         let (holder, (file, _)) = entry.id();
@@ -72,7 +64,7 @@ pub fn referenced_files(
     slots: SlotRange,
     after_key: &[u8],
     limit: usize,
-) -> FileHolders {
+) -> Page<(MediaId, Holder), Vec<u8>> {
     let references = |slot| SlotKeys(slot).all_file_references();
     file_holders(view, slots, references, (after_key, limit), |entry| {
         entry.record().check.is_none().then(|| entry.id())
@@ -85,18 +77,18 @@ fn file_holders<I: ParsePart, R>(
     table: impl Fn(Slot) -> Table<I, R>,
     (after_key, limit): (&[u8], usize),
     select: impl Fn(Entry<'_, I, R>) -> Option<(MediaId, Holder)>,
-) -> FileHolders {
+) -> Page<(MediaId, Holder), Vec<u8>> {
     let after =
         slot_of(after_key).and_then(|slot| Some((slot, table(slot).parse(after_key).ok()?)));
     let found = slots::select(view, range, table, after, limit, |entry| {
         (entry.key.to_vec(), select(entry))
     });
     let last = found.last().filter(|_| found.len() == limit);
-    let next_after_key = last.map(|(key, _)| key.clone()).unwrap_or_default();
+    let next = last.map(|(key, _)| key.clone());
     let mut holders = Vec::from_iter(found.into_iter().filter_map(|(_, holder)| holder));
     holders.dedup();
-    FileHolders {
-        holders,
-        next_after_key,
+    Page {
+        items: holders,
+        next,
     }
 }

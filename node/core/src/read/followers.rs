@@ -4,6 +4,7 @@ use super::{contact, user};
 use crate::feeds::FeedDelivery;
 use crate::ids::{ConversationId, MessageId, Seq, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, UserKeys};
+use crate::page::Page;
 use crate::records::{ConversationHead, FollowCounts, FollowRecord, FollowState, MessageRecord};
 use crate::settings::Role;
 use crate::system_message::{self, AffectedUsers};
@@ -51,14 +52,14 @@ pub fn follow_counts(view: &impl ReadView, user: &UserId) -> FollowCounts {
     counts.unwrap_or_default()
 }
 
-/// At most `limit` authors after `after` for whom a user has a state, and whether there are more.
+/// At most `limit` authors after `after` for whom a user has a state.
 pub fn following_page(
     view: &impl ReadView,
     user: &UserId,
     state: FollowState,
     after: Option<&UserId>,
     limit: usize,
-) -> (Vec<UserId>, bool) {
+) -> Page<UserId, UserId> {
     let follows = UserKeys::new(user).follows().after(after);
     follows.page(view, limit, |entry| {
         (entry.record().state == state).then(|| entry.id())

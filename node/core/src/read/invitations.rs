@@ -2,6 +2,7 @@
 
 use crate::ids::{ConversationId, UserId};
 use crate::keys::ConversationKeys;
+use crate::page::Page;
 use crate::records::{InvitationRecord, InviteCodeRecord, Offer};
 use crate::view::ReadView;
 
@@ -11,14 +12,13 @@ pub fn offer(view: &impl ReadView, group: &ConversationId, user: &UserId) -> Opt
     keys.invitations().get(view, user)?.offer
 }
 
-/// Reads at most `limit` pending invitations of a group by user id, after `after`. The flag says
-/// whether there are more.
+/// Reads at most `limit` pending invitations of a group by user id, after `after`.
 pub fn invitations(
     view: &impl ReadView,
     group: &ConversationId,
     after: Option<&UserId>,
     limit: usize,
-) -> (Vec<(UserId, InvitationRecord)>, bool) {
+) -> Page<(UserId, InvitationRecord), UserId> {
     let range = ConversationKeys::new(group).invitations().after(after);
     range.page(view, limit, |entry| Some((entry.id(), entry.record())))
 }

@@ -126,7 +126,7 @@ fn next_members(
     if group.is_posts() {
         // An author may have too many followers to scan, so they are in the order of their ids.
         let page = members_page(view, group, after, MEMBERS_PAGE);
-        let users = page.members.into_iter().map(|(user, _)| user);
+        let users = page.items.into_iter().map(|(user, _)| user);
         return (users.collect(), page.next);
     }
     if keys

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use carillon_codec::{Decode, Encode, Record};
+use carillon_codec::{Decode, Encode};
 
 use super::{followers, message, offer, row};
 use crate::consent::InvitationChange;
@@ -137,10 +137,6 @@ pub struct LargeGroupSummary {
     pub mentions: u32,
     /// The first of these messages that mentions the member; 0: none.
     pub next_mention: Seq,
-}
-
-impl Record for LargeGroupSummary {
-    const NAME: &'static str = "large group summary";
 }
 
 /// The summary of a group for a member who has read through `read_seq`; none for users who are not

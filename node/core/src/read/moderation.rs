@@ -11,10 +11,13 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use super::{Page, PageQuery, VisibleTimeline, message, outbox_marker, own_reactions, slots};
+use super::{
+    PageQuery, TimelinePage, VisibleTimeline, message, outbox_marker, own_reactions, slots,
+};
 use crate::annotations::{Reaction, Revision};
 use crate::ids::{ConversationId, Seq, SlotRange, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, UserKeys};
+use crate::page::Page;
 use crate::records::{MemberRecord, MessageRecord};
 use crate::settings::Role;
 use crate::system_message::without_request_text;
@@ -36,21 +39,12 @@ pub fn moderated_page(
     view: &impl ReadView,
     conversation: &ConversationId,
     query: &PageQuery,
-) -> Option<Page> {
+) -> Option<TimelinePage> {
     ConversationKeys::new(conversation).head().get(view)?;
     // No user can have this id, so this reader has hidden nothing.
     let reader = UserId::from_stored(Bytes::from_static(b","))?;
     let member = MemberRecord::joined(Role::Owner, Seq(1));
     Some(VisibleTimeline::of(view, conversation, &reader, &member).page(query))
-}
-
-/// A page of the conversations in which a user may have written.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SenderConversations {
-    /// The conversations.
-    pub conversations: Vec<ConversationId>,
-    /// The next page starts after this conversation; none at the end.
-    pub next_after: Option<ConversationId>,
 }
 
 /// The conversations of a slot range in which a user may have written or reacted since a time,
@@ -60,14 +54,14 @@ pub fn conversations_without_row(
     range: SlotRange,
     (user, since): (&UserId, TimestampMs),
     after: Option<&ConversationId>,
-) -> SenderConversations {
+) -> Page<ConversationId, ConversationId> {
     let heads = |slot| ConversationKeys::in_slot(slot, ConversationKeys::head);
     let after = after.map(|after| (after.slot(), (after.clone(), ())));
     let all = slots::select(view, range, heads, after, CONVERSATIONS_MAX, |entry| {
         (entry.id().0, entry.record())
     });
     let last = all.last().filter(|_| all.len() == CONVERSATIONS_MAX);
-    let next_after = last.map(|(conversation, _)| conversation.clone());
+    let next = last.map(|(conversation, _)| conversation.clone());
     let mut conversations = Vec::new();
     for (conversation, head) in all {
         let pair = conversation.direct_pair();
@@ -89,9 +83,9 @@ pub fn conversations_without_row(
             conversations.push(conversation);
         }
     }
-    SenderConversations {
-        conversations,
-        next_after,
+    Page {
+        items: conversations,
+        next,
     }
 }
 
@@ -101,7 +95,7 @@ pub fn conversations_with_row(
     view: &impl ReadView,
     user: &UserId,
     after: Option<&ConversationId>,
-) -> SenderConversations {
+) -> Page<ConversationId, ConversationId> {
     let keys = UserKeys::new(user);
     let mut conversations = keys.rows().after(after).ids(view, CONVERSATIONS_MAX + 1);
     let follows = keys.follows().all();
@@ -112,9 +106,9 @@ pub fn conversations_with_row(
     conversations.sort_unstable();
     let more = conversations.len() > CONVERSATIONS_MAX;
     conversations.truncate(CONVERSATIONS_MAX);
-    SenderConversations {
-        next_after: conversations.last().filter(|_| more).cloned(),
-        conversations,
+    Page {
+        next: conversations.last().filter(|_| more).cloned(),
+        items: conversations,
     }
 }
 
@@ -188,8 +182,10 @@ pub fn reacted_since(
     }
     let keys = ConversationKeys::new(conversation);
     let annotated = keys.annotations().range(Seq(1), before).reversed(true);
-    let (mut seqs, more) = annotated.page(view, ANNOTATED_MAX, |entry| Some(entry.id()));
-    let next = seqs.last().filter(|_| more).copied().unwrap_or_default();
+    let Page {
+        items: mut seqs,
+        next,
+    } = annotated.page(view, ANNOTATED_MAX, |entry| Some(entry.id()));
     seqs.retain(|seq| {
         let is_recent = |reaction: &Reaction| {
             let record = keys.reactions(*seq, reaction).get(view, user);
@@ -199,5 +195,5 @@ pub fn reacted_since(
             .iter()
             .any(is_recent)
     });
-    (seqs, next)
+    (seqs, next.unwrap_or_default())
 }

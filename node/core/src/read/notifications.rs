@@ -103,7 +103,7 @@ impl Recipient<'_> {
             blocked.named
         } else {
             let filter = ContactFilter::Blocked;
-            let (all, _) = contacts_page(view, self.user, filter, None, BLOCKED_MAX);
+            let all = contacts_page(view, self.user, filter, None, BLOCKED_MAX).items;
             all.into_iter().map(|(other, _)| other).collect()
         };
         Some(SourceQuery {

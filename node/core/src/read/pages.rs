@@ -5,6 +5,8 @@
 
 use std::ops::ControlFlow;
 
+use carillon_codec::{Decode, Encode};
+
 use super::{
     Direction, HiddenMessages, MESSAGE_OVERHEAD_BYTES, first_visible, head_and_member, message,
 };
@@ -19,14 +21,25 @@ use crate::view::{ReadView, intact};
 const SCAN_ENTRIES_MIN: usize = 8;
 
 /// Where a page starts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
 pub enum PageStart {
     /// Before this position, newest first.
+    #[codec(tag = 1)]
     Before(Seq),
     /// After this position, oldest first.
+    #[codec(tag = 2)]
     After(Seq),
     /// On both sides of this position, newest first. Up to half of the messages are after it.
+    #[codec(tag = 3)]
     Around(Seq),
+}
+
+impl PageStart {
+    /// The position, without the direction.
+    pub fn seq(self) -> Seq {
+        let (Self::Before(seq) | Self::After(seq) | Self::Around(seq)) = self;
+        seq
+    }
 }
 
 /// The maximum size of a page. It has at least one message, even if that is larger.
@@ -53,7 +66,7 @@ pub struct PageQuery {
 
 /// A page of messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Page {
+pub struct TimelinePage {
     /// The messages, in the order of the query.
     pub messages: Vec<(Seq, MessageRecord)>,
     /// The first and the last position of the range from which the page has all messages.
@@ -151,7 +164,7 @@ impl<'a, V: ReadView> VisibleTimeline<'a, V> {
     }
 
     /// Reads a page, without unlisted and hidden entries.
-    pub fn page(&self, query: &PageQuery) -> Page {
+    pub fn page(&self, query: &PageQuery) -> TimelinePage {
         let (first, last) = (self.first.max(query.min_seq), self.head.last_seq);
         let skipped: &[EntryClass] = if query.without_deleted {
             &[EntryClass::Unlisted, EntryClass::Deleted]
@@ -174,13 +187,13 @@ impl<'a, V: ReadView> VisibleTimeline<'a, V> {
                     bytes: query.limit.bytes / 2,
                 };
                 let newer = match half.messages {
-                    0 => Page::default(),
+                    0 => TimelinePage::default(),
                     _ => after(seq, half),
                 };
                 let messages = query.limit.messages - newer.messages.len();
                 let older = through(seq, PageLimit { messages, ..half });
                 let ranges = older.covered.into_iter().chain(newer.covered);
-                Page {
+                TimelinePage {
                     messages: newer
                         .messages
                         .into_iter()
@@ -220,7 +233,7 @@ impl<'a, V: ReadView> VisibleTimeline<'a, V> {
         direction: Direction,
         skipped: &[EntryClass],
         limit: PageLimit,
-    ) -> Page {
+    ) -> TimelinePage {
         let seqs = self.seqs((first, last), direction, skipped, limit.messages + 1);
         let (messages, read) = entries(self.view, self.conversation, &seqs, limit);
         let (covered, next) = match (seqs.get(read), direction) {
@@ -233,7 +246,7 @@ impl<'a, V: ReadView> VisibleTimeline<'a, V> {
                 ((next.next(), last), Some(PageStart::Before(next.next())))
             }
         };
-        Page {
+        TimelinePage {
             messages,
             covered: (first <= last).then_some(covered),
             next,

@@ -1,5 +1,7 @@
 //! Queries on each reader's hidden messages and read position.
 
+use carillon_codec::{Decode, Encode};
+
 use super::head_and_member;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, UserId};
@@ -69,7 +71,7 @@ pub fn receipt(view: &impl ReadView, conversation: &ConversationId, user: &UserI
 }
 
 /// What a read mark must know of its conversation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct ReadCheck {
     /// The last entry.
     pub last_seq: Seq,

@@ -167,7 +167,7 @@ impl Driver {
             assert_eq!(counts.reactions, timeline.shown(seq).reactions);
             let mut records = BTreeMap::new();
             for reaction in reactions() {
-                let (page, _) = read::reactions_page(&self.view, id, seq, &reaction, None, 99);
+                let page = read::reactions_page(&self.view, id, seq, &reaction, None, 99).items;
                 let users: BTreeSet<_> = page.into_iter().map(|record| record.by).collect();
                 records.extend((!users.is_empty()).then_some((reaction, users)));
             }

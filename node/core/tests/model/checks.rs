@@ -126,9 +126,9 @@ impl Driver {
                 (timeline.send_permission, timeline.add_members_permission)
             );
             let page = read::members_page(&self.view, id, None, usize::MAX);
-            let members: Vec<_> = page.members.iter().map(|(user, _)| user.clone()).collect();
+            let members: Vec<_> = page.items.iter().map(|(user, _)| user.clone()).collect();
             assert_eq!(members, timeline.members());
-            for (user, member) in page.members {
+            for (user, member) in page.items {
                 assert_eq!(Some(member.joined_seq), timeline.joined_seq(&user));
                 let is_owner = timeline.owner.as_ref() == Some(&user);
                 assert_eq!(member.role == Role::Owner, is_owner);

@@ -485,7 +485,7 @@ impl Model {
         if self.members.is_empty() {
             self.invitations.clear();
         }
-        let members = read::members_page(&self.view, &group(), None, USERS).members;
+        let members = read::members_page(&self.view, &group(), None, USERS).items;
         assert_eq!(
             members
                 .into_iter()
@@ -493,7 +493,7 @@ impl Model {
                 .collect::<Vec<_>>(),
             ids(&self.members)
         );
-        let (stored, _) = read::invitations(&self.view, &group(), None, USERS);
+        let stored = read::invitations(&self.view, &group(), None, USERS).items;
         let stored = stored.into_iter().map(|(user, record)| {
             (
                 user,

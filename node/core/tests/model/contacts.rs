@@ -11,7 +11,7 @@ use carillon_core::read::{self, ContactFilter};
 use carillon_core::reply::RelationChanged;
 use carillon_core::text::Text;
 use carillon_core::{
-    CommandError, ConversationId, InboxSeq, MessageId, Reply, SideEffect, TimestampMs, UserId,
+    CommandError, ConversationId, InboxSeq, MessageId, Page, Reply, SideEffect, TimestampMs, UserId,
 };
 
 use crate::driver::Driver;
@@ -244,11 +244,12 @@ impl Driver {
         let pages = |filter| {
             let (mut all, mut after) = (Vec::new(), None);
             loop {
-                let (page, more) = read::contacts_page(&self.view, of, filter, after.as_ref(), 1);
-                let page = page.into_iter();
+                let Page { items, next } =
+                    read::contacts_page(&self.view, of, filter, after.as_ref(), 1);
+                let page = items.into_iter();
                 all.extend(page.map(|(other, record)| (other, (record.state, record.block_mode))));
-                after = all.last().map(|(other, _)| other.clone());
-                if !more {
+                after = next;
+                if after.is_none() {
                     return all;
                 }
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use carillon_core::annotations::Revision;
 use carillon_core::read::{
-    self, Membership, Page, PageLimit, PageQuery, PageStart, VisibleTimeline,
+    self, Membership, PageLimit, PageQuery, PageStart, TimelinePage, VisibleTimeline,
 };
 use carillon_core::records::{MemberRecord, MessageRecord};
 use carillon_core::{ConversationId, Seq, UserId};
@@ -75,7 +75,7 @@ impl Driver {
     }
 
     /// Reads all pages from a start on.
-    fn pages(&self, of: &ConversationId, who: &UserId, mut query: PageQuery) -> Vec<Page> {
+    fn pages(&self, of: &ConversationId, who: &UserId, mut query: PageQuery) -> Vec<TimelinePage> {
         let member = self.member(of, who).expect("the user is a member");
         let (view, mut pages) = (self.tiered(), Vec::new());
         loop {

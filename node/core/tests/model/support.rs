@@ -271,7 +271,7 @@ impl Driver {
             let (mut queue, mut after) = (Vec::new(), None);
             loop {
                 let page = read::support_page(&self.view, &team, state, after.as_ref(), 1);
-                queue.extend(page.customers);
+                queue.extend(page.items);
                 after = page.next;
                 if after.is_none() {
                     break;

@@ -50,9 +50,9 @@ fn listed(chat: &Chat, mut query: AuditQuery<'_>) -> (Vec<u64>, usize) {
     let (mut ids, mut pages) = (Vec::<AuditId>::new(), 0);
     loop {
         let page = read::audit_records(&chat.view, SlotRange::ALL, &query);
-        ids.extend(page.records.iter().map(|(id, _)| *id));
+        ids.extend(page.items.iter().map(|(id, _)| *id));
         pages += 1;
-        match page.through {
+        match page.next {
             Some(through) => query.before = through,
             None => return (ids.iter().map(|id| id.1).collect(), pages),
         }
@@ -87,7 +87,7 @@ fn late_command_does_not_undo_an_audit_record() {
         assert_eq!(chat.apply(command.clone()).reply, Reply::Done);
     }
     let page = read::audit_records(&chat.view, SlotRange::ALL, &everything());
-    assert_eq!(page.records, [(ended.id, *ended.record)]);
+    assert_eq!(page.items, [(ended.id, *ended.record)]);
 }
 
 #[test]

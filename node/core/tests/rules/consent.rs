@@ -419,7 +419,7 @@ fn erased_user_leaves_consent_records_of_others() {
         [Some(users(&["cy"])), Some(Vec::new())]
     );
     let invited = |group| {
-        let (page, _) = read::invitations(&chat.view, &conversation(group), None, 9);
+        let page = read::invitations(&chat.view, &conversation(group), None, 9).items;
         let pairs = page
             .into_iter()
             .map(|(user, record)| (user, record.last().user.clone()));

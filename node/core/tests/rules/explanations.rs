@@ -1,5 +1,6 @@
 //! Explanations of deliveries, and the rows behind a badge.
 
+use carillon_codec::{Encode as _, Reader};
 use carillon_core::apply::EXPIRED_TOGETHER;
 use carillon_core::command::{ChangeGroup, HideMessages};
 use carillon_core::consent::Who;
@@ -8,7 +9,7 @@ use carillon_core::explain;
 use carillon_core::explanation::{
     Cause, Explanation, MessageKey, Outcome, Question, SendAttempt, Stage,
 };
-use carillon_core::records::{ConversationKind, Record as _};
+use carillon_core::records::ConversationKind;
 use carillon_core::settings::GroupChange;
 use carillon_core::user_settings::NotificationLevel;
 use carillon_core::*;
@@ -25,8 +26,11 @@ fn explain(chat: &Chat, of: &str, who: &str, message: MessageKey) -> Explanation
         message,
         now: chat.now,
     };
-    let begun = explain::explain_in_conversation(&chat.view, &question).encoded();
-    let begun = Explanation::decode(&begun).expect("it decodes");
+    let begun = explain::explain_in_conversation(&chat.view, &question);
+    let mut sent = bytes::BytesMut::new();
+    begun.write(&mut sent);
+    let reader = Reader::borrowed("answer", &sent).checking_ids();
+    let begun = reader.read_all().expect("it decodes");
     explain::explain_for_user(&chat.view, &question, &[], begun)
 }
 

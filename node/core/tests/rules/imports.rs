@@ -57,7 +57,7 @@ fn imported_annotations_keep_user_and_time_and_need_an_imported_message() {
         let not_found = rejected(CommandError::MessageNotFound);
         assert_eq!(annotate(seq, &liked), not_found, "{seq}");
     }
-    let (reactors, _) = read::reactions_page(&chat.view, &team, Seq(2), &thumb, None, 10);
+    let reactors = read::reactions_page(&chat.view, &team, Seq(2), &thumb, None, 10).items;
     let pins = read::pins(&chat.view, &team);
     for record in [&reactors[0], &pins[0].1] {
         assert_eq!((&record.by, record.at), (&user("former"), TimestampMs(7)));

@@ -53,7 +53,10 @@ impl Chat {
     /// Returns the users with pending join requests, and the number that the group stores.
     fn waiting(&self) -> (Vec<UserId>, u32) {
         let of = conversation("team");
-        let (requests, next) = read::join_requests(&self.view, &of, None, 10);
+        let Page {
+            items: requests,
+            next,
+        } = read::join_requests(&self.view, &of, None, 10);
         assert_eq!(next, None);
         let group = read::conversation(&self.view, &of).expect("the conversation exists");
         let users = requests.into_iter().map(|(user, _)| user);

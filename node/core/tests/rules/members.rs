@@ -156,7 +156,7 @@ fn oldest_member_becomes_owner_when_owner_leaves() {
     chat.add("team", "bo", users(&["al"]));
     chat.remove("team", "zed", &["zed"]);
     let owner = |chat: &Chat| -> Vec<String> {
-        let members = read::members_page(&chat.view, &conversation("team"), None, 10).members;
+        let members = read::members_page(&chat.view, &conversation("team"), None, 10).items;
         let owners = members
             .into_iter()
             .filter(|(_, member)| member.role == settings::Role::Owner);

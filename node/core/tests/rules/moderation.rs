@@ -102,7 +102,7 @@ fn conversation_is_found_before_its_delivery_and_after_sender_left() {
         let without =
             read::conversations_without_row(&chat.view, SlotRange::ALL, (&eve, chat.now), None);
         let with = read::conversations_with_row(&chat.view, &eve, None);
-        (without.conversations, with.conversations)
+        (without.items, with.items)
     };
     chat.create("team", "al", &["eve"]);
     chat.sent("team", "eve", "m");
@@ -138,7 +138,7 @@ fn moderator_finds_and_clears_the_texts_of_requests() {
         change: RelationChange::Request(Text::cut("an insult")),
     });
     let listed = read::conversations_without_row(&chat.view, SlotRange::ALL, sender, None);
-    assert!(listed.conversations.contains(&team), "{listed:?}");
+    assert!(listed.items.contains(&team), "{listed:?}");
     for of in [team, direct] {
         let (found, _) = read::sent_since(&chat.view, &of, sender, NEWEST);
         assert_eq!(found.len(), 1, "{of:?}");

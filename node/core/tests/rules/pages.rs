@@ -126,11 +126,11 @@ fn pages_cover_inboxes_members_rows_and_markers() {
     let to = conversation("group0");
     chat.remove("group0", "al", &["bo"]);
     let page = read::members_page(&chat.view, &to, None, 2);
-    let names: Vec<_> = page.members.iter().map(|(user, _)| user.as_str()).collect();
+    let names: Vec<_> = page.items.iter().map(|(user, _)| user.as_str()).collect();
     assert_eq!(
         (names, page.next.clone()),
         (vec!["al", "cy"], Some(user("cy")))
     );
     let page = read::members_page(&chat.view, &to, page.next.as_ref(), 2);
-    assert_eq!((page.members.len(), page.next), (1, None));
+    assert_eq!((page.items.len(), page.next), (1, None));
 }

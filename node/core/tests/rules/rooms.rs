@@ -63,7 +63,7 @@ impl Chat {
         let of = conversation(ROOM);
         let summary = read::conversation(&self.view, &of).expect("the conversation exists");
         let page = read::members_page(&self.view, &of, None, 10);
-        (summary.member_count, page.members.len())
+        (summary.member_count, page.items.len())
     }
 
     fn inbox(&self, who: &str) -> usize {

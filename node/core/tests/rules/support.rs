@@ -55,7 +55,7 @@ impl Chat {
         let desk = conversation("desk");
         let page = read::support_page(&self.view, &desk, state, None, 10);
         assert_eq!(page.next, None);
-        page.customers
+        page.items
     }
 
     fn reads(&self, who: &str) -> bool {

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use carillon_core::command::{ChangeGroup, ChangeSchedule, RunTimer, SendMessage, UpdateReceipt};
+use carillon_core::keys::UserKeys;
 use carillon_core::read;
 use carillon_core::records::{Expires, ScheduledRecord};
 use carillon_core::settings::{GroupChange, SettingsChange};
@@ -203,11 +204,7 @@ fn scheduled_message_is_sent_once() {
         "m1",
         ScheduleChange::Rejected(CommandError::BlockedByRecipient),
     );
-    assert!(
-        read::scheduled(&chat.view, &user("al"), None, 1, 1)
-            .0
-            .is_empty()
-    );
+    assert!(scheduled_page(&chat.view, None, 1, 1).0.is_empty());
 }
 
 #[test]
@@ -221,9 +218,9 @@ fn rejected_scheduled_message_is_returned_to_its_user() {
         ScheduleChange::Rejected(CommandError::BlockedByRecipient),
     );
     assert_eq!(chat.due(), DueTimers::default());
-    let (page, next) = read::scheduled(&chat.view, &user("al"), None, 1, 1);
+    let (page, next) = scheduled_page(&chat.view, None, 1, 1);
     assert_eq!((page.len(), next), (1, None));
-    assert_eq!(page[0].1.rejected, Some(CommandError::BlockedByRecipient));
+    assert_eq!(page[0].rejected, Some(CommandError::BlockedByRecipient));
     chat.schedule("m1", at);
     assert_eq!(chat.due().timers.len(), 1, "the message is scheduled again");
     assert_eq!(
@@ -246,12 +243,12 @@ fn rejected_scheduled_message_is_returned_to_its_user() {
         matches!(chat.schedule("n1", at), Reply::Scheduled(Some(_))),
         "a scheduled message can be changed at the limit"
     );
-    let (page, next) = read::scheduled(&chat.view, &user("al"), None, SCHEDULED_MAX, 1);
+    let (page, next) = scheduled_page(&chat.view, None, SCHEDULED_MAX, 1);
     assert_eq!(page.len(), 1);
-    let (page, next) = read::scheduled(&chat.view, &user("al"), next.as_ref(), 9, usize::MAX);
+    let (page, next) = scheduled_page(&chat.view, next.as_ref(), 9, usize::MAX);
     assert_eq!(page.len(), 9);
     let next = next.as_ref();
-    let (rest, next) = read::scheduled(&chat.view, &user("al"), next, SCHEDULED_MAX, usize::MAX);
+    let (rest, next) = scheduled_page(&chat.view, next, SCHEDULED_MAX, usize::MAX);
     assert_eq!((rest.len(), next), (SCHEDULED_MAX - 10, None));
 }
 
@@ -422,4 +419,16 @@ fn new_member_of_large_group_has_no_trimmed_unread_messages() {
         [gone.0 + 1],
         "the inbox starts with the join"
     );
+}
+
+/// Al's scheduled messages after an id, and the id after which the next page starts.
+fn scheduled_page(
+    view: &impl ReadView,
+    after: Option<&ClientMessageId>,
+    limit: usize,
+    bytes_max: usize,
+) -> (Vec<ScheduledRecord>, Option<ClientMessageId>) {
+    let range = UserKeys::new(&user("al")).scheduled().after(after);
+    let page = range.page_within(view, limit, bytes_max, |entry| Some(entry.record()));
+    (page.items, page.next)
 }

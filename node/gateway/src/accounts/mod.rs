@@ -20,11 +20,11 @@ use carillon_auth::caller::Caller;
 use carillon_core::command::ChangeAccount;
 use carillon_core::settings::Attributes;
 use carillon_core::users::{AccountChange, ProfileChange, Status};
-use carillon_core::{NodeId, Slot, UserId, UserTag};
-use carillon_proto::internal;
+use carillon_core::{NodeId, UserId, UserTag};
 use carillon_proto::v1;
 use carillon_routing::calls::PeerCalls;
 use carillon_routing::cluster::Cluster;
+use carillon_routing::query;
 use tokio::time::Instant;
 
 pub use crate::accounts::cache::ACCOUNT_CACHE_TTL;
@@ -134,16 +134,12 @@ impl Accounts {
         users: &[UserId],
         deadline: Instant,
     ) -> Result<Vec<v1::User>, Failure> {
-        let ask = |slot: Slot, users: Vec<UserId>| async move {
-            let user_ids = users.iter().map(|user| user.as_str().to_owned());
-            let query = internal::UsersQuery {
-                user_ids: user_ids.collect(),
-                now_ms: now().0,
-                is_brief: false,
-                reader_id: reader.map_or_else(String::new, |reader| reader.as_str().to_owned()),
+        let ask = |users| {
+            let query = query::Users {
+                reader: reader.cloned(),
+                ..query::Users::of(users)
             };
-            let answer = self.shards.query(slot, query, deadline).await;
-            answer.map(|answer| answer.users)
+            self.shards.query(query, deadline)
         };
         let answers = self
             .shards

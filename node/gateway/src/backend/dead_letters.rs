@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use carillon_core::command::ChangeDeadLetter;
 use carillon_core::webhooks::{DeadLetterChange, EventId};
-use carillon_core::{SlotRange, TimestampMs, UserId};
-use carillon_proto::internal::{self, MessageRef};
+use carillon_core::{ConversationId, Seq, SlotRange, TimestampMs, UserId};
 use carillon_proto::v1::{self, webhook_event::Event, webhook_result::Outcome};
+use carillon_routing::query::{self, DeadLettersPage};
 use carillon_routing::resolve::Reader;
 use carillon_webhooks::events::{parse_id, set_generation};
 use futures_util::{StreamExt as _, TryStreamExt as _};
@@ -38,26 +38,24 @@ impl Call {
         request: v1::ListDeadLettersRequest,
     ) -> Result<v1::ListDeadLettersResponse, Failure> {
         self.by.may_read_messages().map_err(|why| denied(&why))?;
-        let limit = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT);
+        let limit = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT) as usize;
         let after = DEAD_LETTERS.parse(&request.page_token)?;
-        let (after_id, after_rejected_at_ms) = match after {
-            Some((rejected_at, event)) => (event.to_string(), rejected_at.0),
-            None => Default::default(),
-        };
-        let ask = |slots: SlotRange| {
-            let query = internal::DeadLettersQuery {
-                first_slot: slots.first.0.into(),
-                last_slot: slots.last.0.into(),
-                after_id: after_id.clone(),
-                after_rejected_at_ms,
+        let ask = |slots| {
+            let query = query::DeadLetters {
+                slots,
+                after: after.clone(),
                 limit,
-                only_id: String::new(),
+                only: None,
             };
-            self.gateway.query(slots.first, query, self.deadline)
+            self.gateway.query(query, self.deadline)
         };
         let generation = self.gateway.history_generation();
-        let parts = self.gateway.router.ask_all(self.deadline, ask).await?;
-        let (events, mut more) = merge(parts, limit as usize);
+        let parts = self
+            .gateway
+            .router
+            .ask_range(SlotRange::ALL, self.deadline, ask)
+            .await?;
+        let (events, mut more) = merge(parts, limit);
         let events = events.into_iter().map(|event| self.with_message(event));
         let mut events = pin!(futures_util::stream::iter(events).buffered(QUERIES_CONCURRENT_MAX));
         let mut page = v1::ListDeadLettersResponse::default();
@@ -94,10 +92,10 @@ impl Call {
                 user: &UserId::copied(&missed.user_id)?,
                 deadline: self.deadline,
             };
-            let reference = MessageRef {
-                conversation_id: message.conversation_id.clone(),
-                seq: message.seq,
-            };
+            let reference = (
+                ConversationId::copied(&message.conversation_id)?,
+                Seq(message.seq),
+            );
             let mut resolved = reader.resolve(&[reference]).await?;
             missed.conversation = resolved.conversations.remove(&message.conversation_id);
             if let Some(resolved_message) = resolved.messages.pop().flatten() {
@@ -166,16 +164,13 @@ impl Call {
 
     /// Reads an event, if it is a dead letter.
     async fn dead_letter(&self, id: &EventId) -> Result<Option<v1::WebhookEvent>, Failure> {
-        let slot = id.slot();
-        let query = internal::DeadLettersQuery {
-            first_slot: slot.0.into(),
-            last_slot: slot.0.into(),
-            limit: carillon_core::webhooks::DEAD_LETTERS_MAX as u32,
-            only_id: id.to_string(),
-            ..Default::default()
+        let query = query::DeadLetters {
+            slots: id.slot().into(),
+            after: None,
+            limit: carillon_core::webhooks::DEAD_LETTERS_MAX,
+            only: Some(id.clone()),
         };
-        let mut answer = self.gateway.query(slot, query, self.deadline).await?;
-        match answer.dead_letters.pop() {
+        match self.gateway.query(query, self.deadline).await?.items.pop() {
             Some(letter) => Ok(self.with_message(letter).await?.event),
             None => Ok(None),
         }
@@ -206,15 +201,9 @@ fn key_of(letter: &v1::DeadLetter) -> Option<(TimestampMs, EventId)> {
 
 /// Merges the shards' pages, oldest event first, and returns whether more events follow. The result
 /// ends where the first incomplete page ends.
-fn merge(parts: Vec<internal::DeadLettersAnswer>, limit: usize) -> (Vec<v1::DeadLetter>, bool) {
-    let cut = parts.iter().filter(|part| part.more);
-    let complete_through = cut
-        .filter_map(|part| key_of(part.dead_letters.last()?))
-        .min();
-    let mut events: Vec<_> = parts
-        .into_iter()
-        .flat_map(|part| part.dead_letters)
-        .collect();
+fn merge(parts: Vec<DeadLettersPage>, limit: usize) -> (Vec<v1::DeadLetter>, bool) {
+    let complete_through = parts.iter().filter_map(|part| part.next.clone()).min();
+    let mut events: Vec<_> = parts.into_iter().flat_map(|part| part.items).collect();
     events.sort_by_cached_key(key_of);
     let total = events.len();
     if let Some(through) = &complete_through {
@@ -229,7 +218,7 @@ fn merge(parts: Vec<internal::DeadLettersAnswer>, limit: usize) -> (Vec<v1::Dead
 mod tests {
     use super::*;
 
-    fn part(times: &[i64], more: bool) -> internal::DeadLettersAnswer {
+    fn part(times: &[i64], more: bool) -> DeadLettersPage {
         let event = |at_ms: &i64| v1::DeadLetter {
             event: Some(v1::WebhookEvent {
                 id: format!("message_missed/bob/{at_ms}"),
@@ -238,10 +227,9 @@ mod tests {
             rejected_at_ms: *at_ms,
             ..Default::default()
         };
-        internal::DeadLettersAnswer {
-            dead_letters: times.iter().map(event).collect(),
-            more,
-        }
+        let items: Vec<_> = times.iter().map(event).collect();
+        let next = items.last().filter(|_| more).and_then(key_of);
+        DeadLettersPage { items, next }
     }
 
     #[test]

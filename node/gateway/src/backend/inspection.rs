@@ -4,22 +4,21 @@
 use std::time::Duration;
 
 use carillon_base::clock::now;
-use carillon_base::convert::chosen_who;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::pages::INSPECTED_MEMBERS;
 use carillon_core::consent::Who;
 use carillon_core::explanation::{
     Cause, Explanation, MessageKey, Outcome, Question, SendAttempt, Stage, Step,
 };
-use carillon_core::records::Record as _;
-use carillon_core::{ClientMessageId, ConversationId, Seq, Slot, TimestampMs, UserId};
-use carillon_proto::internal::{self, MessageRef, UserDevices};
+use carillon_core::{ClientMessageId, ConversationId, DeviceId, Seq, Slot, TimestampMs, UserId};
 use carillon_proto::limits::PAGE_ENTRIES_MAX;
 use carillon_proto::v1::{self, recent_error::Kind, user::Restriction};
+use carillon_routing::query::{self, UserDevices};
 use tokio::time::Instant;
 
 use crate::backend::Call;
 use crate::live::presence::presence;
+use crate::shards::read_positions;
 
 /// Maximum time that a shard has for an answer. After it, its silence is the explanation.
 const SHARD_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -83,40 +82,29 @@ impl Call {
     }
 
     async fn read_user(&self, user: &UserId) -> Result<v1::InspectUserResponse, Failure> {
-        let (gateway, user_id) = (&self.gateway, user.as_str().to_owned());
+        let shards = &self.gateway.shards;
         let known = self.own_devices(user).await?;
-        let query = internal::LargeGroupsQuery {
-            user_id: user_id.clone(),
-        };
-        let large = gateway.query(user.slot(), query, self.soon()).await?;
-        let reference = |state: v1::ConversationState| MessageRef {
-            conversation_id: state.conversation_id,
-            seq: state.read_seq,
-        };
-        let refs: Vec<MessageRef> = large.groups.into_iter().map(reference).collect();
-        let shards = &gateway.shards;
-        let summaries = shards.large_group_summaries(user, &refs, self.soon()).await;
-        let (large_group_summaries, gap) = match summaries {
+        let query = query::LargeGroups { user: user.clone() };
+        let refs = read_positions(&shards.query(query, self.soon()).await?)?;
+        let (summaries, gap) = match shards.large_group_summaries(user, &refs, self.soon()).await {
             Err(failure) if is_silence(&failure) => (
-                Vec::new(),
+                Default::default(),
                 "; the badge lacks large groups, because a shard does not answer",
             ),
             summaries => (summaries?, ""),
         };
-        let query = internal::InspectUserQuery {
-            user_id,
-            now_ms: now().0,
-            large_group_summaries,
+        let query = query::InspectUser {
+            user: user.clone(),
+            now: now(),
+            summaries,
         };
-        let mut response = *gateway.query(user.slot(), query, self.soon()).await?;
+        let mut response = *shards.query(query, self.soon()).await?;
         for inspected in &mut response.devices {
             let id = inspected.device.as_ref().map(|device| &device.device_id);
             let mut all = known.devices.iter();
-            let found = all.find(|one| one.device.as_ref().map(|device| &device.device_id) == id);
-            if let Some(found) = found {
-                let is_online = found.device.as_ref().is_some_and(|device| device.online);
-                inspected.node_id = if is_online { found.node_id } else { 0 };
-                inspected.device.clone_from(&found.device);
+            if let Some((device, node)) = all.find(|(device, _)| Some(&device.device_id) == id) {
+                inspected.node_id = if device.online { node.0 } else { 0 };
+                inspected.device = Some(device.clone());
             }
         }
         response.presence = Some(presence(known));
@@ -140,14 +128,11 @@ impl Call {
         &self,
         request: v1::InspectConversationRequest,
     ) -> Result<v1::InspectConversationResponse, Failure> {
-        let slot = ConversationId::copied(&request.conversation_id)?.slot();
+        let conversation = ConversationId::parse(request.conversation_id)?;
+        let slot = conversation.slot();
         let page = INSPECTED_MEMBERS.page(request.page_size, &request.page_token)?;
-        let query = internal::InspectConversationQuery {
-            conversation_id: request.conversation_id,
-            after_user_id: page.after.map(|user| user.as_str().to_owned()),
-            limit: page.limit as u32,
-        };
-        let mut response = *self.gateway.query(slot, query, self.deadline).await?;
+        let query = query::InspectConversation { conversation, page };
+        let mut response = *self.gateway.query(query, self.deadline).await?;
         response.location = Some(self.location(slot));
         Ok(response)
     }
@@ -158,12 +143,11 @@ impl Call {
     ) -> Result<v1::ExplainDeliveryResponse, Failure> {
         let question = self.question(request).await?;
         let (conversation, user) = (&question.conversation, &question.user);
-        let query = internal::ExplainInConversationQuery {
-            conversation_id: conversation.as_str().to_owned(),
-            question: question.encoded(),
+        let query = query::ExplainInConversation {
+            question: question.clone(),
         };
         let mut explanation = Explanation::default();
-        let answer = self.gateway.query(conversation.slot(), query, self.soon());
+        let answer = self.gateway.query(query, self.soon());
         let asked = (Stage::Stored, conversation.slot(), conversation.as_str());
         self.take_answer(&mut explanation, answer.await, asked)?;
         if explanation.continues() {
@@ -267,44 +251,42 @@ impl Call {
     /// The setting of the sender's partner in a direct conversation, if that user's shard answers.
     async fn can_message(&self, conversation: &ConversationId, sender: &UserId) -> Option<Who> {
         let (first, second) = conversation.direct_pair()?;
-        let other = if first == *sender { second } else { first };
-        let query = internal::SettingsQuery {
-            user_id: other.as_str().to_owned(),
-        };
-        let settings = self.gateway.query(other.slot(), query, self.soon()).await;
+        let user = if first == *sender { second } else { first };
+        let settings = self
+            .gateway
+            .query(query::Settings { user }, self.soon())
+            .await;
         let default = self.gateway.limits.consent.can_message;
-        Some(chosen_who(settings.ok()?.can_message()).unwrap_or(default))
+        Some(settings.ok()?.can_message.unwrap_or(default))
     }
 
     async fn ask_user_shard(
         &self,
         question: &Question,
         begun: &Explanation,
-    ) -> Result<internal::ExplanationAnswer, Failure> {
-        let user = &question.user;
-        let known = self.own_devices(user).await?.devices.into_iter();
-        let online = known.filter_map(|known| known.device.filter(|device| device.online));
-        let query = internal::ExplainForUserQuery {
-            user_id: user.as_str().to_owned(),
-            question: question.encoded(),
-            explanation: begun.encoded(),
-            online_device_ids: online.map(|device| device.device_id).collect(),
+    ) -> Result<Explanation, Failure> {
+        let known = self.own_devices(&question.user).await?.devices;
+        let online = known.into_iter().filter(|(device, _)| device.online);
+        let query = query::ExplainForUser {
+            question: question.clone(),
+            begun: begun.clone(),
+            online: online
+                .flat_map(|(device, _)| DeviceId::parse(device.device_id))
+                .collect(),
         };
-        self.gateway.query(user.slot(), query, self.soon()).await
+        self.gateway.query(query, self.soon()).await
     }
 
     /// Continues an explanation with a shard's answer, or with the reason why there is none.
     fn take_answer(
         &self,
         explanation: &mut Explanation,
-        answer: Result<internal::ExplanationAnswer, Failure>,
+        answer: Result<Explanation, Failure>,
         (stage, slot, id): (Stage, Slot, &str),
     ) -> Result<(), Failure> {
         let (cause, text) = match answer {
             Ok(answer) => {
-                *explanation = Explanation::decode(&answer.explanation).map_err(|error| {
-                    Failure::internal(format!("cannot decode the explanation: {error}"))
-                })?;
+                *explanation = answer;
                 return Ok(());
             }
             Err(failure) if is_silence(&failure) => {

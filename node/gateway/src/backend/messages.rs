@@ -7,11 +7,12 @@
 use std::time::Duration;
 
 use carillon_core::command::ModerateMessage;
+use carillon_core::read::PageStart;
 use carillon_core::text::Text;
-use carillon_core::{ConversationId, SLOTS, Seq, Slot, TimestampMs, UserId};
-use carillon_proto::internal::moderated_messages_query::Start;
-use carillon_proto::v1::read_messages_request::Start as RequestedStart;
-use carillon_proto::{internal, v1};
+use carillon_core::{ConversationId, SLOTS, Seq, Slot, SlotRange, TimestampMs, UserId};
+use carillon_proto::v1;
+use carillon_proto::v1::read_messages_request::Start;
+use carillon_routing::query;
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use tokio::time::Instant;
@@ -51,33 +52,28 @@ impl Call {
                 "the reason is empty; say why you read these messages",
             ));
         }
-        let is_forward = matches!(request.start, Some(RequestedStart::AfterSeq(_)));
+        let is_forward = matches!(request.start, Some(Start::AfterSeq(_)));
         let token = if is_forward {
             READ_FORWARD
         } else {
             READ_BACKWARD
         };
         let start = match (token.parse(&request.page_token)?, request.start) {
-            (Some(seq), _) if is_forward => Some(Start::AfterSeq(seq)),
-            (Some(seq), _) | (None, Some(RequestedStart::BeforeSeq(seq))) => {
-                Some(Start::BeforeSeq(seq))
-            }
-            (None, Some(RequestedStart::AfterSeq(seq))) => Some(Start::AfterSeq(seq)),
-            (None, Some(RequestedStart::AroundSeq(seq))) => Some(Start::AroundSeq(seq)),
-            (None, None) => None,
+            (Some(seq), _) if is_forward => PageStart::After(Seq(seq)),
+            (Some(seq), _) | (None, Some(Start::BeforeSeq(seq))) => PageStart::Before(Seq(seq)),
+            (None, Some(Start::AfterSeq(seq))) => PageStart::After(Seq(seq)),
+            (None, Some(Start::AroundSeq(seq))) => PageStart::Around(Seq(seq)),
+            (None, None) => PageStart::Before(Seq(u64::MAX)),
         };
-        let query = internal::ModeratedMessagesQuery {
-            conversation_id: conversation.as_str().to_owned(),
+        let query = query::ModeratedMessages {
+            conversation,
             start,
             limit: page_entries(request.page_size, PAGE_ENTRIES_DEFAULT),
         };
-        let page = self
-            .gateway
-            .query(conversation.slot(), query, self.deadline)
-            .await?;
+        let page = self.gateway.query(query, self.deadline).await?;
         Ok(v1::ReadMessagesResponse {
-            next_page_token: token.after(page.next_seq.as_ref()),
-            messages: page.messages,
+            next_page_token: token.after(page.next.as_ref()),
+            messages: page.items,
         })
     }
 
@@ -183,16 +179,13 @@ impl<'a> SenderDeletion<'a> {
             Some(conversation) => {
                 let mut position =
                     position.unwrap_or_else(|| DeletionPosition::begin(0, conversation.clone()));
-                let query = internal::ModeratedMessagesQuery {
-                    conversation_id: conversation.as_str().to_owned(),
-                    start: Some(Start::BeforeSeq(1)),
+                let query = query::ModeratedMessages {
+                    conversation: conversation.clone(),
+                    start: PageStart::Before(Seq(1)),
                     limit: 1,
                 };
                 // This page is empty. It only fails if the conversation does not exist.
-                self.call
-                    .gateway
-                    .query(conversation.slot(), query, self.call.deadline)
-                    .await?;
+                self.call.gateway.query(query, self.call.deadline).await?;
                 position.conversation = Some(conversation);
                 self.in_conversation(position).await?
             }
@@ -213,7 +206,7 @@ impl<'a> SenderDeletion<'a> {
         loop {
             let (ids, next) = self.conversations_after(&position).await?;
             for id in ids {
-                let begin = DeletionPosition::begin(position.list, ConversationId::parse(id)?);
+                let begin = DeletionPosition::begin(position.list, id);
                 if let Some(paused) = self.in_conversation(begin).await? {
                     return Ok(Some(paused));
                 }
@@ -229,48 +222,42 @@ impl<'a> SenderDeletion<'a> {
     async fn conversations_after(
         &self,
         position: &DeletionPosition,
-    ) -> Result<(Vec<String>, Option<DeletionPosition>), Failure> {
+    ) -> Result<(Vec<ConversationId>, Option<DeletionPosition>), Failure> {
         let (gateway, deadline) = (&self.call.gateway, self.call.deadline);
-        let user_id = self.sender.as_str().to_owned();
-        let after = position.conversation.as_ref();
-        let after_conversation_id = after.map_or("", ConversationId::as_str).to_owned();
+        let user = self.sender.clone();
+        let after = position.conversation.clone();
         let (page, next_list) = if position.list == DeletionPosition::ROWS {
-            let query = internal::ConversationsWithRowQuery {
-                user_id,
-                after_conversation_id,
-            };
-            (
-                gateway.query(self.sender.slot(), query, deadline).await?,
-                None,
-            )
+            let query = query::ConversationsWithRow { user, after };
+            (gateway.query(query, deadline).await?, None)
         } else {
-            let first = after.map_or(Slot(position.list), ConversationId::slot);
+            let first = after
+                .as_ref()
+                .map_or(Slot(position.list), ConversationId::slot);
             let shard = gateway.router.shard_of(first);
             let mut end = first.0 + 1;
             while end < SLOTS && gateway.router.shard_of(Slot(end)) == shard {
                 end += 1;
             }
-            let query = internal::ConversationsWithoutRowQuery {
-                first_slot: first.0.into(),
-                last_slot: (end - 1).into(),
-                user_id,
-                since_ms: self.since.0,
-                after_conversation_id,
+            let last = Slot(end - 1);
+            let query = query::ConversationsWithoutRow {
+                slots: SlotRange { first, last },
+                user,
+                since: self.since,
+                after,
             };
-            (gateway.query(first, query, deadline).await?, Some(end))
+            (gateway.query(query, deadline).await?, Some(end))
         };
-        let next = match page.next_after_conversation_id.as_str() {
-            "" => next_list.map(|list| DeletionPosition {
-                list,
-                ..Default::default()
-            }),
-            id => Some(DeletionPosition {
-                list: position.list,
-                conversation: Some(ConversationId::copied(id)?),
-                ..Default::default()
-            }),
+        let list = if page.next.is_some() {
+            Some(position.list)
+        } else {
+            next_list
         };
-        Ok((page.conversation_ids, next))
+        let next = list.map(|list| DeletionPosition {
+            list,
+            conversation: page.next,
+            ..Default::default()
+        });
+        Ok((page.items, next))
     }
 
     /// Deletes the sender's reactions to messages, except to those in lost segments.
@@ -313,17 +300,14 @@ impl<'a> SenderDeletion<'a> {
         };
         let call = self.call;
         while position.messages_before > 0 || position.reactions_before > 0 {
-            let query = internal::SentSinceQuery {
-                conversation_id: conversation.as_str().to_owned(),
-                user_id: self.sender.as_str().to_owned(),
-                since_ms: self.since.0,
+            let query = query::SentSince {
+                conversation: conversation.clone(),
+                user: self.sender.clone(),
+                since: self.since,
                 messages_before: position.messages_before,
                 reactions_before: position.reactions_before,
             };
-            let page = call
-                .gateway
-                .query(conversation.slot(), query, call.deadline)
-                .await?;
+            let page = call.gateway.query(query, call.deadline).await?;
             self.response.incomplete |= page.ranges_lost > 0;
             self.response.deleted_messages += page.seqs.len() as u32;
             self.delete_reactions(&conversation, page.reacted_seqs)

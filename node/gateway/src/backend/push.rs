@@ -62,7 +62,7 @@ impl Call {
         let users = std::slice::from_ref(&user);
         let known = gateway.live.devices(&user, users, deadline).await?;
         let known = known.into_iter().flat_map(|user| user.devices);
-        let known: Vec<v1::Device> = known.filter_map(|known| known.device).collect();
+        let known: Vec<v1::Device> = known.map(|(device, _)| device).collect();
 
         let (notification, generation) = (test_notification(&user), gateway.history_generation());
         let left = deadline.saturating_duration_since(Instant::now());

@@ -8,8 +8,9 @@ use std::pin::pin;
 use carillon_core::command::ResolveReport;
 use carillon_core::error::CommandError;
 use carillon_core::reports::{ModeratorName, ReportDecision, ReportId};
-use carillon_core::{ConversationId, SlotRange, UserId};
-use carillon_proto::{internal, v1};
+use carillon_core::{ConversationId, MessageId, SlotRange, UserId};
+use carillon_proto::v1;
+use carillon_routing::query;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
 
@@ -68,35 +69,30 @@ impl Call {
         after: Option<u64>,
         limit: usize,
     ) -> Result<(Vec<ReportId>, Option<u64>), Failure> {
-        let ask = |slots: SlotRange| {
-            let query = internal::ReportIdsQuery {
-                first_slot: slots.first.0.into(),
-                last_slot: slots.last.0.into(),
-                resolved: request.resolved,
-                reason: request.reason,
-                conversation_id: request.conversation_id.clone(),
-                user_id: request.user_id.clone(),
-                after_number: after.unwrap_or(0),
-                limit: limit as u32,
+        let ask = |slots| {
+            let query = query::ReportIds {
+                slots,
+                filters: request.clone(),
+                after: MessageId(after.unwrap_or(0)),
+                limit,
             };
-            self.gateway.query(slots.first, query, self.deadline)
+            self.gateway.query(query, self.deadline)
         };
-        let parts = self.gateway.router.ask_all(self.deadline, ask).await?;
-        let ids = parts.iter().flat_map(|part| &part.report_ids);
-        let mut ids: Vec<ReportId> = ids.filter_map(|id| ReportId::parse(id)).collect();
-        let checked_through = parts.iter().filter_map(|part| part.checked_through).min();
+        let parts = self
+            .gateway
+            .router
+            .ask_range(SlotRange::ALL, self.deadline, ask)
+            .await?;
+        let checked_through = parts.iter().filter_map(|part| part.next).min();
+        let mut ids: Vec<_> = parts.into_iter().flat_map(|part| part.items).collect();
         ids.retain(|id| checked_through.is_none_or(|through| id.number.0 <= through));
         ids.sort_unstable();
         Ok((ids, checked_through))
     }
 
     async fn read_report(&self, id: ReportId) -> Result<(ReportId, Option<v1::Report>), Failure> {
-        let query = internal::ReportQuery {
-            slot: id.slot.0.into(),
-            number: id.number.0,
-        };
-        let answer = self.gateway.query(id.slot, query, self.deadline).await?;
-        Ok((id, answer.report))
+        let report = self.gateway.query(query::Report { id }, self.deadline);
+        Ok((id, report.await?))
     }
 
     pub(super) async fn resolve_report(

@@ -10,8 +10,8 @@ use std::pin::pin;
 use carillon_core::names::NameQuery;
 use carillon_core::slots::SLOTS;
 use carillon_core::{ConversationId, Slot, SlotRange};
-use carillon_proto::internal::{self, SearchNamesAnswer, SearchNamesQuery, SearchQuery};
 use carillon_proto::v1;
+use carillon_routing::query::{self, NameIndex, NameSearch, SearchScope, TypedQuery};
 use futures_util::{StreamExt as _, stream};
 use prost::Message;
 use tokio::time::{Duration, Instant, timeout_at};
@@ -21,7 +21,7 @@ use crate::unary::page_token::ACCOUNTS;
 use carillon_base::clock::now;
 use carillon_base::error::Failure;
 use carillon_base::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_DEFAULT};
-use carillon_base::pages::{invalid_page_token, page_entries};
+use carillon_base::pages::{PageRequest, invalid_page_token, page_entries};
 use carillon_base::security::denied;
 use carillon_search::check_name_query;
 
@@ -59,17 +59,6 @@ impl SlotPosition {
     }
 }
 
-/// The parameters of a search for users or groups by name.
-struct NameSearch {
-    words: String,
-    groups: bool,
-    page_size: u32,
-    page_token: String,
-}
-
-/// The results, and the token of the next page.
-type Page<T> = (Vec<T>, String);
-
 impl Call {
     pub(super) async fn search_users(
         &self,
@@ -79,17 +68,14 @@ impl Call {
         if !NameQuery::new(&request.query).is_empty() {
             return self.search_accounts(request).await;
         }
-        let search = NameSearch {
-            words: String::new(),
-            groups: false,
-            page_size: request.page_size,
-            page_token: request.page_token,
+        let query = |slot, page| query::UsersOfSlot {
+            slot,
+            page,
+            now: now(),
         };
-        let id = |user: &v1::User| {
-            let profile = user.profile.as_ref();
-            profile.map_or_else(String::new, |profile| profile.user_id.clone())
-        };
-        let (users, next_page_token) = self.search_names(search, |answer| answer.users, id).await?;
+        let (users, next_page_token) = self
+            .scan_slots(request.page_size, &request.page_token, query)
+            .await?;
         Ok(v1::SearchUsersResponse {
             users,
             next_page_token,
@@ -102,11 +88,13 @@ impl Call {
     ) -> Result<v1::SearchUsersResponse, Failure> {
         let after = ACCOUNTS.parse(&request.page_token)?.unwrap_or_default();
         let limit = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT) as usize;
-        let search = internal::NameSearch {
-            index: internal::NameIndex::Accounts.into(),
+        let search = NameSearch {
+            index: NameIndex::Accounts,
             query: request.query,
-            now_ms: now().0,
-            ..internal::NameSearch::default()
+            user: None,
+            exact: None,
+            now: now(),
+            only_whole_names: false,
         };
         let (hits, next) = self
             .gateway
@@ -123,46 +111,49 @@ impl Call {
         request: v1::SearchGroupsRequest,
     ) -> Result<v1::SearchGroupsResponse, Failure> {
         self.by.may_read_messages().map_err(|why| denied(&why))?;
-        let search = NameSearch {
-            words: request.query,
-            groups: true,
-            page_size: request.page_size,
-            page_token: request.page_token,
+        check_name_query(&request.query)?;
+        let query = |slot, page| query::GroupsOfSlot {
+            slot,
+            page,
+            query: request.query.clone(),
         };
-        let id = |group: &v1::Conversation| group.conversation_id.clone();
-        let results = self.search_names(search, |answer| answer.conversations, id);
-        let (groups, next_page_token) = results.await?;
+        let (groups, next_page_token) = self
+            .scan_slots(request.page_size, &request.page_token, query)
+            .await?;
         Ok(v1::SearchGroupsResponse {
             groups,
             next_page_token,
         })
     }
 
-    async fn search_names<T: Message>(
+    /// Fills a page from one slot after the other. Also returns the token of the next page.
+    async fn scan_slots<Q, K, T>(
         &self,
-        search: NameSearch,
-        items: impl Fn(SearchNamesAnswer) -> Vec<T>,
-        id: impl Fn(&T) -> String,
-    ) -> Result<Page<T>, Failure> {
-        check_name_query(&search.words)?;
-        let limit = page_entries(search.page_size, PAGE_ENTRIES_DEFAULT);
-        let from = SlotPosition::parse(&search.page_token)?;
+        page_size: u32,
+        page_token: &str,
+        query: impl Fn(Slot, PageRequest<K>) -> Q,
+    ) -> Result<(Vec<T>, String), Failure>
+    where
+        Q: TypedQuery<Answer = Vec<(K, T)>>,
+        K: std::str::FromStr + ToString,
+        T: Message,
+    {
+        let limit = page_entries(page_size, PAGE_ENTRIES_DEFAULT) as usize;
+        let from = SlotPosition::parse(page_token)?;
+        let mut after = match from.after_id.as_str() {
+            "" => None,
+            id => Some(id.parse().map_err(|_| invalid_page_token())?),
+        };
         let mut next = from.clone();
         let slots = (from.slot..SLOTS).map(|slot| {
-            let query = SearchNamesQuery {
-                query: search.words.clone(),
-                groups: search.groups,
-                slot: slot.into(),
-                after_id: if slot == from.slot {
-                    from.after_id.clone()
-                } else {
-                    String::new()
-                },
-                limit,
-                now_ms: now().0,
+            // One more result tells whether the slot has a next page.
+            let page = PageRequest {
+                after: after.take(),
+                limit: limit + 1,
             };
+            let query = query(Slot(slot), page);
             async move {
-                let answer = self.gateway.query(Slot(slot), query, self.deadline).await;
+                let answer = self.gateway.query(query, self.deadline).await;
                 answer.map(|answer| (slot, answer))
             }
         });
@@ -185,19 +176,15 @@ impl Call {
                 return Ok((page, String::new()));
             };
             let (slot, answer) = answer?;
-            let more = answer.more;
-            for item in items(answer) {
+            for (id, item) in answer {
                 bytes += item.encoded_len();
-                let is_full = page.len() == limit as usize || bytes > PAGE_BYTES_MAX as usize;
+                let is_full = page.len() == limit || bytes > PAGE_BYTES_MAX as usize;
                 if is_full && !page.is_empty() {
                     return Ok((page, next.token()));
                 }
-                let after_id = id(&item);
+                let after_id = id.to_string();
                 next = SlotPosition { slot, after_id };
                 page.push(item);
-            }
-            if more {
-                return Ok((page, next.token()));
             }
             next = SlotPosition {
                 slot: slot + 1,
@@ -214,30 +201,12 @@ impl Call {
         request: v1::SearchRequest,
     ) -> Result<v1::SearchResponse, Failure> {
         self.by.may_read_messages().map_err(|why| denied(&why))?;
-        let search = self.gateway.search_query(&request)?;
-        let (limit, deadline) = (search.limit, self.deadline);
-        if !request.conversation_id.is_empty() {
-            let conversation = ConversationId::parse(request.conversation_id)?;
-            let query = |_, ids: Vec<ConversationId>| SearchQuery {
-                conversation_ids: ids.iter().map(|id| id.as_str().to_owned()).collect(),
-                ..search.clone()
-            };
-            let ids = [conversation];
-            let results = self
-                .gateway
-                .search(&ids, ConversationId::slot, query, limit, deadline);
-            return results.await;
-        }
-        let query = |first: Slot, slots: Vec<Slot>| SearchQuery {
-            first_slot: first.0.into(),
-            last_slot: slots.last().unwrap_or(&first).0.into(),
-            ..search.clone()
+        let terms = self.gateway.search_terms(&request)?;
+        let scope = match request.conversation_id.as_str() {
+            "" => SearchScope::Slots(SlotRange::ALL),
+            id => SearchScope::Conversations(vec![ConversationId::copied(id)?]),
         };
-        let slots: Vec<Slot> = SlotRange::ALL.slots().collect();
-        let results = self
-            .gateway
-            .search(&slots, |slot| *slot, query, limit, deadline);
-        results.await
+        self.gateway.search(None, scope, terms, self.deadline).await
     }
 }
 

@@ -65,9 +65,8 @@ async fn node_of(streams: &Streams, identity: &Identity) -> Option<NodeId> {
     let users = std::slice::from_ref(user);
     let users = streams.live.devices(user, users, deadline).await.ok()?;
     let mut devices = users.into_iter().flat_map(|user| user.devices);
-    devices.find_map(|known| {
-        let device = known.device?;
+    devices.find_map(|(device, node)| {
         let is_online = device.online && device.device_id == identity.device.as_str();
-        is_online.then_some(NodeId(known.node_id))
+        is_online.then_some(node)
     })
 }

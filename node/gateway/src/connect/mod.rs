@@ -20,9 +20,9 @@ use std::task::{Context, Poll, ready};
 use carillon_auth::caller::Caller;
 use carillon_core::devices::DeviceEvent;
 use carillon_core::{ConversationId, NodeId};
-use carillon_proto::internal;
 use carillon_proto::v1;
 use carillon_proto::v1::server_frame::Frame as ServerFrame;
+use carillon_routing::query;
 use tokio::time::{Instant, Sleep};
 use tonic::{Code, Status};
 
@@ -599,12 +599,11 @@ async fn stored_cursor(
     identity: &Identity,
     deadline: Instant,
 ) -> Result<u64, Failure> {
-    let query = internal::CursorQuery {
-        user_id: identity.user.as_str().to_owned(),
-        device_id: identity.device.as_str().to_owned(),
+    let query = query::Cursor {
+        user: identity.user.clone(),
+        device: identity.device.clone(),
     };
-    let answer = streams.shards.query(identity.user.slot(), query, deadline);
-    Ok(answer.await?.inbox_seq)
+    Ok(streams.shards.query(query, deadline).await?.0)
 }
 
 /// The error for bytes that are not a valid frame.

@@ -4,29 +4,21 @@
 //! Owner of no state.
 
 use carillon_auth::caller::Caller;
-use carillon_base::convert::who;
 use carillon_base::error::Failure;
 use carillon_config::consent::ConsentRules;
 use carillon_core::budget::Expense;
 use carillon_core::command::{CountInvitations, SpendBudget};
 use carillon_core::consent::{Admission, Consent};
 use carillon_core::{ConversationId, UserId};
-use carillon_proto::internal;
 use carillon_routing::first_message::FirstMessageRules;
+use carillon_routing::query;
 use tokio::time::Instant;
 
 use crate::intake::{Actor, Intake};
 
-/// The ids of users, for a query or a response.
+/// The ids of users, for a response.
 pub(crate) fn user_ids(users: &[UserId]) -> Vec<String> {
     users.iter().map(|user| user.as_str().to_owned()).collect()
-}
-
-fn parsed(ids: Vec<String>) -> Result<Vec<UserId>, Failure> {
-    Ok(ids
-        .into_iter()
-        .map(UserId::parse)
-        .collect::<Result<_, _>>()?)
 }
 
 impl Intake {
@@ -73,28 +65,23 @@ impl Intake {
         if !ConsentRules::apply_to(caller) {
             return Ok(None);
         }
-        let ask = |slot, users: Vec<UserId>| {
-            let query = internal::ConsentQuery {
-                actor_id: user.as_str().to_owned(),
-                user_ids: user_ids(&users),
-                default_can_add: who(self.admission.limits.consent.can_add).into(),
+        let ask = |users| {
+            let query = query::Admissions {
+                actor: user.clone(),
+                users,
+                default_can_add: self.admission.limits.consent.can_add,
             };
-            self.shards.query(slot, query, deadline)
+            self.shards.query(query, deadline)
         };
         // Members and users who asked to join cost nothing, and neither does a forbidden call.
         let has_budget = self.admission.limits.consent.budget(caller).is_some();
         let candidates = if has_budget && !is_new {
-            let query = internal::CandidatesQuery {
-                actor_id: user.as_str().to_owned(),
-                conversation_id: group.as_str().to_owned(),
-                user_ids: user_ids(users),
+            let query = query::Candidates {
+                actor: user.clone(),
+                conversation: group.clone(),
+                users: users.to_vec(),
             };
-            parsed(
-                self.shards
-                    .query(group.slot(), query, deadline)
-                    .await?
-                    .user_ids,
-            )?
+            self.shards.query(query, deadline).await?
         } else {
             users.to_vec()
         };
@@ -107,8 +94,8 @@ impl Intake {
             .ask_shards(users, UserId::slot, deadline, ask)
             .await?
         {
-            consent.invite.extend(parsed(answer.invite_ids)?);
-            consent.withhold.extend(parsed(answer.withhold_ids)?);
+            consent.invite.extend(answer.invite);
+            consent.withhold.extend(answer.withhold);
         }
         let mut invitees = candidates;
         invitees.retain(|invitee| consent.admission(invitee) != Admission::Add);

@@ -7,15 +7,15 @@
 use std::sync::Arc;
 
 use carillon_auth::caller::Caller;
-use carillon_base::clock::now;
 use carillon_base::error::Failure;
 use carillon_core::budget::Expense;
 use carillon_core::command::{CreateReport, SpendBudget};
 use carillon_core::reports::{ReportComment, ReportReason, ReportSubject, Statement};
 use carillon_core::{ConversationId, Reply, Seq, UserId};
+use carillon_proto::v1;
 use carillon_proto::v1::filter::Pattern;
-use carillon_proto::{internal, v1};
 use carillon_routing::operation::{CommandSink, OperationError, RequestContext};
+use carillon_routing::query;
 use futures_util::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -229,13 +229,9 @@ impl Intake {
         user: &UserId,
         deadline: Instant,
     ) -> Result<bool, Failure> {
-        let query = internal::UsersQuery {
-            user_ids: vec![user.as_str().to_owned()],
-            now_ms: now().0,
-            ..Default::default()
-        };
-        let mut answer = self.shards.query(user.slot(), query, deadline).await?;
-        let restriction = answer.users.pop().and_then(|found| found.restriction);
+        let query = query::Users::of(vec![user.clone()]);
+        let found = self.shards.query(query, deadline).await?.pop();
+        let restriction = found.and_then(|found| found.restriction);
         Ok(matches!(
             restriction,
             Some(v1::user::Restriction::DeletedAtMs(_))

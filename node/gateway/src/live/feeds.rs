@@ -16,10 +16,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use carillon_base::error::Failure;
-use carillon_core::{ConversationId, Slot, UserId};
+use carillon_core::{Slot, UserId};
+use carillon_proto::v1;
 use carillon_proto::v1::server_frame::Frame;
-use carillon_proto::{internal, v1};
 use carillon_routing::pushes::FeedTopic;
+use carillon_routing::query;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -192,17 +193,15 @@ impl Live {
             // A change of the sources after the query must mark the stream.
             self.set_feed_topics(watch, topics, needed.clone());
         }
-        let query = internal::FeedSourcesQuery {
-            user_id: watch.user.as_str().to_owned(),
-            ..Default::default()
+        let query = query::FeedSources {
+            user: watch.user.clone(),
+            before: None,
+            limit: 0,
+            all_groups: false,
         };
         let deadline = Instant::now() + self.limits.op_timeout;
-        let sources = self
-            .shards
-            .query(watch.user.slot(), query, deadline)
-            .await?;
-        let ids = sources.conversation_ids.into_iter();
-        needed.extend(ids.flat_map(ConversationId::parse).map(FeedTopic::Source));
+        let sources = self.shards.query(query, deadline).await?;
+        needed.extend(sources.conversations.into_iter().map(FeedTopic::Source));
         self.set_feed_topics(watch, topics, needed);
         Ok(())
     }

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use carillon_base::error::{Failure, Reason};
 use carillon_core::command::RoutedCommand;
-use carillon_core::{CommandError, ConversationId, UserId};
-use carillon_proto::internal::ReadCheckQuery;
+use carillon_core::{CommandError, ConversationId, Seq, UserId};
 use carillon_proto::v1::ConversationKind;
 use carillon_routing::operation::CommandResult;
+use carillon_routing::query;
 use tokio::time::Instant;
 
 use crate::live::Live;
@@ -88,13 +88,13 @@ impl Live {
         id: &ConversationId,
         deadline: Instant,
     ) -> Result<bool, Failure> {
-        let query = ReadCheckQuery {
-            user_id: user.as_str().to_owned(),
-            conversation_id: id.as_str().to_owned(),
+        let query = query::ReadCheck {
+            user: user.clone(),
+            conversation: id.clone(),
             // No state has this position, so the answer is from the latest one.
-            read_seq: u64::MAX,
+            read_seq: Seq(u64::MAX),
         };
-        let check = self.shards.query(id.slot(), query, deadline).await?;
+        let check = self.shards.query(query, deadline).await?;
         Ok(check.delivered_through >= check.last_seq)
     }
 

@@ -17,9 +17,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use carillon_core::{ShardId, Slot, UserId};
-use carillon_proto::internal::{self, UserDevices};
 use carillon_proto::v1;
 use carillon_proto::v1::server_frame::Frame;
+use carillon_routing::query::{self, UserDevices};
 use carillon_routing::scatter_gather::in_order;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
@@ -310,14 +310,13 @@ impl Live {
         users: &[UserId],
         deadline: Instant,
     ) -> Result<Vec<UserDevices>, Failure> {
-        let ask = |slot, users: Vec<UserId>| async move {
-            let query = internal::DevicesQuery {
-                user_ids: users.iter().map(|user| user.as_str().to_owned()).collect(),
-                reader_id: reader.as_str().to_owned(),
-                now_ms: now().0,
+        let ask = |users| {
+            let query = query::Devices {
+                users,
+                reader: reader.clone(),
+                now: now(),
             };
-            let answer = self.shards.query(slot, query, deadline).await;
-            answer.map(|answer| answer.users)
+            self.shards.query(query, deadline)
         };
         let answers = self
             .shards
@@ -335,7 +334,7 @@ pub(crate) fn presence(known: UserDevices) -> v1::Presence {
         status: known.status,
         ..Default::default()
     };
-    for device in known.devices.into_iter().filter_map(|known| known.device) {
+    for (device, _) in known.devices {
         presence.last_seen_ms = presence.last_seen_ms.max(device.last_seen_ms);
         if device.online {
             presence.online = true;
@@ -353,23 +352,23 @@ mod tests {
 
     #[test]
     fn user_is_online_when_one_device_is_online() {
-        let device = |platform: &str, last_seen_ms, online| internal::KnownDevice {
-            device: Some(v1::Device {
-                platform: platform.to_owned(),
-                last_seen_ms,
-                online,
-                ..Default::default()
-            }),
-            node_id: 0,
+        let device = |platform: &str, last_seen_ms, online| v1::Device {
+            platform: platform.to_owned(),
+            last_seen_ms,
+            online,
+            ..Default::default()
         };
         let devices = [
             device("web", 5, true),
             device("ios", 9, false),
             device("web", 7, true),
         ];
-        let of = |user_id: &str, devices: &[internal::KnownDevice]| UserDevices {
+        let of = |user_id: &str, devices: &[v1::Device]| UserDevices {
             user_id: user_id.to_owned(),
-            devices: devices.to_vec(),
+            devices: devices
+                .iter()
+                .map(|device| (device.clone(), Default::default()))
+                .collect(),
             ..Default::default()
         };
         let seen = presence(of("alice", &devices));

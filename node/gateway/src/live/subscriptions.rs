@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use carillon_core::{ConversationId, NodeId, ShardId, Slot, UserId};
 use carillon_proto::backoff::Backoff;
-use carillon_proto::internal::{SubscribeQuery, TopicKind, TopicRequest, TopicState};
+use carillon_routing::query::{self, Topic, TopicRequest, TopicState, Topics};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
@@ -52,51 +52,19 @@ const PARTICIPANTS_DELAY: Duration = Duration::from_millis(250);
 /// Maximum number of users in a query for their large groups. Each may have 1,000.
 const LARGE_GROUPS_USERS_MAX: usize = 100;
 
-/// Something that this node needs from the leader of a shard while it has streams for it.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Topic {
-    /// The inbox of a user.
-    Inbox(UserId),
-    /// The list of a user's large groups. It is only read: the inbox reports changes.
-    LargeGroups(UserId),
-    /// The timeline of a large group or a room.
-    Timeline(ConversationId),
-    /// The presence of a user.
-    Presence(UserId),
-    /// The revisions, live messages and ephemeral events of a conversation.
-    Watchers(ConversationId),
-    /// A part of a watched feed.
-    Feed(FeedTopic),
-}
+/// The kind of the topics whose queries are shorter.
+const LARGE_GROUPS: &str = "large groups";
 
-impl Topic {
-    fn kind(&self) -> TopicKind {
-        match self {
-            Topic::Inbox(_) => TopicKind::Inbox,
-            Topic::LargeGroups(_) => TopicKind::LargeGroups,
-            Topic::Timeline(_) => TopicKind::Timeline,
-            Topic::Presence(_) => TopicKind::Presence,
-            Topic::Watchers(_) => TopicKind::Watchers,
-            Topic::Feed(FeedTopic::User(_)) => TopicKind::Feed,
-            Topic::Feed(FeedTopic::Source(_)) => TopicKind::FeedSource,
-        }
-    }
-
-    fn slot(&self) -> Slot {
-        match self {
-            Topic::Inbox(user) | Topic::LargeGroups(user) | Topic::Presence(user) => user.slot(),
-            Topic::Timeline(id) | Topic::Watchers(id) => id.slot(),
-            Topic::Feed(topic) => Slot::of(topic.id().as_bytes()),
-        }
-    }
-
-    fn id(&self) -> String {
-        let id = match self {
-            Topic::Inbox(user) | Topic::LargeGroups(user) | Topic::Presence(user) => user.as_str(),
-            Topic::Timeline(id) | Topic::Watchers(id) => id.as_str(),
-            Topic::Feed(topic) => topic.id(),
-        };
-        id.to_owned()
+/// The name of a topic's kind. Each kind has its own queries, so that it delays no other.
+fn kind(topic: &Topic) -> &'static str {
+    match topic {
+        Topic::Inbox(_) => "inbox",
+        Topic::LargeGroups(_) => LARGE_GROUPS,
+        Topic::Timeline(_) => "timeline",
+        Topic::Presence(_) => "presence",
+        Topic::Watchers(_) => "watchers",
+        Topic::Feed(FeedTopic::User(_)) => "feed",
+        Topic::Feed(FeedTopic::Source(_)) => "feed source",
     }
 }
 
@@ -124,7 +92,7 @@ struct PendingChanges {
 }
 
 /// The task that reports the topics of one kind to one shard.
-type Task = (TopicKind, ShardId);
+type Task = (&'static str, ShardId);
 
 /// Subscribes this node to topics at the leaders of their shards.
 pub(crate) struct Subscriptions {
@@ -174,14 +142,6 @@ struct Batch {
     needed: Vec<NeededTopic>,
     ended: Vec<Topic>,
     leader_changed: Arc<Notify>,
-}
-
-impl Batch {
-    /// A slot of the shard that has the topics; `None` if there are none.
-    fn slot(&self) -> Option<Slot> {
-        let needed = self.needed.iter().map(|needed| &needed.topic);
-        needed.chain(&self.ended).next().map(Topic::slot)
-    }
 }
 
 impl Subscriptions {
@@ -394,7 +354,7 @@ impl Subscriptions {
     }
 
     fn enqueue(&self, topic: Topic, change: PendingChange) {
-        let task = (topic.kind(), self.router.shard_of(topic.slot()));
+        let task = (kind(&topic), self.router.shard_of(topic.slot()));
         let mut tasks = self.tasks.lock();
         let mut idle = false;
         let pending = tasks.entry(task).or_insert_with(|| {
@@ -416,10 +376,10 @@ impl Subscriptions {
             let Some(batch) = self.next_batch(task) else {
                 return;
             };
-            let Some(slot) = batch.slot() else {
+            if batch.needed.is_empty() && batch.ended.is_empty() {
                 continue;
-            };
-            match self.send(task.0, slot, &batch).await {
+            }
+            match self.send(&batch).await {
                 Ok(states) => {
                     backoff.reset();
                     self.apply_answer(batch, states);
@@ -452,7 +412,7 @@ impl Subscriptions {
     /// Takes the next batch of marked topics. Returns `None` and ends the task if none is marked.
     fn next_batch(&self, task: Task) -> Option<Batch> {
         let topics_max = match task.0 {
-            TopicKind::LargeGroups => LARGE_GROUPS_USERS_MAX,
+            LARGE_GROUPS => LARGE_GROUPS_USERS_MAX,
             _ => SUBSCRIBE_TOPICS_MAX,
         };
         let (marked, leader_changed) = {
@@ -516,17 +476,12 @@ impl Subscriptions {
         is_needed.then_some(Details::None)
     }
 
-    async fn send(
-        &self,
-        kind: TopicKind,
-        slot: Slot,
-        batch: &Batch,
-    ) -> Result<Vec<TopicState>, OperationError> {
+    async fn send(&self, batch: &Batch) -> Result<Vec<TopicState>, OperationError> {
         let topics = batch.needed.iter().map(|needed| {
             let (users, participant_count) = needed.details.users();
             TopicRequest {
-                id: needed.topic.id(),
-                user_ids: users.iter().map(|user| user.as_str().to_owned()).collect(),
+                topic: needed.topic.clone(),
+                users: users.to_vec(),
                 participant_count,
                 live_user_count: match &needed.details {
                     Details::Watchers(request) => request.live_count,
@@ -534,15 +489,16 @@ impl Subscriptions {
                 },
             }
         });
-        let subscribe = SubscribeQuery {
-            node_id: self.node.0,
-            kind: kind.into(),
-            topics: topics.collect(),
-            ended_ids: batch.ended.iter().map(Topic::id).collect(),
+        let subscribe = query::Subscribe {
+            node: self.node,
+            topics: Topics {
+                needed: topics.collect(),
+                ended: batch.ended.clone(),
+            },
         };
         let deadline = Instant::now() + QUERY_TIMEOUT;
-        match self.router.query(slot, subscribe, deadline).await? {
-            Ok(answer) if answer.topics.len() == batch.needed.len() => Ok(answer.topics),
+        match self.router.query(subscribe, deadline).await? {
+            Ok(states) if states.len() == batch.needed.len() => Ok(states),
             other => Err(OperationError::unexpected_answer("a subscription", other)),
         }
     }
@@ -551,11 +507,7 @@ impl Subscriptions {
         for (needed, state) in batch.needed.into_iter().zip(states) {
             match needed.topic {
                 Topic::Inbox(user) => self.on_inbox_state(user, needed.change, &state),
-                Topic::LargeGroups(user) => {
-                    let ids = state.large_group_ids.into_iter();
-                    let groups = ids.filter_map(|id| ConversationId::parse(id).ok());
-                    self.set_large_groups(&user, groups.collect());
-                }
+                Topic::LargeGroups(user) => self.set_large_groups(&user, state.large_groups),
                 Topic::Timeline(id) => {
                     if let Details::Timeline(request) = &needed.details
                         && self.timelines.apply_answer(&id, request, &state)

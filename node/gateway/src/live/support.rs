@@ -68,7 +68,7 @@ impl Live {
         watch.mark(false);
         while watch.marked().await {
             let read = ClientRead {
-                user_id: watch.user.as_str().to_owned(),
+                user: watch.user.clone(),
                 request: v1::ListSupportConversationsRequest {
                     team_id: team.as_str().to_owned(),
                     page_size: 1,
@@ -76,7 +76,7 @@ impl Live {
                 },
             };
             let deadline = Instant::now() + self.limits.op_timeout;
-            let is_member = match self.shards.query(team.slot(), read, deadline).await {
+            let is_member = match self.shards.query(read, deadline).await {
                 Ok(_) => true,
                 Err(failure) if failure.reason == Reason::ConversationNotFound => break,
                 Err(failure) => {

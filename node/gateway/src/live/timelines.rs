@@ -21,8 +21,8 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use carillon_base::concealment::ConcealedEntry;
 use carillon_core::{ConversationId, Seq, Slot, UserId};
-use carillon_proto::internal::TopicState;
 use carillon_proto::v1;
+use carillon_routing::query::TopicState;
 use parking_lot::Mutex;
 use prost::Message as _;
 

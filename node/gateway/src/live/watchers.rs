@@ -21,12 +21,13 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use carillon_base::limits::UNCROWDED_WATCHERS_MAX;
+use carillon_core::annotations::Revision;
 use carillon_core::ids::Slot;
 use carillon_core::{ConversationId, UserId};
-use carillon_proto::internal::{self, ChangesAnswer, ChangesQuery, WatcherView};
 use carillon_proto::v1::MessagesUpdated;
 use carillon_proto::v1::server_frame::Frame;
 use carillon_routing::pushes::{LiveMessage, RevisionUpdate};
+use carillon_routing::query::{self, ChangesAnswer, WatcherView};
 use carillon_routing::router::Router;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -371,18 +372,17 @@ impl Watchers {
         after: Option<u64>,
         watchers: &[(UserId, Watcher)],
     ) -> Option<ChangesAnswer> {
-        let watchers = watchers.iter().map(|(user, watcher)| internal::Watcher {
-            user_id: user.as_str().to_owned(),
-            has_reacted: watcher.reacted_after.is_some(),
-        });
-        let query = ChangesQuery {
-            conversation_id: id.as_str().to_owned(),
-            after_revision: after,
+        let watchers = watchers
+            .iter()
+            .map(|(user, watcher)| (user.clone(), watcher.reacted_after.is_some()));
+        let query = query::Changes {
+            conversation: id.clone(),
+            after: after.map(Revision),
             watchers: watchers.collect(),
         };
         match self
             .router
-            .query(id.slot(), query, Instant::now() + QUERY_TIMEOUT)
+            .query(query, Instant::now() + QUERY_TIMEOUT)
             .await
         {
             Ok(Ok(answer)) => Some(answer),

@@ -4,9 +4,9 @@
 use carillon_core::annotations::Annotation;
 use carillon_core::command::AnnotateMessage;
 use carillon_core::{ConversationId, Seq, UserId};
-use carillon_proto::internal;
 use carillon_proto::v1;
 use carillon_proto::v1::annotation_change::Change;
+use carillon_routing::query;
 
 use crate::intake::emoji::reaction;
 use crate::unary::Call;
@@ -132,28 +132,24 @@ impl Call {
         request: v1::ListReceiptsRequest,
     ) -> Result<v1::ListReceiptsResponse, Failure> {
         let conversation = ConversationId::copied(&request.conversation_id)?;
-        RECEIPTS.parse(&request.page_token)?;
-        let blockers = internal::BlockersQuery {
-            user_id: self.user_id(),
+        let user = self.user.clone();
+        let query = query::Receipts {
+            user: user.clone(),
+            conversation: conversation.clone(),
+            seq: Seq(request.seq),
+            page: RECEIPTS.page(request.page_size, &request.page_token)?,
+            blockers: self.query(query::Blockers { user }).await?,
         };
-        let query = internal::ReceiptsQuery {
-            blockers: Some(self.query(self.user.slot(), blockers).await?),
-            user_id: self.user_id(),
-            request: Some(request),
-        };
-        let mut page = self.query(conversation.slot(), query).await?;
+        let mut page = self.query(query).await?;
         if conversation.is_direct()
             && let Some(receipt) = page.receipts.first_mut()
         {
-            let query = internal::DeliveredQuery {
-                user_id: receipt.user_id.clone(),
-                conversation_id: conversation.as_str().to_owned(),
-                reader_id: self.user_id(),
+            let query = query::Delivered {
+                user: UserId::copied(&receipt.user_id)?,
+                conversation,
+                reader: self.user.clone(),
             };
-            let delivered = self
-                .query(UserId::copied(&receipt.user_id)?.slot(), query)
-                .await?;
-            receipt.delivered_seq = delivered.seq.max(receipt.read_seq);
+            receipt.delivered_seq = self.query(query).await?.0.max(receipt.read_seq);
         }
         Ok(page)
     }

@@ -6,8 +6,8 @@ use carillon_core::files::Holder;
 use carillon_core::records::ConversationKind;
 use carillon_core::settings::{GroupPermission, HistoryVisibility, JoinRule, SettingsChange};
 use carillon_core::{ConversationId, ConversationName, RequestId, UserId};
-use carillon_proto::internal::{self};
 use carillon_proto::v1;
+use carillon_routing::query;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::intake::consent::user_ids;
@@ -105,14 +105,13 @@ impl Call {
         self,
         request: v1::GetConversationRequest,
     ) -> Result<v1::GetConversationResponse, Failure> {
-        let id = ConversationId::parse(request.conversation_id)?;
-        let query = internal::ConversationQuery {
-            user_id: self.user_id(),
-            conversation_id: id.as_str().to_owned(),
+        let query = query::Conversation {
+            user: self.user.clone(),
+            conversation: ConversationId::parse(request.conversation_id)?,
             with_invitations: true,
         };
         let message_change_window_ms = Some(self.change_window_ms());
-        let conversation = self.query(id.slot(), query).await?;
+        let conversation = self.query(query).await?;
         Ok(v1::GetConversationResponse {
             conversation: Some(conversation),
             message_change_window_ms,

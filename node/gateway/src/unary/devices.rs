@@ -21,7 +21,7 @@ impl Call {
         let own = own.await?;
         let devices = own.into_iter().flat_map(|user| user.devices);
         Ok(v1::ListDevicesResponse {
-            devices: devices.filter_map(|known| known.device).collect(),
+            devices: devices.map(|(device, _)| device).collect(),
         })
     }
 

@@ -6,11 +6,10 @@
 //! message is either in the inbox or not, and the page token has a position for each. So no message is
 //! repeated or left out.
 
-use carillon_core::Slot;
-use carillon_proto::internal::{self, FeedMessage, MessageRef};
+use carillon_core::{ConversationId, MessageId, Page};
 use carillon_proto::v1;
+use carillon_routing::query::{self, FeedMessage, InboxRef, MessageRef};
 use carillon_routing::resolve::ResolvedMessages;
-use prost::Message as _;
 
 use crate::unary::Call;
 use crate::unary::page_token::{FEED, FeedPosition};
@@ -59,10 +58,7 @@ impl Call {
         let (messages, next) = page(before, groups, inbox, limit as usize);
         Ok(v1::ListFeedResponse {
             next_page_token: FEED.after(next.as_ref()),
-            messages: messages
-                .into_iter()
-                .filter_map(|entry| entry.message)
-                .collect(),
+            messages: messages.into_iter().map(|entry| entry.message).collect(),
         })
     }
 
@@ -79,7 +75,7 @@ impl Call {
             if missing == 0 || groups.rest_before == 0 {
                 break;
             }
-            let bytes: usize = groups.messages.iter().map(FeedMessage::encoded_len).sum();
+            let bytes: usize = groups.messages.iter().map(FeedMessage::bytes).sum();
             if bytes > PAGE_BYTES_MAX as usize / 2 {
                 break;
             }
@@ -97,35 +93,38 @@ impl Call {
         limit: u32,
         all_groups: bool,
     ) -> Result<Groups, Failure> {
-        let query = internal::FeedSourcesQuery {
-            user_id: self.user_id(),
-            before_message_id,
+        let before = (before_message_id > 0).then_some(MessageId(before_message_id));
+        let query = query::FeedSources {
+            user: self.user.clone(),
+            before,
             limit,
             all_groups,
         };
-        let sources = self.query(self.user.slot(), query).await?;
-        let floor_message_id = sources.floor_message_id;
-        let ask = |slot, conversation_ids| async move {
-            let query = internal::FeedQuery {
-                user_id: self.user_id(),
-                conversation_ids,
-                before_message_id,
+        let sources = self.query(query).await?;
+        let ask = |conversations| {
+            self.query(query::Feed {
+                user: self.user.clone(),
+                conversations,
+                before,
+                floor: sources.floor,
                 limit,
                 all_groups,
-                floor_message_id,
-            };
-            self.query(slot, query).await
+            })
         };
-        let gateway = &self.gateway;
-        let slot_of = |id: &String| Slot::of(id.as_bytes());
-        let answers = gateway
+        let answers = self
+            .gateway
             .router
-            .ask_shards(&sources.conversation_ids, slot_of, self.deadline, ask)
+            .ask_shards(
+                &sources.conversations,
+                ConversationId::slot,
+                self.deadline,
+                ask,
+            )
             .await?;
         let parts = answers.into_iter().map(|(_, part)| part);
         Ok(merge(
             parts.collect(),
-            floor_message_id,
+            sources.floor.0,
             limit as usize,
             PAGE_BYTES_MAX as usize,
         ))
@@ -148,7 +147,7 @@ impl Call {
             }
             let after = inbox.rest_before.saturating_sub(u64::from(limit) + 1);
             let page = self.inbox_entries(after, limit).await?;
-            let is_wanted = |entry: &internal::InboxRef| entry.inbox_seq < inbox.rest_before;
+            let is_wanted = |entry: &InboxRef| entry.inbox_seq < inbox.rest_before;
             let entries = page.entries.into_iter().filter(is_wanted).rev();
             let (positions, refs): (Vec<u64>, Vec<MessageRef>) = entries
                 .filter_map(|entry| Some((entry.inbox_seq, entry.message?)))
@@ -164,19 +163,19 @@ impl Call {
                 None if after <= page.expired_through => 0,
                 None => after + 1,
             };
-            let found = messages
-                .into_iter()
-                .zip(message_ids)
-                .map(|(message, message_id)| FeedMessage {
-                    message_id,
-                    message,
-                });
-            let shown = positions.into_iter().zip(found);
-            inbox.messages.extend(shown.filter(|(_, one)| {
-                one.message
-                    .as_ref()
-                    .is_some_and(|message| message.content().is_some())
-            }));
+            for ((position, message), message_id) in
+                positions.into_iter().zip(messages).zip(message_ids)
+            {
+                if let Some(message) = message.filter(|message| message.content().is_some()) {
+                    inbox.messages.push((
+                        position,
+                        FeedMessage {
+                            message_id,
+                            message,
+                        },
+                    ));
+                }
+            }
             if is_cut {
                 break;
             }
@@ -185,19 +184,6 @@ impl Call {
             inbox.rest_before = 0;
         }
         Ok(inbox)
-    }
-
-    async fn inbox_entries(
-        &self,
-        after_inbox_seq: u64,
-        limit: u32,
-    ) -> Result<internal::InboxAnswer, Failure> {
-        let query = internal::InboxQuery {
-            user_id: self.user_id(),
-            after_inbox_seq,
-            limit,
-        };
-        self.query(self.user.slot(), query).await
     }
 }
 
@@ -226,7 +212,7 @@ fn page(
         } else {
             in_groups.peek()
         };
-        bytes += next.map_or(0, prost::Message::encoded_len);
+        bytes += next.map_or(0, FeedMessage::bytes);
         if bytes > PAGE_BYTES_MAX as usize && !messages.is_empty() {
             break;
         }
@@ -257,14 +243,14 @@ fn page(
 
 /// Merges the newest messages of the shards, which have none before `floor`. The result ends where the
 /// first incomplete part ends.
-fn merge(parts: Vec<internal::FeedAnswer>, floor: u64, limit: usize, bytes_max: usize) -> Groups {
-    let rests = parts.iter().map(|part| part.rest_before);
+fn merge(parts: Vec<Page<FeedMessage, u64>>, floor: u64, limit: usize, bytes_max: usize) -> Groups {
+    let rests = parts.iter().filter_map(|part| part.next);
     let complete_from = rests.fold(floor, u64::max);
-    let mut messages: Vec<_> = parts.into_iter().flat_map(|part| part.messages).collect();
+    let mut messages: Vec<_> = parts.into_iter().flat_map(|part| part.items).collect();
     messages.sort_unstable_by_key(|message| std::cmp::Reverse(message.message_id));
     let mut bytes = 0;
     let mut fits = |(position, message): (usize, &FeedMessage)| {
-        bytes += message.encoded_len();
+        bytes += message.bytes();
         message.message_id >= complete_from
             && position < limit
             && (bytes <= bytes_max || position == 0)
@@ -289,14 +275,17 @@ mod tests {
     fn message(id: u64) -> FeedMessage {
         FeedMessage {
             message_id: id,
-            ..Default::default()
+            message: v1::Message {
+                seq: 1,
+                ..Default::default()
+            },
         }
     }
 
-    fn part(ids: &[u64], rest_before: u64) -> internal::FeedAnswer {
-        internal::FeedAnswer {
-            messages: ids.iter().copied().map(message).collect(),
-            rest_before,
+    fn part(ids: &[u64], rest_before: u64) -> Page<FeedMessage, u64> {
+        Page {
+            items: ids.iter().copied().map(message).collect(),
+            next: (rest_before > 0).then_some(rest_before),
         }
     }
 

@@ -3,7 +3,6 @@
 //! The author's shard decides, and its fan-out tells the shards of the followers. A call that adds a
 //! follower, and `Unfollow`, do not wait for that: they also write the result to the follower's shard.
 
-use bytes::Bytes;
 use carillon_auth::caller::Caller;
 use carillon_base::convert::conversation;
 use carillon_base::error::{Failure, Reason};
@@ -11,10 +10,11 @@ use carillon_base::limits::PAGE_ENTRIES_MAX;
 use carillon_core::UserId;
 use carillon_core::command::{ChangeFollowers, UpdateFollow};
 use carillon_core::feeds::{FOLLOWS_MAX, FollowersChange};
-use carillon_core::records::{FollowRecord, FollowState, Record as _};
+use carillon_core::records::FollowState;
 use carillon_core::reply::GroupChanged;
 use carillon_core::settings::{JoinRule, SettingsChange};
-use carillon_proto::{internal, v1};
+use carillon_proto::v1;
+use carillon_routing::query::{self, AuthorAnswer};
 use futures_util::future::try_join_all;
 
 use crate::intake::consent::user_ids;
@@ -33,7 +33,7 @@ impl Call {
         let follows = self.author(&self.user).await?.follows;
         if follows >= FOLLOWS_MAX {
             // A retry of the last follow must succeed.
-            let known = self.author(&author).await?.author.unwrap_or_default();
+            let known = self.author(&author).await?.author;
             if known.state() == v1::FollowState::Unspecified {
                 let (max, actual) = (u64::from(FOLLOWS_MAX), u64::from(follows) + 1);
                 return Err(Failure::quota_reached("follows_max", max, actual));
@@ -85,7 +85,7 @@ impl Call {
         self,
         request: v1::GetAuthorRequest,
     ) -> Result<v1::GetAuthorResponse, Failure> {
-        let author = self.author(&UserId::parse(request.user_id)?).await?.author;
+        let author = Some(self.author(&UserId::parse(request.user_id)?).await?.author);
         Ok(v1::GetAuthorResponse { author })
     }
 
@@ -151,19 +151,18 @@ impl Call {
         users: Vec<UserId>,
     ) -> Result<GroupChanged, Failure> {
         let reply = self.change_followers(change).await?;
-        let query = internal::AuthorQuery {
-            user_id: self.user_id(),
-            reader_id: self.user_id(),
-            follower_ids: user_ids(&users),
+        let query = query::Author {
+            user: self.user.clone(),
+            reader: self.user.clone(),
+            followers: users.clone(),
         };
-        let answer = self.query(self.user.slot(), query).await?;
+        let answer = self.query(query).await?;
         let mut commands = Vec::with_capacity(users.len());
-        for (user, encoded) in users.into_iter().zip(&answer.follower_records) {
-            let (author, record) = (self.user.clone(), follow_record(encoded)?);
+        for (user, record) in users.into_iter().zip(answer.follower_records) {
             if record.state == FollowState::Following {
                 commands.push(UpdateFollow {
                     user,
-                    author,
+                    author: self.user.clone(),
                     record,
                 });
             }
@@ -184,13 +183,13 @@ impl Call {
         Ok(user)
     }
 
-    async fn author(&self, author: &UserId) -> Result<internal::AuthorAnswer, Failure> {
-        let query = internal::AuthorQuery {
-            user_id: author.as_str().to_owned(),
-            reader_id: self.user_id(),
-            follower_ids: Vec::new(),
+    async fn author(&self, author: &UserId) -> Result<AuthorAnswer, Failure> {
+        let query = query::Author {
+            user: author.clone(),
+            reader: self.user.clone(),
+            followers: Vec::new(),
         };
-        self.query(author.slot(), query).await
+        self.query(query).await
     }
 
     /// Changes the followers of the caller.
@@ -211,13 +210,9 @@ impl Call {
         let command = UpdateFollow {
             user: self.user.clone(),
             author: command.author,
-            record: follow_record(&answer.follow)?,
+            record: answer.follow,
         };
         self.execute(&command).await?;
-        Ok(answer.author)
+        Ok(Some(answer.author))
     }
-}
-
-fn follow_record(encoded: &Bytes) -> Result<FollowRecord, Failure> {
-    FollowRecord::decode(encoded).map_err(|error| Failure::internal(error.to_string()))
 }

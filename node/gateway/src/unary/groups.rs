@@ -12,8 +12,8 @@ use carillon_proto::v1;
 use carillon_proto::v1::update_member_request::Change;
 
 use crate::accounts::attributes;
-use crate::now_ms;
 use crate::unary::Call;
+use carillon_base::clock::now;
 use carillon_base::convert::conversation;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::{BAN_SECONDS_MAX, MUTE_SECONDS_MAX, SLOW_MODE_SECONDS_MAX, text};
@@ -117,7 +117,7 @@ fn end_after(seconds: u32, limit: &'static str, max: u32) -> Result<Option<Times
     if seconds > max {
         return Err(Failure::argument_limit(limit, max.into(), seconds.into()));
     }
-    let until_ms = now_ms() + i64::from(seconds) * MS_PER_SECOND;
+    let until_ms = now().0 + i64::from(seconds) * MS_PER_SECOND;
     Ok((seconds > 0).then_some(TimestampMs(until_ms)))
 }
 

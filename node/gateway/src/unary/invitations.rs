@@ -1,30 +1,33 @@
 //! `CreateInviteCode` and `DeleteInviteCode`, and the invitations that a block declines.
 
+use carillon_base::clock::now;
 use carillon_base::error::Failure;
 use carillon_base::limits::{PAGE_ENTRIES_MAX, text};
 use carillon_core::command::{DeclineInvitation, SetInviteCode};
-use carillon_core::{ConversationId, UserId};
-use carillon_proto::{internal, v1};
+use carillon_core::read::RowFilter;
+use carillon_core::{ConversationId, Seq, UserId};
+use carillon_proto::v1;
+use carillon_routing::query;
 
-use crate::now_ms;
 use crate::unary::Call;
 
 impl Call {
     /// Declines the caller's invitations from one user, who sees an ordinary decline.
     pub(super) async fn decline_invitations_from(&self, inviter: &UserId) -> Result<(), Failure> {
-        let mut query = internal::ConversationListQuery {
-            user_id: self.user_id(),
-            page_size: PAGE_ENTRIES_MAX,
-            filter: v1::ConversationFilter::Invitations.into(),
-            now_ms: now_ms(),
-            ..Default::default()
+        let mut query = query::ConversationList {
+            user: self.user.clone(),
+            filter: RowFilter::Invitations,
+            after: None,
+            limit: PAGE_ENTRIES_MAX,
+            now: now(),
+            summaries: Default::default(),
         };
         loop {
-            let list = self.query(self.user.slot(), query.clone()).await?;
-            let refs = list.rows.iter().map(|row| internal::MessageRef {
-                conversation_id: row.conversation_id.clone(),
-                seq: 0,
-            });
+            let list = self.query(query.clone()).await?;
+            let refs = list
+                .rows
+                .iter()
+                .map(|row| (row.conversation.clone(), Seq(0)));
             let shown = self.reader().previews(&refs.collect::<Vec<_>>()).await?;
             for (id, group) in shown.conversations {
                 if group.inviter_id == inviter.as_str() {
@@ -39,11 +42,7 @@ impl Call {
             let Some(last) = list.rows.last().filter(|_| list.more) else {
                 return Ok(());
             };
-            query.after_pinned = last.state.as_ref().is_some_and(|state| state.pinned);
-            query.after_last_at_ms = Some(last.last_at_ms);
-            query
-                .after_conversation_id
-                .clone_from(&last.conversation_id);
+            query.after = Some(last.cursor());
         }
     }
 

@@ -1,8 +1,9 @@
 //! `JoinConversation` and `RejectJoinRequests`: users who join a group or ask to join it.
 
+use carillon_core::ConversationId;
 use carillon_core::command::{EndGrants, JoinGroup, RejectJoinRequests};
-use carillon_core::{ConversationId, UserId};
-use carillon_proto::{internal, v1};
+use carillon_proto::v1;
+use carillon_routing::query;
 
 use crate::unary::Call;
 use crate::unary::members::{admit_members, named_users};
@@ -32,14 +33,12 @@ impl Call {
     /// are banned or deleted. The group's shard does not know that. The call fails if their shards do
     /// not answer.
     async fn end_grants_of_banned_users(&self, join: &JoinGroup) -> Result<(), Failure> {
-        let query = internal::GrantorsQuery {
-            user_id: self.user_id(),
-            conversation_id: join.conversation.as_str().to_owned(),
+        let query = query::Grantors {
+            user: self.user.clone(),
+            conversation: join.conversation.clone(),
             invite_code: join.invite_code.as_str().to_owned(),
         };
-        let answer = self.query(join.conversation.slot(), query).await?;
-        let grantors = answer.user_ids.into_iter().map(UserId::parse);
-        let grantors: Vec<UserId> = grantors.collect::<Result<_, _>>()?;
+        let grantors = self.query(query).await?;
         if grantors.is_empty() {
             return Ok(());
         }

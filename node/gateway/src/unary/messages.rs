@@ -1,9 +1,9 @@
 //! `SendMessage` and `ListMessages`.
 
 use carillon_core::ConversationId;
-use carillon_proto::internal;
 use carillon_proto::v1;
 use carillon_proto::v1::list_messages_request::Start;
+use carillon_routing::query;
 use carillon_routing::router::SendPriority;
 use tokio::time::Instant;
 
@@ -54,17 +54,17 @@ impl Call {
         self,
         mut request: v1::ListMessagesRequest,
     ) -> Result<v1::ListMessagesResponse, Failure> {
-        let conversation = ConversationId::copied(&request.conversation_id)?;
+        let conversation = ConversationId::parse(std::mem::take(&mut request.conversation_id))?;
         let order = prepare(&mut request)?;
-        let query = internal::MessagesQuery {
-            user_id: self.user_id(),
-            request: Some(request),
+        let query = query::Messages {
+            user: self.user.clone(),
+            conversation,
+            request,
         };
         let generation = self.gateway.history_generation();
-        let answer = self.query(conversation.slot(), query).await?;
-        let mut page = answer.page.unwrap_or_default();
+        let (mut page, next) = self.query(query).await?;
         page.history_generation = generation;
-        page.next_page_token = order.token().after(answer.next.as_ref());
+        page.next_page_token = order.token().after(next.as_ref());
         let senders = page
             .messages
             .iter()

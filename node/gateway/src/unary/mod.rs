@@ -33,14 +33,13 @@ mod state;
 mod support;
 mod sync;
 
-use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use carillon_auth::caller::Caller;
+use carillon_core::UserId;
 use carillon_core::command::RoutedCommand;
-use carillon_core::{Slot, UserId};
 use carillon_proto::requests::ClientRequest;
 use carillon_proto::v1::chat_server::Chat;
 use carillon_proto::{USER_METADATA_KEY, v1};
@@ -176,22 +175,22 @@ impl Call {
         self.gateway.execute(command, self.deadline).await
     }
 
-    /// Queries the shard that owns `slot`. A rejection becomes an error.
-    async fn query<Q: TypedQuery>(&self, slot: Slot, query: Q) -> Result<Q::Answer, Failure> {
-        self.gateway.query(slot, query, self.deadline).await
+    /// Queries a shard. A rejection becomes an error.
+    fn query<Q: TypedQuery>(&self, query: Q) -> impl Future<Output = Result<Q::Answer, Failure>> {
+        self.gateway.query(query, self.deadline)
     }
 
     /// Passes a client's request to the one shard that answers it.
     async fn read<R>(&self, request: R) -> Result<<ClientRead<R> as TypedQuery>::Answer, Failure>
     where
-        R: Message + Debug + Default,
         ClientRead<R>: CheckedRead,
     {
         let read = ClientRead {
-            user_id: self.user_id(),
+            user: self.user.clone(),
             request,
         };
-        self.query(read.checked_slot()?, read).await
+        read.check()?;
+        self.query(read).await
     }
 
     /// A reader of messages for the caller.
@@ -210,10 +209,6 @@ impl Call {
             caller: &self.caller,
             user: &self.user,
         }
-    }
-
-    fn user_id(&self) -> String {
-        self.user.as_str().to_owned()
     }
 }
 

@@ -7,9 +7,9 @@ use carillon_base::error::Failure;
 use carillon_base::limits::{PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX};
 use carillon_base::pages::page_entries;
 use carillon_core::names::NameQuery;
-use carillon_core::{ConversationId, Slot, UserId};
-use carillon_proto::internal::{self, NameIndex, NameSearch};
+use carillon_core::{ConversationId, UserId};
 use carillon_proto::v1;
+use carillon_routing::query::{self, MembersByIdAnswer, NameIndex, NameSearch};
 use carillon_search::check_name_query;
 
 use crate::admission::work::{self, FOUND_PROFILE_PRICE};
@@ -31,7 +31,8 @@ impl Call {
         self,
         request: v1::SearchProfilesRequest,
     ) -> Result<v1::SearchProfilesResponse, Failure> {
-        let search = self.name_search(NameIndex::Profiles, request.query)?;
+        let by_default = self.gateway.limits.consent.searchable;
+        let search = self.name_search(NameIndex::Profiles { by_default }, request.query)?;
         let after = PROFILES.parse(&request.page_token)?;
         let (profiles, next) = if NameQuery::new(&search.query).is_specific() {
             self.find_users(&search, after, results(request.page_size))
@@ -71,10 +72,7 @@ impl Call {
             return self.read(request).await;
         }
         let group = ConversationId::copied(&request.conversation_id)?;
-        let search = NameSearch {
-            conversation_id: request.conversation_id.clone(),
-            ..self.name_search(NameIndex::Members, request.query.clone())?
-        };
+        let search = self.name_search(NameIndex::Members(group.clone()), request.query.clone())?;
         let limit = page_entries(request.page_size, PAGE_ENTRIES_DEFAULT) as usize;
         // A search continues in the way in which it began, also if the group changes its size.
         let Ok(after) = MEMBERS_BY_NAME.parse(&request.page_token) else {
@@ -87,8 +85,11 @@ impl Call {
         }
         let (profiles, next) = self.find_users(&search, after, limit).await?;
         // The users' shards learn of a departure a little later.
-        let ids = profiles.iter().map(|profile| profile.user_id.clone());
-        let ids: Vec<String> = ids.collect();
+        let ids = Vec::from_iter(
+            profiles
+                .iter()
+                .flat_map(|profile| UserId::copied(&profile.user_id)),
+        );
         let members = self.members_by_id(&group, ids).await?.members;
         Ok(v1::ListMembersResponse {
             next_page_token: MEMBERS_BY_NAME.after(next.as_ref()),
@@ -115,12 +116,18 @@ impl Call {
             query: String::new(),
         };
         let page = self.read(request).await?;
-        let ids = page.members.iter().map(|member| member.user_id.clone());
-        let ids: Vec<String> = ids.collect();
+        let ids = Vec::from_iter(
+            page.members
+                .iter()
+                .flat_map(|member| UserId::copied(&member.user_id)),
+        );
         let profiles = self.named_users(search, &ids).await?;
         let query = NameQuery::new(&search.query);
         let place_of = |profile: &v1::Profile| {
-            let is_exact = profile.user_id == search.exact_id;
+            let is_exact = search
+                .exact
+                .as_ref()
+                .is_some_and(|id| id.as_str() == profile.user_id);
             let rank = if is_exact {
                 0
             } else {
@@ -152,15 +159,12 @@ impl Call {
     fn name_search(&self, index: NameIndex, query: String) -> Result<NameSearch, Failure> {
         check_name_query(&query)?;
         let id = query.trim();
-        let id = UserId::copied(id.strip_prefix('@').unwrap_or(id));
         Ok(NameSearch {
-            index: index.into(),
-            exact_id: id.map_or_else(|_| String::new(), |id| id.as_str().to_owned()),
+            index,
+            exact: UserId::copied(id.strip_prefix('@').unwrap_or(id)).ok(),
             query,
-            user_id: self.user_id(),
-            conversation_id: String::new(),
-            default_searchable: self.gateway.limits.consent.searchable,
-            now_ms: now().0,
+            user: Some(self.user.clone()),
+            now: now(),
             only_whole_names: false,
         })
     }
@@ -188,40 +192,37 @@ impl Call {
 
     /// Returns the user whose id is the query, if the search may find one.
     async fn exact_user(&self, search: &NameSearch) -> Result<Vec<v1::Profile>, Failure> {
-        if search.exact_id.is_empty() {
-            return Ok(Vec::new());
-        }
-        let ids = std::slice::from_ref(&search.exact_id);
-        self.named_users(search, ids).await
+        self.named_users(search, search.exact.as_slice()).await
     }
 
     async fn named_users(
         &self,
         search: &NameSearch,
-        ids: &[String],
+        ids: &[UserId],
     ) -> Result<Vec<v1::Profile>, Failure> {
-        let ask = |slot, user_ids| {
-            let search = Some(search.clone());
-            self.query(slot, internal::NamedUsersQuery { search, user_ids })
+        let ask = |users| {
+            let search = search.clone();
+            self.query(query::NamedUsers { search, users })
         };
-        let slot_of = |id: &String| Slot::of(id.as_bytes());
         let router = &self.gateway.router;
-        let answers = router.ask_shards(ids, slot_of, self.deadline, ask).await?;
-        let users = answers.into_iter().flat_map(|(_, answer)| answer.users);
+        let answers = router
+            .ask_shards(ids, UserId::slot, self.deadline, ask)
+            .await?;
+        let users = answers.into_iter().flat_map(|(_, users)| users);
         Ok(users.filter_map(|user| user.profile).collect())
     }
 
     async fn members_by_id(
         &self,
         group: &ConversationId,
-        member_ids: Vec<String>,
-    ) -> Result<internal::MembersByIdAnswer, Failure> {
-        let query = internal::MembersByIdQuery {
-            conversation_id: group.as_str().to_owned(),
-            user_id: self.user_id(),
-            member_ids,
+        members: Vec<UserId>,
+    ) -> Result<MembersByIdAnswer, Failure> {
+        let query = query::MembersById {
+            conversation: group.clone(),
+            user: self.user.clone(),
+            members,
         };
-        self.query(group.slot(), query).await
+        self.query(query).await
     }
 }
 

@@ -5,15 +5,17 @@ pub(crate) mod fuzzing;
 
 use std::collections::BTreeSet;
 
-use bytes::{Buf as _, BufMut as _};
-use carillon_base::pages::{PageKey, PageToken};
+use bytes::{BufMut as _, BytesMut};
+use carillon_base::pages::PageToken;
+use carillon_codec::{Decode, DecodeError, Encode, Reader};
+use carillon_core::read::RowCursor;
 use carillon_core::webhooks::EventId;
 use carillon_core::{ConversationId, SLOTS, TimestampMs};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::name_index::{MemberPosition, NamePosition, RankedPosition};
 
-pub(super) const CONVERSATIONS: PageToken<ConversationPosition> = PageToken::new(1);
+pub(super) const CONVERSATIONS: PageToken<RowCursor> = PageToken::new(1);
 pub(super) const FEED: PageToken<FeedPosition> = PageToken::new(9);
 pub(super) const CONVERSATION_MATCHES: PageToken<MatchPosition> = PageToken::new(12);
 /// The key is the time at which the backend rejected an event, and the event.
@@ -36,7 +38,8 @@ pub(crate) const READ_FORWARD: PageToken<u64> = PageToken::new(74);
 pub(crate) const DELETION: PageToken<DeletionPosition> = PageToken::new(75);
 
 /// The position at which the deletion of a sender's messages continues.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Decode, Encode)]
+#[codec(check = DeletionPosition::check)]
 pub(crate) struct DeletionPosition {
     /// The slot from which conversations are listed, or [`Self::ROWS`].
     pub list: u16,
@@ -52,6 +55,14 @@ impl DeletionPosition {
     /// The list of the sender's rows, which follows the last slot.
     pub const ROWS: u16 = SLOTS;
 
+    fn check(&self) -> Result<(), &'static str> {
+        if self.list <= Self::ROWS {
+            Ok(())
+        } else {
+            Err("the list does not exist")
+        }
+    }
+
     /// The position at the newest message of a conversation.
     pub fn begin(list: u16, conversation: ConversationId) -> Self {
         Self {
@@ -60,32 +71,6 @@ impl DeletionPosition {
             messages_before: u64::MAX,
             reactions_before: u64::MAX,
         }
-    }
-}
-
-impl PageKey for DeletionPosition {
-    fn write(&self, bytes: &mut Vec<u8>) {
-        bytes.put_u16(self.list);
-        bytes.put_u64(self.messages_before);
-        bytes.put_u64(self.reactions_before);
-        if let Some(conversation) = &self.conversation {
-            conversation.write(bytes);
-        }
-    }
-
-    fn read(mut bytes: &[u8]) -> Option<Self> {
-        Some(Self {
-            list: bytes
-                .try_get_u16()
-                .ok()
-                .filter(|list| *list <= Self::ROWS)?,
-            messages_before: bytes.try_get_u64().ok()?,
-            reactions_before: bytes.try_get_u64().ok()?,
-            conversation: match bytes {
-                [] => None,
-                id => Some(ConversationId::read(id)?),
-            },
-        })
     }
 }
 
@@ -104,35 +89,8 @@ impl MessageOrder {
     }
 }
 
-/// The row after which `ListConversations` continues.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct ConversationPosition {
-    /// Whether the last row is pinned.
-    pub pinned: bool,
-    /// The last row's time.
-    pub last_at_ms: i64,
-    /// The last row.
-    pub conversation: ConversationId,
-}
-
-impl PageKey for ConversationPosition {
-    fn write(&self, bytes: &mut Vec<u8>) {
-        bytes.put_u8(self.pinned.into());
-        bytes.put_i64(self.last_at_ms);
-        self.conversation.write(bytes);
-    }
-
-    fn read(mut bytes: &[u8]) -> Option<Self> {
-        Some(Self {
-            pinned: bytes.try_get_u8().ok()? != 0,
-            last_at_ms: bytes.try_get_i64().ok()?,
-            conversation: ConversationId::read(bytes)?,
-        })
-    }
-}
-
 /// The position at which `ListFeed` continues.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Decode, Encode)]
 pub(super) struct FeedPosition {
     /// Continue before this message in the large groups; 0 starts at the newest.
     pub message_id: u64,
@@ -140,44 +98,13 @@ pub(super) struct FeedPosition {
     pub inbox_seq: u64,
 }
 
-impl PageKey for FeedPosition {
-    fn write(&self, bytes: &mut Vec<u8>) {
-        bytes.put_u64(self.message_id);
-        bytes.put_u64(self.inbox_seq);
-    }
-
-    fn read(mut bytes: &[u8]) -> Option<Self> {
-        Some(Self {
-            message_id: bytes.try_get_u64().ok()?,
-            inbox_seq: u64::read(bytes)?,
-        })
-    }
-}
-
 /// The match after which `SearchConversations` continues. Matches are sorted by these fields.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Decode, Encode)]
 pub(super) struct MatchPosition {
     /// The name to show, in lower case.
     pub name: String,
     /// The conversation.
     pub conversation_id: String,
-}
-
-impl PageKey for MatchPosition {
-    fn write(&self, bytes: &mut Vec<u8>) {
-        // Ids have no line breaks.
-        bytes.put_slice(self.conversation_id.as_bytes());
-        bytes.put_u8(b'\n');
-        bytes.put_slice(self.name.as_bytes());
-    }
-
-    fn read(bytes: &[u8]) -> Option<Self> {
-        let (conversation_id, name) = std::str::from_utf8(bytes).ok()?.split_once('\n')?;
-        Some(Self {
-            name: name.to_owned(),
-            conversation_id: conversation_id.to_owned(),
-        })
-    }
 }
 
 /// With 1,000 large groups, a change is missed with a probability of 10^-9.
@@ -209,16 +136,21 @@ impl ChangeToken {
     }
 }
 
-impl PageKey for ChangeToken {
-    fn write(&self, bytes: &mut Vec<u8>) {
-        bytes.put_u64(self.inbox_head);
-        bytes.extend(self.ends.iter().flatten());
+// A derived form would make each byte of a fingerprint a varint, and the token half as long again.
+impl Encode for ChangeToken {
+    fn write(&self, out: &mut BytesMut) {
+        out.put_u64(self.inbox_head);
+        out.extend(self.ends.iter().flatten());
     }
+}
 
-    fn read(mut bytes: &[u8]) -> Option<Self> {
-        Some(Self {
-            inbox_head: bytes.try_get_u64().ok()?,
-            ends: bytes.as_chunks().0.iter().copied().collect(),
+impl Decode for ChangeToken {
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let inbox_head = u64::from_be_bytes(reader.array()?);
+        let (ends, _) = reader.take(reader.remaining())?.as_chunks();
+        Ok(Self {
+            inbox_head,
+            ends: ends.iter().copied().collect(),
         })
     }
 }
@@ -232,7 +164,10 @@ fn fingerprint(group: &str, last_seq: u64) -> [u8; FINGERPRINT_BYTES] {
 mod tests {
     use super::*;
 
-    fn assert_round_trip<K: PageKey + std::fmt::Debug + PartialEq>(list: PageToken<K>, key: K) {
+    fn assert_round_trip<K: Decode + Encode + std::fmt::Debug + PartialEq>(
+        list: PageToken<K>,
+        key: K,
+    ) {
         assert_eq!(list.parse(&list.after(Some(&key))), Ok(Some(key)));
     }
 
@@ -240,9 +175,9 @@ mod tests {
     fn page_tokens_round_trip() {
         let longest = format!("direct:{},{}", "a".repeat(128), "b".repeat(128));
         for (last_at_ms, id) in [(0, "g"), (-1, "g1"), (i64::MAX, &longest)] {
-            let position = ConversationPosition {
+            let position = RowCursor {
                 pinned: last_at_ms % 2 != 0,
-                last_at_ms,
+                last_at: TimestampMs(last_at_ms),
                 conversation: ConversationId::copied(id).expect("an id"),
             };
             assert_round_trip(CONVERSATIONS, position);

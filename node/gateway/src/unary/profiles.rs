@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use carillon_core::UserId;
 use carillon_core::command::ChangeProfile;
 use carillon_core::files::Holder;
-use carillon_core::ids::Slot;
-use carillon_proto::internal;
 use carillon_proto::v1::{self, user::Restriction};
+use carillon_routing::query;
 use tokio::time::Instant;
 
 use crate::accounts::{parse_users, profile_change};
@@ -51,23 +51,28 @@ impl Call {
         deadline: Instant,
         on_failure: fn(Failure) -> Result<Vec<v1::User>, Failure>,
     ) -> Result<BTreeMap<String, v1::Profile>, Failure> {
-        let ids: BTreeSet<&str> = ids.into_iter().filter(|id| !id.is_empty()).collect();
-        let ids: Vec<String> = ids.into_iter().map(str::to_owned).collect();
-        let ask = |slot, user_ids| async move {
-            let query = internal::UsersQuery {
-                user_ids,
-                now_ms: now().0,
+        // An empty id names no user.
+        let ids = Vec::from_iter(
+            BTreeSet::from_iter(ids)
+                .into_iter()
+                .flat_map(UserId::copied),
+        );
+        let ask = |users| async move {
+            let query = query::Users {
+                users,
+                now: now(),
                 is_brief: true,
-                reader_id: self.user_id(),
+                reader: Some(self.user.clone()),
             };
-            let answer = self.gateway.query(slot, query, deadline).await;
-            answer.map(|answer| answer.users).or_else(on_failure)
+            self.gateway
+                .query(query, deadline)
+                .await
+                .or_else(on_failure)
         };
-        let slot_of = |id: &String| Slot::of(id.as_bytes());
         let answers = self
             .gateway
             .router
-            .ask_shards(&ids, slot_of, deadline, ask)
+            .ask_shards(&ids, UserId::slot, deadline, ask)
             .await?;
         let profiles = answers.into_iter().flat_map(|(_, users)| users).map(shown);
         Ok(profiles
@@ -99,10 +104,7 @@ impl Call {
 
     /// Charges for the name index of the caller's large groups, which a new name rewrites.
     async fn admit_rename(&self) -> Result<(), Failure> {
-        let query = internal::LargeGroupsQuery {
-            user_id: self.user_id(),
-        };
-        match self.query(self.user.slot(), query).await?.groups.len() {
+        match self.known_large_groups().await?.len() {
             0 => Ok(()),
             groups => work::prepay(work::price(MEMBER_PRICE, groups)),
         }

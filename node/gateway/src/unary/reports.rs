@@ -6,7 +6,8 @@ use carillon_core::reports::{
     REPORT_MESSAGES_MAX, ReportSubject, Reporter, Statement, UNVERIFIED_BYTES_MAX,
 };
 use carillon_core::{ConversationId, RequestId, Seq, UserId};
-use carillon_proto::{internal, v1};
+use carillon_proto::v1;
+use carillon_routing::query;
 
 use crate::admission::work::{self, REPORT_PRICE};
 use crate::unary::Call;
@@ -56,14 +57,12 @@ impl Call {
         let Some(conversation) = subject.conversation() else {
             return Ok(None);
         };
-        let query = internal::ReceivedQuery {
-            user_id: self.user_id(),
-            conversation_id: conversation.as_str().to_owned(),
-            seqs: subject.seqs().iter().map(|seq| seq.0).collect(),
+        let query = query::Received {
+            user: self.user.clone(),
+            conversation: conversation.clone(),
+            seqs: subject.seqs().to_vec(),
         };
-        let answer = self.query(self.user.slot(), query).await?;
-        let seqs = answer.seqs.into_iter().map(Seq).collect();
-        Ok(answer.has_row.then_some(seqs))
+        self.query(query).await
     }
 }
 

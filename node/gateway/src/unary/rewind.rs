@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use carillon_base::error::Failure;
+use carillon_core::InboxSeq;
 use carillon_core::command::RewindInbox;
-use carillon_core::{ConversationId, InboxSeq, Seq};
-use carillon_proto::internal::MessageRef;
+use carillon_routing::query::MessageRef;
 use carillon_routing::resolve::ResolvedMessages;
 
 use crate::unary::Call;
@@ -18,13 +18,13 @@ impl Call {
     /// caller read `history_generation` before them.
     pub(super) async fn rewind_inbox(
         &self,
-        positions: Vec<(&str, u64)>,
+        positions: &[MessageRef],
         (inbox_head, history_generation): (u64, &str),
         resolved: &ResolvedMessages,
     ) -> Result<bool, Failure> {
         let is_beyond =
-            |(id, seq): &(&str, u64)| resolved.ends.get(*id).is_some_and(|end| end < seq);
-        let suspects = BTreeMap::from_iter(positions.into_iter().filter(is_beyond));
+            |(id, seq): &&MessageRef| resolved.ends.get(id).is_some_and(|end| end < seq);
+        let suspects = BTreeMap::from_iter(positions.iter().filter(is_beyond).cloned());
         if suspects.is_empty() {
             return Ok(false);
         }
@@ -37,19 +37,15 @@ impl Call {
             return Ok(false);
         }
         // A preview may come from a replaced leader. The answer for a missing message never does.
-        let refs = suspects.iter().map(|(id, seq)| MessageRef {
-            conversation_id: (*id).to_owned(),
-            seq: *seq,
-        });
-        for (id, end) in self.reader().resolve(&Vec::from_iter(refs)).await?.ends {
-            let is_lost = suspects.get(&*id).is_some_and(|seq| end < *seq);
-            let Some(conversation) = ConversationId::copied(&id).ok().filter(|_| is_lost) else {
+        let refs = Vec::from_iter(suspects.clone());
+        for (conversation, end) in self.reader().resolve(&refs).await?.ends {
+            if suspects.get(&conversation).is_none_or(|seq| end >= *seq) {
                 continue;
-            };
+            }
             let command = RewindInbox {
                 user: self.user.clone(),
                 conversation,
-                end: Seq(end),
+                end,
                 inbox_head: InboxSeq(inbox_head),
             };
             self.execute(&command).await?;

@@ -3,9 +3,9 @@
 //! Each shard returns the best hits of its conversations. The merged page ends where an incomplete
 //! shard could have better hits. The next page starts after the last hit, in every shard.
 
-use carillon_core::{ConversationId, Slot};
-use carillon_proto::internal::{ConversationIdsQuery, SearchAnswer, SearchQuery, SearchRank};
+use carillon_core::{ConversationId, UserId};
 use carillon_proto::v1;
+use carillon_routing::query::{self, SearchAnswer, SearchRank, SearchScope, SearchTerms};
 use tokio::time::Instant;
 
 use crate::Gateway;
@@ -30,70 +30,55 @@ impl Call {
         self,
         request: v1::SearchRequest,
     ) -> Result<v1::SearchResponse, Failure> {
-        let base_query = self.gateway.search_query(&request)?;
-        let is_one = !request.conversation_id.is_empty();
-        let ids = if is_one {
-            ConversationId::copied(&request.conversation_id)?;
-            vec![request.conversation_id]
-        } else {
-            self.conversation_ids().await?
-        };
-        let query = |_, conversation_ids| SearchQuery {
-            user_id: self.user_id(),
-            is_one,
-            conversation_ids,
-            ..base_query.clone()
-        };
+        let terms = self.gateway.search_terms(&request)?;
+        let scope = SearchScope::Conversations(match request.conversation_id.as_str() {
+            "" => self.conversation_ids().await?,
+            id => vec![ConversationId::copied(id)?],
+        });
         work::add_search_time();
-        let slot_of = |id: &String| Slot::of(id.as_bytes());
-        let response = self
-            .gateway
-            .search(&ids, slot_of, query, base_query.limit, self.deadline);
-        response.await
+        self.gateway
+            .search(Some(&self.user), scope, terms, self.deadline)
+            .await
     }
 
     /// The ids of all current and former conversations of the caller.
-    pub(super) async fn conversation_ids(&self) -> Result<Vec<String>, Failure> {
-        let query = ConversationIdsQuery {
-            user_id: self.user_id(),
-        };
-        let answer = self.query(self.user.slot(), query).await?;
-        work::add(work::price(
-            CONVERSATION_PRICE,
-            answer.conversation_ids.len(),
-        ));
-        Ok(answer.conversation_ids)
+    pub(super) async fn conversation_ids(&self) -> Result<Vec<ConversationId>, Failure> {
+        let user = self.user.clone();
+        let ids = self.query(query::ConversationIds { user }).await?;
+        work::add(work::price(CONVERSATION_PRICE, ids.len()));
+        Ok(ids)
     }
 }
 
 impl Gateway {
-    /// Builds the query that all shards get.
-    pub(crate) fn search_query(&self, request: &v1::SearchRequest) -> Result<SearchQuery, Failure> {
-        let query = search_query(request, &self.intake.attributes, now().0)?;
+    /// Checks a request, and returns what all shards get of it.
+    pub(crate) fn search_terms(&self, request: &v1::SearchRequest) -> Result<SearchTerms, Failure> {
+        let terms = search_query(request, &self.intake.attributes, now().0)?;
         if request.page_token.len() > TOKEN_BYTES_MAX {
             return Err(invalid_page_token());
         }
-        Ok(SearchQuery {
-            limit: page_entries(request.page_size, HITS_DEFAULT).min(HITS_MAX),
-            after: request.page_token.clone(),
-            conversations: CONVERSATIONS_MAX as u32,
-            ..query
-        })
+        Ok(terms)
     }
 
-    /// Queries all shards that have some of `things`, each for its own.
-    pub(crate) async fn search<T: Clone>(
+    /// Queries all shards that have a part of `scope`, each for its own.
+    pub(crate) async fn search(
         &self,
-        things: &[T],
-        slot_of: impl Fn(&T) -> Slot,
-        query: impl Fn(Slot, Vec<T>) -> SearchQuery,
-        limit: u32,
+        user: Option<&UserId>,
+        scope: SearchScope,
+        terms: SearchTerms,
         deadline: Instant,
     ) -> Result<v1::SearchResponse, Failure> {
-        let ask = |slot, things| {
-            let query = query(slot, things);
+        let limit = page_entries(terms.request.page_size, HITS_DEFAULT).min(HITS_MAX) as usize;
+        let ask = |scope| {
+            let query = query::Search {
+                user: user.cloned(),
+                scope,
+                terms: Box::new(terms.clone()),
+                limit,
+                conversations_max: CONVERSATIONS_MAX,
+            };
             async move {
-                let answer = self.query(slot, query, deadline).await;
+                let answer = self.query(query, deadline).await;
                 // The only message that the query names is that of the page token.
                 let answer = answer.map_err(|failure| match failure.reason {
                     Reason::MessageNotFound => invalid_page_token(),
@@ -109,12 +94,21 @@ impl Gateway {
                 }
             }
         };
-        let answers = self
-            .router
-            .ask_shards(things, slot_of, deadline, ask)
-            .await?;
-        let answers = answers.into_iter().map(|(_, answer)| answer);
-        Ok(merge(answers.collect(), limit as usize))
+        let answers = match scope {
+            SearchScope::Slots(slots) => {
+                let ask = |slots| ask(SearchScope::Slots(slots));
+                self.router.ask_range(slots, deadline, ask).await?
+            }
+            SearchScope::Conversations(ids) => {
+                let ask = |ids| ask(SearchScope::Conversations(ids));
+                let answers = self
+                    .router
+                    .ask_shards(&ids, ConversationId::slot, deadline, ask)
+                    .await?;
+                answers.into_iter().map(|(_, answer)| answer).collect()
+            }
+        };
+        Ok(merge(answers, limit))
     }
 }
 
@@ -129,7 +123,8 @@ fn not_indexed(attribute: &str) -> Failure {
 /// Merges the best hits of all shards.
 fn merge(answers: Vec<SearchAnswer>, limit: usize) -> v1::SearchResponse {
     let mut merged = v1::SearchResponse::default();
-    let (mut hits, mut end) = (Vec::new(), None::<SearchRank>);
+    let mut hits: Vec<(SearchRank, v1::SearchHit)> = Vec::new();
+    let mut end = None::<SearchRank>;
     for answer in answers {
         merged.total += answer.total;
         merged.incomplete |= answer.is_incomplete;
@@ -145,10 +140,6 @@ fn merge(answers: Vec<SearchAnswer>, limit: usize) -> v1::SearchResponse {
     let conversations = &mut merged.conversations;
     conversations.sort_by_key(|conversation| std::cmp::Reverse(conversation.hits));
     conversations.truncate(CONVERSATIONS_MAX);
-    let mut hits: Vec<(SearchRank, v1::SearchHit)> = hits
-        .into_iter()
-        .filter_map(|hit| Some((hit.rank?, hit.hit?)))
-        .collect();
     hits.sort_by(|(one, _), (other, _)| other.key.cmp(&one.key));
     if let Some(end) = &end {
         hits.retain(|(rank, _)| rank.key >= end.key);
@@ -164,8 +155,6 @@ fn merge(answers: Vec<SearchAnswer>, limit: usize) -> v1::SearchResponse {
 
 #[cfg(test)]
 mod tests {
-    use carillon_proto::internal::SearchHit;
-
     use super::*;
 
     fn rank_at(at: i64) -> SearchRank {
@@ -178,12 +167,12 @@ mod tests {
     /// A shard with hits at these times. It has searched up to `last`, and may have more hits after
     /// it.
     fn shard(times: &[i64], last: Option<i64>) -> SearchAnswer {
-        let hit = |at: &i64| SearchHit {
-            rank: Some(rank_at(*at)),
-            hit: Some(v1::SearchHit {
+        let hit = |at: &i64| {
+            let hit = v1::SearchHit {
                 snippet: at.to_string(),
                 ..v1::SearchHit::default()
-            }),
+            };
+            (rank_at(*at), hit)
         };
         SearchAnswer {
             hits: times.iter().map(hit).collect(),

@@ -3,8 +3,7 @@
 use std::collections::HashMap;
 
 use carillon_core::names::NameQuery;
-use carillon_core::{ConversationId, UserId};
-use carillon_proto::internal::MessageRef;
+use carillon_core::{Seq, UserId};
 use carillon_proto::v1;
 use prost::Message as _;
 
@@ -30,15 +29,11 @@ impl Call {
         let after = CONVERSATION_MATCHES.parse(&request.page_token)?;
         let name_query = NameQuery::new(&request.query);
         let (mut refs, mut others) = (Vec::new(), Vec::new());
-        for conversation_id in self.conversation_ids().await? {
-            let id = ConversationId::copied(&conversation_id)?;
+        for id in self.conversation_ids().await? {
             match id.direct_pair() {
-                Some((one, other)) if one == self.user => others.push((other, conversation_id)),
-                Some((one, _)) => others.push((one, conversation_id)),
-                None => refs.push(MessageRef {
-                    conversation_id,
-                    seq: 0,
-                }),
+                Some((one, other)) if one == self.user => others.push((other, id)),
+                Some((one, _)) => others.push((one, id)),
+                None => refs.push((id, Seq(0))),
             }
         }
         let mut profiles: HashMap<String, v1::Profile> = HashMap::new();
@@ -57,11 +52,8 @@ impl Call {
                 );
                 let profile = user.profile.filter(|_| !is_gone).unwrap_or_default();
                 if name_query.is_in([profile.name.as_str(), id.as_str()]) {
-                    refs.push(MessageRef {
-                        conversation_id: conversation_id.clone(),
-                        seq: 0,
-                    });
-                    profiles.insert(conversation_id.clone(), profile);
+                    refs.push((conversation_id.clone(), Seq(0)));
+                    profiles.insert(conversation_id.to_string(), profile);
                 }
             }
         }

@@ -11,7 +11,8 @@ use carillon_core::user_settings::{
     NotificationLevel, NotificationSetting, QuietHours, TIME_ZONE_BYTES_MAX, UserSettingsChange,
 };
 use carillon_proto::errors::Reason;
-use carillon_proto::{internal, v1};
+use carillon_proto::v1;
+use carillon_routing::query;
 
 use super::Call;
 
@@ -20,11 +21,10 @@ impl Call {
         self,
         _: v1::GetSettingsRequest,
     ) -> Result<v1::GetSettingsResponse, Failure> {
-        let query = internal::SettingsQuery {
-            user_id: self.user_id(),
-        };
+        let user = self.user.clone();
+        let settings = self.query(query::Settings { user }).await?;
         Ok(v1::GetSettingsResponse {
-            settings: Some(self.with_defaults(self.query(self.user.slot(), query).await?)),
+            settings: Some(self.with_defaults(user_settings(&settings))),
         })
     }
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use carillon_auth::caller::Caller;
 use carillon_base::convert::removed_message;
-use carillon_core::{Seq, UserId};
-use carillon_proto::internal::{self, MessageRef};
+use carillon_core::{InboxSeq, UserId};
 use carillon_proto::v1;
+use carillon_routing::query::{self, InboxAnswer, MessageRef};
 use carillon_routing::resolve::ResolvedMessages;
 use tokio::time::Instant;
 use tonic::Code;
@@ -144,18 +144,27 @@ impl Call {
         now + wait.min(remaining - (remaining / 4).min(ANSWER_TIME_MAX))
     }
 
+    /// Reads the entries of the caller's inbox after a position.
+    pub(super) async fn inbox_entries(
+        &self,
+        after: u64,
+        limit: u32,
+    ) -> Result<InboxAnswer, Failure> {
+        let query = query::Inbox {
+            user: self.user.clone(),
+            after: InboxSeq(after),
+            limit,
+        };
+        self.query(query).await
+    }
+
     /// Reads the entries after `cursor`, their references, and the messages of these.
     async fn read_inbox(
         &self,
         cursor: u64,
         limit: u32,
-    ) -> Result<(internal::InboxAnswer, Vec<MessageRef>, ResolvedMessages), Failure> {
-        let query = internal::InboxQuery {
-            user_id: self.user_id(),
-            after_inbox_seq: cursor,
-            limit,
-        };
-        let inbox = self.query(self.user.slot(), query).await?;
+    ) -> Result<(InboxAnswer, Vec<MessageRef>, ResolvedMessages), Failure> {
+        let inbox = self.inbox_entries(cursor, limit).await?;
         if cursor > inbox.inbox_head {
             return Err(Failure::cursor_beyond_head(cursor, inbox.inbox_head));
         }
@@ -181,12 +190,8 @@ impl Call {
             request.inbox_cursor
         };
         let (mut inbox, mut refs, mut resolved) = self.read_inbox(cursor, limit).await?;
-        let positions = refs
-            .iter()
-            .map(|reference| (&*reference.conversation_id, reference.seq));
-        let positions = positions.collect();
         let as_of = (inbox.inbox_head, history_generation.as_str());
-        if self.rewind_inbox(positions, as_of, &resolved).await? {
+        if self.rewind_inbox(&refs, as_of, &resolved).await? {
             (inbox, refs, resolved) = self.read_inbox(cursor, limit).await?;
         }
         let mut messages = resolved.messages.into_iter().zip(refs);
@@ -246,10 +251,6 @@ fn is_stale(request: &v1::SyncRequest, generation: &str) -> bool {
 }
 
 /// The entry of a message that the conversation no longer stores. It keeps the inbox without gaps.
-fn missing(reference: MessageRef) -> v1::Message {
-    removed_message(
-        &reference.conversation_id,
-        Seq(reference.seq),
-        v1::deletion::Reason::Retention,
-    )
+fn missing((conversation, seq): MessageRef) -> v1::Message {
+    removed_message(conversation.as_str(), seq, v1::deletion::Reason::Retention)
 }

@@ -10,10 +10,11 @@ use carillon_base::error::Failure;
 use carillon_core::decision::Pending;
 use carillon_core::notifications::{SourceQuery, SummaryQuery};
 use carillon_core::read::{LargeGroupSummaries, LargeGroupSummary, UnreadRows};
-use carillon_core::{DeviceId, NodeId, Slot, TimestampMs, UserId};
-use carillon_proto::{internal, v1};
+use carillon_core::{DeviceId, NodeId, TimestampMs, UserId};
+use carillon_proto::v1;
 use carillon_routing::notifications::{Source, Unanswered};
 use carillon_routing::operation::OperationError;
+use carillon_routing::query;
 use carillon_worker::LocalReplica;
 use futures_util::future::join_all;
 use tokio::time::Instant;
@@ -88,16 +89,14 @@ impl Notifications {
     /// The names of users. Leaves out those whose shard does not answer.
     pub(super) async fn names(&self, users: BTreeSet<UserId>) -> Names {
         let (router, deadline) = (&self.context.router, Instant::now() + DETAIL_TIMEOUT);
-        let ask = |slot: Slot, users: Vec<UserId>| {
-            let query = internal::UsersQuery {
-                user_ids: users.iter().map(|user| user.as_str().to_owned()).collect(),
-                now_ms: clock::now().0,
+        let ask = |users| {
+            let query = query::Users {
                 is_brief: true,
-                reader_id: String::new(),
+                ..query::Users::of(users)
             };
             async move {
-                match router.query(slot, query, deadline).await {
-                    Ok(Ok(answer)) => Ok(answer.users),
+                match router.query(query, deadline).await {
+                    Ok(Ok(users)) => Ok(users),
                     Err(OperationError::Moved) => Err(Failure::from(OperationError::Moved)),
                     Ok(Err(_)) | Err(_) => Ok(Vec::<v1::User>::new()),
                 }

@@ -58,7 +58,9 @@ impl Operation {
         match (&self.payload, self.scope) {
             (_, OperationScope::Meta) | (Payload::Deliver(_), _) => None,
             (Payload::Command(command), _) => Some(VersionedRequest::Command(command)),
-            (Payload::Query(query), _) => Some(VersionedRequest::Query(query)),
+            (Payload::Query(query), _) => Some(VersionedRequest::Query(
+                crate::query::required_version(query),
+            )),
         }
     }
 

@@ -4,15 +4,14 @@ use carillon_core::annotations::Reaction;
 use carillon_core::read;
 use carillon_core::view::ReadView;
 use carillon_core::{CommandError, ConversationId, Seq, UserId};
-use carillon_proto::internal;
 use carillon_proto::v1;
-use carillon_routing::query::ClientRead;
+use carillon_routing::query::{self, ClientRead};
 use prost::Message as _;
 
 use crate::query::viewer::Viewer;
 use crate::query::{Answerable, QueryError, check_may_list_members, member, visible_message};
 use carillon_base::limits::PAGE_BYTES_MAX;
-use carillon_base::pages::{Page, RECEIPTS};
+use carillon_base::pages::{PageRequest, RECEIPTS};
 
 /// Number of members that are in memory at a time.
 const MEMBERS_PAGE: usize = 1_000;
@@ -21,8 +20,8 @@ impl Answerable for ClientRead<v1::ListReactionsRequest> {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let conversation = ConversationId::copied(&self.request.conversation_id)?;
         let seq = Seq(self.request.seq);
-        visible_message(reader, &conversation, &self.user_id, seq)?;
-        check_may_list_members(reader, &conversation, &self.user_id)?;
+        visible_message(reader, &conversation, &self.user, seq)?;
+        check_may_list_members(reader, &conversation, &self.user)?;
         let reaction =
             Reaction::parse(self.request.reaction.clone()).map_err(|_| QueryError::Malformed)?;
         let annotations = read::annotations(reader, &conversation, seq).unwrap_or_default();
@@ -34,17 +33,16 @@ impl Answerable for ClientRead<v1::ListReactionsRequest> {
             // The records of a deleted message may still exist.
             return Ok(v1::ListReactionsResponse::default());
         }
-        let Page { after, limit } = self.page()?;
-        let (annotations, more) =
+        let PageRequest { after, limit } = self.page()?;
+        let page =
             read::reactions_page(reader, &conversation, seq, &reaction, after.as_ref(), limit);
-        let last = annotations.last().filter(|_| more);
-        let users = annotations.iter().map(|annotation| v1::ReactionUser {
+        let users = page.items.iter().map(|annotation| v1::ReactionUser {
             user_id: annotation.by.as_str().to_owned(),
             reacted_at_ms: annotation.at.0,
         });
         Ok(v1::ListReactionsResponse {
             users: users.collect(),
-            next_page_token: Self::TOKEN.after(last.map(|last| &last.by)),
+            next_page_token: Self::TOKEN.after(page.next.as_ref()),
         })
     }
 }
@@ -52,11 +50,10 @@ impl Answerable for ClientRead<v1::ListReactionsRequest> {
 impl Answerable for ClientRead<v1::ListPinsRequest> {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let conversation = ConversationId::copied(&self.request.conversation_id)?;
-        let user = UserId::copied(&self.user_id)?;
-        let member = member(reader, &conversation, &self.user_id)?;
-        let mut viewer = Viewer::new(reader, &conversation, &user);
+        let member = member(reader, &conversation, &self.user)?;
+        let mut viewer = Viewer::new(reader, &conversation, &self.user);
         let first = read::visible_from(reader, &conversation, &member).max(viewer.begins());
-        let Page { after, limit } = self.page()?;
+        let PageRequest { after, limit } = self.page()?;
         // The newest message is the first.
         let before = after.unwrap_or(u64::MAX);
         let (mut answer, mut bytes, mut last) = (v1::ListPinsResponse::default(), 0, None);
@@ -85,41 +82,37 @@ impl Answerable for ClientRead<v1::ListPinsRequest> {
     }
 }
 
-impl Answerable for internal::ReceiptsQuery {
+impl Answerable for query::Receipts {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let request = self.request.as_ref().ok_or(QueryError::Malformed)?;
-        let conversation = ConversationId::copied(&request.conversation_id)?;
-        check_may_list_members(reader, &conversation, &self.user_id)?;
+        let conversation = &self.conversation;
+        check_may_list_members(reader, conversation, &self.user)?;
         if conversation.is_posts() {
             // Followers have no read positions, and may be too many to count.
             return Err(CommandError::NotAGroup.into());
         }
-        let seq = match request.seq {
-            0 => {
-                let summary = read::conversation(reader, &conversation);
+        let seq = match self.seq {
+            Seq(0) => {
+                let summary = read::conversation(reader, conversation);
                 summary.ok_or(CommandError::ConversationNotFound)?.last_seq
             }
-            seq => Seq(seq),
+            seq => seq,
         };
-        let Page { after, limit } = RECEIPTS.page(request.page_size, &request.page_token)?;
-        let blockers = self.blockers.as_ref().ok_or(QueryError::Malformed)?;
+        let PageRequest { after, limit } = self.page.clone();
         let blocks_reader = |user: &UserId| {
-            let ids = &blockers.user_ids;
-            blockers.is_everyone
-                || ids
-                    .binary_search_by(|id| id.as_str().cmp(user.as_str()))
-                    .is_ok()
+            self.blockers
+                .as_ref()
+                .is_none_or(|all| all.binary_search(user).is_ok())
         };
         let mut answer = v1::ListReceiptsResponse::default();
         let (mut last, mut more) = (None, false);
-        for user in all_members(reader, &conversation) {
-            if user.as_str() == self.user_id {
+        for user in all_members(reader, conversation) {
+            if user == self.user {
                 continue;
             }
             let read_seq = if blocks_reader(&user) {
                 Seq(0)
             } else {
-                read::receipt(reader, &conversation, &user)
+                read::receipt(reader, conversation, &user)
             };
             answer.member_count += 1;
             answer.read_count += u32::from(read_seq >= seq);
@@ -142,16 +135,14 @@ impl Answerable for internal::ReceiptsQuery {
     }
 }
 
-impl Answerable for internal::DeliveredQuery {
+impl Answerable for query::Delivered {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let user = UserId::copied(&self.user_id)?;
-        let conversation = ConversationId::copied(&self.conversation_id)?;
-        let contact = read::contact(reader, &user, &UserId::copied(&self.reader_id)?);
-        let seq = match contact.block_mode {
-            Some(_) => 0,
-            None => read::delivered_through(reader, &user, &conversation).0,
-        };
-        Ok(internal::DeliveredAnswer { seq })
+        Ok(
+            match read::contact(reader, &self.user, &self.reader).block_mode {
+                Some(_) => Seq(0),
+                None => read::delivered_through(reader, &self.user, &self.conversation),
+            },
+        )
     }
 }
 
@@ -168,7 +159,7 @@ fn all_members(
         let page = read::members_page(reader, conversation, after.as_ref(), MEMBERS_PAGE);
         is_last = page.next.is_none();
         after = page.next;
-        Some(page.members.into_iter().map(|(user, _)| user))
+        Some(page.items.into_iter().map(|(user, _)| user))
     })
     .flatten()
 }

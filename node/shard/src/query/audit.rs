@@ -1,39 +1,24 @@
 //! Queries for the audit log.
 
-use carillon_core::audit::{AuditId, AuditTarget};
+use carillon_core::audit::AuditId;
 use carillon_core::read::{self, AuditQuery};
 use carillon_core::records::AuditRecord;
 use carillon_core::view::ReadView;
-use carillon_core::{SlotRange, TimestampMs};
-use carillon_proto::{admin, internal};
-use carillon_routing::query::slot;
+use carillon_proto::admin;
+use carillon_routing::query;
 
 use crate::query::{Answerable, QueryError};
 
-impl Answerable for internal::AuditRecordsQuery {
+impl Answerable for query::AuditRecords {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let slots = SlotRange {
-            first: slot(self.first_slot).ok_or(QueryError::Malformed)?,
-            last: slot(self.last_slot).ok_or(QueryError::Malformed)?,
-        };
         let query = AuditQuery {
-            target: match self.target.as_str() {
-                "" => None,
-                target => Some(AuditTarget::parse(target).ok_or(QueryError::Malformed)?),
-            },
+            target: self.target.clone(),
             actor: Some(self.actor.as_str()).filter(|actor| !actor.is_empty()),
-            since: TimestampMs(self.since_ms),
-            before: (TimestampMs(self.before_ms), self.before_id),
-            limit: self.limit as usize,
+            since: self.since,
+            before: self.before,
+            limit: self.limit,
         };
-        let page = read::audit_records(reader, slots, &query);
-        let (through_at, through_id) = page.through.unwrap_or_default();
-        Ok(internal::AuditRecordsAnswer {
-            records: page.records.into_iter().map(to_proto).collect(),
-            more: page.through.is_some(),
-            through_ms: through_at.0,
-            through_id,
-        })
+        Ok(read::audit_records(reader, self.slots, &query).map(to_proto))
     }
 }
 

@@ -12,7 +12,7 @@ impl Answerable for ClientRead<v1::ListEditsRequest> {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let conversation = ConversationId::copied(&self.request.conversation_id)?;
         let seq = Seq(self.request.seq);
-        visible_message(reader, &conversation, &self.user_id, seq)?;
+        visible_message(reader, &conversation, &self.user, seq)?;
         let former = read::edit_records(reader, &conversation, seq).into_iter();
         Ok(v1::ListEditsResponse {
             edits: former

@@ -2,39 +2,29 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
-use carillon_core::SlotRange;
 use carillon_core::read;
 use carillon_core::view::ReadView;
-use carillon_proto::internal;
+use carillon_routing::query::{self, ColdRange, ColdTierAnswer};
 
 use crate::query::{Answerable, QueryError};
-use carillon_routing::query::slot;
 
-impl Answerable for internal::ColdTierQuery {
+impl Answerable for query::ColdTier {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let slots = SlotRange {
-            first: slot(self.first_slot).ok_or(QueryError::Malformed)?,
-            last: slot(self.last_slot).ok_or(QueryError::Malformed)?,
-        };
-        let mut answer = internal::ColdTierAnswer::default();
+        let mut answer = ColdTierAnswer::default();
         let mut segments = BTreeSet::new();
-        read::each_offloaded(reader, slots, &mut |range, messages| {
+        read::each_offloaded(reader, self.slots, &mut |range, messages| {
             answer.messages += u64::from(messages);
             answer.bytes += range.location.bytes();
             segments.insert(range.location.segment);
-            if self.segment_id[..] == range.location.segment.0.to_be_bytes() {
-                answer.ranges.push(internal::ColdRange {
-                    conversation_id: range.conversation.as_str().to_owned(),
-                    first_seq: range.first.0,
-                    last_seq: range.last.0,
+            if self.segment == Some(range.location.segment) {
+                answer.ranges.push(ColdRange {
+                    conversation: range.conversation,
+                    first: range.first,
+                    last: range.last,
                 });
             }
         });
-        answer.segment_ids = segments
-            .into_iter()
-            .map(|segment| Bytes::copy_from_slice(&segment.0.to_be_bytes()))
-            .collect();
+        answer.segments.extend(segments);
         Ok(answer)
     }
 }

@@ -1,11 +1,10 @@
 //! Queries for consent, and for the users who block a user.
 
-use carillon_base::convert::chosen_who;
-use carillon_core::consent::Admission;
+use carillon_core::consent::{Admission, Consent};
 use carillon_core::permissions::{Action, allows};
 use carillon_core::view::ReadView;
 use carillon_core::{CommandError, ConversationId, UserId, read};
-use carillon_proto::internal;
+use carillon_routing::query;
 
 use crate::query::{Answerable, QueryError, member};
 
@@ -16,7 +15,7 @@ const BLOCKERS_MAX: usize = 1_000;
 pub(super) fn check_may_add(
     reader: &impl ReadView,
     group: &ConversationId,
-    user: &str,
+    user: &UserId,
 ) -> Result<(), QueryError> {
     let member = member(reader, group, user)?;
     let summary = read::conversation(reader, group).ok_or(CommandError::ConversationNotFound)?;
@@ -27,46 +26,34 @@ pub(super) fn check_may_add(
     }
 }
 
-impl Answerable for internal::ConsentQuery {
+impl Answerable for query::Admissions {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let actor = UserId::copied(&self.actor_id)?;
-        let default = chosen_who(self.default_can_add()).ok_or(QueryError::Malformed)?;
-        let mut answer = internal::ConsentAnswer::default();
-        for id in &self.user_ids {
-            match read::admission(reader, &UserId::copied(id)?, &actor, default) {
+        let mut answer = Consent::default();
+        for user in &self.users {
+            match read::admission(reader, user, &self.actor, self.default_can_add) {
                 Admission::Add => {}
-                Admission::Invite => answer.invite_ids.push(id.clone()),
-                Admission::Withhold => answer.withhold_ids.push(id.clone()),
+                Admission::Invite => answer.invite.push(user.clone()),
+                Admission::Withhold => answer.withhold.push(user.clone()),
             }
         }
         Ok(answer)
     }
 }
 
-impl Answerable for internal::CandidatesQuery {
+impl Answerable for query::Candidates {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let group = ConversationId::copied(&self.conversation_id)?;
-        check_may_add(reader, &group, &self.actor_id)?;
-        if !group.is_group() {
+        check_may_add(reader, &self.conversation, &self.actor)?;
+        if !self.conversation.is_group() {
             return Err(CommandError::NotAGroup.into());
         }
-        let mut answer = internal::CandidatesAnswer::default();
-        for id in &self.user_ids {
-            if read::needs_consent(reader, &group, &UserId::copied(id)?) {
-                answer.user_ids.push(id.clone());
-            }
-        }
-        Ok(answer)
+        let mut users = self.users.clone();
+        users.retain(|user| read::needs_consent(reader, &self.conversation, user));
+        Ok(users)
     }
 }
 
-impl Answerable for internal::BlockersQuery {
+impl Answerable for query::Blockers {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let blockers = read::blockers(reader, &UserId::copied(&self.user_id)?, BLOCKERS_MAX);
-        let ids = blockers.iter().flatten();
-        Ok(internal::BlockersAnswer {
-            user_ids: ids.map(|user| user.as_str().to_owned()).collect(),
-            is_everyone: blockers.is_none(),
-        })
+        Ok(read::blockers(reader, &self.user, BLOCKERS_MAX))
     }
 }

@@ -1,7 +1,6 @@
 //! Queries for a user's contacts.
 
-use carillon_base::pages::Page;
-use carillon_core::UserId;
+use carillon_base::pages::PageRequest;
 use carillon_core::contacts::ContactState;
 use carillon_core::read::{self, ContactFilter};
 use carillon_core::view::ReadView;
@@ -22,13 +21,12 @@ impl Answerable for ClientRead<v1::ListContactsRequest> {
             v1::ContactFilter::Blocked => ContactFilter::Blocked,
             v1::ContactFilter::All => ContactFilter::All,
         };
-        let user = UserId::copied(&self.user_id)?;
-        let Page { after, limit } = self.page()?;
-        let (page, more) = read::contacts_page(reader, &user, filter, after.as_ref(), limit);
-        let last = page.last().filter(|_| more);
+        let PageRequest { after, limit } = self.page()?;
+        let page = read::contacts_page(reader, &self.user, filter, after.as_ref(), limit);
         Ok(v1::ListContactsResponse {
-            next_page_token: Self::TOKEN.after(last.map(|(other, _)| other)),
+            next_page_token: Self::TOKEN.after(page.next.as_ref()),
             contacts: page
+                .items
                 .iter()
                 .map(|(other, record)| contact(other, record))
                 .collect(),

@@ -3,40 +3,39 @@
 use carillon_base::convert::{conversation, support};
 use carillon_core::records::ConversationKind;
 use carillon_core::view::ReadView;
-use carillon_core::{CommandError, ConversationId, UserId, read};
-use carillon_proto::{internal, v1};
+use carillon_core::{CommandError, read};
+use carillon_proto::v1;
+use carillon_routing::query;
 
 use crate::query::{Answerable, QueryError, consent, member, messages};
 
-impl Answerable for internal::ConversationQuery {
+impl Answerable for query::Conversation {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let id = ConversationId::copied(&self.conversation_id)?;
-        let (mut inviter_id, mut invite_code) = (String::new(), None);
-        if !self.user_id.is_empty() {
-            let membership = member(reader, &id, &self.user_id);
-            if self.with_invitations
-                && let Some(invited) =
-                    messages::for_invitee(reader, &id, &UserId::copied(&self.user_id)?)
-            {
-                // A user who is invited to moderate a room sees all of it, as every visitor does.
-                if membership.is_err() {
-                    return Ok(invited);
-                }
-                inviter_id = invited.inviter_id;
+        let id = &self.conversation;
+        let mut inviter_id = String::new();
+        let mut invite_code = None;
+        let membership = member(reader, id, &self.user);
+        if self.with_invitations
+            && let Some(invited) = messages::for_invitee(reader, id, &self.user)
+        {
+            // A user who is invited to moderate a room sees all of it, as every visitor does.
+            if membership.is_err() {
+                return Ok(invited);
             }
-            membership?;
-            if self.with_invitations {
-                let may_add = |_: &_| consent::check_may_add(reader, &id, &self.user_id).is_ok();
-                invite_code = read::invite_code(reader, &id).filter(may_add);
-            }
+            inviter_id = invited.inviter_id;
         }
-        let summary = read::conversation(reader, &id).ok_or(CommandError::ConversationNotFound)?;
+        membership?;
+        if self.with_invitations {
+            let may_add = |_: &_| consent::check_may_add(reader, id, &self.user).is_ok();
+            invite_code = read::invite_code(reader, id).filter(may_add);
+        }
+        let summary = read::conversation(reader, id).ok_or(CommandError::ConversationNotFound)?;
         // A code opens all customers' conversations of a team, and ends only with its creator's right.
         let invite_code = invite_code.filter(|known| {
-            summary.kind != ConversationKind::SupportTeam || known.creator.as_str() == self.user_id
+            summary.kind != ConversationKind::SupportTeam || known.creator == self.user
         });
         Ok(v1::Conversation {
-            support: read::support(reader, &id).map(|record| Box::new(support(&record))),
+            support: read::support(reader, id).map(|record| Box::new(support(&record))),
             inviter_id,
             invite_code: invite_code
                 .map_or_else(String::new, |known| known.code.as_str().to_owned()),
@@ -45,14 +44,8 @@ impl Answerable for internal::ConversationQuery {
     }
 }
 
-impl Answerable for internal::ReadCheckQuery {
+impl Answerable for query::ReadCheck {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let id = ConversationId::copied(&self.conversation_id)?;
-        let check = read::read_check(reader, &id, &UserId::copied(&self.user_id)?)?;
-        Ok(internal::ReadCheckAnswer {
-            last_seq: check.last_seq.0,
-            delivered_through: check.delivered_through.0,
-            awaits_readers: check.awaits_readers,
-        })
+        Ok(read::read_check(reader, &self.conversation, &self.user)?)
     }
 }

@@ -1,13 +1,12 @@
 //! Queries for dead letters: webhook events that the application backend rejected.
 
-use carillon_core::read;
 use carillon_core::records::InboxEntry;
 use carillon_core::view::ReadView;
-use carillon_core::webhooks::{DeadLetter, EventId, TimelineId};
-use carillon_core::{InboxSeq, Seq, SlotRange, TimestampMs};
+use carillon_core::webhooks::{DeadLetter, TimelineId};
+use carillon_core::{InboxSeq, Page, Seq, read};
+use carillon_proto::v1;
 use carillon_proto::v1::webhook_event::Event;
-use carillon_proto::{internal, v1};
-use carillon_routing::query::slot;
+use carillon_routing::query;
 use prost::Message as _;
 
 use crate::query::{Answerable, QueryError};
@@ -17,38 +16,25 @@ use carillon_base::reports;
 /// Maximum size of the events in an answer, in bytes.
 const EVENTS_BYTES_MAX: usize = 1 << 20;
 
-impl Answerable for internal::DeadLettersQuery {
+impl Answerable for query::DeadLetters {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let slots = SlotRange {
-            first: slot(self.first_slot).ok_or(QueryError::Malformed)?,
-            last: slot(self.last_slot).ok_or(QueryError::Malformed)?,
-        };
-        let after = match self.after_id.as_str() {
-            "" => None,
-            id => {
-                let id = EventId::parse(id).ok_or(QueryError::Malformed)?;
-                Some((TimestampMs(self.after_rejected_at_ms), id))
-            }
-        };
-        let limit = self.limit as usize;
-        let letters = read::dead_letters(reader, slots, after.as_ref(), limit + 1);
-        let mut answer = internal::DeadLettersAnswer {
-            dead_letters: Vec::new(),
-            more: letters.len() > limit,
-        };
+        let letters = read::dead_letters(reader, self.slots, self.after.as_ref(), self.limit + 1);
+        let mut more = letters.len() > self.limit;
+        let mut page = Page::EMPTY;
         let mut bytes = 0;
-        let is_wanted =
-            |letter: &DeadLetter| self.only_id.is_empty() || letter.id.to_string() == self.only_id;
-        for letter in letters.into_iter().take(limit).filter(is_wanted) {
+        let is_wanted = |letter: &DeadLetter| self.only.as_ref().is_none_or(|id| letter.id == *id);
+        for letter in letters.into_iter().take(self.limit).filter(is_wanted) {
             let event = dead_letter(reader, &letter);
             bytes += event.encoded_len();
-            if bytes > EVENTS_BYTES_MAX && !answer.dead_letters.is_empty() {
-                answer.more = true;
+            if bytes > EVENTS_BYTES_MAX && !page.items.is_empty() {
+                more = true;
                 break;
             }
-            answer.dead_letters.push(event);
+            page.items.push(event);
+            page.next = Some((letter.at, letter.id));
         }
-        Ok(answer)
+        page.next = page.next.filter(|_| more);
+        Ok(page)
     }
 }
 

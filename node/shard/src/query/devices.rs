@@ -4,39 +4,35 @@ use carillon_base::convert;
 use carillon_core::read;
 use carillon_core::users::Account;
 use carillon_core::view::ReadView;
-use carillon_core::{TimestampMs, UserId};
-use carillon_proto::internal::{self, KnownDevice, UserDevices};
 use carillon_proto::v1;
+use carillon_routing::query::{self, UserDevices};
 
 use crate::query::{Answerable, QueryError};
 
 /// Lists the devices of users. The shard's leader adds whether they are online. Users who block the
 /// reader appear without devices and status, and users who hide their presence without devices.
 /// Only the reader's own devices have their push targets.
-impl Answerable for internal::DevicesQuery {
+impl Answerable for query::Devices {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let requester = UserId::copied(&self.reader_id)?;
-        let mut answer = internal::DevicesAnswer::default();
-        for id in &self.user_ids {
-            let user = UserId::copied(id)?;
-            let is_hidden = read::contact(reader, &user, &requester)
+        let mut answer = Vec::new();
+        for user in &self.users {
+            let is_hidden = read::contact(reader, user, &self.reader)
                 .block_mode
                 .is_some();
             let hides_presence =
-                user != requester && read::user_settings(reader, &user).hides_presence;
+                *user != self.reader && read::user_settings(reader, user).hides_presence;
             let known = if is_hidden || hides_presence {
                 Vec::new()
             } else {
-                read::devices(reader, &user)
+                read::devices(reader, user)
             };
-            let targets = if user == requester {
-                read::push_targets(reader, &user)
+            let targets = if *user == self.reader {
+                read::push_targets(reader, user)
             } else {
                 Vec::new()
             };
-            let devices = known.into_iter().map(|(device, record)| KnownDevice {
-                node_id: record.node.0,
-                device: Some(v1::Device {
+            let devices = known.into_iter().map(|(device, record)| {
+                let shown = v1::Device {
                     device_id: device.as_str().to_owned(),
                     platform: record.platform.as_str().to_owned(),
                     first_seen_ms: record.first_at.0,
@@ -47,17 +43,18 @@ impl Answerable for internal::DevicesQuery {
                         .iter()
                         .find(|(other, _)| *other == device)
                         .map(|(_, target)| convert::push_target(target)),
-                }),
+                };
+                (shown, record.node)
             });
-            let record = read::user(reader, &user);
+            let record = read::user(reader, user);
             let status = match record.account {
                 // Deleted users have no visible status.
                 Account::Deleted { .. } => "",
                 _ if is_hidden => "",
-                _ => record.status.at(TimestampMs(self.now_ms)),
+                _ => record.status.at(self.now),
             };
-            answer.users.push(UserDevices {
-                user_id: id.clone(),
+            answer.push(UserDevices {
+                user_id: user.to_string(),
                 status: status.to_owned(),
                 devices: devices.collect(),
             });

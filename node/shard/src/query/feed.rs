@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 
 use carillon_base::clock::now;
+use carillon_core::Page;
 use carillon_core::read::{self, FeedQuery};
 use carillon_core::view::ReadView;
-use carillon_core::{ConversationId, MessageId, UserId};
-use carillon_proto::internal;
+use carillon_routing::query::{self, FeedMessage};
 
 use crate::query::large::LARGE_GROUPS_MAX;
 use crate::query::viewer::Viewer;
@@ -15,53 +15,45 @@ use crate::query::{Answerable, QueryError};
 /// Size of the message contents with which an answer ends, in bytes.
 const FEED_BYTES_MAX: usize = 1 << 20;
 
-impl Answerable for internal::FeedSourcesQuery {
+impl Answerable for query::FeedSources {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let user = UserId::copied(&self.user_id)?;
-        let before = (self.before_message_id > 0).then_some(MessageId(self.before_message_id));
-        let sources = read::feed_sources(reader, &user, before, self.limit as usize);
-        let mut all = sources.conversations;
+        let mut sources = read::feed_sources(reader, &self.user, self.before, self.limit as usize);
+        let all = &mut sources.conversations;
         if self.all_groups {
-            let rows = read::large_rows(reader, &user, LARGE_GROUPS_MAX);
+            let rows = read::large_rows(reader, &self.user, LARGE_GROUPS_MAX);
             all.extend(rows.into_iter().map(|(group, _)| group));
         } else {
-            all.extend(read::channels(reader, &user));
+            all.extend(read::channels(reader, &self.user));
         }
-        Ok(internal::FeedSourcesAnswer {
-            conversation_ids: all.iter().map(|id| id.as_str().to_owned()).collect(),
-            floor_message_id: sources.floor.0,
-        })
+        Ok(sources)
     }
 }
 
-impl Answerable for internal::FeedQuery {
+impl Answerable for query::Feed {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let user = UserId::copied(&self.user_id)?;
-        let ids = self.conversation_ids.iter();
-        let channels: Result<Vec<_>, _> = ids.map(|id| ConversationId::copied(id)).collect();
         let options = FeedQuery {
-            user: &user,
-            before: (self.before_message_id > 0).then_some(MessageId(self.before_message_id)),
+            user: &self.user,
+            before: self.before,
             limit: self.limit as usize,
             bytes_max: FEED_BYTES_MAX,
             channels_only: !self.all_groups,
-            floor: MessageId(self.floor_message_id),
+            floor: self.floor,
             now: now(),
         };
-        let page = read::feed(reader, &channels?, &options);
+        let page = read::feed(reader, &self.conversations, &options);
         let mut viewers = HashMap::new();
         let messages = page.messages.into_iter().map(|(channel, seq, record)| {
             let viewer = viewers
                 .entry(channel)
-                .or_insert_with_key(|channel| Viewer::new(reader, channel, &user));
-            internal::FeedMessage {
+                .or_insert_with_key(|channel| Viewer::new(reader, channel, &self.user));
+            FeedMessage {
                 message_id: record.message_id.0,
-                message: Some(viewer.message(seq, record)),
+                message: viewer.message(seq, record),
             }
         });
-        Ok(internal::FeedAnswer {
-            messages: messages.collect(),
-            rest_before: page.rest_before.unwrap_or_default().0,
+        Ok(Page {
+            items: messages.collect(),
+            next: page.rest_before.map(|id| id.0),
         })
     }
 }

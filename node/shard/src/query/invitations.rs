@@ -1,10 +1,10 @@
 //! The pending invitations of a group, and the members who let a user in.
 
-use carillon_base::pages::Page;
+use carillon_base::pages::PageRequest;
 use carillon_core::view::ReadView;
-use carillon_core::{ConversationId, UserId, read};
-use carillon_proto::{internal, v1};
-use carillon_routing::query::ClientRead;
+use carillon_core::{ConversationId, read};
+use carillon_proto::v1;
+use carillon_routing::query::{self, ClientRead};
 
 use crate::query::consent::check_may_add;
 use crate::query::{Answerable, QueryError};
@@ -12,29 +12,28 @@ use crate::query::{Answerable, QueryError};
 impl Answerable for ClientRead<v1::ListInvitationsRequest> {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let group = ConversationId::copied(&self.request.conversation_id)?;
-        check_may_add(reader, &group, &self.user_id)?;
-        let Page { after, limit } = self.page()?;
-        let (page, more) = read::invitations(reader, &group, after.as_ref(), limit);
-        let last = page.last().filter(|_| more);
-        let invitations = page.iter().map(|(user, record)| v1::Invitation {
+        check_may_add(reader, &group, &self.user)?;
+        let PageRequest { after, limit } = self.page()?;
+        let page = read::invitations(reader, &group, after.as_ref(), limit);
+        let invitations = page.items.iter().map(|(user, record)| v1::Invitation {
             user_id: user.as_str().to_owned(),
             inviter_id: record.last().user.as_str().to_owned(),
             invited_at_ms: record.last().at.0,
         });
         Ok(v1::ListInvitationsResponse {
             invitations: invitations.collect(),
-            next_page_token: Self::TOKEN.after(last.map(|(user, _)| user)),
+            next_page_token: Self::TOKEN.after(page.next.as_ref()),
         })
     }
 }
 
-impl Answerable for internal::GrantorsQuery {
+impl Answerable for query::Grantors {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let group = ConversationId::copied(&self.conversation_id)?;
-        let user = UserId::copied(&self.user_id)?;
-        let grantors = read::grantors(reader, &group, &user, &self.invite_code);
-        Ok(internal::GrantorsAnswer {
-            user_ids: grantors.iter().map(UserId::to_string).collect(),
-        })
+        Ok(read::grantors(
+            reader,
+            &self.conversation,
+            &self.user,
+            &self.invite_code,
+        ))
     }
 }

@@ -1,6 +1,6 @@
 //! The requests to join a group.
 
-use carillon_base::pages::Page;
+use carillon_base::pages::PageRequest;
 use carillon_core::view::ReadView;
 use carillon_core::{ConversationId, read};
 use carillon_proto::v1;
@@ -12,17 +12,20 @@ use crate::query::{Answerable, QueryError};
 impl Answerable for ClientRead<v1::ListJoinRequestsRequest> {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let group = ConversationId::copied(&self.request.conversation_id)?;
-        check_may_add(reader, &group, &self.user_id)?;
-        let Page { after, limit } = self.page()?;
-        let (page, next) = read::join_requests(reader, &group, after.as_ref(), limit);
-        let requests = page.into_iter().map(|(user, record)| v1::JoinRequest {
-            user_id: user.as_str().to_owned(),
-            message: record.request_message.as_str().to_owned(),
-            requested_at_ms: record.at.0,
-        });
+        check_may_add(reader, &group, &self.user)?;
+        let PageRequest { after, limit } = self.page()?;
+        let page = read::join_requests(reader, &group, after.as_ref(), limit);
+        let requests = page
+            .items
+            .into_iter()
+            .map(|(user, record)| v1::JoinRequest {
+                user_id: user.as_str().to_owned(),
+                message: record.request_message.as_str().to_owned(),
+                requested_at_ms: record.at.0,
+            });
         Ok(v1::ListJoinRequestsResponse {
             requests: requests.collect(),
-            next_page_token: Self::TOKEN.after(next.as_ref()),
+            next_page_token: Self::TOKEN.after(page.next.as_ref()),
         })
     }
 }

@@ -7,12 +7,9 @@ use carillon_core::read::{self, Membership, PageLimit, PageQuery, PageStart, Vis
 use carillon_core::records::Side;
 use carillon_core::reply::ConversationSummary;
 use carillon_core::{CommandError, ConversationId, ReadView, Seq, UserId};
-use carillon_proto::internal::{
-    ChangesAnswer, ChangesQuery, MessageRef, MessagesAnswer, MessagesByRefAnswer, MessagesQuery,
-    Watcher, WatcherView,
-};
 use carillon_proto::v1::list_messages_request::Start;
 use carillon_proto::v1::{self, deletion};
+use carillon_routing::query::{self, ChangesAnswer, MessageRef, MessagesByRefAnswer, WatcherView};
 
 use super::viewer::{Viewer, own_reactions};
 use super::{Answerable, QueryError, membership};
@@ -23,30 +20,32 @@ const UPDATE_LIMIT: PageLimit = PageLimit {
     bytes: 128 << 10,
 };
 
-impl Answerable for MessagesQuery {
+impl Answerable for query::Messages {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let request = self.request.as_ref().ok_or(QueryError::Malformed)?;
-        let conversation = ConversationId::copied(&request.conversation_id)?;
-        let user = UserId::copied(&self.user_id)?;
-        let member = match membership(reader, &conversation, &user) {
+        let Self {
+            user,
+            conversation,
+            request,
+        } = self;
+        let member = match membership(reader, conversation, user) {
             Membership::Member(member) => member,
             // A direct conversation and the posts of a user need no creation.
             Membership::NoConversation
-                if conversation.is_posts() || Side::of(&conversation, &user).is_some() =>
+                if conversation.is_posts() || Side::of(conversation, user).is_some() =>
             {
                 let reset = matches!(request.start, Some(Start::ChangedAfterRevision(1..)));
-                let page = Some(v1::ListMessagesResponse {
+                let page = v1::ListMessagesResponse {
                     first_seq: 1,
                     reset,
                     ..Default::default()
-                });
-                return Ok(MessagesAnswer { page, next: None });
+                };
+                return Ok((page, None));
             }
             Membership::NoConversation => return Err(CommandError::ConversationNotFound.into()),
             Membership::NotAMember => return Err(CommandError::NotAMember.into()),
         };
-        let mut timeline = VisibleTimeline::of(reader, &conversation, &user, &member);
-        let mut viewer = Viewer::new(reader, &conversation, &user);
+        let mut timeline = VisibleTimeline::of(reader, conversation, user, &member);
+        let mut viewer = Viewer::new(reader, conversation, user);
         let mut page = v1::ListMessagesResponse {
             first_seq: timeline.first_seq().0,
             last_seq: timeline.last_seq().0,
@@ -67,10 +66,7 @@ impl Answerable for MessagesQuery {
             });
             let (from, to) = found.covered.unwrap_or_default();
             (page.covered_from, page.covered_to) = (from.0, to.0);
-            let next = found.next.map(
-                |(PageStart::Before(seq) | PageStart::After(seq) | PageStart::Around(seq))| seq.0,
-            );
-            (found.messages, next)
+            (found.messages, found.next.map(|next| next.seq().0))
         };
         let (records, next) = match &request.start {
             None => listed(PageStart::Before(Seq(u64::MAX))),
@@ -79,7 +75,7 @@ impl Answerable for MessagesQuery {
             Some(Start::AroundSeq(seq)) => listed(PageStart::Around(Seq(*seq))),
             Some(Start::ChangedAfterRevision(after)) => {
                 let is_included = |seq| seq >= min_seq && timeline.is_visible(seq);
-                match read::changes(reader, &conversation, Revision(*after), limit, is_included) {
+                match read::changes(reader, conversation, Revision(*after), limit, is_included) {
                     Some(changes) => {
                         page.revision = changes.revision.0;
                         (changes.messages, changes.more.then_some(page.revision))
@@ -91,12 +87,12 @@ impl Answerable for MessagesQuery {
                 }
             }
             Some(Start::Seqs(requested)) => {
-                let first = read::visible_from(reader, &conversation, &member).max(min_seq);
+                let first = read::visible_from(reader, conversation, &member).max(min_seq);
                 let seqs = requested.seqs.iter().map(|seq| Seq(*seq));
                 let seqs: Vec<Seq> = seqs
                     .filter(|seq| (first.max(Seq(1))..=timeline.last_seq()).contains(seq))
                     .collect();
-                let (records, passed) = read::entries(reader, &conversation, &seqs, limit);
+                let (records, passed) = read::entries(reader, conversation, &seqs, limit);
                 // Trimmed entries are the oldest ones.
                 let first_stored = records.first().map_or(Seq(u64::MAX), |(seq, _)| *seq);
                 let trimmed = seqs[..passed].iter().take_while(|seq| **seq < first_stored);
@@ -116,10 +112,7 @@ impl Answerable for MessagesQuery {
                 .into_iter()
                 .map(|(seq, record)| viewer.message(seq, record)),
         );
-        Ok(MessagesAnswer {
-            page: Some(page),
-            next,
-        })
+        Ok((page, next))
     }
 }
 
@@ -129,20 +122,19 @@ pub(super) fn previews(
     reader: &impl ReadView,
     user: &UserId,
     refs: &[MessageRef],
-) -> Result<MessagesByRefAnswer, QueryError> {
+) -> MessagesByRefAnswer {
     let mut answer = MessagesByRefAnswer::default();
-    for reference in refs {
-        let id = ConversationId::copied(&reference.conversation_id)?;
-        answer.ends.push(end_of(reader, &id));
-        let mut timeline = VisibleTimeline::of_user(reader, &id, user);
+    for (id, seq) in refs {
+        answer.ends.push(end_of(reader, id));
+        let mut timeline = VisibleTimeline::of_user(reader, id, user);
         let preview = timeline
             .as_mut()
-            .and_then(|timeline| timeline.preview(Seq(reference.seq)));
+            .and_then(|timeline| timeline.preview(*seq));
         let message_id = preview.as_ref().map(|(_, record)| record.message_id.0);
         answer.message_ids.push(message_id.unwrap_or_default());
         let message = preview.map(|(seq, record)| v1::Message {
             annotations: None,
-            ..convert::message(&id, seq, record)
+            ..convert::message(id, seq, record)
         });
         answer.messages.push(message.unwrap_or_default());
         let shown = match timeline {
@@ -151,26 +143,23 @@ pub(super) fn previews(
                 .map(listed)
                 .map(|group| match group.kind() {
                     // An invited user is a visitor of a room.
-                    v1::ConversationKind::Room => for_invitee(reader, &id, user).unwrap_or(group),
+                    v1::ConversationKind::Room => for_invitee(reader, id, user).unwrap_or(group),
                     _ => group,
                 }),
-            None => for_invitee(reader, &id, user).or_else(|| {
-                read::conversation(reader, &id)
-                    .map(listed)
-                    .map(for_outsider)
-            }),
+            None => for_invitee(reader, id, user)
+                .or_else(|| read::conversation(reader, id).map(listed).map(for_outsider)),
         };
         answer.conversations.extend(shown);
     }
-    Ok(answer)
+    answer
 }
 
 /// The last entry of a conversation; 0 if the conversation does not exist.
 pub(super) fn end_of(reader: &impl ReadView, conversation: &ConversationId) -> MessageRef {
-    MessageRef {
-        conversation_id: conversation.as_str().to_owned(),
-        seq: read::timeline_end(reader, conversation).0,
-    }
+    (
+        conversation.clone(),
+        read::timeline_end(reader, conversation),
+    )
 }
 
 /// A conversation as lists show it.
@@ -210,12 +199,12 @@ pub(super) fn for_invitee(
 }
 
 /// Reads changes for watchers. The shard's leader adds their total number.
-impl Answerable for ChangesQuery {
+impl Answerable for query::Changes {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let conversation = ConversationId::copied(&self.conversation_id)?;
-        let after = self.after_revision.map(Revision);
-        let changes = after
-            .and_then(|after| read::changes(reader, &conversation, after, UPDATE_LIMIT, |_| true));
+        let conversation = &self.conversation;
+        let changes = self
+            .after
+            .and_then(|after| read::changes(reader, conversation, after, UPDATE_LIMIT, |_| true));
         let mut answer = ChangesAnswer::default();
         match changes {
             Some(changes) => {
@@ -223,20 +212,20 @@ impl Answerable for ChangesQuery {
                 let records = changes.messages.into_iter();
                 answer.messages = records
                     .map(|(seq, record)| {
-                        convert::annotated_message(reader, &conversation, seq, record)
+                        convert::annotated_message(reader, conversation, seq, record)
                     })
                     .collect();
             }
             None => {
-                (answer.revision, answer.is_gap) = (read::revision(reader, &conversation).0, true)
+                (answer.revision, answer.is_gap) = (read::revision(reader, conversation).0, true)
             }
         }
         // Memberships are read after the messages, so a removed user gets no later change.
         let views = self
             .watchers
             .iter()
-            .map(|watcher| view(reader, &conversation, watcher, &answer.messages));
-        answer.views = views.collect::<Result<_, _>>()?;
+            .map(|watcher| view(reader, conversation, watcher, &answer.messages));
+        answer.views = views.collect();
         Ok(answer)
     }
 }
@@ -244,32 +233,31 @@ impl Answerable for ChangesQuery {
 fn view(
     reader: &impl ReadView,
     conversation: &ConversationId,
-    watcher: &Watcher,
+    (user, has_reacted): &(UserId, bool),
     messages: &[v1::Message],
-) -> Result<WatcherView, QueryError> {
-    let user = UserId::copied(&watcher.user_id)?;
-    let Membership::Member(member) = membership(reader, conversation, &user) else {
-        return Ok(WatcherView {
-            is_member: Side::of(conversation, &user).is_some(),
+) -> WatcherView {
+    let Membership::Member(member) = membership(reader, conversation, user) else {
+        return WatcherView {
+            is_member: Side::of(conversation, user).is_some(),
             ..WatcherView::default()
-        });
+        };
     };
     let mut view = WatcherView {
         is_member: true,
         ..WatcherView::default()
     };
-    let mut timeline = VisibleTimeline::of(reader, conversation, &user, &member);
+    let mut timeline = VisibleTimeline::of(reader, conversation, user, &member);
     for (index, message) in (0..).zip(messages) {
         if !timeline.is_visible(Seq(message.seq)) {
             view.hidden.push(index);
         }
-        if watcher.has_reacted {
-            let own = own_reactions(reader, conversation, &user, message).into_iter();
+        if *has_reacted {
+            let own = own_reactions(reader, conversation, user, message).into_iter();
             view.own_reactions.push(
                 own.rev()
                     .fold(0, |bits, is_own| bits << 1 | u32::from(is_own)),
             );
         }
     }
-    Ok(view)
+    view
 }

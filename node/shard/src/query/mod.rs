@@ -45,8 +45,7 @@ use carillon_core::read::{self, Membership};
 use carillon_core::records::{MemberRecord, MessageRecord};
 use carillon_core::view::ReadView;
 use carillon_core::{CommandError, ConversationId, Seq, UserId};
-use carillon_proto::internal;
-use carillon_routing::query::{Answer, AnswerKind, Query, QueryError, TypedQuery};
+use carillon_routing::query::{self, Answer, AnswerKind, Query, QueryError, TypedQuery};
 use carillon_routing::with_query;
 
 use crate::conversation_list_cache::ConversationListCache;
@@ -63,11 +62,11 @@ trait Answerable: TypedQuery {
 
 // These queries need more than the state. `execute` answers the first with its cache, and the shard's
 // leader answers the others.
-impl Answerable for internal::ConversationListQuery {}
-impl Answerable for internal::OffloadQuery {}
-impl Answerable for internal::RehydrateQuery {}
-impl Answerable for internal::RewriteSegmentsQuery {}
-impl Answerable for internal::SearchQuery {}
+impl Answerable for query::ConversationList {}
+impl Answerable for query::Offload {}
+impl Answerable for query::Rehydrate {}
+impl Answerable for query::RewriteSegments {}
+impl Answerable for query::Search {}
 
 /// Answers a query. For a subscription, it only returns the state of the topics. The shard's leader
 /// registers the node before it calls this function.
@@ -77,9 +76,9 @@ impl Answerable for internal::SearchQuery {}
 pub fn execute(reader: &impl ReadView, lists: &ConversationListCache, query: &Query) -> Answer {
     let reader = CountingView::new(reader);
     let result = match query {
-        Query::ConversationList(query) => {
-            conversation_list::page(&reader, lists, query).map(AnswerKind::ConversationList)
-        }
+        Query::ConversationList(query) => Ok(AnswerKind::ConversationList(
+            conversation_list::page(&reader, lists, query),
+        )),
         query => with_query!(query, query => answer_to(&reader, query)),
     };
     Answer {
@@ -108,9 +107,9 @@ pub(crate) fn membership(
 fn member(
     reader: &impl ReadView,
     conversation: &ConversationId,
-    user: &str,
+    user: &UserId,
 ) -> Result<MemberRecord, QueryError> {
-    match membership(reader, conversation, &UserId::copied(user)?) {
+    match membership(reader, conversation, user) {
         Membership::Member(member) => Ok(member),
         Membership::NotAMember => Err(CommandError::NotAMember.into()),
         Membership::NoConversation => Err(CommandError::ConversationNotFound.into()),
@@ -121,10 +120,10 @@ fn member(
 fn check_may_list_members(
     reader: &impl ReadView,
     conversation: &ConversationId,
-    user: &str,
+    user: &UserId,
 ) -> Result<(), QueryError> {
     member(reader, conversation, user)?;
-    if read::hides_members_from(reader, conversation, &UserId::copied(user)?) {
+    if read::hides_members_from(reader, conversation, user) {
         return Err(CommandError::InsufficientRole.into());
     }
     Ok(())
@@ -134,16 +133,15 @@ fn check_may_list_members(
 fn visible_message(
     reader: &impl ReadView,
     conversation: &ConversationId,
-    user: &str,
+    user: &UserId,
     seq: Seq,
 ) -> Result<MessageRecord, QueryError> {
     let member = member(reader, conversation, user)?;
-    let user = UserId::copied(user)?;
-    let mut hidden = read::HiddenMessages::of(reader, conversation, &user);
+    let mut hidden = read::HiddenMessages::of(reader, conversation, user);
     let is_visible =
         seq >= read::visible_from(reader, conversation, &member) && !hidden.contains(seq);
     let message = read::message(reader, conversation, seq).filter(|_| is_visible);
-    let message = message.filter(|message| message.countable && message.is_seen_by(&user));
+    let message = message.filter(|message| message.countable && message.is_seen_by(user));
     Ok(message.ok_or(CommandError::MessageNotFound)?)
 }
 

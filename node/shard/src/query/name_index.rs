@@ -9,42 +9,35 @@ use carillon_core::records::UserRecord;
 use carillon_core::reply::ConversationSummary;
 use carillon_core::settings::LARGE_GROUP_THRESHOLD;
 use carillon_core::view::ReadView;
-use carillon_core::{ConversationId, SlotRange, TimestampMs, UserId};
-use carillon_proto::internal::{self, NameHit, NameIndex};
+use carillon_core::{Page, TimestampMs, UserId};
 use carillon_proto::v1;
-use carillon_routing::query::slot;
-use prost::Message as _;
+use carillon_routing::query::{self, MembersByIdAnswer, NameHit, NameIndex};
 
 use crate::query::{Answerable, QueryError, check_may_list_members};
 
-impl Answerable for internal::NameIndexQuery {
+impl Answerable for query::Names {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let request = self.search.as_ref().ok_or(QueryError::Malformed)?;
-        let (Some(first), Some(last)) = (slot(self.first_slot), slot(self.last_slot)) else {
-            return Err(QueryError::Malformed);
-        };
+        let request = &self.search;
         let query = NameQuery::new(&request.query).only_whole_names(request.only_whole_names);
         let search = NameSearch {
             query: &query,
-            slots: SlotRange { first, last },
+            slots: self.slots,
             after: &self.after,
-            limit: self.limit as usize,
+            limit: self.limit,
         };
-        let now = TimestampMs(request.now_ms);
+        let now = request.now;
         let for_user = |lists: &[UserList<'_>]| -> Result<Self::Answer, QueryError> {
-            let user = UserId::copied(&request.user_id)?;
-            let searcher = Searcher { user: &user, now };
+            let searcher = searcher(request)?;
             let mut matches = read::search_users(reader, &search, lists, Some(searcher));
             matches
                 .found
-                .retain(|(_, (id, _))| id.as_str() != request.exact_id);
+                .retain(|(_, (id, _))| Some(id) != request.exact.as_ref());
             Ok(answer(matches, |(id, record)| NameHit {
                 user: Some(brief(&id, record, now)),
                 ..NameHit::default()
             }))
         };
-        match request.index() {
-            NameIndex::Unspecified => Err(QueryError::Malformed),
+        match &request.index {
             NameIndex::Accounts => {
                 let matches = read::search_users(reader, &search, &[UserList::Accounts], None);
                 Ok(answer(matches, |(id, record)| NameHit {
@@ -52,11 +45,8 @@ impl Answerable for internal::NameIndexQuery {
                     ..NameHit::default()
                 }))
             }
-            NameIndex::Profiles => for_user(profile_lists(request)),
-            NameIndex::Members => {
-                let group = ConversationId::copied(&request.conversation_id)?;
-                for_user(&[UserList::Members(&group)])
-            }
+            NameIndex::Profiles { by_default } => for_user(profile_lists(*by_default)),
+            NameIndex::Members(group) => for_user(&[UserList::Members(group)]),
             NameIndex::PublicGroups => {
                 let matches = read::search_public_groups(reader, &search);
                 Ok(answer(matches, |summary| NameHit {
@@ -68,55 +58,55 @@ impl Answerable for internal::NameIndexQuery {
     }
 }
 
-impl Answerable for internal::NamedUsersQuery {
+impl Answerable for query::NamedUsers {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let request = self.search.as_ref().ok_or(QueryError::Malformed)?;
-        let (user, now) = (
-            UserId::copied(&request.user_id)?,
-            TimestampMs(request.now_ms),
-        );
-        let searcher = Searcher { user: &user, now };
-        let query = NameQuery::new(&request.query);
-        let exact = UserId::copied(&request.exact_id).ok();
-        let mut answer = internal::UsersAnswer::default();
-        for id in &self.user_ids {
-            let id = UserId::copied(id)?;
-            let record = match request.index() {
-                NameIndex::Members => searcher.member(reader, &id, &query, exact.as_ref()),
-                NameIndex::Profiles if exact.as_ref() == Some(&id) => {
-                    searcher.profile(reader, &id, profile_lists(request))
+        let searcher = searcher(&self.search)?;
+        let query = NameQuery::new(&self.search.query);
+        let exact = self.search.exact.as_ref();
+        let mut found = Vec::new();
+        for id in &self.users {
+            let record = match self.search.index {
+                NameIndex::Members(_) => searcher.member(reader, id, &query, exact),
+                NameIndex::Profiles { by_default } if exact == Some(id) => {
+                    searcher.profile(reader, id, profile_lists(by_default))
                 }
                 _ => return Err(QueryError::Malformed),
             };
-            let found = record.map(|record| brief(&id, record, now));
-            answer.users.extend(found);
+            found.extend(record.map(|record| brief(id, record, searcher.now)));
         }
-        Ok(answer)
+        Ok(found)
     }
 }
 
-impl Answerable for internal::MembersByIdQuery {
+impl Answerable for query::MembersById {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let conversation = ConversationId::copied(&self.conversation_id)?;
-        check_may_list_members(reader, &conversation, &self.user_id)?;
+        check_may_list_members(reader, &self.conversation, &self.user)?;
         let mut members = Vec::new();
-        for id in &self.member_ids {
-            let id = UserId::copied(id)?;
-            let member = read::listed_member(reader, &conversation, &id);
-            members.extend(member.map(|member| convert::member(&id, &member)));
+        for id in &self.members {
+            let member = read::listed_member(reader, &self.conversation, id);
+            members.extend(member.map(|member| convert::member(id, &member)));
         }
-        let is_indexed = read::conversation(reader, &conversation).is_some_and(|group| {
-            conversation.is_group() && group.is_large && group.member_count > LARGE_GROUP_THRESHOLD
+        let is_indexed = read::conversation(reader, &self.conversation).is_some_and(|group| {
+            self.conversation.is_group()
+                && group.is_large
+                && group.member_count > LARGE_GROUP_THRESHOLD
         });
-        Ok(internal::MembersByIdAnswer {
+        Ok(MembersByIdAnswer {
             members,
             is_indexed,
         })
     }
 }
 
-fn profile_lists(request: &internal::NameSearch) -> &'static [UserList<'static>] {
-    if request.default_searchable {
+fn searcher(search: &query::NameSearch) -> Result<Searcher<'_>, QueryError> {
+    Ok(Searcher {
+        user: search.user.as_ref().ok_or(QueryError::Malformed)?,
+        now: search.now,
+    })
+}
+
+fn profile_lists(by_default: bool) -> &'static [UserList<'static>] {
+    if by_default {
         &[UserList::Searchable, UserList::Undecided]
     } else {
         &[UserList::Searchable]
@@ -143,21 +133,21 @@ fn public_group(summary: &ConversationSummary) -> v1::Conversation {
 }
 
 /// Converts as many matches as fit into a page.
-fn answer<T>(matches: NameMatches<T>, hit: impl Fn(T) -> NameHit) -> internal::NameIndexAnswer {
+fn answer<T>(matches: NameMatches<T>, hit: impl Fn(T) -> NameHit) -> Page<NameHit, Bytes> {
     let (mut hits, mut bytes) = (Vec::new(), 0);
-    let mut stopped_at = Bytes::from(matches.stopped_at.unwrap_or_default());
+    let mut next = matches.stopped_at.map(Bytes::from);
     for (key, found) in matches.found {
         let hit = NameHit {
             key: key.into(),
             ..hit(found)
         };
-        bytes += hit.encoded_len();
+        bytes += hit.bytes();
         let last_key = (bytes > PAGE_BYTES_MAX as usize).then(|| hit.key.clone());
         hits.push(hit);
-        if let Some(key) = last_key {
-            stopped_at = key;
+        if last_key.is_some() {
+            next = last_key;
             break;
         }
     }
-    internal::NameIndexAnswer { hits, stopped_at }
+    Page { items: hits, next }
 }

@@ -3,19 +3,19 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use carillon_base::convert;
 use carillon_core::keys::UserKeys;
-use carillon_core::notifications::{NotificationKind, SourceQuery, SummaryQuery};
+use carillon_core::notifications::{NotificationKind, SourceQuery};
 use carillon_core::read::{self, NotificationSource, prefetch};
-use carillon_core::records::{MessageRecord, Record};
+use carillon_core::records::MessageRecord;
 use carillon_core::view::ReadView;
 use carillon_core::{ConversationId, Seq, UserId};
+use carillon_proto::v1;
 use carillon_proto::v1::notification::Kind;
 use carillon_proto::v1::system_message::Change;
 use carillon_proto::v1::text_style::Style;
 use carillon_proto::v1::{attachment, message::Body};
-use carillon_proto::{internal, v1};
+use carillon_routing::query;
 
 use crate::query::{Answerable, QueryError};
 use carillon_worker::MemoizingView;
@@ -26,40 +26,31 @@ const TEXT_BYTES_MAX: usize = 1_000;
 /// The results of [`preview`]. All recipients of a message in one query share it.
 type Previews = BTreeMap<(ConversationId, Seq), (String, &'static str)>;
 
-pub(super) fn decoded<R: Record>(query: &Bytes) -> Result<R, QueryError> {
-    R::decode(query).map_err(|_| QueryError::Malformed)
-}
-
-fn all_decoded<R: Record>(queries: &[Bytes]) -> Result<Vec<R>, QueryError> {
-    queries.iter().map(decoded).collect()
-}
-
-impl Answerable for internal::NotifiableMembersQuery {
+impl Answerable for query::NotifiableMembers {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let conversation = ConversationId::copied(&self.conversation_id)?;
-        let users = self.user_ids.iter().map(|id| UserId::copied(id));
-        let users: Vec<UserId> = users.collect::<Result<_, _>>()?;
         let reader = &MemoizingView::new(reader);
         let devices = |user: &UserId| UserKeys::new(user).push_devices();
-        reader.prefetch(users.iter().map(|user| devices(user).to_vec()));
-        let has_targets = |user: &UserId| reader.get(&devices(user)).is_some();
-        let notified = users.iter().filter(|user| has_targets(user));
-        reader.prefetch(notified.flat_map(|user| prefetch::member(user, &conversation)));
-        let has_targets = users.iter().map(has_targets).collect();
-        Ok(internal::NotifiableMembersAnswer { has_targets })
+        reader.prefetch(self.users.iter().map(|user| devices(user).to_vec()));
+        let mut notified = self.users.clone();
+        notified.retain(|user| reader.get(&devices(user)).is_some());
+        reader.prefetch(
+            notified
+                .iter()
+                .flat_map(|user| prefetch::member(user, &self.conversation)),
+        );
+        Ok(notified)
     }
 }
 
-impl Answerable for internal::NotificationSourcesQuery {
+impl Answerable for query::NotificationSources {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let mut answer = internal::NotificationSourcesAnswer::default();
+        let mut answer = Vec::new();
         let (reader, mut previews) = (&MemoizingView::new(reader), Previews::new());
-        let queries: Vec<SourceQuery> = all_decoded(&self.queries)?;
-        reader.prefetch(queries.iter().flat_map(prefetch::source));
-        for query in queries {
-            let source = read::notification_source(reader, &query);
-            let found = source.map(|source| notification(&query, source, &mut previews));
-            answer.notifications.push(found.unwrap_or_default());
+        reader.prefetch(self.queries.iter().flat_map(prefetch::source));
+        for query in &self.queries {
+            let source = read::notification_source(reader, query);
+            let found = source.map(|source| notification(query, source, &mut previews));
+            answer.push(found.unwrap_or_default());
         }
         Ok(answer)
     }
@@ -145,21 +136,23 @@ fn attachment_kind(kind: &attachment::Kind) -> &'static str {
     }
 }
 
-impl Answerable for internal::MemberSummariesQuery {
+impl Answerable for query::MemberSummaries {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let mut answer = internal::MemberSummariesAnswer::default();
+        let mut answer = Vec::new();
         let reader = &MemoizingView::new(reader);
-        let queries: Vec<SummaryQuery> = all_decoded(&self.queries)?;
         reader.prefetch(
-            queries
+            self.queries
                 .iter()
                 .flat_map(|query| prefetch::summary(reader, query)),
         );
-        for query in queries {
+        for query in &self.queries {
             let (group, user) = (&query.conversation, &query.user);
-            let summary = read::large_group_summary(reader, group, user, query.read_seq);
-            let encoded = summary.map(|summary| summary.encoded());
-            answer.summaries.push(encoded.unwrap_or_default());
+            answer.push(read::large_group_summary(
+                reader,
+                group,
+                user,
+                query.read_seq,
+            ));
         }
         Ok(answer)
     }

@@ -1,6 +1,6 @@
 //! Queries for the support conversations of a team.
 
-use carillon_base::pages::Page;
+use carillon_base::pages::PageRequest;
 use carillon_core::ConversationId;
 use carillon_core::read;
 use carillon_core::support::SupportState;
@@ -14,22 +14,22 @@ use carillon_base::convert::support;
 impl Answerable for ClientRead<v1::ListSupportConversationsRequest> {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let team = ConversationId::copied(&self.request.team_id)?;
-        member(reader, &team, &self.user_id)?;
+        member(reader, &team, &self.user)?;
         let state = match self.request.state() {
             v1::SupportState::Unspecified | v1::SupportState::Waiting => SupportState::Waiting,
             v1::SupportState::Open => SupportState::Open,
             v1::SupportState::Closed => SupportState::Closed,
         };
-        let Page { after, limit } = self.page()?;
+        let PageRequest { after, limit } = self.page()?;
         let page = read::support_page(reader, &team, state, after.as_ref(), limit);
-        let customers =
-            page.customers
-                .into_iter()
-                .map(|(customer, record)| v1::SupportConversation {
-                    conversation_id: format!("support:{team},{customer}"),
-                    customer_id: customer.as_str().to_owned(),
-                    support: Some(support(&record)),
-                });
+        let customers = page
+            .items
+            .into_iter()
+            .map(|(customer, record)| v1::SupportConversation {
+                conversation_id: format!("support:{team},{customer}"),
+                customer_id: customer.as_str().to_owned(),
+                support: Some(support(&record)),
+            });
         Ok(v1::ListSupportConversationsResponse {
             conversations: customers.collect(),
             next_page_token: Self::TOKEN.after(page.next.as_ref()),

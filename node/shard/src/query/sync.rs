@@ -1,50 +1,41 @@
 //! A user's inbox, and the positions of the user's devices in it.
 
 use carillon_base::convert::{contact, conversation_state};
+use carillon_core::read;
 use carillon_core::records::InboxEntry;
 use carillon_core::view::ReadView;
-use carillon_core::{ConversationId, DeviceId, InboxSeq, Seq, UserId, read};
-use carillon_proto::internal;
+use carillon_routing::query::{self, InboxAnswer, InboxRef};
 
 use crate::query::{Answerable, QueryError};
 
-impl Answerable for internal::InboxQuery {
+impl Answerable for query::Inbox {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let user = UserId::copied(&self.user_id)?;
-        let page = read::inbox_page(
-            reader,
-            &user,
-            InboxSeq(self.after_inbox_seq),
-            self.limit as usize,
-        );
-        let reference = |conversation: &ConversationId, seq: Seq| internal::MessageRef {
-            conversation_id: conversation.as_str().to_owned(),
-            seq: seq.0,
-        };
+        let page = read::inbox_page(reader, &self.user, self.after, self.limit as usize);
         let entries = page.entries.into_iter().map(|(inbox_seq, entry)| {
-            let mut shown = internal::InboxRef {
+            let mut shown = InboxRef {
                 inbox_seq: inbox_seq.0,
                 ..Default::default()
             };
-            match &entry {
+            match entry {
                 InboxEntry::Message(record) => {
-                    shown.message = Some(reference(&record.conversation, record.seq));
+                    shown.message = Some((record.conversation, record.seq));
                 }
                 InboxEntry::Hidden(conversation, seq) => {
-                    shown.message = Some(reference(conversation, *seq));
+                    shown.message = Some((conversation, seq));
                 }
                 InboxEntry::ConversationState(conversation) => {
-                    let state = read::row_state(reader, &user, conversation).unwrap_or_default();
-                    shown.state = Some(Box::new(conversation_state(conversation, &state)));
+                    let state =
+                        read::row_state(reader, &self.user, &conversation).unwrap_or_default();
+                    shown.state = Some(Box::new(conversation_state(&conversation, &state)));
                 }
                 InboxEntry::Contact(other) => {
-                    let record = read::contact(reader, &user, other);
-                    shown.contact = Some(Box::new(contact(other, &record)));
+                    let record = read::contact(reader, &self.user, &other);
+                    shown.contact = Some(Box::new(contact(&other, &record)));
                 }
             }
             shown
         });
-        Ok(internal::InboxAnswer {
+        Ok(InboxAnswer {
             entries: entries.collect(),
             inbox_head: page.head.0,
             expired_through: page.expired_through.0,
@@ -52,12 +43,8 @@ impl Answerable for internal::InboxQuery {
     }
 }
 
-impl Answerable for internal::CursorQuery {
+impl Answerable for query::Cursor {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let user = UserId::copied(&self.user_id)?;
-        let device = DeviceId::copied(&self.device_id)?;
-        Ok(internal::CursorAnswer {
-            inbox_seq: read::cursor(reader, &user, &device).0,
-        })
+        Ok(read::cursor(reader, &self.user, &self.device))
     }
 }

@@ -1,20 +1,22 @@
 //! Tests queries on a small state that real commands created.
 
+use carillon_base::pages::PageRequest;
 use carillon_core::command::{
     ChangeAccount, ChangeMessage, Command, CreateGroup, Deliver, RemoveMembers, SendMessage,
 };
 use carillon_core::consent::Who;
 use carillon_core::memory::MemoryView;
+use carillon_core::read::RowFilter;
 use carillon_core::records::{ConversationKind, DeadLetterRecord, Record as _, ShardClock};
 use carillon_core::users::AccountChange;
 use carillon_core::view::View as _;
 use carillon_core::webhooks::EventId;
 use carillon_core::{
-    ApplyContext, ClientMessageId, ConversationName, Reply, RequestId, ShardId, SlotRange,
-    TimestampMs, apply, keys,
+    ApplyContext, ClientMessageId, ConversationName, InboxSeq, NodeId, Reply, RequestId, ShardId,
+    SlotRange, TimestampMs, apply, keys,
 };
 use carillon_proto::v1;
-use carillon_routing::query::ClientRead;
+use carillon_routing::query::{ClientRead, Topic, TopicRequest, TopicState, Topics};
 use prost::Message;
 
 use crate::query::*;
@@ -99,9 +101,43 @@ fn error(query: Query) -> CommandError {
     }
 }
 
+fn list_of_bob(filter: RowFilter) -> query::ConversationList {
+    query::ConversationList {
+        user: user("bob"),
+        filter,
+        after: None,
+        limit: 10,
+        now: TimestampMs(0),
+        summaries: Default::default(),
+    }
+}
+
+fn subscribe(view: &MemoryView, topics: [Topic; 2]) -> Vec<TopicState> {
+    let request = |topic| TopicRequest {
+        topic,
+        users: vec![user("alice"), user("dave")],
+        participant_count: 0,
+        live_user_count: 0,
+    };
+    let topics = Topics {
+        needed: topics.map(request).into(),
+        ended: vec![Topic::Inbox(user("fay"))],
+    };
+    match ask_in(
+        view,
+        Query::Subscribe(query::Subscribe {
+            node: NodeId(1),
+            topics,
+        }),
+    ) {
+        Ok(AnswerKind::Subscribe(states)) => states,
+        other => panic!("{other:?}"),
+    }
+}
+
 fn members_query(user: &str, page_token: &str) -> Query {
     Query::ListMembersRequest(ClientRead {
-        user_id: user.into(),
+        user: self::user(user),
         request: v1::ListMembersRequest {
             conversation_id: "g1".into(),
             page_size: 2,
@@ -112,25 +148,19 @@ fn members_query(user: &str, page_token: &str) -> Query {
 }
 
 fn messages_query(user: &str, conversation: &str) -> Query {
-    Query::Messages(internal::MessagesQuery {
-        user_id: user.into(),
-        request: Some(v1::ListMessagesRequest {
-            conversation_id: conversation.into(),
-
+    Query::Messages(query::Messages {
+        user: self::user(user),
+        conversation: conversation_id(conversation),
+        request: v1::ListMessagesRequest {
             page_size: 2,
-
             ..Default::default()
-        }),
+        },
     })
 }
 
 #[test]
 fn messages_query_returns_requested_range() {
-    let Ok(AnswerKind::Messages(internal::MessagesAnswer {
-        page: Some(page),
-        next,
-    })) = ask(messages_query("bob", "g1"))
-    else {
+    let Ok(AnswerKind::Messages((page, next))) = ask(messages_query("bob", "g1")) else {
         panic!("no page")
     };
     assert_eq!((page.last_seq, next), (3, Some(2)));
@@ -157,40 +187,34 @@ fn only_members_may_read() {
     );
     assert_eq!(error(members_query("dave", "")), CommandError::NotAMember);
     let one = |user: &str, id: &str| {
-        Query::Conversation(internal::ConversationQuery {
-            user_id: user.into(),
-            conversation_id: id.into(),
+        Query::Conversation(query::Conversation {
+            user: self::user(user),
+            conversation: conversation_id(id),
             with_invitations: true,
         })
     };
     assert_eq!(error(one("dave", "g1")), CommandError::NotAMember);
-    assert_eq!(error(one("", "g2")), CommandError::ConversationNotFound);
-    assert!(
-        matches!(ask(one("", "g1")), Ok(AnswerKind::Conversation(_))),
-        "the cluster itself may read every conversation"
-    );
+    assert_eq!(error(one("bob", "g2")), CommandError::ConversationNotFound);
+    assert!(matches!(
+        ask(one("bob", "g1")),
+        Ok(AnswerKind::Conversation(_))
+    ));
 }
 
 #[test]
 fn unknown_references_return_empty_messages() {
-    let reference = |id: &str, seq| internal::MessageRef {
-        conversation_id: id.into(),
-        seq,
-    };
+    let reference = |id: &str, seq| (conversation_id(id), Seq(seq));
     let refs = vec![
         reference("g1", 3),
         reference("g1", 99),
         reference("g1", 0),
         reference("g2", 1),
     ];
-    let Ok(AnswerKind::MessagesByRef(answer)) =
-        ask(Query::MessagesByRef(internal::MessagesByRefQuery {
-            for_backend: false,
-            previews: false,
-            refs,
-            user_id: "bob".into(),
-        }))
-    else {
+    let Ok(AnswerKind::MessagesByRef(answer)) = ask(Query::MessagesByRef(query::MessagesByRef {
+        previews: false,
+        refs,
+        user: Some(user("bob")),
+    })) else {
         panic!("no answer")
     };
     assert_eq!(
@@ -208,9 +232,9 @@ fn unknown_references_return_empty_messages() {
 
 #[test]
 fn inbox_and_conversation_list_show_unread_messages() {
-    let inbox = internal::InboxQuery {
-        user_id: "bob".into(),
-        after_inbox_seq: 1,
+    let inbox = query::Inbox {
+        user: user("bob"),
+        after: InboxSeq(1),
         limit: 1,
     };
     let Ok(AnswerKind::Inbox(page)) = ask(Query::Inbox(inbox)) else {
@@ -224,11 +248,7 @@ fn inbox_and_conversation_list_show_unread_messages() {
         ),
         (3, 1, 2)
     );
-    let list = internal::ConversationListQuery {
-        user_id: "bob".into(),
-        page_size: 10,
-        ..Default::default()
-    };
+    let list = list_of_bob(RowFilter::Inbox);
     let Ok(AnswerKind::ConversationList(list)) = ask(Query::ConversationList(list)) else {
         panic!("no list")
     };
@@ -236,18 +256,13 @@ fn inbox_and_conversation_list_show_unread_messages() {
         (list.more, list.unread_total, list.rows.len()),
         (false, 2, 1)
     );
-    let state = list.rows[0].state.as_ref().expect("a state");
+    let state = &list.rows[0].state;
     assert_eq!((state.last_seq, state.unread), (3, 2));
 }
 
 #[test]
 fn conversation_list_reports_scanned_rows_also_for_empty_page() {
-    let list = internal::ConversationListQuery {
-        user_id: "bob".into(),
-        page_size: 10,
-        filter: v1::ConversationFilter::Archived.into(),
-        ..Default::default()
-    };
+    let list = list_of_bob(RowFilter::Archived);
     let Ok(AnswerKind::ConversationList(list)) = ask(Query::ConversationList(list)) else {
         panic!("no list")
     };
@@ -271,14 +286,15 @@ fn answer_reports_records_that_are_not_on_its_page() {
         consent: None,
     };
     run(&mut view, &mut ShardClock::default(), create.into());
-    let query = Query::Receipts(internal::ReceiptsQuery {
-        user_id: "alice".into(),
+    let query = Query::Receipts(query::Receipts {
+        user: user("alice"),
         blockers: Some(Default::default()),
-        request: Some(v1::ListReceiptsRequest {
-            conversation_id: "g1".into(),
-            page_size: 1,
-            ..Default::default()
-        }),
+        conversation: conversation_id("g1"),
+        seq: Seq(0),
+        page: PageRequest {
+            after: None,
+            limit: 1,
+        },
     });
     let answer = execute(&view, &ConversationListCache::default(), &query);
     // Each member, and their read position.
@@ -308,33 +324,22 @@ fn members_are_returned_in_pages() {
 
 #[test]
 fn returns_state_of_subscribed_topics() {
-    let subscribe = |kind: internal::TopicKind, ids: [&str; 2]| {
-        let topic = |id: &str| internal::TopicRequest {
-            id: id.into(),
-            user_ids: vec!["alice".into(), "dave".into()],
-            ..Default::default()
-        };
-        let subscribe = internal::SubscribeQuery {
-            node_id: 1,
-            kind: kind.into(),
-            topics: ids.map(topic).into(),
-            ended_ids: vec!["erin".into()],
-        };
-        let Ok(AnswerKind::Subscribe(answer)) = ask(Query::Subscribe(subscribe)) else {
-            panic!("no answer")
-        };
-        answer.topics
-    };
-    let inboxes = subscribe(internal::TopicKind::Inbox, ["bob", "dave"]);
+    let view = state();
+    let inboxes = subscribe(&view, ["bob", "dave"].map(user).map(Topic::Inbox));
     let heads: Vec<u64> = inboxes.iter().map(|topic| topic.last_entry).collect();
     assert_eq!(heads, [3, 0]);
-    let timelines = subscribe(internal::TopicKind::Timeline, ["g1", "broadcast:everyone"]);
+    let timelines = subscribe(
+        &view,
+        ["g1", "broadcast:everyone"]
+            .map(conversation_id)
+            .map(Topic::Timeline),
+    );
     assert!(timelines[0].members.is_empty(), "the group is small");
     assert_eq!(timelines[1].members, [0, 1], "every user gets broadcasts");
-    let presence = subscribe(internal::TopicKind::Presence, ["bob", "dave"]);
-    assert_eq!(presence, vec![internal::TopicState::default(); 2]);
-    let large_groups = subscribe(internal::TopicKind::LargeGroups, ["bob", "dave"]);
-    assert!(large_groups[0].large_group_ids.is_empty());
+    let presence = subscribe(&view, ["bob", "dave"].map(user).map(Topic::Presence));
+    assert_eq!(presence, vec![TopicState::default(); 2]);
+    let large_groups = subscribe(&view, ["bob", "dave"].map(user).map(Topic::LargeGroups));
+    assert!(large_groups[0].large_groups.is_empty());
 }
 
 #[test]
@@ -348,45 +353,29 @@ fn inbox_state_names_banned_user() {
         },
     };
     run(&mut view, &mut clock, ban.into());
-    let topic = |id: &str| internal::TopicRequest {
-        id: id.into(),
-        ..Default::default()
-    };
-    let subscribe = Query::Subscribe(internal::SubscribeQuery {
-        node_id: 1,
-        kind: internal::TopicKind::Inbox.into(),
-        topics: ["bob", "erin"].map(topic).into(),
-        ended_ids: vec![],
-    });
-    let Ok(AnswerKind::Subscribe(answer)) = ask_in(&view, subscribe) else {
-        panic!("no answer")
-    };
-    let topics = answer.topics.iter();
-    let is_restricted = topics.map(|topic| topic.restricted_user.is_some());
+    let topics = subscribe(&view, ["bob", "erin"].map(user).map(Topic::Inbox));
+    let is_restricted = topics.iter().map(|topic| topic.restricted_user.is_some());
     assert_eq!(is_restricted.collect::<Vec<_>>(), [false, true]);
 }
 
 #[test]
 fn returns_device_cursors() {
-    let cursor = internal::CursorQuery {
-        user_id: "bob".into(),
-        device_id: "phone".into(),
+    let cursor = query::Cursor {
+        user: user("bob"),
+        device: "phone".parse().expect("an id"),
     };
     let Ok(AnswerKind::Cursor(answer)) = ask(Query::Cursor(cursor)) else {
         panic!("no answer")
     };
-    assert_eq!(answer.inbox_seq, 0);
+    assert_eq!(answer, InboxSeq(0));
 }
 
 #[test]
-fn queries_with_invalid_ids_or_tokens_are_malformed() {
-    for query in [
-        messages_query("a b", "g1"),
-        messages_query("bob", ""),
-        members_query("bob", "x"),
-    ] {
-        assert_eq!(ask(query).err(), Some(QueryError::Malformed));
-    }
+fn read_with_invalid_token_is_malformed() {
+    assert_eq!(
+        ask(members_query("bob", "x")).err(),
+        Some(QueryError::Malformed)
+    );
 }
 
 #[test]
@@ -419,15 +408,11 @@ fn former_member_does_not_see_later_edits() {
         .into(),
     );
     let says = |view: &MemoryView, reader: &str| {
-        let refs = [2, 3].map(|seq| internal::MessageRef {
-            conversation_id: "g1".into(),
-            seq,
-        });
-        let query = Query::MessagesByRef(internal::MessagesByRefQuery {
-            for_backend: false,
+        let refs = [2, 3].map(|seq| (conversation_id("g1"), Seq(seq)));
+        let query = Query::MessagesByRef(query::MessagesByRef {
             previews: false,
             refs: refs.into(),
-            user_id: reader.into(),
+            user: Some(user(reader)),
         });
         let Ok(AnswerKind::MessagesByRef(answer)) = ask_in(view, query) else {
             panic!("no answer")
@@ -468,14 +453,12 @@ fn dead_letters_contain_current_messages() {
         let key = letters.key((TimestampMs(at), event));
         view.put(&key, &DeadLetterRecord { status: 422 }.encoded());
     }
-    let page = |after_id: &str, after_rejected_at_ms, limit| {
-        let query = Query::DeadLetters(internal::DeadLettersQuery {
-            first_slot: 0,
-            last_slot: SlotRange::ALL.last.0.into(),
-            after_id: after_id.into(),
-            after_rejected_at_ms,
+    let page = |after, limit| {
+        let query = Query::DeadLetters(query::DeadLetters {
+            slots: SlotRange::ALL,
+            after,
             limit,
-            only_id: String::new(),
+            only: None,
         });
         match ask_in(&view, query) {
             Ok(AnswerKind::DeadLetters(page)) => page,
@@ -491,22 +474,22 @@ fn dead_letters_contain_current_messages() {
         assert_eq!(dead_letter.status, 422);
         dead_letter.event.clone().and_then(|event| event.event)
     };
-    let first = page("", 0, 2);
-    assert!(first.more && first.dead_letters.len() == 2);
-    match event(&first.dead_letters[0]) {
+    let first = page(None, 2);
+    assert!(first.next.is_some() && first.items.len() == 2);
+    match event(&first.items[0]) {
         Some(v1::webhook_event::Event::MessageCreated(message)) => {
             assert_eq!(message.content(), Some(&text("one")));
         }
         other => panic!("{other:?}"),
     }
-    match event(&first.dead_letters[1]) {
+    match event(&first.items[1]) {
         Some(v1::webhook_event::Event::MessageMissed(missed)) => {
             assert_eq!((&*missed.user_id, missed.message), ("bob", Some(of_g1(3))));
         }
         other => panic!("{other:?}"),
     }
-    let last = page(ids[1], 2, 2);
-    assert!(!last.more && last.dead_letters.len() == 1);
+    let last = page(first.next, 2);
+    assert!(last.next.is_none() && last.items.len() == 1);
     let gone = v1::webhook_event::Event::MessageCreated(Box::new(of_g1(99)));
-    assert_eq!(event(&last.dead_letters[0]), Some(gone));
+    assert_eq!(event(&last.items[0]), Some(gone));
 }

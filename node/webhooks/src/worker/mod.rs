@@ -33,7 +33,6 @@ use carillon_core::webhooks::{
 use carillon_core::{ConversationId, ShardId, Slot, UserId};
 use carillon_metrics::{Counter, metrics};
 use carillon_proto::backoff::Backoff;
-use carillon_proto::internal::MessageRef;
 use carillon_proto::v1;
 use carillon_routing::cluster::Cluster;
 use carillon_routing::operation::OperationError;
@@ -178,11 +177,8 @@ impl Webhooks {
     /// Reads the messages that users have missed. If this fails for a user, it is retried later.
     async fn resolve(&self, worker: &ShardWorker, round: &mut Round) {
         for (user, missed, badge) in std::mem::take(&mut round.missed) {
-            let reference = |message: &MissedMessage| MessageRef {
-                conversation_id: message.conversation.as_str().to_owned(),
-                seq: message.seq.0,
-            };
-            let refs: Vec<MessageRef> = missed.messages.iter().map(reference).collect();
+            let reference = |message: &MissedMessage| (message.conversation.clone(), message.seq);
+            let refs: Vec<_> = missed.messages.iter().map(reference).collect();
             let reader = Reader {
                 router: &self.router,
                 // No user pays for the work of webhooks.

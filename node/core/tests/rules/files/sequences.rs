@@ -193,13 +193,13 @@ impl World {
             } else {
                 read::used_files(&self.chat.view, SlotRange::ALL, &after_key, PAGE_KEYS)
             };
-            for (file, holder) in page.holders {
+            for (file, holder) in page.items {
                 self.chat.change_file(file, FileChange::Recheck(holder));
             }
-            after_key = page.next_after_key;
-            if after_key.is_empty() {
+            let Some(next) = page.next else {
                 return;
-            }
+            };
+            after_key = next;
         }
     }
 }

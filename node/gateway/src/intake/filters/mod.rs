@@ -24,8 +24,9 @@ use carillon_control::map::PublishFilters;
 use carillon_core::TimestampMs;
 use carillon_core::command::SaveFilters;
 use carillon_core::records::{FILTERS_SLOT, FiltersRecord};
-use carillon_proto::{internal, v1};
+use carillon_proto::v1;
 use carillon_routing::cluster::Cluster;
+use carillon_routing::query;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -212,13 +213,10 @@ impl Filters {
     /// only if a recovery of the shard has lost changes.
     async fn read(&self, deadline: Instant) -> Result<(u64, FiltersRecord), Failure> {
         let published = self.cluster.meta().filters.clone();
-        let query = internal::FiltersQuery {
-            slot: FILTERS_SLOT.0.into(),
-        };
-        let internal::FiltersAnswer { version, list } =
-            self.shards.query(FILTERS_SLOT, query, deadline).await?;
-        let later = published.filter(|published| published.version > version);
-        Ok((version, later.unwrap_or(FiltersRecord { version, list })))
+        let query = query::Filters { slot: FILTERS_SLOT };
+        let stored = self.shards.query(query, deadline).await?;
+        let later = published.filter(|published| published.version > stored.version);
+        Ok((stored.version, later.unwrap_or(stored)))
     }
 
     async fn publish(&self, filters: &FiltersRecord, deadline: Instant) -> Result<(), Failure> {

@@ -1,7 +1,8 @@
 //! Page tokens with all types of keys, for the targets of `tests/fuzz`.
 
 pub use carillon_base::pages::encode as page_token;
-use carillon_base::pages::{PageKey, PageToken, RECEIPTS};
+use carillon_base::pages::{PageToken, RECEIPTS};
+use carillon_codec::{Decode, Encode};
 use carillon_proto::v1;
 use carillon_routing::query::ClientRead;
 
@@ -10,7 +11,7 @@ use super::{
     MessageOrder, PROFILES,
 };
 
-fn reencode<K: PageKey>(list: PageToken<K>, token: &str) -> Option<String> {
+fn reencode<K: Decode + Encode>(list: PageToken<K>, token: &str) -> Option<String> {
     Some(list.after(Some(&list.parse(token).ok()??)))
 }
 

@@ -1,0 +1,116 @@
+//! How a field of a query selects the shard.
+
+use carillon_core::files::{Holder, MediaId};
+use carillon_core::notifications::{SourceQuery, SummaryQuery};
+use carillon_core::{ConversationId, ParseIdError, Slot, SlotRange, UserId};
+
+use super::parts::{MessageRef, SearchScope, Topic, TopicRequest, Topics};
+
+/// The field of a query that selects the shard.
+pub trait Subject: Sync {
+    /// The smallest range with the slots of all that the field names.
+    fn span(&self) -> SlotRange;
+
+    /// Whether the type can name several slots, which a split may separate.
+    fn is_several(&self) -> bool {
+        true
+    }
+
+    /// Checks an id that is still the text of a client.
+    fn check(&self) -> Result<(), ParseIdError> {
+        Ok(())
+    }
+
+    /// Whether a shard with these slots has all that the field names.
+    fn is_within(&self, slots: SlotRange) -> bool {
+        let span = self.span();
+        slots.contains(span.first) && slots.contains(span.last)
+    }
+}
+
+macro_rules! of_one_slot {
+    ($($value:ident: $subject:ty => $slot:expr,)+) => {$(
+        impl Subject for $subject {
+            fn span(&self) -> SlotRange {
+                let $value = self;
+                $slot.into()
+            }
+
+            fn is_several(&self) -> bool {
+                false
+            }
+        }
+    )+};
+}
+
+of_one_slot! {
+    slot: Slot => *slot,
+    id: UserId => id.slot(),
+    id: ConversationId => id.slot(),
+    id: MediaId => id.slot(),
+    holder: Holder => holder.slot(),
+    message: MessageRef => message.0.slot(),
+    topic: Topic => topic.slot(),
+    request: TopicRequest => request.topic.slot(),
+    query: SourceQuery => query.conversation.slot(),
+    query: SummaryQuery => query.conversation.slot(),
+}
+
+/// The id of a conversation in a client's request.
+impl Subject for String {
+    fn span(&self) -> SlotRange {
+        Slot::of(self.as_bytes()).into()
+    }
+
+    fn is_several(&self) -> bool {
+        false
+    }
+
+    fn check(&self) -> Result<(), ParseIdError> {
+        ConversationId::copied(self).map(drop)
+    }
+}
+
+impl Subject for SlotRange {
+    fn span(&self) -> SlotRange {
+        *self
+    }
+}
+
+/// The shard of the first slot answers for an empty list.
+impl<T: Subject> Subject for Vec<T> {
+    fn span(&self) -> SlotRange {
+        let both = |one: SlotRange, other: SlotRange| SlotRange {
+            first: one.first.min(other.first),
+            last: one.last.max(other.last),
+        };
+        self.iter()
+            .map(T::span)
+            .reduce(both)
+            .unwrap_or(Slot(0).into())
+    }
+}
+
+impl Subject for SearchScope {
+    fn span(&self) -> SlotRange {
+        match self {
+            SearchScope::Slots(slots) => *slots,
+            SearchScope::Conversations(ids) => ids.span(),
+        }
+    }
+}
+
+impl Subject for Topics {
+    fn span(&self) -> SlotRange {
+        if self.needed.is_empty() {
+            self.ended.span()
+        } else {
+            self.needed.span()
+        }
+    }
+
+    /// A split has already ended the subscriptions in the slots that it has moved.
+    fn is_within(&self, slots: SlotRange) -> bool {
+        self.needed.iter().all(|topic| topic.is_within(slots))
+    }
+}
