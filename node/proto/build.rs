@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use heck::ToSnakeCase as _;
 use prost::Message;
-use protox::prost_reflect::DescriptorPool;
+use protox::prost_reflect::{DescriptorPool, MessageDescriptor};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     const FILES: [&str; 5] = [
@@ -52,6 +52,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // No transport functions, because their `connect` would conflict with the call `Connect`.
         // Create clients with `new(channel)`.
         .build_transport(false)
+        // A node passes calls to its handlers with the macros of src/methods.rs.
+        .build_server(false)
         .codec_path("crate::codec::ProtoCodec")
         .compile_fds_with_config(set, config)?;
     Ok(())
@@ -126,28 +128,26 @@ fn request_impls(contract: &DescriptorPool) -> Result<String, fmt::Error> {
     Ok(code)
 }
 
-/// Defines a macro with the methods of each public service; src/methods.rs describes them.
+/// Defines a macro with the methods of each service; src/methods.rs describes them.
 fn method_macros(contract: &DescriptorPool) -> Result<String, fmt::Error> {
     let mut code = String::new();
     for service in contract.services() {
-        let module = match service.package_name() {
-            "carillon.v1" => "$crate::v1",
-            "carillon.admin.v1" => "$crate::admin",
-            _ => continue,
-        };
         let (mut unary, mut streaming) = (String::new(), String::new());
         for method in service.methods() {
             let list = match (method.is_client_streaming(), method.is_server_streaming()) {
+                // It exchanges metadata, which a plain handler cannot.
+                _ if method.name() == "Identify" => continue,
                 (false, false) => &mut unary,
                 (false, true) => &mut streaming,
                 (true, _) => continue,
             };
             writeln!(
                 list,
-                "{}({module}::{}) -> {module}::{};",
+                "{:?} {}({}) -> {};",
+                method.name(),
                 method.name().to_snake_case(),
-                method.input().name(),
-                method.output().name()
+                type_path(&method.input()),
+                type_path(&method.output())
             )?;
         }
         writeln!(
@@ -164,4 +164,10 @@ fn method_macros(contract: &DescriptorPool) -> Result<String, fmt::Error> {
         )?;
     }
     Ok(code)
+}
+
+/// The path of a message's type, in a macro.
+fn type_path(message: &MessageDescriptor) -> String {
+    let module = message.package_name().split('.').nth(1).unwrap_or_default();
+    format!("$crate::{module}::{}", message.name())
 }

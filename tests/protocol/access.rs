@@ -210,7 +210,7 @@ async fn each_call_that_names_a_conversation_is_compared() -> Result<()> {
         .iter()
         .map(|(call, _)| call.replace('_', ""))
         .collect();
-    let service = CONTRACT.get_service_by_name(v1::chat_server::SERVICE_NAME);
+    let service = CONTRACT.get_service_by_name(carillon_proto::methods::CHAT);
     for method in service.expect("a service of the contract").methods() {
         let fields = ["conversation_id", "team_id"];
         let names_one = fields

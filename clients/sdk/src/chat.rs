@@ -277,8 +277,8 @@ impl Chat {
             |error| Error::invalid(format!("the request of {method} is invalid: {error}"));
         let request = serde_json::from_str(request).map_err(invalid)?;
         macro_rules! dispatch {
-            (unary { $($name:ident($request:ty) -> $response:ty;)* } server_streaming {}) => {$(
-                if <$request as prost::Name>::NAME.strip_suffix("Request") == Some(method) {
+            (unary { $($method:literal $name:ident($request:ty) -> $response:ty;)* } $($rest:tt)*) => {$(
+                if method == $method {
                     let request: $request = json::from_value(request).map_err(invalid)?;
                     let response = Box::pin(self.call(request)).await?;
                     return Ok(json::to_value(&response).to_string());

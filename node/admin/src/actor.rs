@@ -4,37 +4,30 @@ use carillon_auth::caller::Caller;
 use carillon_base::error::Failure;
 use carillon_control::map::{ACTOR_BYTES_MAX, Actor};
 use carillon_proto::ACTOR_METADATA_KEY;
-use tonic::{Request, Status};
+use http::HeaderMap;
 
-/// The actor of an admin call: the identity of its credential, and the name that the caller gave.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct AdminActor(pub(super) Actor);
-
-impl AdminActor {
-    /// Reads the actor from a call's metadata and credential. The identity of the credential comes
-    /// first, because the caller's name is not verified.
-    pub(super) fn of<R>(request: &Request<R>) -> Result<Self, Status> {
-        let text = request.metadata().get(ACTOR_METADATA_KEY);
-        let text = text.and_then(|text| text.to_str().ok()).unwrap_or_default();
-        let name = text.trim();
-        if name.len() > ACTOR_BYTES_MAX {
-            let (max, actual) = (ACTOR_BYTES_MAX as u64, name.len() as u64);
-            return Err(Failure::argument_limit("actor_bytes_max", max, actual).into_status());
-        }
-        let proved = request.extensions().get().and_then(Caller::name);
-        Ok(AdminActor(match (proved, name) {
-            (None, "") => Actor::unknown(),
-            (None, name) => Actor(name.to_owned()),
-            (Some(proved), claimed) if claimed.is_empty() || claimed == proved => {
-                Actor(proved.to_owned())
-            }
-            (Some(proved), claimed) => {
-                let mut both = format!("{proved} for {claimed}");
-                both.truncate(both.floor_char_boundary(ACTOR_BYTES_MAX));
-                Actor(both)
-            }
-        }))
+/// Reads the actor from a call's metadata and credential. The identity of the credential comes
+/// first, because the caller's name is not verified.
+pub(super) fn actor_of(caller: &Caller, headers: &HeaderMap) -> Result<Actor, Failure> {
+    let text = headers.get(ACTOR_METADATA_KEY);
+    let text = text.and_then(|text| text.to_str().ok()).unwrap_or_default();
+    let name = text.trim();
+    if name.len() > ACTOR_BYTES_MAX {
+        let (max, actual) = (ACTOR_BYTES_MAX as u64, name.len() as u64);
+        return Err(Failure::argument_limit("actor_bytes_max", max, actual));
     }
+    Ok(match (caller.name(), name) {
+        (None, "") => Actor::unknown(),
+        (None, name) => Actor(name.to_owned()),
+        (Some(proved), claimed) if claimed.is_empty() || claimed == proved => {
+            Actor(proved.to_owned())
+        }
+        (Some(proved), claimed) => {
+            let mut both = format!("{proved} for {claimed}");
+            both.truncate(both.floor_char_boundary(ACTOR_BYTES_MAX));
+            Actor(both)
+        }
+    })
 }
 
 #[cfg(test)]
@@ -43,23 +36,25 @@ mod tests {
 
     use super::*;
 
-    fn request(name: &str) -> Request<()> {
-        let mut request = Request::new(());
-        let name = name.parse().expect("ascii");
-        request.metadata_mut().insert(ACTOR_METADATA_KEY, name);
-        request
+    fn headers(name: &str) -> HeaderMap {
+        let mut headers = HeaderMap::new();
+        headers.insert(ACTOR_METADATA_KEY, name.parse().expect("ascii"));
+        headers
     }
 
-    fn of(name: &str) -> Result<AdminActor, Status> {
-        AdminActor::of(&request(name))
+    fn of(name: &str) -> Result<Actor, Failure> {
+        actor_of(&Caller::Anyone, &headers(name))
     }
 
     #[test]
     fn actor_defaults_to_unknown_and_has_a_maximum_length() {
-        let unknown = AdminActor(Actor::unknown());
-        assert_eq!(AdminActor::of(&Request::new(())).expect("allowed"), unknown);
+        let unknown = Actor::unknown();
+        assert_eq!(
+            actor_of(&Caller::Anyone, &HeaderMap::new()).expect("allowed"),
+            unknown
+        );
         assert_eq!(of("  ").expect("allowed"), unknown);
-        let ann = AdminActor(Actor("ann@desk".to_owned()));
+        let ann = Actor("ann@desk".to_owned());
         assert_eq!(of("ann@desk").expect("allowed"), ann);
         assert!(of(&"a".repeat(ACTOR_BYTES_MAX)).is_ok());
         let long = of(&"a".repeat(ACTOR_BYTES_MAX + 1)).expect_err("too long");
@@ -73,12 +68,8 @@ mod tests {
             role: Role::Admin,
             name: "operator".to_owned(),
         };
-        let of = |name: &str| {
-            let mut request = request(name);
-            let caller = Caller::Operator(owner.clone());
-            request.extensions_mut().insert(caller);
-            AdminActor::of(&request).expect("allowed").0.0
-        };
+        let caller = Caller::Operator(owner);
+        let of = |name: &str| actor_of(&caller, &headers(name)).expect("allowed").0;
         assert_eq!(of(""), "operator");
         assert_eq!(of("operator"), "operator");
         assert_eq!(of("ann@desk"), "operator for ann@desk");

@@ -19,7 +19,7 @@ const TOKEN: PageToken<AuditId> = PageToken::new(80);
 const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl AdminService {
-    pub(super) async fn audit_records(
+    pub(super) async fn list_audit_records(
         &self,
         request: ListAuditRecordsRequest,
     ) -> Result<ListAuditRecordsResponse, Failure> {

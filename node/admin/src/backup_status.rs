@@ -7,9 +7,10 @@ use std::time::Duration;
 use anyhow::Context as _;
 use carillon_backup::{BackupInfo, BackupStore, RecoveryWindow};
 use carillon_base::clock::now;
-use carillon_proto::admin::{GetBackupStatusResponse, LogArchive};
+use carillon_proto::admin::{GetBackupStatusRequest, GetBackupStatusResponse, LogArchive};
 use carillon_proto::internal::BackupLocation;
 use tokio::time::{Instant, timeout};
+use tonic::Status;
 
 use crate::AdminService;
 use crate::backups::backup_to_proto;
@@ -27,7 +28,10 @@ pub(super) struct CheckedBackups {
 }
 
 impl AdminService {
-    pub(super) async fn backup_status(&self) -> GetBackupStatusResponse {
+    pub(super) async fn get_backup_status(
+        &self,
+        _: GetBackupStatusRequest,
+    ) -> Result<GetBackupStatusResponse, Status> {
         let (meta, statuses) = self.observed().await;
         let silent = statuses.iter().filter(|(_, status)| status.is_none());
         let gaps: Vec<String> = silent
@@ -44,7 +48,7 @@ impl AdminService {
             .max_by_key(|location| location.taken_at_ms);
         let mut status = self.read_stores(&meta.cluster_id, last_created).await;
         status.errors.extend(gaps);
-        status
+        Ok(status)
     }
 
     async fn read_stores(

@@ -17,8 +17,8 @@ use carillon_core::offloading::SegmentId;
 use carillon_peer::NodeControl;
 use carillon_proto::admin::{
     Backup, CreateBackupRequest, CreateBackupResponse, DeleteBackupsRequest, DeleteBackupsResponse,
-    ListBackupsResponse, LogArchive, RepairSegmentsResponse, VerifyBackupRequest,
-    VerifyBackupResponse,
+    ListBackupsRequest, ListBackupsResponse, LogArchive, RepairSegmentsRequest,
+    RepairSegmentsResponse, VerifyBackupRequest, VerifyBackupResponse,
 };
 use carillon_proto::internal::BackupLocation;
 use tokio::sync::mpsc;
@@ -104,7 +104,7 @@ impl AdminService {
         Ok(cluster_id)
     }
 
-    pub(super) async fn create(
+    pub(super) async fn create_backup(
         &self,
         request: CreateBackupRequest,
     ) -> Result<Answers<CreateBackupResponse>, Status> {
@@ -149,8 +149,11 @@ impl AdminService {
         Ok(ReceiverStream::new(receiver))
     }
 
-    pub(super) async fn backups(&self, store: &str) -> Result<ListBackupsResponse, Status> {
-        let backup_store = self.backup_store(store)?;
+    pub(super) async fn list_backups(
+        &self,
+        request: ListBackupsRequest,
+    ) -> Result<ListBackupsResponse, Status> {
+        let backup_store = self.backup_store(&request.store)?;
         let backups = backup_store.list().await;
         let backups = backups.map_err(|error| interrupted(&error))?;
         let clusters: BTreeSet<&str> = backups
@@ -173,7 +176,7 @@ impl AdminService {
         })
     }
 
-    pub(super) async fn verify(
+    pub(super) async fn verify_backup(
         &self,
         request: VerifyBackupRequest,
     ) -> Result<Answers<VerifyBackupResponse>, Status> {
@@ -218,11 +221,11 @@ impl AdminService {
         Ok(ReceiverStream::new(receiver))
     }
 
-    pub(super) async fn repair(
+    pub(super) async fn repair_segments(
         &self,
-        store: String,
+        request: RepairSegmentsRequest,
     ) -> Result<Answers<RepairSegmentsResponse>, Status> {
-        let backup_store = self.backup_store(&store)?;
+        let backup_store = self.backup_store(&request.store)?;
         let cluster = self.cluster_of(String::new())?;
         let cold = self.cold_tier()?.clone();
         let deadline = Instant::now() + COUNT_LIMIT;
@@ -257,7 +260,7 @@ impl AdminService {
         Ok(ReceiverStream::new(receiver))
     }
 
-    pub(super) async fn delete(
+    pub(super) async fn delete_backups(
         &self,
         request: DeleteBackupsRequest,
     ) -> Result<DeleteBackupsResponse, Status> {

@@ -84,7 +84,7 @@ fn nodes_with_disks(meta: &MetaState) -> Vec<NodeId> {
 }
 
 impl AdminService {
-    pub(super) fn erase(
+    pub(super) async fn erase_user(
         &self,
         request: EraseUserRequest,
     ) -> Result<Answers<EraseUserResponse>, Status> {
@@ -298,8 +298,7 @@ impl Erasure {
         let mut attempts = 0;
         loop {
             let client = self.calls.client(node);
-            let mut client =
-                client.map_err(|error| failed(Reason::NodeLost, &error.to_string()))?;
+            let client = client.map_err(|error| failed(Reason::NodeLost, &error.to_string()))?;
             let request = EraseFromDiskRequest {
                 user_id: self.user.as_str().to_owned(),
                 skip_compaction: self.skips_compaction,

@@ -1,6 +1,6 @@
 //! `GetMetricHistory` and `GetLoad`: combines what the nodes have in memory. Has no state.
 
-use carillon_auth::caller::{Access, Caller};
+use carillon_auth::caller::Access;
 use carillon_base::clock::now;
 use carillon_base::history::series;
 use carillon_core::ids::{NodeId, SLOTS, ShardId, Slot, SlotRange};
@@ -10,7 +10,7 @@ use carillon_proto::admin::{
 use carillon_proto::internal::GetMetricSamplesRequest;
 use carillon_routing::calls::CallError;
 use carillon_shard::load::{Counts, LoadMinutes, combine};
-use tonic::{Request, Status};
+use tonic::Status;
 
 use crate::AdminService;
 use crate::errors::no_such_node;
@@ -24,7 +24,7 @@ const SLOTS_PER_CELL: u32 = 16;
 const ADVISED_COMMANDS_PER_S_MIN: f64 = 10.0;
 
 impl AdminService {
-    pub(super) async fn metric_history(
+    pub(super) async fn get_metric_history(
         &self,
         request: GetMetricHistoryRequest,
     ) -> Result<GetMetricHistoryResponse, Status> {
@@ -40,7 +40,7 @@ impl AdminService {
         } else {
             Vec::new()
         };
-        let answers = self.jobs.calls.ask(others, move |mut client| async move {
+        let answers = self.jobs.calls.ask(others, move |client| async move {
             let request = GetMetricSamplesRequest { since_ms };
             client.get_metric_samples(request).await
         });
@@ -57,13 +57,11 @@ impl AdminService {
         })
     }
 
-    pub(super) async fn load(
+    pub(super) async fn get_load(
         &self,
-        request: Request<GetLoadRequest>,
+        mut request: GetLoadRequest,
     ) -> Result<GetLoadResponse, Status> {
-        let caller = request.extensions().get::<Caller>();
-        let ids_hidden = caller.is_none_or(|caller| caller.may_administer(Access::Write).is_err());
-        let mut request = request.into_inner();
+        let ids_hidden = self.caller.may_administer(Access::Write).is_err();
         request.slots_per_cell = match request.slots_per_cell {
             0 => SLOTS_PER_CELL,
             given => given.min(u32::from(SLOTS)),
@@ -72,7 +70,7 @@ impl AdminService {
             self.descriptor(ShardId(request.shard_id)).await?;
         }
         let others = self.jobs.calls.others();
-        let answers = self.jobs.calls.ask(others, move |mut client| async move {
+        let answers = self.jobs.calls.ask(others, move |client| async move {
             client.get_load(request).await
         });
         let mut answers = answers.await;

@@ -9,8 +9,9 @@ use carillon_core::ids::{NodeId, ShardId};
 use carillon_proto::KUBERNETES_MANAGER_PREFIX;
 use carillon_proto::admin::replica_status::Role;
 use carillon_proto::admin::{
-    Event, GetClusterResponse, KubernetesResource, ListEventsResponse, ListMovesResponse,
-    ListNodesResponse, ListShardsResponse, Move, NodeStatus, PlacedReplica, ReplicaStatus,
+    Event, GetClusterRequest, GetClusterResponse, KubernetesResource, ListEventsRequest,
+    ListEventsResponse, ListMovesRequest, ListMovesResponse, ListNodesRequest, ListNodesResponse,
+    ListShardsRequest, ListShardsResponse, Move, NodeStatus, PlacedReplica, ReplicaStatus,
     ShardState, ShardStatus,
 };
 use carillon_proto::internal::{RoundTrip, SnapshotProgress};
@@ -30,13 +31,16 @@ const BY_ITSELF: &str = "cluster";
 
 impl AdminService {
     /// The cluster as a whole.
-    pub(super) async fn cluster(&self) -> GetClusterResponse {
+    pub(super) async fn get_cluster(
+        &self,
+        _: GetClusterRequest,
+    ) -> Result<GetClusterResponse, Status> {
         let cluster = &self.jobs.cluster;
         let (meta, statuses) = self.observed().await;
         let quorums = quorums(&statuses);
         let shards = meta.map.shards.iter();
         let available = shards.filter(|shard| quorums.contains_key(&shard.shard_id));
-        GetClusterResponse {
+        Ok(GetClusterResponse {
             cluster_id: meta.cluster_id.clone(),
             cluster_name: meta.cluster_name.clone(),
             map_epoch: meta.map.epoch.0,
@@ -73,11 +77,14 @@ impl AdminService {
                     name: name.to_owned(),
                 })
             }),
-        }
+        })
     }
 
     /// All nodes, with the status of those that answer.
-    pub(super) async fn nodes(&self) -> ListNodesResponse {
+    pub(super) async fn list_nodes(
+        &self,
+        _: ListNodesRequest,
+    ) -> Result<ListNodesResponse, Status> {
         let (meta, mut statuses) = self.observed().await;
         let heard = statuses
             .values()
@@ -108,13 +115,17 @@ impl AdminService {
                 ..answered.unwrap_or_default()
             }
         });
-        ListNodesResponse {
+        Ok(ListNodesResponse {
             nodes: nodes.collect(),
-        }
+        })
     }
 
     /// One shard or all, with their replicas.
-    pub(super) async fn shards(&self, wanted: Option<u32>) -> Result<ListShardsResponse, Status> {
+    pub(super) async fn list_shards(
+        &self,
+        request: ListShardsRequest,
+    ) -> Result<ListShardsResponse, Status> {
+        let wanted = request.shard_id;
         let (meta, statuses) = self.observed().await;
         if let Some(shard) = wanted
             && shard != META_SHARD.0
@@ -197,7 +208,10 @@ impl AdminService {
     }
 
     /// Running moves, splits and merges, and what blocks the controller.
-    pub(super) async fn moves(&self) -> ListMovesResponse {
+    pub(super) async fn list_moves(
+        &self,
+        _: ListMovesRequest,
+    ) -> Result<ListMovesResponse, Status> {
         let node = |replica: Option<carillon_core::Replica>| {
             replica.map_or(0, |replica| replica.node_id.0)
         };
@@ -240,16 +254,19 @@ impl AdminService {
             }
             None => vec!["the meta group has no leader; restart its nodes".to_owned()],
         };
-        ListMovesResponse {
+        Ok(ListMovesResponse {
             moves: moves.collect(),
             blockers,
             splits: meta.splits.values().map(split_to_proto).collect(),
             merges: meta.merges.values().map(merge_to_proto).collect(),
-        }
+        })
     }
 
     /// The most recent events.
-    pub(super) async fn events(&self) -> ListEventsResponse {
+    pub(super) async fn list_events(
+        &self,
+        _: ListEventsRequest,
+    ) -> Result<ListEventsResponse, Status> {
         let meta = self.current().await;
         let events = meta.events.iter().map(|event| Event {
             occurred_at_ms: event.at.0,
@@ -259,9 +276,9 @@ impl AdminService {
                 None => BY_ITSELF.to_owned(),
             },
         });
-        ListEventsResponse {
+        Ok(ListEventsResponse {
             events: events.collect(),
-        }
+        })
     }
 }
 

@@ -13,12 +13,12 @@ use carillon_control::map::{CancelMove, META_SHARD, MetaCommandError, MetaState,
 use carillon_control::placement::Zone;
 use carillon_core::ids::{NodeId, ShardId};
 use carillon_proto::admin::{
-    MoveReplicaRequest, MoveReplicaResponse, PlacementSummary, PlanPlacementRequest,
-    PlanPlacementResponse, PlannedLeader, PlannedMerge, PlannedMove, PlannedSplit, UnmetGoal,
+    CancelMoveRequest, CancelMoveResponse, MoveReplicaRequest, MoveReplicaResponse,
+    PlacementSummary, PlanPlacementRequest, PlanPlacementResponse, PlannedLeader, PlannedMerge,
+    PlannedMove, PlannedSplit, UnmetGoal,
 };
 use tonic::Status;
 
-use crate::actor::AdminActor;
 use crate::convert::{move_reason, split_reason};
 use crate::errors::{map_peer_error, meta_error_to_status, status_with_reason};
 use crate::quorum::{Statuses, quorums};
@@ -30,21 +30,21 @@ const MOVE_ATTEMPTS_MAX: u32 = 4;
 
 impl AdminService {
     /// Asks the meta group's leader for the work after a change.
-    pub(super) async fn dry_run(
+    pub(super) async fn plan_placement(
         &self,
         request: PlanPlacementRequest,
     ) -> Result<PlanPlacementResponse, Status> {
         let leader = self.leader(META_SHARD).await?;
         let answer = self.client(leader)?.plan_placement(request).await;
-        Ok(answer.map_err(map_peer_error(leader))?.into_inner())
+        answer.map_err(map_peer_error(leader))
     }
 
     /// Starts the move of a replica, unless the cluster would undo it.
-    pub(super) async fn start_move(
+    pub(super) async fn move_replica(
         &self,
         request: MoveReplicaRequest,
-        AdminActor(actor): AdminActor,
     ) -> Result<MoveReplicaResponse, Status> {
+        let actor = self.actor.clone()?;
         let not_possible = |why: String| status_with_reason(Reason::MoveNotPossible, why, []);
         let RequestedMove { shard_id, from, to } = requested_move(request);
         self.descriptor(shard_id).await?;
@@ -52,7 +52,7 @@ impl AdminService {
             replica_move: Some(request),
             ..PlanPlacementRequest::default()
         };
-        let planned = self.dry_run(change).await?;
+        let planned = self.plan_placement(change).await?;
         if !planned.rejection.is_empty() {
             return Err(not_possible(planned.rejection));
         }
@@ -86,17 +86,18 @@ impl AdminService {
     }
 
     /// Cancels the move of a shard if that is still possible. Returns whether there was one.
-    pub(super) async fn cancel_move_of(
+    pub(super) async fn cancel_move(
         &self,
-        shard: ShardId,
-        by: AdminActor,
-    ) -> Result<bool, Status> {
+        request: CancelMoveRequest,
+    ) -> Result<CancelMoveResponse, Status> {
+        let shard = ShardId(request.shard_id);
         self.descriptor(shard).await?;
         let meta = self.current().await;
-        match meta.moves.get(&shard).map(|running| running.move_id) {
-            Some(move_id) => self.meta_by(by, CancelMove { move_id }).await,
-            None => Ok(false),
-        }
+        let changed = match meta.moves.get(&shard).map(|running| running.move_id) {
+            Some(move_id) => self.meta_as_caller(CancelMove { move_id }).await?,
+            None => false,
+        };
+        Ok(CancelMoveResponse { changed })
     }
 }
 

@@ -22,10 +22,10 @@ use carillon_proto::internal::{
 use futures_util::future::join_all;
 use tonic::Status;
 
+use crate::AdminService;
 use crate::convert::node_state_to_proto;
 use crate::errors::status_with_reason;
 use crate::observation::Round;
-use crate::{AdminActor, AdminService};
 
 /// Timeout for a node's answer about the end of its log.
 const LAST_LOG_POSITION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -76,19 +76,18 @@ impl AdminService {
         shard_id: u32,
         replica: Replica,
     ) -> Option<GetLastLogPositionResponse> {
-        let mut client = self.client(replica.node_id).ok()?;
+        let client = self.client(replica.node_id).ok()?;
         let response = client.get_last_log_position(GetLastLogPositionRequest { shard_id });
         let answer = tokio::time::timeout(LAST_LOG_POSITION_TIMEOUT, response)
             .await
             .ok()?;
-        let end = answer.ok()?.into_inner();
+        let end = answer.ok()?;
         (end.replica_id == replica.replica_id.0).then_some(end)
     }
 
     pub(super) async fn recover(
         &self,
         request: RecoverShardRequest,
-        actor: AdminActor,
     ) -> Result<RecoverShardResponse, Status> {
         let shard_id = ShardId(request.shard_id);
         let survivor = ReplicaId(request.survivor_replica_id);
@@ -123,7 +122,7 @@ impl AdminService {
             last: position_from_proto(last),
             at: now(),
         };
-        self.meta_by(actor, command).await?;
+        self.meta_as_caller(command).await?;
         self.recovering(shard_id, survivor).ok_or_else(|| {
             let text =
                 "the recovery has started, but this node has not applied it yet; repeat the call";

@@ -16,15 +16,13 @@ use carillon_proto::admin::{
 use tonic::Status;
 
 use crate::AdminService;
-use crate::actor::AdminActor;
 use crate::errors::{command_error_to_status, status_with_reason};
 
 impl AdminService {
     /// Changes the settings and the rules.
-    pub(super) async fn update_settings(
+    pub(super) async fn update_cluster_settings(
         &self,
         request: UpdateClusterSettingsRequest,
-        by: AdminActor,
     ) -> Result<UpdateClusterSettingsResponse, Status> {
         let change = cluster_settings_change(request.clone());
         let change = change.map_err(|error| command_error_to_status(&error))?;
@@ -41,7 +39,7 @@ impl AdminService {
         let warnings = forced_warnings(&meta, &change);
         let at = now();
         let command = UpdateClusterSettings { change, at };
-        let changed = !is_repeated && self.meta_by(by, command).await?;
+        let changed = !is_repeated && self.meta_as_caller(command).await?;
         Ok(UpdateClusterSettingsResponse {
             changed,
             settings: Some(cluster_settings_to_proto(&self.jobs.cluster.meta())),
@@ -55,7 +53,7 @@ impl AdminService {
             settings: Some(request),
             ..PlanPlacementRequest::default()
         };
-        let rejection = self.dry_run(request).await?.rejection;
+        let rejection = self.plan_placement(request).await?.rejection;
         if rejection.is_empty() {
             return Ok(());
         }

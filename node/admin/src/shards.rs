@@ -12,15 +12,15 @@ use carillon_control::map::{
 use carillon_core::command::{Checksum, NextVersion};
 use carillon_core::ids::{NodeId, ShardId, Slot};
 use carillon_proto::admin::{
-    ChecksumShardResponse, MergeShardsRequest, MergeShardsResponse, SplitShardRequest,
-    SplitShardResponse, TransferLeaderRequest, TransferLeaderResponse,
+    CancelMergeRequest, CancelMergeResponse, ChecksumShardResponse, MergeShardsRequest,
+    MergeShardsResponse, SplitShardRequest, SplitShardResponse, TransferLeaderRequest,
+    TransferLeaderResponse,
 };
 use carillon_proto::internal::{self, ChecksumRequest};
 use futures_util::future::join_all;
-use tonic::{Code, Response, Status};
+use tonic::{Code, Status};
 
 use crate::AdminService;
-use crate::actor::AdminActor;
 use crate::errors::{command_error_to_status, map_peer_error, status_with_reason};
 use crate::settings::check_managed;
 
@@ -70,11 +70,11 @@ impl AdminService {
             status_with_reason(Reason::NoLeader, error.to_string(), metadata)
         })?;
         let requests = descriptor.replicas.iter().map(|replica| async {
-            let mut client = self.client(replica.node_id).ok()?;
+            let client = self.client(replica.node_id).ok()?;
             let answer = tokio::time::timeout(CHECKSUM_TIMEOUT, client.checksum(request))
                 .await
                 .ok()?;
-            answer.ok().map(Response::into_inner)
+            answer.ok()
         });
         let answers: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
         let log_index = answers.first().map_or(0, |answer| answer.log_index);
@@ -96,7 +96,7 @@ impl AdminService {
     }
 
     /// Transfers the leadership of a shard to a node, and makes it the preferred leader.
-    pub(super) async fn transfer(
+    pub(super) async fn transfer_leader(
         &self,
         request: TransferLeaderRequest,
     ) -> Result<TransferLeaderResponse, Status> {
@@ -184,7 +184,7 @@ impl AdminService {
         to: NodeId,
     ) -> Result<(), Status> {
         let (shard_id, target_node_id) = (shard.0, to.0);
-        let mut client = self.client(leader)?;
+        let client = self.client(leader)?;
         let transferred = client
             .transfer_leader(internal::TransferLeaderRequest {
                 shard_id,
@@ -206,10 +206,9 @@ impl AdminService {
     }
 
     /// Splits a shard at a slot, by default in the middle.
-    pub(super) async fn split(
+    pub(super) async fn split_shard(
         &self,
         request: SplitShardRequest,
-        by: AdminActor,
     ) -> Result<SplitShardResponse, Status> {
         let SplitShardRequest {
             shard_id,
@@ -237,7 +236,7 @@ impl AdminService {
             epoch: None,
             at: now(),
         };
-        self.meta_by(by, command).await?;
+        self.meta_as_caller(command).await?;
         let meta = self.jobs.cluster.meta();
         let running = meta.splits.get(&shard.shard_id);
         let new_shard_id = running
@@ -251,10 +250,9 @@ impl AdminService {
     }
 
     /// Merges a shard with its right neighbour.
-    pub(super) async fn merge(
+    pub(super) async fn merge_shards(
         &self,
         request: MergeShardsRequest,
-        by: AdminActor,
     ) -> Result<MergeShardsResponse, Status> {
         let shard_id = self.descriptor(ShardId(request.shard_id)).await?.shard_id;
         let meta = self.jobs.cluster.meta();
@@ -271,7 +269,7 @@ impl AdminService {
             epoch: None,
             at: now(),
         };
-        self.meta_by(by, command).await?;
+        self.meta_as_caller(command).await?;
         Ok(MergeShardsResponse {
             absorbed_shard_id: absorbed_shard_id.0,
             warnings,
@@ -279,14 +277,18 @@ impl AdminService {
     }
 
     /// Cancels the merge of a shard if that is still possible. Returns whether there was one.
-    pub(super) async fn cancel(&self, shard: ShardId, by: AdminActor) -> Result<bool, Status> {
+    pub(super) async fn cancel_merge(
+        &self,
+        request: CancelMergeRequest,
+    ) -> Result<CancelMergeResponse, Status> {
         let meta = self.current().await;
-        match meta.merge_of(shard) {
+        let changed = match meta.merge_of(ShardId(request.shard_id)) {
             Some(merge) => {
                 let (merge_id, at) = (merge.merge_id, now());
-                self.meta_by(by, CancelMerge { merge_id, at }).await
+                self.meta_as_caller(CancelMerge { merge_id, at }).await?
             }
-            None => Ok(false),
-        }
+            None => false,
+        };
+        Ok(CancelMergeResponse { changed })
     }
 }

@@ -10,7 +10,8 @@ use carillon_cold::worker;
 use carillon_core::ConversationId;
 use carillon_core::offloading::SegmentId;
 use carillon_proto::admin::{
-    AbandonSegmentRequest, AbandonSegmentResponse, GetTiersResponse, LostRange, ShardTiers,
+    AbandonSegmentRequest, AbandonSegmentResponse, GetTiersRequest, GetTiersResponse, LostRange,
+    OffloadConversationRequest, OffloadConversationResponse, ShardTiers,
 };
 use carillon_routing::query;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -32,8 +33,8 @@ const RANGES_LISTED_MAX: usize = 1_000;
 
 impl AdminService {
     /// The sizes of each shard in the hot and cold tier.
-    pub(super) async fn tiers(&self) -> Result<GetTiersResponse, Status> {
-        let statuses = self.shards(None).await?.shards;
+    pub(super) async fn get_tiers(&self, _: GetTiersRequest) -> Result<GetTiersResponse, Status> {
+        let statuses = self.list_shards(Default::default()).await?.shards;
         let mut shards: BTreeMap<u32, ShardTiers> = BTreeMap::new();
         for shard in statuses.iter().filter(|shard| shard.shard_id != 0) {
             let mut replicas = shard.replicas.iter();
@@ -70,7 +71,11 @@ impl AdminService {
     }
 
     /// Offloads the old messages of a conversation. Returns their number.
-    pub(super) async fn offload(&self, conversation_id: String) -> Result<u64, Status> {
+    pub(super) async fn offload_conversation(
+        &self,
+        request: OffloadConversationRequest,
+    ) -> Result<OffloadConversationResponse, Status> {
+        let conversation_id = request.conversation_id;
         let conversation = ConversationId::copied(&conversation_id).map_err(Failure::from)?;
         self.cold_tier()?;
         check_cluster_exists(&self.jobs.cluster.meta())?;
@@ -80,12 +85,13 @@ impl AdminService {
         let answer = router
             .query(query::Offload { conversation }, deadline)
             .await;
-        Ok(answer.map_err(Failure::from)?.map_err(Failure::from)?)
+        let messages = answer.map_err(Failure::from)?.map_err(Failure::from)?;
+        Ok(OffloadConversationResponse { messages })
     }
 
     /// Loads all ranges of a segment back into the state, and the lost ones as deleted messages.
     /// Then no shard refers to the segment.
-    pub(super) async fn abandon(
+    pub(super) async fn abandon_segment(
         &self,
         request: AbandonSegmentRequest,
     ) -> Result<AbandonSegmentResponse, Status> {

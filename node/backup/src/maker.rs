@@ -79,7 +79,7 @@ pub(super) struct Participant {
 
 impl Participant {
     async fn open(context: &BackupContext, id: NodeId) -> anyhow::Result<Self> {
-        let mut client = context.calls.client(id)?;
+        let mut client = context.calls.client(id)?.streams();
         let (commands, receiver) = mpsc::channel(1);
         let events = client.backup(ReceiverStream::new(receiver));
         let events = timeout(REACH_MAX, events).await??.into_inner();

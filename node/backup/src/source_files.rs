@@ -65,7 +65,7 @@ async fn copy_on(
     node: NodeId,
     request: CopySourceFileRequest,
 ) -> anyhow::Result<CopySourceFileResponse> {
-    let mut client = context.calls.client(node)?;
+    let client = context.calls.client(node)?;
     let unreachable = async {
         while context.cluster.is_up(node) {
             sleep(NODE_CHECK_INTERVAL).await;
@@ -73,7 +73,7 @@ async fn copy_on(
     };
     tokio::select! {
         answer = client.copy_source_file(request) => match answer {
-            Ok(answer) => Ok(answer.into_inner()),
+            Ok(answer) => Ok(answer),
             Err(status) => Err(anyhow!("node {node}: {}", status.message())),
         },
         () = unreachable => Err(anyhow!("node {node} does not answer")),

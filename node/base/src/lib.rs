@@ -14,6 +14,7 @@
 //!   [`concealment`]: system messages for readers who may not see the members.
 //! - [`http`](crate::http): binds ports. [`listen`]: accepts connections. [`connections`]: limits
 //!   their number. `credit`: limits floods on them. [`cork`]: batches their writes.
+//! - [`rpc`]: the handlers of gRPC methods.
 //! - [`security`]: certificates, tokens and API keys.
 //! - [`disk`]: disk space. [`files`]: the limit of open files. [`memory`]: the memory limit.
 //!   [`objects`]: access to object stores. [`damage`]: data that a node must not use.
@@ -47,6 +48,7 @@ pub mod overload;
 pub mod pages;
 pub mod recent_errors;
 pub mod reports;
+pub mod rpc;
 pub mod security;
 mod shareable;
 pub mod stderr;

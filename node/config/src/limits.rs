@@ -2,8 +2,7 @@
 //! general ones.
 
 use carillon_core::{ConversationId, UserId};
-use carillon_proto::methods::{Method, Quota};
-use carillon_proto::v1::chat_server::SERVICE_NAME;
+use carillon_proto::methods::{CHAT, Method, Quota};
 use serde::Deserialize;
 
 use crate::rate_limits::{RateLimits, UserRateLimits};
@@ -16,7 +15,7 @@ const FIELD: &str = "clients.limits";
 /// Whether a method may have its own rate limit. Those that send messages may not: messages have
 /// limits of their own.
 fn has_calls(method: &str) -> bool {
-    let method = Method::at(&format!("/{SERVICE_NAME}/{method}"));
+    let method = Method::at(&format!("/{CHAT}/{method}"));
     method.is_some_and(|method| method.quota() == Quota::Calls)
 }
 

@@ -26,14 +26,13 @@ use axum::Router;
 use axum::middleware::from_fn_with_state;
 use axum::response::{Html, Response};
 use axum::routing::{get, post};
-use carillon_admin::GuardedAdmin;
 use carillon_base::error::Failure;
 use carillon_base::listen::GuardedListener;
 use carillon_base::security::Security;
 use carillon_config::{Config, ConsoleConfig};
-use carillon_gateway::Gateway;
 use carillon_gateway::guard::{Guard, PortKind, serve_http1};
 use carillon_gateway::web::console::{ConsoleServices, error_response};
+use carillon_gateway::{AdminApi, Gateway};
 use http::{HeaderName, header};
 
 use crate::oidc::Provider;
@@ -50,13 +49,9 @@ const JSON: (HeaderName, &str) = (header::CONTENT_TYPE, "application/json");
 /// The admin API behind a console.
 pub struct AdminServices {
     /// Answers the calls with side effects, from new statuses.
-    pub changes: GuardedAdmin,
+    pub changes: Arc<dyn AdminApi>,
     /// Answers the others. All open consoles share its observation of the cluster.
-    pub reads: GuardedAdmin,
-}
-
-carillon_base::shareable! {
-    AdminServices { changes, reads }
+    pub reads: Arc<dyn AdminApi>,
 }
 
 /// The console of one node.

@@ -6,9 +6,10 @@
 //! directly into the session's queue. All other calls are unary.
 //!
 //! Code map, from the top down. A module uses only those below it.
-//! - [`web`]: the services for browsers. [`backend`]: the services for the application backend.
-//! - [`service`]: the tower service of `Chat`. It passes `Connect` to [`connect`], which reads a
-//!   stream's frames, and all other calls to [`unary`].
+//! - [`web`]: the port for browsers.
+//! - [`service`]: the dispatcher of all calls. It passes `Connect` to [`connect`], which reads a
+//!   stream's frames, other calls of `Chat` to [`unary`], and those of the application backend to
+//!   [`backend`].
 //! - [`intake`]: checks and reviews content before it becomes a command.
 //! - [`read_marks`]: stores read positions and receipts, for the call and the frame.
 //! - [`live`]: passes what happens in the cluster to the streams.
@@ -78,7 +79,6 @@ pub use crate::accounts::{ACCOUNT_CACHE_TTL, Accounts};
 use crate::admission::limits::Limits;
 pub use crate::admission::{Admission, guard, limits};
 pub use crate::audit::Audit;
-pub use crate::backend::{BackendService, ModerationService};
 use crate::connect::Streams;
 use crate::connect::cursors::Cursors;
 pub use crate::features::Features;
@@ -89,7 +89,7 @@ use crate::live::Live;
 pub use crate::metrics::GatewayMetrics;
 use crate::read_marks::ReadMarks;
 use crate::redirects::Redirects;
-pub use crate::service::{AuthenticatedService, ChatService, ErrorDetailsService, unknown_call};
+pub use crate::service::{AdminApi, AuthenticatedService, Dispatcher};
 pub use crate::session::SessionTable;
 use crate::shards::Shards;
 
@@ -349,32 +349,6 @@ impl Gateway {
     /// The overload monitor.
     pub fn overload(&self) -> &Arc<OverloadMonitor> {
         &self.overload
-    }
-
-    /// The `Chat` service for tonic's routes.
-    pub fn service(self: &Arc<Self>) -> ChatService {
-        ChatService::new(self.clone())
-    }
-
-    /// The `Backend` service for the application backend.
-    pub fn backend_service(self: &Arc<Self>) -> BackendService {
-        BackendService::new(self.clone())
-    }
-
-    /// The `Moderation` service for moderators' tools.
-    pub fn moderation_service(self: &Arc<Self>) -> ModerationService {
-        ModerationService::new(self.clone())
-    }
-
-    /// What [`web::serve`] needs.
-    pub fn web_services(self: &Arc<Self>) -> web::Services {
-        web::Services {
-            chat: self.service(),
-            backend: self.backend_service(),
-            moderation: self.moderation_service(),
-            admission: self.admission.clone(),
-            sessions: self.sessions.clone(),
-        }
     }
 
     /// The limits of callers, for the [`guard`] of a port.

@@ -8,7 +8,6 @@ use carillon_auth::caller::Caller;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::recent_errors::{self, RecentError};
 use carillon_core::{ClientMessageId, ConversationId, UserId};
-use carillon_proto::codec::GRPC_PREFIX_BYTES;
 use carillon_proto::methods::{Method, Quota};
 use carillon_proto::v1::{RequestError, recent_error::Kind};
 use http::Request;
@@ -28,9 +27,8 @@ pub(crate) struct RequestIds {
 }
 
 impl RequestIds {
-    /// Copies the start of a gRPC request, so that a waiting call does not hold all of it.
-    pub fn head(body: &[u8]) -> Vec<u8> {
-        let message = body.get(GRPC_PREFIX_BYTES..).unwrap_or_default();
+    /// Copies the start of a request, so that a waiting call does not hold all of it.
+    pub fn head(message: &[u8]) -> Vec<u8> {
         message[..message.len().min(HEAD_BYTES_MAX)].to_vec()
     }
 
@@ -62,13 +60,6 @@ fn find_field(mut encoded: &[u8], wanted: u32) -> Option<&[u8]> {
     }
 }
 
-/// The user and the ids of a failed call. It is an extension of the response.
-#[derive(Clone, Default)]
-pub(crate) struct FailedCall {
-    pub user: Option<UserId>,
-    pub ids: RequestIds,
-}
-
 /// The entry for a failure, without ids.
 pub(crate) fn entry(kind: Kind, operation: &str, failure: &Failure) -> RecentError {
     recent_errors::rejection(kind, operation, failure.reason, failure.value("limit"))
@@ -97,7 +88,12 @@ pub(crate) fn record(mut entry: RecentError, user: Option<&UserId>, ids: &Reques
 }
 
 /// Records a call that has run and failed.
-pub(crate) fn record_failed_call(method: &str, error: &RequestError, call: &FailedCall) {
+pub(crate) fn record_failed_call(
+    method: &str,
+    error: &RequestError,
+    user: Option<&UserId>,
+    ids: &RequestIds,
+) {
     let Some(reason) = Reason::parse(Code::from_i32(error.code), &error.reason) else {
         return;
     };
@@ -108,7 +104,7 @@ pub(crate) fn record_failed_call(method: &str, error: &RequestError, call: &Fail
     };
     let limit = error.metadata.get("limit").map(String::as_str);
     let entry = recent_errors::rejection(kind, method, reason, limit);
-    record(entry, call.user.as_ref(), &call.ids);
+    record(entry, user, ids);
 }
 
 /// Records a call or a stream that is rejected before its request is read. The guard has recorded

@@ -1,43 +1,42 @@
-//! The tower service of `carillon.v1.Chat`: the gateway's own stream handler serves `Connect`, the
-//! generated server all other calls.
+//! The dispatcher: the one way of a call to its handler, from gRPC, HTTP and the console.
+//!
+//! It works on encoded messages. Its steps have a fixed order:
+//! 1. It admits the call by its headers. A rejected call reads and parses no request.
+//! 2. It reads the request, and stores the audit record.
+//! 3. It charges the size of the request to the user. A read then waits for its turn.
+//! 4. The handler decodes the request, and encodes the response.
+//! 5. It records the outcome in the audit log, the metrics and the recent errors.
 
 mod audit;
+mod grpc;
 
-use std::convert::Infallible;
-use std::future::{Future, ready};
-use std::pin::Pin;
-use std::sync::{Arc, LazyLock};
-use std::task::{Context, Poll};
+use std::future::ready;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use carillon_auth::caller::Caller;
-use carillon_core::UserId;
+use carillon_auth::caller::{Access, AuthorizationError, Caller};
+use carillon_base::rpc::{Answer, Running, unknown_call};
 use carillon_proto::USER_METADATA_KEY;
-use carillon_proto::codec::{GRPC_PREFIX_BYTES, UNKNOWN_CONTENT_FIELD};
-use carillon_proto::methods::{Method, Quota};
-use carillon_proto::v1::chat_server::{ChatServer, SERVICE_NAME};
-use http::{HeaderMap, HeaderValue, Request, Response};
-use http_body_util::Full;
+use carillon_proto::methods::{ADMIN, BACKEND, CHAT, MODERATION, Method, Quota};
+use futures_util::future::BoxFuture;
+use http::{HeaderMap, HeaderValue, Request};
 use tokio::time::Instant;
-use tonic::body::Body;
-use tonic::server::NamedService;
-use tonic::{Code, Status};
-use tower_service::Service;
+use tonic::Status;
 
 use crate::admission::budget::UNCHARGED_BYTES;
 use crate::admission::guard;
 use crate::admission::work::{self, FIELD_PRICE, Meter, REQUEST_KIB_PRICE, STREAM_PRICE};
-use crate::connect::connect;
+use crate::audit::named_user;
 use crate::intake::request_size;
-use crate::metrics::GatewayMetrics;
-use crate::rejections::{self, FailedCall, RequestIds};
-use crate::unary::{UnaryService, parse_timeout};
-use crate::{Gateway, history};
-use carillon_base::error::{self, Failure, Reason};
-use carillon_base::limits::{PAGE_BYTES_MAX, REQUEST_BYTES_MAX};
+use crate::rejections::{self, RequestIds};
+pub use crate::service::grpc::AuthenticatedService;
+use crate::unary::{self, deadline, parse_timeout};
+use crate::{Gateway, backend, history};
+use carillon_base::error::{self, Failure};
+use carillon_base::limits::PAGE_BYTES_MAX;
 use carillon_base::overload::CallClass;
-use carillon_base::security::{Security, access, denied};
+use carillon_base::security::{access, denied};
 use carillon_config::rate_limits::device_key;
 
 /// The class of a method, for load shedding. Unknown methods count as writes; rejecting them is
@@ -53,97 +52,241 @@ fn class(method: Option<&Method>) -> CallClass {
 /// A page may exceed its size by one message, and also contains ids and counts.
 const RESPONSE_BYTES_MAX: usize = 4 * PAGE_BYTES_MAX as usize;
 
-/// A generated server that also adds an `ErrorInfo` reason when it cannot read a request.
+/// Reads the encoded request of a call. The dispatcher polls it only for an admitted call.
+pub(crate) type RequestMessage = BoxFuture<'static, Result<Bytes, Status>>;
+
+/// The handlers of `carillon.admin.v1`, which a crate above the gateway has.
+pub trait AdminApi: Send + Sync {
+    /// Runs an authorized call.
+    fn call(&self, method: &Method, caller: Caller, headers: &HeaderMap, request: Bytes)
+    -> Running;
+}
+
+/// Answers the calls of all public services. It is also their tower service for gRPC.
 #[derive(Clone)]
-pub struct ErrorDetailsService<S>(pub S);
-
-impl<S: NamedService> NamedService for ErrorDetailsService<S> {
-    const NAME: &'static str = S::NAME;
-}
-
-impl<S> Service<Request<Body>> for ErrorDetailsService<S>
-where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
-    S::Future: Send + 'static,
-{
-    type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        self.0.poll_ready(cx)
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let call = self.0.call(request);
-        Box::pin(async move { call.await.map(with_reason) })
-    }
-}
-
-/// A service that is open to every authenticated caller. The first call creates it, so it must always
-/// be ready.
-#[derive(Clone)]
-pub struct AuthenticatedService<S> {
-    inner: Arc<LazyLock<S, Box<dyn FnOnce() -> S + Send>>>,
-    security: Arc<Security>,
-}
-
-impl<S> AuthenticatedService<S> {
-    /// Wraps the service that `create` returns.
-    pub fn new(create: impl FnOnce() -> S + Send + 'static, security: Arc<Security>) -> Self {
-        Self {
-            inner: Arc::new(LazyLock::new(Box::new(create))),
-            security,
-        }
-    }
-}
-
-impl<S: NamedService> NamedService for AuthenticatedService<S> {
-    const NAME: &'static str = S::NAME;
-}
-
-impl<S> Service<Request<Body>> for AuthenticatedService<S>
-where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone,
-    S::Future: Send + 'static,
-{
-    type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        match guard::caller(&self.security, &request) {
-            Ok(_) => Box::pin(S::clone(&self.inner).call(request)),
-            Err(failure) => Box::pin(ready(Ok(failure.into_status().into_http()))),
-        }
-    }
-}
-
-/// The HTTP service of `carillon.v1.Chat`. Handles `Connect` itself and passes other calls on.
-#[derive(Clone)]
-pub struct ChatService {
+pub struct Dispatcher {
     gateway: Arc<Gateway>,
-    unary: ChatServer<UnaryService>,
+    admin: Option<Arc<dyn AdminApi>>,
 }
 
-impl ChatService {
-    pub(super) fn new(gateway: Arc<Gateway>) -> Self {
-        let unary = ChatServer::new(UnaryService::new(gateway.clone()))
-            .max_decoding_message_size(REQUEST_BYTES_MAX)
-            .max_encoding_message_size(RESPONSE_BYTES_MAX);
-        Self { gateway, unary }
+/// The caller and the meter of a call, or its rejection.
+type Admitted = Result<(Caller, Option<Meter>), Status>;
+
+/// An admitted call.
+struct Call {
+    method: &'static Method,
+    caller: Caller,
+    /// Only calls of `Chat` have one.
+    meter: Option<Meter>,
+    head: Request<()>,
+    /// What is left of the timeout that the caller set.
+    timeout: Option<Duration>,
+}
+
+impl Dispatcher {
+    /// Creates a dispatcher. Without `admin`, it does not know the admin API.
+    pub fn new(gateway: Arc<Gateway>, admin: Option<Arc<dyn AdminApi>>) -> Self {
+        Self { gateway, admin }
+    }
+
+    /// Runs any call but `Connect`. `method` is the one at the path of `head`.
+    pub(crate) fn dispatch(
+        &self,
+        method: Option<&'static Method>,
+        mut head: Request<()>,
+        timeout: Option<Duration>,
+        message: RequestMessage,
+    ) -> Running {
+        let admitted = match head.uri().path().split('/').nth(1) {
+            Some(ADMIN) => self.admit_operator(method, &head),
+            Some(BACKEND) => self.admit_backend(method, &head, Caller::may_manage_users),
+            Some(MODERATION) => self.admit_backend(method, &head, Caller::may_moderate),
+            _ => self.admit_chat(method, &mut head),
+        };
+        let call = admitted.and_then(|(caller, meter)| {
+            let method = method.ok_or_else(unknown_call)?;
+            Ok(Call {
+                method,
+                caller,
+                meter,
+                head,
+                timeout,
+            })
+        });
+        match call {
+            Ok(call) => Box::pin(self.clone().run_counted(call, message)),
+            Err(status) => Box::pin(ready(Err(status))),
+        }
+    }
+
+    /// Runs a call, and records its outcome and duration.
+    async fn run_counted(self, call: Call, message: RequestMessage) -> Result<Answer, Status> {
+        let Call {
+            method, timeout, ..
+        } = call;
+        let is_chat = method.is_of(CHAT);
+        let user = named_user(call.head.headers()).filter(|_| is_chat);
+        let began = Instant::now();
+        let mut start = Vec::new();
+        let answer = match message.await {
+            Ok(request) => {
+                if is_chat {
+                    start = RequestIds::head(&request);
+                }
+                self.run_audited(call, request).await
+            }
+            Err(status) => Err(status),
+        };
+        let metrics = &self.gateway.metrics;
+        match &answer {
+            _ if method.is_of(ADMIN) => {}
+            Ok(_) => metrics.call_succeeded(method.name(), began.elapsed()),
+            Err(status) => {
+                let error = error::stream_error(status);
+                metrics.call_error(method.name(), &error, timeout);
+                let ids = RequestIds::of(method, &start);
+                rejections::record_failed_call(method.name(), &error, user.as_ref(), &ids);
+            }
+        }
+        answer
+    }
+
+    /// Runs a call after its audit record is stored. Users' calls have no record.
+    async fn run_audited(&self, mut call: Call, request: Bytes) -> Result<Answer, Status> {
+        // JSON may be larger than a request, so the guard has not checked this.
+        request_size::check_bytes(request.len())?;
+        let acts_for_users = matches!(call.caller, Caller::Backend(_) | Caller::Console(_));
+        let mut recorded = None;
+        if acts_for_users || !call.method.is_of(CHAT) {
+            // Boxed: otherwise each call would hold the memory of a record.
+            recorded = Box::pin(audit::begin(self.gateway.audit(), &mut call, &request)).await?;
+        }
+        let answer = self.start(call, request).await;
+        match recorded {
+            Some(recorded) => audit::end(recorded, answer),
+            None => answer,
+        }
+    }
+
+    /// Passes a call to its service. A call that waits does not hold its headers.
+    fn start(&self, call: Call, request: Bytes) -> Running {
+        let Call {
+            method,
+            caller,
+            meter,
+            head,
+            timeout,
+        } = call;
+        if method.is_of(ADMIN) {
+            return match &self.admin {
+                Some(admin) => admin.call(method, caller, head.headers(), request),
+                None => Box::pin(ready(Err(unknown_call().into()))),
+            };
+        }
+        let gateway = self.gateway.clone();
+        if !method.is_of(CHAT) {
+            let call = backend::Call {
+                deadline: deadline(timeout, gateway.limits.op_timeout),
+                gateway,
+                by: caller,
+            };
+            return call.start(method, request);
+        }
+        let user = unary::user_of(head.headers());
+        Box::pin(async move {
+            pay_request(meter.as_ref(), method, &request)?;
+            // Boxed, because the meter would hold it twice.
+            let call = Box::pin(unary::answer(
+                gateway, method, caller, user, timeout, request,
+            ));
+            let answer = match meter {
+                Some(meter) => meter.run(method, call).await??,
+                None => call.await?,
+            };
+            if matches!(&answer, Answer::Message(response) if response.len() > RESPONSE_BYTES_MAX) {
+                let message = format!("the response has more than {RESPONSE_BYTES_MAX} bytes");
+                return Err(Status::out_of_range(message));
+            }
+            Ok(answer)
+        })
+    }
+
+    /// Admits a call of the admin API. The guard of the port has recorded a rejected credential.
+    fn admit_operator(&self, method: Option<&Method>, request: &Request<()>) -> Admitted {
+        let caller = guard::caller(&self.gateway.admission.security, request)?;
+        let access = match method {
+            // The link has only the rights of its caller.
+            Some(method) if method.name() == "CreateConsoleLink" => Access::Read,
+            method => access(method),
+        };
+        if let Err(why) = caller.may_administer(access) {
+            let failure = denied(&why);
+            self.gateway
+                .audit()
+                .record_denial(&caller, request, &failure);
+            return Err(failure.into());
+        }
+        Ok((caller, None))
+    }
+
+    /// Admits a call of `Backend` or `Moderation`. `may` checks that its caller can use the service.
+    fn admit_backend(
+        &self,
+        method: Option<&Method>,
+        request: &Request<()>,
+        may: fn(&Caller) -> Result<(), AuthorizationError>,
+    ) -> Admitted {
+        let gateway = &self.gateway;
+        let caller = guard::caller(&gateway.admission.security, request)?;
+        if let Err(why) = may(&caller) {
+            let failure = denied(&why);
+            gateway.audit().record_denial(&caller, request, &failure);
+            rejections::record_unadmitted(Some(&caller), request, &failure);
+            return Err(failure.into());
+        }
+        gateway.check_standby(method)?;
+        history::check_header(&gateway.cluster, request.headers())?;
+        Ok((caller, None))
+    }
+
+    /// Admits a call or a stream of `Chat`.
+    fn admit_chat(&self, method: Option<&'static Method>, request: &mut Request<()>) -> Admitted {
+        // Overload is checked first, before the call costs anything.
+        let admitted = self.gateway.overload.admit(|| class(method));
+        let admitted = admitted.and_then(|()| {
+            let caller = self.authorize_chat(method, request)?;
+            self.gateway.check_standby(method)?;
+            history::check_header(&self.gateway.cluster, request.headers())?;
+            self.acquire_quota(method, &caller, request)?;
+            let meter = self.gateway.admission.meter(&caller, request.headers());
+            if let Some(meter) = meter.as_ref().filter(|_| is_connect(method)) {
+                meter.prepay(STREAM_PRICE)?;
+            }
+            Ok((caller, meter))
+        });
+        admitted.map_err(|failure| {
+            let caller = request.extensions().get::<Caller>();
+            rejections::record_unadmitted(caller, request, &failure);
+            if let Some(caller) = caller {
+                self.gateway
+                    .audit()
+                    .record_denial(caller, request, &failure);
+            }
+            let status = failure.into_status();
+            if let Some(method) = method.filter(|_| !is_connect(method)) {
+                let error = error::stream_error(&status);
+                self.gateway.metrics.call_error(method.name(), &error, None);
+            }
+            status
+        })
     }
 
     /// Authenticates and authorizes the caller. If the request names no user, the user of the token
     /// is added.
-    fn admit(
+    fn authorize_chat(
         &self,
         method: Option<&Method>,
-        request: &mut Request<Body>,
+        request: &mut Request<()>,
     ) -> Result<Caller, Failure> {
         let caller = guard::caller(&self.gateway.admission.security, request)?;
         request.extensions_mut().insert(caller.clone());
@@ -181,7 +324,7 @@ impl ChatService {
         &self,
         method: Option<&Method>,
         caller: &Caller,
-        request: &Request<Body>,
+        request: &Request<()>,
     ) -> Result<(), Failure> {
         let Some(user) = request.headers().get(USER_METADATA_KEY) else {
             // The call is rejected because it names no user.
@@ -209,120 +352,14 @@ impl ChatService {
     }
 }
 
-impl NamedService for ChatService {
-    const NAME: &'static str = SERVICE_NAME;
-}
-
-impl Service<Request<Body>> for ChatService {
-    type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
-
-    fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        let method = Method::at(request.uri().path());
-        // Overload is checked first, before the call costs anything.
-        let admitted = self.gateway.overload.admit(|| class(method));
-        let admitted = admitted.and_then(|()| self.admit(method, &mut request));
-        let admitted = admitted.and_then(|caller| {
-            self.gateway.check_standby(method)?;
-            history::check_header(&self.gateway.cluster, request.headers())?;
-            self.acquire_quota(method, &caller, &request)?;
-            let meter = self.gateway.admission.meter(&caller, request.headers());
-            if let Some(meter) = meter.as_ref().filter(|_| is_connect(method)) {
-                meter.prepay(STREAM_PRICE)?;
-            }
-            Ok((caller, meter))
-        });
-        let (caller, meter) = match admitted {
-            Ok(admitted) => admitted,
-            Err(failure) => {
-                let caller = request.extensions().get::<Caller>();
-                rejections::record_unadmitted(caller, &request, &failure);
-                if let Some(caller) = caller {
-                    let audit = self.gateway.audit();
-                    audit.record_denial(caller, &request, &failure);
-                }
-                let status = failure.into_status();
-                if let Some(method) = method.filter(|_| !is_connect(method)) {
-                    let error = error::stream_error(&status);
-                    self.gateway.metrics.call_error(method.name(), &error, None);
-                }
-                return Box::pin(ready(Ok(status.into_http())));
-            }
-        };
-        if is_connect(method) {
-            let response = connect(&self.gateway.streams, caller, request);
-            return Box::pin(std::future::ready(Ok(response)));
-        }
-        let Some(method) = method else {
-            return Box::pin(ready(Ok(unknown_call())));
-        };
-        let metrics = self.gateway.metrics.clone();
-        let timeout = timeout(request.headers());
-        let server = self.unary.clone();
-        let name = Some(method.name());
-        let call = move |request: Request<Body>| async move {
-            let (user, mut head) = (
-                request.headers().get(USER_METADATA_KEY).cloned(),
-                Vec::new(),
-            );
-            let response = run_unary(server, method, meter, request, &mut head).await;
-            let mut response = response.unwrap_or_else(Status::into_http);
-            if response.extensions().get::<Status>().is_some() {
-                let user = user.map(|user| Bytes::copy_from_slice(user.as_bytes()));
-                response.extensions_mut().insert(FailedCall {
-                    user: user.and_then(|user| UserId::parse(user).ok()),
-                    ids: RequestIds::of(method, &head),
-                });
-            }
-            Ok::<Response<Body>, Infallible>(response)
-        };
-        if matches!(caller, Caller::Backend(_) | Caller::Console(_)) {
-            let call = self.gateway.audit().record(request, call);
-            return Box::pin(counted(metrics, (name, timeout), call));
-        }
-        Box::pin(counted(metrics, (name, timeout), call(request)))
-    }
-}
-
-/// Runs a unary call. Its request is measured and paid for before it is decoded. `head` gets the
-/// start of the request.
-async fn run_unary(
-    mut server: ChatServer<UnaryService>,
-    method: &'static Method,
-    meter: Option<Meter>,
-    request: Request<Body>,
-    head: &mut Vec<u8>,
-) -> Result<Response<Body>, Status> {
-    let (parts, body) = request.into_parts();
-    let body = request_size::read_body(body).await?;
-    *head = RequestIds::head(&body);
-    pay_request(meter.as_ref(), method, &body)?;
-    let call = server.call(Request::from_parts(parts, Body::new(Full::new(body))));
-    let Ok(response) = match meter {
-        Some(meter) => meter.run(method, call).await?,
-        None => call.await,
-    };
-    Ok(response)
-}
-
 /// Checks the size of an encoded request. Counting its fields is work, too, so its bytes are paid
 /// first.
-fn pay_request(meter: Option<&Meter>, method: &Method, body: &[u8]) -> Result<(), Failure> {
-    let message = body.get(GRPC_PREFIX_BYTES..).unwrap_or_default();
+fn pay_request(meter: Option<&Meter>, method: &Method, message: &[u8]) -> Result<(), Failure> {
     let prepay = |each, items| meter.map_or(Ok(()), |meter| meter.prepay(work::price(each, items)));
     prepay(
         REQUEST_KIB_PRICE,
         message.len().saturating_sub(UNCHARGED_BYTES) >> 10,
     )?;
-    // The generated server rejects a compressed message without decoding it, and says why.
-    if body.first() != Some(&0) {
-        return Ok(());
-    }
     let fields = request_size::count_fields(&method.descriptor().input(), message)?;
     prepay(FIELD_PRICE, fields)
 }
@@ -335,105 +372,4 @@ fn is_connect(method: Option<&Method>) -> bool {
 pub(super) fn timeout(headers: &HeaderMap) -> Option<Duration> {
     let timeout = headers.get("grpc-timeout")?;
     parse_timeout(timeout.to_str().ok()?)
-}
-
-/// Runs a call, adds a reason to its error, and records its outcome and duration.
-pub(super) async fn counted(
-    metrics: Arc<GatewayMetrics>,
-    (method, timeout): (Option<&'static str>, Option<Duration>),
-    call: impl Future<Output = Result<Response<Body>, Infallible>>,
-) -> Result<Response<Body>, Infallible> {
-    let began = Instant::now();
-    let mut response = call.await?;
-    let failed = response.extensions_mut().remove::<FailedCall>();
-    let response = with_reason(response);
-    if let Some(method) = method {
-        match response.extensions().get::<Status>() {
-            Some(status) => {
-                let error = error::stream_error(status);
-                metrics.call_error(method, &error, timeout);
-                rejections::record_failed_call(method, &error, &failed.unwrap_or_default());
-            }
-            None => metrics.call_succeeded(method, began.elapsed()),
-        }
-    }
-    Ok(response)
-}
-
-/// Adds a reason to the errors that tonic returns for requests that it cannot read, and for unknown
-/// methods. Our own errors have one. Clients would repeat a request after an error without details.
-fn with_reason(response: Response<Body>) -> Response<Body> {
-    let Some(status) = response.extensions().get::<Status>() else {
-        return match code(&response) {
-            // The generated servers answer unknown methods with headers only.
-            Code::Unimplemented => unknown_call(),
-            _ => response,
-        };
-    };
-    if !status.details().is_empty() {
-        return response;
-    }
-    let failure = match status.code() {
-        Code::OutOfRange => {
-            let max = REQUEST_BYTES_MAX;
-            let message = format!("the request is larger than request_bytes_max ({max} bytes)");
-            Failure::new(Reason::TooLarge, message)
-                .with("limit", "request_bytes_max")
-                .with("max", max)
-        }
-        Code::InvalidArgument if status.message() == UNKNOWN_CONTENT_FIELD => {
-            Failure::new(Reason::InvalidContent, UNKNOWN_CONTENT_FIELD)
-        }
-        Code::InvalidArgument | Code::Internal => {
-            Failure::new(Reason::InvalidRequest, status.message())
-        }
-        Code::Unimplemented => Failure::new(Reason::NotSupported, status.message()),
-        _ => return response,
-    };
-    let mut with_details = failure.into_status();
-    // It names the accepted compressions.
-    *with_details.metadata_mut() = status.metadata().clone();
-    with_details.into_http()
-}
-
-/// The response to a call that this port does not have.
-pub fn unknown_call() -> Response<Body> {
-    let message = "this port of the node has no such call; check the port and the node's release";
-    Failure::new(Reason::NotSupported, message)
-        .into_status()
-        .into_http()
-}
-
-/// The status code of a response that has only headers; OK if it has a body.
-fn code(response: &Response<Body>) -> Code {
-    let status = response.headers().get(Status::GRPC_STATUS);
-    status.map_or(Code::Ok, |status| Code::from_bytes(status.as_bytes()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The `ErrorInfo` reason of a failed call; empty if it has none.
-    fn reason(response: &Response<Body>) -> String {
-        let status = response.extensions().get::<Status>();
-        status.map(error::reason).unwrap_or_default()
-    }
-
-    #[test]
-    fn response_contains_reason_of_failure() {
-        let failure = Failure::new(Reason::NoLeader, "the shard has no leader");
-        assert_eq!(reason(&failure.into_status().into_http()), "NO_LEADER");
-        assert_eq!(reason(&Response::new(Body::empty())), "");
-    }
-
-    #[test]
-    fn errors_of_the_generated_server_get_a_reason() {
-        let mut unknown = Response::new(Body::empty());
-        let code = HeaderValue::from(Code::Unimplemented as i32);
-        unknown.headers_mut().insert(Status::GRPC_STATUS, code);
-        assert_eq!(reason(&with_reason(unknown)), "NOT_SUPPORTED");
-        let large = Status::out_of_range("the message is too large").into_http();
-        assert_eq!(reason(&with_reason(large)), "TOO_LARGE");
-    }
 }

@@ -1,13 +1,13 @@
 //! The internal service between nodes: links, snapshots, and the calls that the admin service of
 //! any node makes.
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_backup::BackupContext;
-use carillon_backup::{copy_source_file, take_part};
-use carillon_base::{clock, recent_errors};
+use bytes::Bytes;
+use carillon_backup::{BackupContext, copy_source_file, take_part};
+use carillon_base::rpc::{self, Answer};
+use carillon_base::{clock, handlers, recent_errors};
 use carillon_control::map::{
     JoinNode, JoinToken, Merge, MergeStep, MetaCommandError, NodeInfo, NodeJoined,
     SupportedVersions,
@@ -19,13 +19,13 @@ use carillon_proto::admin::{
     GetDrainRequest, GetDrainResponse, GetLoadRequest, GetLoadResponse, PlanPlacementRequest,
     PlanPlacementResponse, ReplicaChecksum,
 };
+use carillon_proto::codec::{BytesCodec, ProtoCodec};
 use carillon_proto::internal::change_replicas_request::Change;
-use carillon_proto::internal::peer_server::Peer;
 use carillon_proto::internal::{
     BackupCommand, BackupEvent, ChangeReplicasRequest, ChangeReplicasResponse, ChecksumRequest,
     ChecksumResponse, CopySourceFileRequest, CopySourceFileResponse, EraseFromDiskRequest,
     EraseFromDiskResponse, FlushRequest, FlushResponse, GetActivityRequest, GetActivityResponse,
-    GetLastLogPositionRequest, GetLastLogPositionResponse, IdentifyRequest, IdentifyResponse,
+    GetLastLogPositionRequest, GetLastLogPositionResponse, IdentifyRequest,
     InstallSnapshotResponse, JoinRequest, JoinResponse, KnownNode, MergeRequest, MergeResponse,
     Packet, RecoverMetaGroupRequest, RecoverMetaGroupResponse, RestartRequest, RestartResponse,
     SnapshotChunk, SplitShardRequest, SplitShardResponse, StatusRequest, StatusResponse,
@@ -35,15 +35,21 @@ use carillon_proto::internal::{GetMetricSamplesRequest, GetMetricSamplesResponse
 use carillon_proto::v1::{ListRecentErrorsRequest, ListRecentErrorsResponse};
 use carillon_raft::{MembershipChange, TransferError};
 use carillon_routing::activity;
+use carillon_routing::calls::{MESSAGE_BYTES_MAX, PEER_PATH};
 use carillon_routing::convert::{
     log_position_from_proto, log_position_to_proto, replica_from_proto,
 };
 use carillon_shard::Replica;
 use carillon_shard::merge::MergeStepError;
-use futures_util::{Stream, StreamExt};
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use prost::Message;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::body::Body;
+use tonic::codec::Codec as _;
+use tonic::metadata::MetadataMap;
+use tonic::{Request, Status, Streaming};
 
 use crate::node_control::NodeControl;
 use crate::receive::{self, SnapshotInbox};
@@ -57,9 +63,9 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 const CHECKSUM_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Converts the result of a merge step into a response.
-fn merged(done: Result<(), MergeStepError>) -> Result<Response<MergeResponse>, Status> {
+fn merged(done: Result<(), MergeStepError>) -> Result<MergeResponse, Status> {
     match done {
-        Ok(()) => Ok(Response::new(MergeResponse {})),
+        Ok(()) => Ok(MergeResponse {}),
         Err(error @ MergeStepError::Superseded) => {
             Err(Status::failed_precondition(error.to_string()))
         }
@@ -67,7 +73,22 @@ fn merged(done: Result<(), MergeStepError>) -> Result<Response<MergeResponse>, S
     }
 }
 
-type PacketStream = Pin<Box<dyn Stream<Item = Result<Packet, Status>> + Send>>;
+type HttpResponse = http::Response<Body>;
+
+/// Decodes the messages of a streaming request.
+fn messages<M: Message + Default + 'static>(request: Request<Body>) -> Streaming<M> {
+    let decoder = ProtoCodec::<M, M>::default().decoder();
+    Streaming::new_request(decoder, request.into_inner(), None, Some(MESSAGE_BYTES_MAX))
+}
+
+/// Reads the message of a unary request.
+async fn read_message(body: Body) -> Result<Bytes, Status> {
+    let mut messages = Streaming::new_request(BytesCodec, body, None, Some(MESSAGE_BYTES_MAX));
+    let message = messages.message().await?;
+    // HTTP/2 resets a stream that is dropped before its end.
+    messages.trailers().await?;
+    message.ok_or_else(|| Status::invalid_argument("the call has no message"))
+}
 
 /// The internal service that other nodes call.
 pub struct PeerService {
@@ -82,21 +103,91 @@ pub struct PeerService {
 }
 
 impl PeerService {
-    /// Checks the caller's identity, and returns it with the request. Only `Identify`, `Status` and
-    /// `Join` do without it.
-    fn admitted<T>(&self, request: Request<T>) -> Result<(NodeId, T), Status> {
-        let meta = self.peers.cluster.meta();
-        let caller = self.peers.identity.caller(request.metadata(), &meta)?;
-        Ok((caller, request.into_inner()))
+    /// Answers a gRPC call of another node.
+    pub fn answer(
+        self: Arc<Self>,
+        request: http::Request<Body>,
+    ) -> BoxFuture<'static, HttpResponse> {
+        Box::pin(async {
+            self.dispatch(request)
+                .await
+                .unwrap_or_else(Status::into_http)
+        })
+    }
+
+    /// Checks the caller's identity, and runs the method with the name of the call. Only `Identify`,
+    /// `Status` and `Join` need no identity.
+    async fn dispatch(
+        self: Arc<Self>,
+        request: http::Request<Body>,
+    ) -> Result<HttpResponse, Status> {
+        let uri = request.uri().clone();
+        let method = uri
+            .path()
+            .strip_prefix(PEER_PATH)
+            .ok_or_else(rpc::unknown_call)?;
+        let request = Request::from_http(request);
+        let answer = match method {
+            "Identify" => return self.identify(request).await,
+            "Raft" => return self.accept(LinkKind::Raft, self.caller(&request)?, request),
+            "Relay" => return self.accept(LinkKind::Relay, self.caller(&request)?, request),
+            "Backup" => self.backup(self.caller(&request)?, messages(request)),
+            "InstallSnapshot" => {
+                let from = self.caller(&request)?;
+                Answer::message(&self.install_snapshot(from, messages(request)).await?)
+            }
+            _ => {
+                if !matches!(method, "Status" | "Join") {
+                    self.caller(&request)?;
+                }
+                let message = read_message(request.into_inner()).await?;
+                carillon_proto::peer_methods!(handlers)
+                    .start(method, self, message)
+                    .await?
+            }
+        };
+        Ok(answer.into_http())
+    }
+
+    fn caller(&self, request: &Request<Body>) -> Result<NodeId, Status> {
+        self.peers
+            .identity
+            .caller(request.metadata(), &self.peers.cluster.meta())
+    }
+
+    async fn identify(&self, request: Request<Body>) -> Result<HttpResponse, Status> {
+        let (metadata, extensions, body) = request.into_parts();
+        let message: IdentifyRequest = rpc::decode(read_message(body).await?)?;
+        let caller = NodeId(message.node_id);
+        let request = Request::from_parts(metadata, extensions, message);
+        let peers = &self.peers;
+        let answer =
+            peers
+                .identity
+                .answer(&request, peers.is_connected(caller), &peers.cluster.meta());
+        let (metadata, message, _) = answer.into_parts();
+        Ok(self.with_handshake(caller, metadata, Answer::message(&message).into_http()))
+    }
+
+    /// Adds metadata and this node's handshake to the response for a node.
+    fn with_handshake(
+        &self,
+        node: NodeId,
+        mut metadata: MetadataMap,
+        mut response: HttpResponse,
+    ) -> HttpResponse {
+        self.peers.add_handshake(node, &mut metadata);
+        response.headers_mut().extend(metadata.into_headers());
+        response
     }
 
     fn accept(
         &self,
         kind: LinkKind,
-        request: Request<Streaming<Packet>>,
-    ) -> Result<Response<PacketStream>, Status> {
+        node: NodeId,
+        request: Request<Body>,
+    ) -> Result<HttpResponse, Status> {
         let (peers, cluster) = (&self.peers, &self.peers.cluster);
-        let node = peers.identity.caller(request.metadata(), &cluster.meta())?;
         let boot_id = peers
             .admit(node, request.metadata())
             .map_err(|mut status| {
@@ -114,23 +205,22 @@ impl PeerService {
             LinkKind::Raft => link.open(),
             LinkKind::Relay => self.peers.accept_relay(&link),
         };
-        let inbound = peers.inbound(node, boot_id, request.into_inner());
+        let inbound = peers.inbound(node, boot_id, messages(request));
         tokio::spawn(peers.clone().serve(kind, link, out.epoch(), inbound));
-        let outbound: PacketStream = Box::pin(peers.outbound(kind, out).map(Ok));
-        let mut response = Response::new(outbound);
-        peers.add_handshake(node, response.metadata_mut());
-        Ok(response)
+        // Packets are encoded directly into the send buffer.
+        let encoder = ProtoCodec::<Packet, Packet>::default().encoder();
+        let response = rpc::respond(encoder, peers.outbound(kind, out).map(Ok).boxed());
+        Ok(self.with_handshake(node, MetadataMap::new(), response))
     }
 
     /// The requested merge, if this node knows it and it is at one of these steps. `target` selects
     /// the shard that the request must name.
     fn merge(
         &self,
-        request: Request<MergeRequest>,
+        request: MergeRequest,
         steps: &[MergeStep],
         target: impl Fn(&Merge) -> ShardId,
     ) -> Result<Merge, Status> {
-        let (_, request) = self.admitted(request)?;
         let meta = self.peers.cluster.meta();
         let mut running = meta.merges.values();
         let merge = running.find(|merge| {
@@ -150,33 +240,12 @@ impl PeerService {
             .get(ShardId(shard))
             .ok_or_else(|| Status::not_found(format!("shard {shard} has no replica on this node")))
     }
-}
-
-#[tonic::async_trait]
-impl Peer for PeerService {
-    type RaftStream = PacketStream;
-    type RelayStream = PacketStream;
-    type BackupStream = ReceiverStream<Result<BackupEvent, Status>>;
-
-    async fn raft(
-        &self,
-        request: Request<Streaming<Packet>>,
-    ) -> Result<Response<PacketStream>, Status> {
-        self.accept(LinkKind::Raft, request)
-    }
-
-    async fn relay(
-        &self,
-        request: Request<Streaming<Packet>>,
-    ) -> Result<Response<PacketStream>, Status> {
-        self.accept(LinkKind::Relay, request)
-    }
 
     async fn install_snapshot(
         &self,
-        request: Request<Streaming<SnapshotChunk>>,
-    ) -> Result<Response<InstallSnapshotResponse>, Status> {
-        let (from, mut chunks) = self.admitted(request)?;
+        from: NodeId,
+        mut chunks: Streaming<SnapshotChunk>,
+    ) -> Result<InstallSnapshotResponse, Status> {
         let header = receive::read_header(&mut chunks, from).await?;
         let replica = self.replica(header.shard_id)?;
         let received = self.inbox.receive(&header, chunks).await?;
@@ -190,14 +259,10 @@ impl Peer for PeerService {
             .install_snapshot(header.vote, header.meta, Arc::new(received))
             .await
             .map_err(|error| Status::internal(error.to_string()))?;
-        Ok(Response::new(InstallSnapshotResponse { vote }))
+        Ok(InstallSnapshotResponse { vote })
     }
 
-    async fn backup(
-        &self,
-        request: Request<Streaming<BackupCommand>>,
-    ) -> Result<Response<Self::BackupStream>, Status> {
-        let (from, commands) = self.admitted(request)?;
+    fn backup(&self, from: NodeId, commands: Streaming<BackupCommand>) -> Answer {
         let (events, receiver) = mpsc::channel(1);
         let jobs = self.jobs.clone();
         tokio::spawn(async move {
@@ -208,46 +273,30 @@ impl Peer for PeerService {
                 let _ = events.send(Err(Status::unavailable(text))).await;
             }
         });
-        Ok(Response::new(ReceiverStream::new(receiver)))
+        Answer::stream::<BackupEvent>(ReceiverStream::new(receiver))
     }
 
     async fn copy_source_file(
         &self,
-        request: Request<CopySourceFileRequest>,
-    ) -> Result<Response<CopySourceFileResponse>, Status> {
-        let (_, request) = self.admitted(request)?;
+        request: CopySourceFileRequest,
+    ) -> Result<CopySourceFileResponse, Status> {
         let copied = copy_source_file(&self.jobs, request).await;
-        let copied = copied.map_err(|error| Status::unavailable(format!("{error:#}")))?;
-        Ok(Response::new(copied))
+        copied.map_err(|error| Status::unavailable(format!("{error:#}")))
     }
 
-    async fn identify(
-        &self,
-        request: Request<IdentifyRequest>,
-    ) -> Result<Response<IdentifyResponse>, Status> {
-        let (peers, caller) = (&self.peers, NodeId(request.get_ref().node_id));
-        let (is_connected, meta) = (peers.is_connected(caller), peers.cluster.meta());
-        let mut response = peers.identity.answer(&request, is_connected, &meta);
-        peers.add_handshake(caller, response.metadata_mut());
-        Ok(response)
+    async fn status(&self, _: StatusRequest) -> Result<StatusResponse, Status> {
+        Ok(self.node.status())
     }
 
-    async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
-        Ok(Response::new(self.node.status()))
-    }
-
-    async fn checksum(
-        &self,
-        request: Request<ChecksumRequest>,
-    ) -> Result<Response<ChecksumResponse>, Status> {
-        let (_, ChecksumRequest { shard_id, nonce }) = self.admitted(request)?;
+    async fn checksum(&self, request: ChecksumRequest) -> Result<ChecksumResponse, Status> {
+        let ChecksumRequest { shard_id, nonce } = request;
         let replica = self.replica(shard_id)?;
         let result = tokio::time::timeout(CHECKSUM_TIMEOUT, replica.checksums().wait(nonce))
             .await
             .map_err(|_| Status::deadline_exceeded("the checksum was not computed in time"))?
             .map_err(|error| Status::aborted(error.to_string()))?;
         let checksum = result.checksum.map_err(Status::internal)?;
-        Ok(Response::new(ChecksumResponse {
+        Ok(ChecksumResponse {
             log_index: result.index,
             checksum: Some(ReplicaChecksum {
                 node_id: self.peers.cluster.me().0,
@@ -255,14 +304,10 @@ impl Peer for PeerService {
                 keys: checksum.keys,
                 bytes: checksum.bytes,
             }),
-        }))
+        })
     }
 
-    async fn split_shard(
-        &self,
-        request: Request<SplitShardRequest>,
-    ) -> Result<Response<SplitShardResponse>, Status> {
-        let (_, request) = self.admitted(request)?;
+    async fn split_shard(&self, request: SplitShardRequest) -> Result<SplitShardResponse, Status> {
         let meta = self.peers.cluster.meta();
         let running = meta.splits.get(&ShardId(request.shard_id));
         let split = running.filter(|split| split.new_shard_id.0 == request.new_shard_id);
@@ -271,7 +316,7 @@ impl Peer for PeerService {
             Status::failed_precondition(text)
         })?;
         if self.replica(request.shard_id)?.propose_split(split) {
-            Ok(Response::new(SplitShardResponse {}))
+            Ok(SplitShardResponse {})
         } else {
             Err(Status::unavailable(format!(
                 "this node does not lead shard {}",
@@ -280,39 +325,27 @@ impl Peer for PeerService {
         }
     }
 
-    async fn prepare_merge(
-        &self,
-        request: Request<MergeRequest>,
-    ) -> Result<Response<MergeResponse>, Status> {
+    async fn prepare_merge(&self, request: MergeRequest) -> Result<MergeResponse, Status> {
         let steps = [MergeStep::Preparing];
         let merge = self.merge(request, &steps, |merge| merge.absorbed_shard_id)?;
         let replica = self.replica(merge.absorbed_shard_id.0)?;
         merged(replica.prepare_merge(merge.merge_id).await)
     }
 
-    async fn persist_prepared_merge(
-        &self,
-        request: Request<MergeRequest>,
-    ) -> Result<Response<MergeResponse>, Status> {
+    async fn persist_prepared_merge(&self, request: MergeRequest) -> Result<MergeResponse, Status> {
         let steps = [MergeStep::Preparing, MergeStep::Committing];
         let merge = self.merge(request, &steps, |merge| merge.absorbed_shard_id)?;
         merged(self.node.persist_prepared_merge(&merge).await)
     }
 
-    async fn rollback_merge(
-        &self,
-        request: Request<MergeRequest>,
-    ) -> Result<Response<MergeResponse>, Status> {
+    async fn rollback_merge(&self, request: MergeRequest) -> Result<MergeResponse, Status> {
         let steps = [MergeStep::RollingBack];
         let merge = self.merge(request, &steps, |merge| merge.absorbed_shard_id)?;
         let replica = self.replica(merge.absorbed_shard_id.0)?;
         merged(replica.rollback_merge(merge.merge_id).await)
     }
 
-    async fn commit_merge(
-        &self,
-        request: Request<MergeRequest>,
-    ) -> Result<Response<MergeResponse>, Status> {
+    async fn commit_merge(&self, request: MergeRequest) -> Result<MergeResponse, Status> {
         let steps = [MergeStep::Committing];
         let merge = self.merge(request, &steps, |merge| merge.shard_id)?;
         merged(self.node.commit_merge(&merge).await)
@@ -320,15 +353,12 @@ impl Peer for PeerService {
 
     async fn transfer_leader(
         &self,
-        request: Request<TransferLeaderRequest>,
-    ) -> Result<Response<TransferLeaderResponse>, Status> {
-        let (
-            _,
-            TransferLeaderRequest {
-                shard_id,
-                target_node_id,
-            },
-        ) = self.admitted(request)?;
+        request: TransferLeaderRequest,
+    ) -> Result<TransferLeaderResponse, Status> {
+        let TransferLeaderRequest {
+            shard_id,
+            target_node_id,
+        } = request;
         self.replica(shard_id)?
             .group()
             .transfer_leader(NodeId(target_node_id), TRANSFER_TIMEOUT)
@@ -339,14 +369,14 @@ impl Peer for PeerService {
                 }
                 _ => Status::failed_precondition(error.to_string()),
             })?;
-        Ok(Response::new(TransferLeaderResponse {}))
+        Ok(TransferLeaderResponse {})
     }
 
     async fn get_last_log_position(
         &self,
-        request: Request<GetLastLogPositionRequest>,
-    ) -> Result<Response<GetLastLogPositionResponse>, Status> {
-        let (_, GetLastLogPositionRequest { shard_id }) = self.admitted(request)?;
+        request: GetLastLogPositionRequest,
+    ) -> Result<GetLastLogPositionResponse, Status> {
+        let GetLastLogPositionRequest { shard_id } = request;
         let position = self.node.last_log_position(ShardId(shard_id)).await;
         let position = position.map_err(|error| Status::internal(format!("{error:#}")))?;
         let (replica, end) = position.ok_or_else(|| {
@@ -355,37 +385,32 @@ impl Peer for PeerService {
         let payload = end
             .payload
             .and_then(|payload| BatchReader::new(payload).ok());
-        Ok(Response::new(GetLastLogPositionResponse {
+        Ok(GetLastLogPositionResponse {
             replica_id: replica.0,
             last: end.last.map(log_position_to_proto),
             committed: end.committed.map(log_position_to_proto),
             last_command_at_ms: payload.map_or(0, |batch| batch.at().0),
-        }))
+        })
     }
 
     async fn recover_meta_group(
         &self,
-        request: Request<RecoverMetaGroupRequest>,
-    ) -> Result<Response<RecoverMetaGroupResponse>, Status> {
-        let (_, request) = self.admitted(request)?;
+        request: RecoverMetaGroupRequest,
+    ) -> Result<RecoverMetaGroupResponse, Status> {
         let lost = request.lost_node_ids.into_iter().map(NodeId).collect();
         let recovered = self.node.recover_meta_group(lost).await;
         recovered.map_err(|error| Status::unavailable(format!("{error:#}")))?;
-        Ok(Response::new(RecoverMetaGroupResponse {}))
+        Ok(RecoverMetaGroupResponse {})
     }
 
-    async fn restart(
-        &self,
-        request: Request<RestartRequest>,
-    ) -> Result<Response<RestartResponse>, Status> {
-        let (from, RestartRequest { boot_id }) = self.admitted(request)?;
+    async fn restart(&self, request: RestartRequest) -> Result<RestartResponse, Status> {
+        let RestartRequest { boot_id } = request;
         let accepted = self.node.request_restart(boot_id);
-        tracing::info!(peer = from.0, accepted = accepted, "restart requested");
-        Ok(Response::new(RestartResponse {}))
+        tracing::info!(accepted, "restart requested");
+        Ok(RestartResponse {})
     }
 
-    async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
-        let request = request.into_inner();
+    async fn join(&self, request: JoinRequest) -> Result<JoinResponse, Status> {
         let meta = self.peers.cluster.meta();
         if !meta.exists() {
             let text = "this node does not belong to a cluster yet; retry";
@@ -437,40 +462,30 @@ impl Peer for PeerService {
             client_address: node.client_address.clone(),
             peer_address: node.peer_address.clone(),
         });
-        Ok(Response::new(JoinResponse {
+        Ok(JoinResponse {
             cluster_id: meta.cluster_id.clone(),
             node_id: node_id.0,
             nodes: nodes.collect(),
-        }))
+        })
     }
 
-    async fn drain(
-        &self,
-        request: Request<GetDrainRequest>,
-    ) -> Result<Response<GetDrainResponse>, Status> {
-        let (_, request) = self.admitted(request)?;
+    async fn drain(&self, request: GetDrainRequest) -> Result<GetDrainResponse, Status> {
         let drain = self.node.drain(request).await;
-        drain
-            .map(Response::new)
-            .ok_or_else(|| Status::unavailable("this node does not lead the meta group"))
+        drain.ok_or_else(|| Status::unavailable("this node does not lead the meta group"))
     }
 
     async fn plan_placement(
         &self,
-        request: Request<PlanPlacementRequest>,
-    ) -> Result<Response<PlanPlacementResponse>, Status> {
-        let (_, request) = self.admitted(request)?;
+        request: PlanPlacementRequest,
+    ) -> Result<PlanPlacementResponse, Status> {
         let planned = self.node.plan_placement(request).await;
-        planned
-            .map(Response::new)
-            .ok_or_else(|| Status::unavailable("this node does not lead the meta group"))
+        planned.ok_or_else(|| Status::unavailable("this node does not lead the meta group"))
     }
 
     async fn change_replicas(
         &self,
-        request: Request<ChangeReplicasRequest>,
-    ) -> Result<Response<ChangeReplicasResponse>, Status> {
-        let (_, request) = self.admitted(request)?;
+        request: ChangeReplicasRequest,
+    ) -> Result<ChangeReplicasResponse, Status> {
         let change = match request.change {
             Some(Change::AddLearner(learner)) => {
                 MembershipChange::AddLearner(replica_from_proto(learner))
@@ -493,74 +508,63 @@ impl Peer for PeerService {
             .change_replicas(change, log_position_from_proto(config))
             .await;
         changed.map_err(|error| Status::failed_precondition(error.to_string()))?;
-        Ok(Response::new(ChangeReplicasResponse {}))
+        Ok(ChangeReplicasResponse {})
     }
 
     async fn update_account(
         &self,
-        request: Request<UpdateAccountRequest>,
-    ) -> Result<Response<UpdateAccountResponse>, Status> {
-        let (_, UpdateAccountRequest { user }) = self.admitted(request)?;
+        request: UpdateAccountRequest,
+    ) -> Result<UpdateAccountResponse, Status> {
+        let UpdateAccountRequest { user } = request;
         let user = user.ok_or_else(|| Status::invalid_argument("user is missing"))?;
         self.node.update_account(user).await?;
-        Ok(Response::new(UpdateAccountResponse {}))
+        Ok(UpdateAccountResponse {})
     }
 
     async fn get_metric_samples(
         &self,
-        request: Request<GetMetricSamplesRequest>,
-    ) -> Result<Response<GetMetricSamplesResponse>, Status> {
-        let (_, GetMetricSamplesRequest { since_ms }) = self.admitted(request)?;
+        request: GetMetricSamplesRequest,
+    ) -> Result<GetMetricSamplesResponse, Status> {
+        let GetMetricSamplesRequest { since_ms } = request;
         let samples = self.node.metric_samples(since_ms);
-        Ok(Response::new(GetMetricSamplesResponse { samples }))
+        Ok(GetMetricSamplesResponse { samples })
     }
 
-    async fn get_load(
-        &self,
-        request: Request<GetLoadRequest>,
-    ) -> Result<Response<GetLoadResponse>, Status> {
-        let (_, request) = self.admitted(request)?;
-        Ok(Response::new(self.node.load(request)))
+    async fn get_load(&self, request: GetLoadRequest) -> Result<GetLoadResponse, Status> {
+        Ok(self.node.load(request))
     }
 
     async fn list_recent_errors(
         &self,
-        request: Request<ListRecentErrorsRequest>,
-    ) -> Result<Response<ListRecentErrorsResponse>, Status> {
-        let (_, request) = self.admitted(request)?;
-        Ok(Response::new(recent_errors::list(&request)))
+        request: ListRecentErrorsRequest,
+    ) -> Result<ListRecentErrorsResponse, Status> {
+        Ok(recent_errors::list(&request))
     }
 
     async fn get_activity(
         &self,
-        request: Request<GetActivityRequest>,
-    ) -> Result<Response<GetActivityResponse>, Status> {
-        let (_, request) = self.admitted(request)?;
+        request: GetActivityRequest,
+    ) -> Result<GetActivityResponse, Status> {
         let sessions = &*self.peers.sessions;
-        Ok(Response::new(activity::answer(sessions, &request)))
+        Ok(activity::answer(sessions, &request))
     }
 
     async fn erase_from_disk(
         &self,
-        request: Request<EraseFromDiskRequest>,
-    ) -> Result<Response<EraseFromDiskResponse>, Status> {
-        let (_, request) = self.admitted(request)?;
+        request: EraseFromDiskRequest,
+    ) -> Result<EraseFromDiskResponse, Status> {
         let erased = self.node.erase_from_disk(request).await;
-        let erased = erased.map_err(|error| Status::internal(format!("{error:#}")))?;
-        Ok(Response::new(erased))
+        erased.map_err(|error| Status::internal(format!("{error:#}")))
     }
 
-    async fn flush(
-        &self,
-        request: Request<FlushRequest>,
-    ) -> Result<Response<FlushResponse>, Status> {
-        let (_, FlushRequest { shard_id }) = self.admitted(request)?;
+    async fn flush(&self, request: FlushRequest) -> Result<FlushResponse, Status> {
+        let FlushRequest { shard_id } = request;
         let replica = self.replica(shard_id)?;
         let flushed_index = self
             .node
             .flush_and_purge(&replica)
             .await
             .map_err(|error| Status::internal(format!("{error:#}")))?;
-        Ok(Response::new(FlushResponse { flushed_index }))
+        Ok(FlushResponse { flushed_index })
     }
 }

@@ -1,23 +1,17 @@
-//! The gRPC codec of all services. It uses prost, but reports a message that cannot be decoded as
-//! the caller's error (INVALID_ARGUMENT with a reason), not as an internal error.
+//! The gRPC codecs. Calls use [`BytesCodec`]. Generated clients and the streams between nodes use
+//! [`ProtoCodec`], which reports a message that cannot be decoded as INVALID_ARGUMENT.
 
 use std::marker::PhantomData;
 
+use prost::Message;
 use prost::bytes::Buf;
 use prost::encoding::{DecodeContext, decode_key, decode_varint, skip_field};
-use prost::{Message, Name};
 use prost_reflect::{Kind, MessageDescriptor};
 use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
-use crate::json::descriptor;
-
 /// Size of the prefix of each gRPC message, in bytes: a compression flag and a length.
 pub const GRPC_PREFIX_BYTES: usize = 5;
-
-/// The text of the error for a request with an unknown field in a `Content`. Without the field,
-/// readers would get another message than the one that was sent.
-pub const UNKNOWN_CONTENT_FIELD: &str = "the content has a field that this server does not know";
 
 /// The codec that encodes `T` and decodes `U`.
 #[derive(Debug, Clone)]
@@ -32,7 +26,7 @@ impl<T, U> Default for ProtoCodec<T, U> {
 impl<T, U> Codec for ProtoCodec<T, U>
 where
     T: Message + Send + 'static,
-    U: Name + Default + Send + 'static,
+    U: Message + Default + Send + 'static,
 {
     type Encode = T;
     type Decode = U;
@@ -66,29 +60,22 @@ impl<T: Message> Encoder for ProtoEncoder<T> {
 #[derive(Debug, Clone)]
 pub struct ProtoDecoder<U>(PhantomData<U>);
 
-impl<U: Name + Default> Decoder for ProtoDecoder<U> {
+impl<U: Message + Default> Decoder for ProtoDecoder<U> {
     type Item = U;
     type Error = Status;
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
         let encoded = buffer.copy_to_bytes(buffer.remaining());
-        let message = U::decode(encoded.clone()).map_err(|error| {
+        let message = U::decode(encoded).map_err(|error| {
             Status::invalid_argument(format!("request is not a valid protobuf message: {error}"))
         })?;
-        // prost drops unknown fields, so the message is then shorter than its encoding.
-        if U::PACKAGE == "carillon.v1"
-            && U::NAME.ends_with("Request")
-            && message.encoded_len() < encoded.len()
-            && has_unknown_content(&descriptor(U::NAME), &encoded, false) == Some(true)
-        {
-            return Err(Status::invalid_argument(UNKNOWN_CONTENT_FIELD));
-        }
         Ok(Some(message))
     }
 }
 
-/// Whether a message that prost has decoded has an unknown field within a `Content`.
-fn has_unknown_content(
+/// Whether a message that prost has decoded has an unknown field within a `Content`. `None` if
+/// it is malformed.
+pub fn has_unknown_content(
     kind: &MessageDescriptor,
     mut rest: &[u8],
     is_in_content: bool,

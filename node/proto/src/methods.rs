@@ -2,13 +2,13 @@
 //!
 //! There, `option idempotency_level = NO_SIDE_EFFECTS` marks the methods that only read.
 //!
-//! The macros `chat_methods!`, `backend_methods!`, `moderation_methods!` and `admin_methods!` give
-//! the same list at compile time, without methods whose requests are a stream. The gateway routes
-//! calls with them, and so does `call_json` of the SDK. `chat_methods!(callback)` expands to:
+//! Each service has a macro such as `chat_methods!` or `peer_methods!`. It gives the list at compile
+//! time, without methods whose requests are a stream. The node finds its handlers with it, and so
+//! does `call_json` of the SDK. `chat_methods!(callback)` expands to:
 //!
 //! ```text
 //! callback! {
-//!     unary { send_message(v1::SendMessageRequest) -> v1::SendMessageResponse; … }
+//!     unary { "SendMessage" send_message(v1::SendMessageRequest) -> v1::SendMessageResponse; … }
 //!     server_streaming { … }
 //! }
 //! ```
@@ -20,22 +20,22 @@ use prost_reflect::MethodDescriptor;
 use prost_reflect::prost_types::method_options::IdempotencyLevel;
 
 use crate::json::CONTRACT;
-use crate::{admin, v1};
 
 include!(concat!(env!("OUT_DIR"), "/methods.rs"));
 
-/// The services of the API.
-const SERVICES: [&str; 4] = [
-    v1::chat_server::SERVICE_NAME,
-    v1::backend_server::SERVICE_NAME,
-    v1::moderation_server::SERVICE_NAME,
-    admin::admin_server::SERVICE_NAME,
-];
+/// The full name of the service for users.
+pub const CHAT: &str = "carillon.v1.Chat";
+/// The full name of the service for application backends.
+pub const BACKEND: &str = "carillon.v1.Backend";
+/// The full name of the service for moderators' tools.
+pub const MODERATION: &str = "carillon.v1.Moderation";
+/// The full name of the service for operators.
+pub const ADMIN: &str = "carillon.admin.v1.Admin";
 
 /// All methods, by their path.
 static METHODS: LazyLock<HashMap<String, Method>> = LazyLock::new(|| {
     let mut methods = HashMap::new();
-    for name in SERVICES {
+    for name in [CHAT, BACKEND, MODERATION, ADMIN] {
         let service = CONTRACT.get_service_by_name(name);
         for method in service.expect("a service of the contract").methods() {
             methods.insert(format!("/{name}/{}", method.name()), Method(method));
@@ -68,6 +68,11 @@ impl Method {
     /// The method's name, for example `ListMessages`.
     pub fn name(&self) -> &str {
         self.0.name()
+    }
+
+    /// Whether the method belongs to a service such as [`CHAT`].
+    pub fn is_of(&self, service: &str) -> bool {
+        self.descriptor().parent_service().full_name() == service
     }
 
     /// The descriptor, with the types of the request and the response.

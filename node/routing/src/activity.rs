@@ -49,10 +49,9 @@ impl PeerCalls {
             request.device_ids.push(device.as_str().to_owned());
         }
         if self.cluster.is_up(node)
-            && let Ok(mut client) = self.client(node)
+            && let Ok(client) = self.client(node)
             && let Ok(Ok(response)) = timeout_at(deadline, client.get_activity(request)).await
         {
-            let response = response.into_inner();
             for (position, at_ms) in response.positions.into_iter().zip(response.frames_at_ms) {
                 if let Some(frame_at) = active.get_mut(position as usize) {
                     *frame_at = Some(TimestampMs(at_ms));

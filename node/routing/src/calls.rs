@@ -6,19 +6,28 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use carillon_core::ids::NodeId;
+use carillon_proto::codec::BytesCodec;
 use carillon_proto::internal::peer_client::PeerClient;
 use carillon_proto::internal::{StatusRequest, StatusResponse};
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
+use prost::Message;
+use tonic::client::Grpc;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Status};
 
 use crate::cluster::Cluster;
 use crate::identity::Identity;
 use crate::rounds::{ANSWER_TIMEOUT, Answers, Rounds, SharedRound};
+
+/// The path of a method of the internal service, without the method's name.
+pub const PEER_PATH: &str = "/carillon.internal.v1.Peer/";
+/// Maximum size of a message between nodes: a link's packet and its envelope.
+pub const MESSAGE_BYTES_MAX: usize = carillon_raft::PACKET_BYTES_MAX + 1024;
 
 /// Why a node cannot be called.
 #[derive(Debug, thiserror::Error)]
@@ -78,16 +87,19 @@ impl PeerCalls {
         }
         let channel = self.identity.dialer().connect_lazy(&known.peer_address);
         let channel = channel.map_err(|source| CallError::Address { node, source })?;
-        let client = peer_client(channel, &self.identity);
+        let client = Client {
+            channel,
+            identity: self.identity.clone(),
+        };
         clients.insert(node, (known.peer_address.clone(), client.clone()));
         Ok(client)
     }
 
     /// The status of another node; `None` if it does not answer in time.
     pub async fn status_of(&self, node: NodeId) -> Option<StatusResponse> {
-        let mut client = self.client(node).ok()?;
+        let client = self.client(node).ok()?;
         let response = tokio::time::timeout(ANSWER_TIMEOUT, client.status(StatusRequest {}));
-        Some(response.await.ok()?.ok()?.into_inner())
+        response.await.ok()?.ok()
     }
 
     /// The status of all other nodes in the map. They are asked concurrently.
@@ -100,7 +112,7 @@ impl PeerCalls {
     /// Like [`Self::statuses`], for showing them. Concurrent callers share their requests, and an
     /// unreachable node gets little time. Do not decide that a node is lost with it.
     pub async fn shared_statuses(&self) -> Answers<StatusResponse> {
-        let status = |mut client: Client| async move { client.status(StatusRequest {}).await };
+        let status = |client: Client| async move { client.status(StatusRequest {}).await };
         // The nodes are read when the round begins.
         let round = async { self.ask(self.others(), status).await };
         self.status_round.join(round).await
@@ -117,14 +129,12 @@ impl PeerCalls {
     pub async fn ask<T, F>(&self, nodes: Vec<NodeId>, call: impl Fn(Client) -> F) -> Answers<T>
     where
         T: Send + 'static,
-        F: Future<Output = Result<Response<T>, Status>> + Send + 'static,
+        F: Future<Output = Result<T, Status>> + Send + 'static,
     {
         let mut requests = Vec::new();
         for node in nodes {
             let response = self.client(node).ok().map(&call);
-            requests.push((node, async move {
-                response?.await.ok().map(Response::into_inner)
-            }));
+            requests.push((node, async move { response?.await.ok() }));
         }
         self.rounds.run(requests).await
     }
@@ -141,13 +151,57 @@ impl Interceptor for Introduction {
     }
 }
 
-/// A client of a peer's internal service.
-pub type Client = PeerClient<InterceptedService<Channel, Introduction>>;
+/// A client of a peer's internal service. All its calls share one copy of the transport.
+#[derive(Clone)]
+pub struct Client {
+    channel: Channel,
+    identity: Arc<Identity>,
+}
 
-/// Creates a client of a peer's internal service that identifies this node and allows messages of a
-/// link's packet size.
-pub fn peer_client(channel: Channel, identity: &Arc<Identity>) -> Client {
+/// Defines a method of [`Client`] for each unary call.
+macro_rules! calls {
+    (unary { $($method:literal $name:ident($request:ty) -> $response:ty;)* } server_streaming {}) => {
+        $(#[doc = concat!("Calls `", $method, "`.")]
+        pub async fn $name(&self, request: $request) -> Result<$response, Status> {
+            let response = self.call($method, request.encode_to_vec()).await?;
+            Message::decode(response).map_err(|error| Status::invalid_argument(error.to_string()))
+        })*
+    };
+}
+
+impl Client {
+    carillon_proto::peer_methods!(calls);
+
+    /// The client for the streams of the same node.
+    pub fn streams(self) -> StreamClient {
+        peer_client(self.channel, &self.identity)
+    }
+
+    /// The future is boxed, or each crate that awaits it would compile the transport.
+    fn call(&self, method: &'static str, request: Vec<u8>) -> BoxFuture<'_, Result<Bytes, Status>> {
+        Box::pin(async move {
+            let mut grpc =
+                Grpc::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
+            let ready = grpc.ready().await;
+            ready.map_err(|error| {
+                Status::unknown(format!("the connection is not ready: {error}"))
+            })?;
+            let mut request = Request::new(Bytes::from(request));
+            self.identity.introduce(request.metadata_mut())?;
+            let path = format!("{PEER_PATH}{method}")
+                .parse()
+                .expect("a valid path");
+            Ok(grpc.unary(request, path, BytesCodec).await?.into_inner())
+        })
+    }
+}
+
+/// A client for the streams of a peer. It encodes their messages directly into the send buffer.
+pub type StreamClient = PeerClient<InterceptedService<Channel, Introduction>>;
+
+/// Creates a client for streams that identifies this node.
+pub fn peer_client(channel: Channel, identity: &Arc<Identity>) -> StreamClient {
     PeerClient::with_interceptor(channel, Introduction(identity.clone()))
-        .max_decoding_message_size(carillon_raft::PACKET_BYTES_MAX + 1024)
-        .max_encoding_message_size(carillon_raft::PACKET_BYTES_MAX + 1024)
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }

@@ -105,7 +105,7 @@ impl Marked {
 
     /// Fails if a request of `Chat` has a field with text that has not got the marker.
     fn check_complete(&self) -> Result<()> {
-        let chat = CONTRACT.get_service_by_name(v1::chat_server::SERVICE_NAME);
+        let chat = CONTRACT.get_service_by_name(carillon_proto::methods::CHAT);
         let chat = chat.context("the contract has no such service")?;
         let mut waiting: Vec<_> = chat.methods().map(|method| method.input()).collect();
         let (mut seen, mut missing) = (BTreeSet::new(), Vec::new());

@@ -17,7 +17,6 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
-use v1::chat_server::ChatServer;
 use v1::server_frame::Frame as ToClient;
 
 use self::service::FakeNode;
@@ -103,15 +102,14 @@ impl FakeCluster {
             let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
             let address = listener.local_addr().expect("bound");
             let down = Arc::new(AtomicBool::new(false));
-            let service = ChatServer::new(FakeNode {
+            let service = FakeNode {
                 node,
                 state: state.clone(),
                 down: down.clone(),
-            });
+            };
             tokio::spawn(
                 tonic::transport::Server::builder()
-                    .add_service(service)
-                    .serve_with_incoming(TcpListenerStream::new(listener)),
+                    .serve_with_incoming(service, TcpListenerStream::new(listener)),
             );
             started.push((address, down));
         }

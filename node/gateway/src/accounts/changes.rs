@@ -85,7 +85,7 @@ impl Accounts {
     async fn tell(&self, node: NodeId, account: &v1::User) -> bool {
         while self.cluster.is_up(node) {
             // Otherwise the node has left the cluster.
-            let Ok(mut client) = self.calls.client(node) else {
+            let Ok(client) = self.calls.client(node) else {
                 return false;
             };
             let request = UpdateAccountRequest {

@@ -6,17 +6,13 @@
 //!
 //! Has no state.
 
-use std::any::Any;
-use std::borrow::Cow;
-
 use carillon_auth::caller::{AuthorizationError, Caller};
 use carillon_auth::keys::ApiKey;
 use carillon_base::error::Failure;
 use carillon_base::security::denied;
 use carillon_proto::methods::Method;
-use carillon_proto::requests::ClientRequest;
 use carillon_proto::v1;
-use prost::Name;
+use prost::{Message as _, Name as _};
 
 /// The requests of `Chat` that name no conversation, and that a bot needs in its conversations.
 const WITHOUT_CONVERSATION: [&str; 3] = [
@@ -42,60 +38,44 @@ pub(crate) fn check_agent(caller: &Caller, conversation_id: &[u8]) -> Result<(),
 }
 
 /// Checks the conversation of a call of `Chat`. Its user is checked before it is decoded.
-pub(crate) fn check_chat_call<R: ClientRequest + Name>(
+pub(crate) fn check_chat_call(
     caller: &Caller,
-    request: &mut R,
+    method: &Method,
+    conversation: Option<&str>,
 ) -> Result<(), Failure> {
-    if let Some(id) = request.conversation_id_mut()
-        && !ABOUT_TEAMS.contains(&R::NAME)
+    let request = method.descriptor().input();
+    if let Some(id) = conversation
+        && !ABOUT_TEAMS.contains(&request.name())
     {
         check_agent(caller, id.as_bytes())?;
     }
-    if caller.bound_key().is_none() || WITHOUT_CONVERSATION.contains(&R::NAME) {
+    if caller.bound_key().is_none() || WITHOUT_CONVERSATION.contains(&request.name()) {
         return Ok(());
     }
-    let id = request.conversation_id_mut().map(|id| id.as_str());
-    caller.may_use_conversation(id).map_err(|why| denied(&why))
-}
-
-/// A request of `Backend` or `Moderation`.
-#[derive(Clone, Copy)]
-pub(crate) enum BackendRequest<'a> {
-    /// As the audit log reads it, before the call is recorded.
-    Encoded(&'a Method, &'a [u8]),
-    /// As the service runs it.
-    Decoded(&'a dyn Any),
-}
-
-impl<'a> BackendRequest<'a> {
-    /// The request, if it is a valid `R`.
-    fn get<R: Name + Default + Clone + 'static>(self) -> Option<Cow<'a, R>> {
-        match self {
-            Self::Encoded(method, encoded) if method.descriptor().input().name() == R::NAME => {
-                <R as prost::Message>::decode(encoded).ok().map(Cow::Owned)
-            }
-            Self::Encoded(..) => None,
-            Self::Decoded(request) => request.downcast_ref::<R>().map(Cow::Borrowed),
-        }
-    }
+    caller
+        .may_use_conversation(conversation)
+        .map_err(|why| denied(&why))
 }
 
 /// Checks a call that acts as no user: one of `Backend` or `Moderation`. No membership limits such a
 /// call, so the key must name its users or its conversation.
 pub(crate) fn check_backend_call(
     caller: &Caller,
-    request: BackendRequest<'_>,
+    method: &Method,
+    encoded: &[u8],
 ) -> Result<(), Failure> {
     match caller.bound_key() {
-        Some(key) => names_subjects(key, request).map_err(|why| denied(&why)),
+        Some(key) => names_subjects(key, method, encoded).map_err(|why| denied(&why)),
         None => Ok(()),
     }
 }
 
-fn names_subjects(key: &ApiKey, request: BackendRequest<'_>) -> Result<(), AuthorizationError> {
+fn names_subjects(key: &ApiKey, method: &Method, encoded: &[u8]) -> Result<(), AuthorizationError> {
     macro_rules! check {
         ($($name:ident: $($kind:ident)|+ => $check:expr;)+) => {
-            $($(if let Some($name) = request.get::<v1::$kind>() {
+            $($(if method.descriptor().input().name() == v1::$kind::NAME
+                && let Ok($name) = v1::$kind::decode(encoded)
+            {
                 return $check;
             })+)+
         };

@@ -105,15 +105,19 @@ impl Call {
         Ok(letter)
     }
 
-    pub(super) async fn delete_dead_letters(&self, ids: Vec<String>) -> Result<(), Failure> {
-        let events = parse_ids(&ids, &self.gateway.history_generation())?;
+    pub(super) async fn delete_dead_letters(
+        &self,
+        request: v1::DeleteDeadLettersRequest,
+    ) -> Result<v1::DeleteDeadLettersResponse, Failure> {
+        let events = parse_ids(&request.ids, &self.gateway.history_generation())?;
         let removed = events
             .into_iter()
             .map(|event| self.delete_dead_letter(event));
         futures_util::stream::iter(removed)
             .buffer_unordered(QUERIES_CONCURRENT_MAX)
-            .try_collect()
-            .await
+            .try_collect::<()>()
+            .await?;
+        Ok(v1::DeleteDeadLettersResponse {})
     }
 
     async fn delete_dead_letter(&self, event: EventId) -> Result<(), Failure> {
@@ -125,10 +129,10 @@ impl Call {
     /// Posts the events one after the other, so that they keep their order.
     pub(super) async fn retry_dead_letters(
         &self,
-        ids: Vec<String>,
-    ) -> Result<Vec<v1::RetriedDeadLetter>, Failure> {
+        request: v1::RetryDeadLettersRequest,
+    ) -> Result<v1::RetryDeadLettersResponse, Failure> {
         let generation = self.gateway.history_generation();
-        let events = parse_ids(&ids, &generation)?;
+        let events = parse_ids(&request.ids, &generation)?;
         let (client, _turn) = self.webhook()?;
         let (began, mut retried) = (Instant::now(), Vec::new());
         let left = self.deadline.saturating_duration_since(began);
@@ -159,7 +163,7 @@ impl Call {
                 result: Some(result),
             });
         }
-        Ok(retried)
+        Ok(v1::RetryDeadLettersResponse { events: retried })
     }
 
     /// Reads an event, if it is a dead letter.

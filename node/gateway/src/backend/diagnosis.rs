@@ -77,13 +77,17 @@ impl Call {
         if node == self.gateway.cluster.me() {
             return Some(recent_errors::list(request));
         }
-        let mut client = self.gateway.accounts.calls.client(node).ok()?;
+        let client = self.gateway.accounts.calls.client(node).ok()?;
         let answer = timeout_at(deadline, client.list_recent_errors(request.clone())).await;
-        Some(answer.ok()?.ok()?.into_inner())
+        answer.ok()?.ok()
     }
 
     /// Runs the checks that a call with this token would have to pass.
-    pub(super) async fn check_token(&self, token: &str) -> Result<v1::CheckTokenResponse, Failure> {
+    pub(super) async fn check_token(
+        &self,
+        request: v1::CheckTokenRequest,
+    ) -> Result<v1::CheckTokenResponse, Failure> {
+        let token = &request.token;
         if token.is_empty() {
             let message = "token is empty; give a user's token";
             return Err(Failure::new(Reason::InvalidRequest, message));
@@ -133,7 +137,10 @@ impl Call {
         }
     }
 
-    pub(super) async fn test_webhook(&self) -> Result<v1::TestWebhookResponse, Failure> {
+    pub(super) async fn test_webhook(
+        &self,
+        _: v1::TestWebhookRequest,
+    ) -> Result<v1::TestWebhookResponse, Failure> {
         let (client, _turn) = self.webhook()?;
         let mut event = events::test();
         events::set_generation(&mut event, &self.gateway.history_generation());

@@ -22,7 +22,10 @@ use carillon_base::security::denied;
 const IMPORTS_IN_FLIGHT_MAX: usize = 64;
 
 impl Call {
-    pub(super) async fn import(&self, request: v1::ImportMessagesRequest) -> Result<u64, Failure> {
+    pub(super) async fn import_messages(
+        &self,
+        request: v1::ImportMessagesRequest,
+    ) -> Result<v1::ImportMessagesResponse, Failure> {
         let commands = self.import_commands(request).await?;
         let mut last_seq = 0;
         for commands in commands.chunks(IMPORTS_IN_FLIGHT_MAX) {
@@ -30,14 +33,14 @@ impl Call {
                 last_seq = reply?.seq.0;
             }
         }
-        Ok(last_seq)
+        Ok(v1::ImportMessagesResponse { last_seq })
     }
 
     /// Returns the annotations that were not stored.
     pub(super) async fn import_annotations(
         &self,
         request: v1::ImportAnnotationsRequest,
-    ) -> Result<Vec<v1::RejectedAnnotation>, Failure> {
+    ) -> Result<v1::ImportAnnotationsResponse, Failure> {
         let count = request.annotations.len();
         Failure::check_list("annotations", count, "imported_max", IMPORTED_MAX)?;
         let conversation = ConversationId::parse(request.conversation_id)?;
@@ -75,7 +78,7 @@ impl Call {
                 Err(error) => return Err(error.into()),
             }
         }
-        Ok(rejected)
+        Ok(v1::ImportAnnotationsResponse { rejected })
     }
 
     /// Executes commands of one shard concurrently. The shard gets them in their order.

@@ -67,9 +67,9 @@ impl Call {
 
     pub(super) async fn inspect_user(
         &self,
-        user_id: String,
+        request: v1::InspectUserRequest,
     ) -> Result<v1::InspectUserResponse, Failure> {
-        let user = UserId::parse(user_id)?;
+        let user = UserId::parse(request.user_id)?;
         let mut response = match self.read_user(&user).await {
             Err(failure) if is_silence(&failure) => v1::InspectUserResponse {
                 summary: self.silence(user.slot(), user.as_str()),

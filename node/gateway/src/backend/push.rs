@@ -29,7 +29,7 @@ impl Call {
     pub(super) async fn send_notification(
         &self,
         request: v1::SendNotificationRequest,
-    ) -> Result<(), Failure> {
+    ) -> Result<v1::SendNotificationResponse, Failure> {
         self.gateway.providers()?;
         let commands = commands(request)?;
         let mut stored = Vec::new();
@@ -37,17 +37,17 @@ impl Call {
             stored.push(self.gateway.execute(command, self.deadline));
         }
         try_join_all(stored).await?;
-        Ok(())
+        Ok(v1::SendNotificationResponse {})
     }
 
     /// Returns the user's devices that have a target, each with the result of this test.
     pub(super) async fn test_push_targets(
         &self,
-        user_id: String,
-    ) -> Result<Vec<v1::Device>, Failure> {
+        request: v1::TestPushTargetsRequest,
+    ) -> Result<v1::TestPushTargetsResponse, Failure> {
         let (gateway, deadline) = (&self.gateway, self.deadline);
         let providers = gateway.providers()?;
-        let user = UserId::parse(user_id)?;
+        let user = UserId::parse(request.user_id)?;
         let Ok(_turn) = gateway.push_tests.try_acquire() else {
             let (limit, max) = (
                 "push_tests_concurrent_max",
@@ -57,7 +57,7 @@ impl Call {
         };
         let targets = gateway.router.push_targets(&user, deadline).await?;
         if targets.is_empty() {
-            return Ok(Vec::new());
+            return Ok(Default::default());
         }
         let users = std::slice::from_ref(&user);
         let known = gateway.live.devices(&user, users, deadline).await?;
@@ -93,7 +93,7 @@ impl Call {
         }
         let (router, command) = (&gateway.router, CompleteNotifications { reports });
         router.command_at(user.slot(), &command, deadline).await??;
-        Ok(devices)
+        Ok(v1::TestPushTargetsResponse { devices })
     }
 }
 

@@ -19,7 +19,7 @@ impl Call {
     pub(super) async fn revoke_tokens(
         &self,
         request: v1::RevokeTokensRequest,
-    ) -> Result<v1::User, Failure> {
+    ) -> Result<v1::RevokeTokensResponse, Failure> {
         let user = UserId::parse(request.user_id)?;
         let clock_skew = self.gateway.limits.token_clock_skew;
         let issued_before = issued_before(request.issued_before_ms, now(), clock_skew)?;
@@ -30,7 +30,8 @@ impl Call {
             user: user.clone(),
             change,
         };
-        self.execute(&user, &again).await
+        let user = Some(self.execute(&user, &again).await?);
+        Ok(v1::RevokeTokensResponse { user })
     }
 }
 

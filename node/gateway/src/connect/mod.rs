@@ -40,6 +40,7 @@ use crate::connect::device::DiscardReplies;
 use crate::connect::identity::Identity;
 use crate::features::Features;
 use crate::intake::direct_sends::DirectSends;
+use crate::intake::request_size::check_uncompressed;
 use crate::intake::retry_order::RetryOrder;
 use crate::intake::{Intake, direct};
 use crate::live::Live;
@@ -96,17 +97,8 @@ pub(super) fn connect(
     request: http::Request<tonic::body::Body>,
 ) -> http::Response<tonic::body::Body> {
     let (parts, body) = request.into_parts();
-    if let Some(encoding) = parts.headers.get("grpc-encoding")
-        && encoding != "identity"
-    {
-        let message = "compressed frames are not supported on this stream; use identity encoding";
-        let failure = Failure::new(Reason::NotSupported, message);
-        let mut response = failure.into_status().into_http();
-        let identity = http::HeaderValue::from_static("identity");
-        response
-            .headers_mut()
-            .insert("grpc-accept-encoding", identity);
-        return response;
+    if let Err(status) = check_uncompressed(&parts.headers) {
+        return status.into_http();
     }
     let frames = FrameDecoder::new(body, streams.admission.pacer(&caller));
     let origin = Origin::of(Some(&caller), &parts.headers, &parts.extensions);

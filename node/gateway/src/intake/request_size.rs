@@ -9,11 +9,13 @@
 
 use bytes::{Bytes, BytesMut};
 use carillon_proto::codec::GRPC_PREFIX_BYTES;
+use http::HeaderMap;
 use http_body_util::BodyExt as _;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use prost_reflect::{Kind, MessageDescriptor};
-use tonic::Status;
 use tonic::body::Body;
+use tonic::metadata::MetadataValue;
+use tonic::{Code, Status};
 
 use crate::intake::content;
 use carillon_base::error::{Failure, Reason};
@@ -30,15 +32,52 @@ const DEPTH_MAX: u32 = 100;
 /// Number of fields that a nested message counts as: it takes much more memory than a number.
 const FIELDS_PER_MESSAGE: usize = 2;
 
-/// Reads the body of a unary gRPC call: one message with its prefix. It may be incomplete; the
-/// generated server reports that.
+/// Checks that the headers of a gRPC call announce no compression.
+pub(crate) fn check_uncompressed(headers: &HeaderMap) -> Result<(), Status> {
+    if headers
+        .get("grpc-encoding")
+        .is_none_or(|name| name == "identity")
+    {
+        return Ok(());
+    }
+    let message = "compressed messages are not supported; use identity encoding";
+    let mut status = Failure::new(Reason::NotSupported, message).into_status();
+    let identity = MetadataValue::from_static("identity");
+    status
+        .metadata_mut()
+        .insert("grpc-accept-encoding", identity);
+    Err(status)
+}
+
+/// Checks the size of an encoded request.
+pub(crate) fn check_bytes(bytes: usize) -> Result<(), Failure> {
+    if bytes > REQUEST_BYTES_MAX {
+        let max = REQUEST_BYTES_MAX as u64;
+        return Err(Failure::argument_limit(
+            "request_bytes_max",
+            max,
+            bytes as u64,
+        ));
+    }
+    Ok(())
+}
+
+/// Reads the message of a unary gRPC call. tonic's decoder would reserve the announced size before
+/// the caller's budget is charged for it.
 ///
 /// # Errors
-/// When the body fails, announces too many bytes, or has more than one message.
-pub(crate) async fn read_body(mut body: Body) -> Result<Bytes, Status> {
+/// When the body fails, announces too many bytes, or is not exactly one uncompressed message.
+pub(crate) async fn read_message(mut body: Body) -> Result<Bytes, Status> {
+    let invalid = |message: &str| Failure::new(Reason::InvalidRequest, message).into_status();
+    let mut is_valid = false;
     let (mut first, mut all) = (Bytes::new(), BytesMut::new());
     while let Some(frame) = body.frame().await {
-        let Ok(data) = frame?.into_data() else {
+        // tonic reports a client that violates HTTP/2 as an error of the server.
+        let frame = frame.map_err(|status| match status.code() {
+            Code::Internal => invalid(status.message()),
+            _ => status,
+        })?;
+        let Ok(data) = frame.into_data() else {
             continue;
         };
         // Most bodies have a single part, which needs no copy.
@@ -50,21 +89,27 @@ pub(crate) async fn read_body(mut body: Body) -> Result<Bytes, Status> {
             all.extend_from_slice(&data);
             &all
         };
-        let Some((&[_, length @ ..], message)) = received.split_first_chunk::<GRPC_PREFIX_BYTES>()
+        let Some((&[flag, length @ ..], message)) =
+            received.split_first_chunk::<GRPC_PREFIX_BYTES>()
         else {
             continue;
         };
         let length = u32::from_be_bytes(length) as usize;
-        if length > REQUEST_BYTES_MAX {
-            let (max, actual) = (REQUEST_BYTES_MAX as u64, length as u64);
-            return Err(Failure::argument_limit("request_bytes_max", max, actual).into());
-        }
+        check_bytes(length)?;
         if message.len() > length {
-            let message = "the body has more than one message; a unary call takes one";
-            return Err(Failure::new(Reason::InvalidRequest, message).into());
+            return Err(invalid(
+                "the body has more than one message; a unary call takes one",
+            ));
         }
+        is_valid = flag == 0 && message.len() == length;
     }
-    Ok(if all.is_empty() { first } else { all.freeze() })
+    if !is_valid {
+        return Err(invalid(
+            "the message of the call is missing, incomplete or compressed",
+        ));
+    }
+    let whole = if all.is_empty() { first } else { all.freeze() };
+    Ok(whole.slice(GRPC_PREFIX_BYTES..))
 }
 
 /// Counts the fields of an encoded request; 0 for a small one.
@@ -205,6 +250,34 @@ mod tests {
         let kind = json::CONTRACT.get_message_by_name(&format!("carillon.v1.{name}"));
         let counted = count_fields(&kind.expect("a message"), encoded);
         counted.map_err(|failure| failure.metadata[0].1.clone())
+    }
+
+    #[tokio::test]
+    async fn body_must_be_one_complete_uncompressed_message() {
+        for part_bytes in [1, 100] {
+            let read = async |body: &'static [u8]| {
+                let parts = body.chunks(part_bytes).map(Ok::<_, Status>);
+                let body = axum::body::Body::from_stream(futures_util::stream::iter(parts));
+                let message = read_message(Body::new(body)).await;
+                message.map_err(|status| carillon_base::error::reason(&status))
+            };
+            assert_eq!(read(b"\0\0\0\0\x02ab").await, Ok("ab".into()));
+            assert_eq!(read(b"\0\0\0\0\0").await, Ok(Bytes::new()));
+            assert_eq!(read(b"\0\x01\0\0\0").await, Err("TOO_LARGE".into()));
+            for body in ["", "\0\0", "\0\0\0\0\x02a", "\0\0\0\0\0a", "\x01\0\0\0\0"] {
+                assert_eq!(read(body.as_bytes()).await, Err("INVALID_REQUEST".into()));
+            }
+        }
+    }
+
+    #[test]
+    fn rejection_of_compression_names_the_accepted_encoding() {
+        let mut headers = HeaderMap::new();
+        assert!(check_uncompressed(&headers).is_ok());
+        headers.insert("grpc-encoding", "gzip".parse().expect("a value"));
+        let status = check_uncompressed(&headers).expect_err("compressed");
+        assert_eq!(status.code(), Code::Unimplemented);
+        assert!(status.metadata().contains_key("grpc-accept-encoding"));
     }
 
     #[test]

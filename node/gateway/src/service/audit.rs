@@ -1,109 +1,69 @@
-//! Puts the audit log around a gRPC call: the record comes before the call, its result after it.
+//! Puts the audit log around a call: the record comes before the call, its result after it.
 
-use std::convert::Infallible;
-use std::sync::Arc;
-use std::time::Duration;
+use std::task::{Poll, ready};
 
-use bytes::Bytes;
 use carillon_auth::caller::{Access, Caller};
 use carillon_base::error::{self, Failure};
+use carillon_base::rpc::Answer;
 use carillon_base::security::denied;
-use carillon_proto::codec::GRPC_PREFIX_BYTES;
 use carillon_proto::errors::code_name;
-use carillon_proto::methods::Method;
-use carillon_proto::v1::{self, chat_server};
-use futures_util::future::BoxFuture;
-use http::request::Parts;
-use http::{HeaderValue, Request, Response};
-use http_body::Frame;
-use http_body_util::{BodyExt as _, Full};
+use carillon_proto::methods::{CHAT, Method};
+use carillon_proto::v1;
+use futures_util::{StreamExt as _, stream};
+use http::HeaderMap;
 use tokio::time::Instant;
-use tonic::body::Body;
-use tonic::{Code, Status};
+use tonic::Status;
 
-use crate::admission::bound_keys::{BackendRequest, check_backend_call};
+use crate::admission::bound_keys::check_backend_call;
 use crate::audit::{Audit, Class, OK, Origin, RecordedCall, Subject, named_user};
-use crate::intake::request_size::{count_fields, read_body};
-use crate::unary::parse_timeout;
+use crate::intake::request_size::count_fields;
+use crate::service::Call;
 
-/// The header with the caller's timeout.
-const TIMEOUT: &str = "grpc-timeout";
-/// gRPC allows 8 digits.
-const TIMEOUT_MS_MAX: u128 = 99_999_999;
-
-impl Audit {
-    /// Records an authorized request, and passes it to `call` unless its record is missing. The
-    /// request has its [`Caller`] as an extension.
-    pub fn record<F>(
-        self: &Arc<Self>,
-        request: Request<Body>,
-        call: impl FnOnce(Request<Body>) -> F + Send + 'static,
-    ) -> BoxFuture<'static, Result<Response<Body>, Infallible>>
-    where
-        F: Future<Output = Result<Response<Body>, Infallible>> + Send + 'static,
-    {
-        let Some(method) = Method::at(request.uri().path()) else {
-            return Box::pin(call(request));
-        };
-        let audit = self.clone();
-        Box::pin(async move {
-            let (request, recorded) = match begin(&audit, method, request).await {
-                Ok(begun) => begun,
-                Err(status) => return Ok(status.into_http()),
-            };
-            let Ok(response) = call(request).await;
-            Ok(match recorded {
-                Some(recorded) => end(recorded, method, response),
-                None => response,
-            })
-        })
-    }
-}
-
-/// Reads the request, records it if it needs a record, and returns it for the service.
-async fn begin(
+/// Records an authorized call, if it needs a record. Subtracts the wait from its timeout, so that
+/// the handler answers in time.
+///
+/// # Errors
+/// When the request exceeds the rights of an API key, or the call must not run without its record.
+pub(super) async fn begin(
     audit: &Audit,
-    method: &'static Method,
-    request: Request<Body>,
-) -> Result<(Request<Body>, Option<RecordedCall>), Status> {
-    let (mut parts, body) = request.into_parts();
-    let body = read_body(body).await?;
-    let mut recorded = None;
-    if let Some(subject) = subject(method, &parts, &body)? {
-        let caller = parts.extensions.get::<Caller>();
-        let caller = caller.ok_or_else(|| Failure::internal("the call was not authenticated"))?;
-        let origin = Origin::of(Some(caller), &parts.headers, &parts.extensions);
-        // A denial counts against the limit of denials, so it must not get the record of a call.
-        let encoded = body.get(GRPC_PREFIX_BYTES..).unwrap_or_default();
-        if !is_chat(method)
-            && let Err(failure) =
-                check_backend_call(caller, BackendRequest::Encoded(method, encoded))
-                    .and_then(|()| check_chat_scope(caller, method, encoded))
-        {
-            audit.deny_targets(caller, &origin, method, subject.targets, &failure);
-            return Err(failure.into_status());
-        }
-        let timeout = parts.headers.get(TIMEOUT);
-        let timeout = timeout.and_then(|timeout| parse_timeout(timeout.to_str().ok()?));
-        // A part of the caller's timeout is left for the error. A repair runs without its record,
-        // so it keeps most of the timeout.
-        let wait = timeout.map_or(audit.call_timeout, |timeout| {
-            if Class::of(method) == Class::Repair {
-                timeout / 4
-            } else {
-                timeout - timeout / 10
-            }
-        });
-        let began = Instant::now();
-        let deadline = began + wait.min(audit.call_timeout);
-        let begun = audit.begin(caller, &origin, method, subject, deadline);
-        recorded = Some(begun.await?);
-        if let Some(timeout) = timeout {
-            shorten_timeout(&mut parts, timeout, began.elapsed());
-        }
+    call: &mut Call,
+    encoded: &[u8],
+) -> Result<Option<RecordedCall>, Failure> {
+    let Call {
+        method,
+        ref caller,
+        ref head,
+        timeout,
+        ..
+    } = *call;
+    let Some(subject) = subject(method, head.headers(), encoded)? else {
+        return Ok(None);
+    };
+    let origin = Origin::of(Some(caller), head.headers(), head.extensions());
+    // A denial counts against the limit of denials, so it must not get the record of a call.
+    if !method.is_of(CHAT)
+        && let Err(failure) = check_backend_call(caller, method, encoded)
+            .and_then(|()| check_chat_scope(caller, method, encoded))
+    {
+        audit.deny_targets(caller, &origin, method, subject.targets, &failure);
+        return Err(failure);
     }
-    let request = Request::from_parts(parts, Body::new(Full::new(body)));
-    Ok((request, recorded))
+    // A part of the caller's timeout is left for the error. A repair runs without its record, so it
+    // keeps most of the timeout.
+    let wait = timeout.map_or(audit.call_timeout, |timeout| {
+        if Class::of(method) == Class::Repair {
+            timeout / 4
+        } else {
+            timeout - timeout / 10
+        }
+    });
+    let began = Instant::now();
+    let deadline = began + wait.min(audit.call_timeout);
+    let recorded = audit
+        .begin(caller, &origin, method, subject, deadline)
+        .await?;
+    call.timeout = timeout.map(|timeout| timeout.saturating_sub(began.elapsed()));
+    Ok(Some(recorded))
 }
 
 /// Checks the access to chats that some calls of `Backend` need beside the scope of the service.
@@ -133,32 +93,20 @@ fn check_chat_scope(caller: &Caller, method: &Method, encoded: &[u8]) -> Result<
     allowed.map_err(|why| denied(&why))
 }
 
-/// Subtracts the wait for the record from a call's timeout, so that the service answers in time.
-fn shorten_timeout(parts: &mut Parts, timeout: Duration, waited: Duration) {
-    if waited >= Duration::from_millis(1) {
-        let left_ms = timeout.saturating_sub(waited).as_millis();
-        let left = format!("{}m", left_ms.min(TIMEOUT_MS_MAX));
-        if let Ok(left) = HeaderValue::from_str(&left) {
-            parts.headers.insert(TIMEOUT, left);
-        }
-    }
-}
-
-fn is_chat(method: &Method) -> bool {
-    method.descriptor().parent_service().full_name() == chat_server::SERVICE_NAME
-}
-
 /// What a request is about. `None` for a call of `Chat` without a user: it is rejected, or is
 /// `GetServerInfo`.
-fn subject(method: &Method, parts: &Parts, body: &[u8]) -> Result<Option<Subject>, Failure> {
-    let encoded = body.get(GRPC_PREFIX_BYTES..).unwrap_or_default();
-    if !is_chat(method) {
+fn subject(
+    method: &Method,
+    headers: &HeaderMap,
+    encoded: &[u8],
+) -> Result<Option<Subject>, Failure> {
+    if !method.is_of(CHAT) {
         return Ok(Some(match Class::of(method) {
             Class::Status => Subject::default(),
             Class::Strict | Class::Frequent | Class::Repair => Subject::of(method, encoded),
         }));
     }
-    let Some(user) = named_user(&parts.headers) else {
+    let Some(user) = named_user(headers) else {
         return Ok(None);
     };
     if !method.is_read() {
@@ -168,29 +116,32 @@ fn subject(method: &Method, parts: &Parts, body: &[u8]) -> Result<Option<Subject
     Ok(Some(Subject::read_as(user, method, encoded)))
 }
 
-/// Records the result of a call. A stream has it in its trailers.
-fn end(mut recorded: RecordedCall, method: &Method, response: Response<Body>) -> Response<Body> {
-    if let Some(status) = response.extensions().get::<Status>() {
-        recorded.end(&result(status));
-        return response;
+/// Records the result of a call. A stream has it at its end.
+pub(super) fn end(
+    mut recorded: RecordedCall,
+    answer: Result<Answer, Status>,
+) -> Result<Answer, Status> {
+    match answer {
+        Ok(Answer::Message(_)) => recorded.end(OK),
+        Err(ref status) => recorded.end(&result(status)),
+        Ok(Answer::Stream(mut responses)) => {
+            let responses = stream::poll_fn(move |cx| {
+                let next = ready!(responses.poll_next_unpin(cx));
+                match &next {
+                    Some(Ok(_)) => {}
+                    Some(Err(status)) => recorded.end(&result(status)),
+                    None => recorded.end(OK),
+                }
+                Poll::Ready(next)
+            });
+            return Ok(Answer::Stream(responses.boxed()));
+        }
     }
-    if !method.descriptor().is_server_streaming() {
-        recorded.end(OK);
-        return response;
-    }
-    response.map(|body| {
-        Body::new(body.map_frame(move |frame: Frame<Bytes>| {
-            if let Some(status) = frame.trailers_ref().and_then(Status::from_header_map) {
-                recorded.end(&result(&status));
-            }
-            frame
-        }))
-    })
+    answer
 }
 
 fn result(status: &Status) -> String {
     match error::reason(status) {
-        _ if status.code() == Code::Ok => OK.to_owned(),
         reason if reason.is_empty() => code_name(status.code()).to_owned(),
         reason => reason,
     }

@@ -38,15 +38,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use carillon_auth::caller::Caller;
+use carillon_base::rpc::{self, Answer};
 use carillon_core::UserId;
 use carillon_core::command::RoutedCommand;
+use carillon_proto::methods::Method;
 use carillon_proto::requests::ClientRequest;
-use carillon_proto::v1::chat_server::Chat;
 use carillon_proto::{USER_METADATA_KEY, v1};
+use futures_util::future::BoxFuture;
+use http::HeaderMap;
 use prost::{Message, Name};
 use tokio::time::Instant;
-use tonic::metadata::MetadataMap;
-use tonic::{Request, Response, Status, Streaming};
 
 use crate::Gateway;
 use crate::accounts::active_users::Activity;
@@ -66,11 +67,6 @@ const DEADLINE_MARGIN_PART: u32 = 10;
 /// Maximum number of digits in a `grpc-timeout`.
 const TIMEOUT_DIGITS_MAX: usize = 8;
 
-/// Implements the generated `Chat` trait.
-pub(super) struct UnaryService {
-    gateway: Arc<Gateway>,
-}
-
 /// One call, with its caller and deadline.
 struct Call {
     gateway: Arc<Gateway>,
@@ -82,47 +78,65 @@ struct Call {
     deadline_is_callers: bool,
 }
 
-impl UnaryService {
-    pub fn new(gateway: Arc<Gateway>) -> Self {
-        Self { gateway }
+/// Answers an admitted call of `Chat` with the method of [`Call`] that has its name.
+pub(super) async fn answer(
+    gateway: Arc<Gateway>,
+    method: &'static Method,
+    caller: Caller,
+    user: Result<UserId, Failure>,
+    timeout: Option<Duration>,
+    encoded: Bytes,
+) -> Result<Answer, Failure> {
+    let mut request = decode(method, encoded)?;
+    // The only call that needs no user.
+    if method.name() == "GetServerInfo" {
+        return Ok(Answer::message(&server_info(&gateway)));
     }
-
-    /// Reads the user, the caller and the deadline of a request, and replaces a conversation id of
-    /// the form `@bob`.
-    fn begin<R: ClientRequest + prost::Name>(
-        &self,
-        request: Request<R>,
-    ) -> Result<(Call, R), Failure> {
-        let metadata = request.metadata();
-        let user = caller(metadata)?;
-        let known = request.extensions().get::<Caller>().cloned();
-        let known = known.ok_or_else(|| Failure::internal("the call was not authenticated"))?;
-        let (deadline, deadline_is_callers) = deadline(metadata, self.gateway.limits.op_timeout);
-        let call = Call {
-            gateway: self.gateway.clone(),
-            user,
-            caller: known,
-            deadline,
-            deadline_is_callers,
-        };
-        let mut request = request.into_inner();
-        if let Some(id) = request.conversation_id_mut() {
-            direct::resolve(&call.user, id);
+    let call = Call {
+        user: user?,
+        caller,
+        deadline: deadline(timeout, gateway.limits.op_timeout),
+        deadline_is_callers: timeout.is_some(),
+        gateway,
+    };
+    if let Some(id) = request.conversation_id_mut() {
+        direct::resolve(&call.user, id);
+    }
+    let conversation = request.conversation_id_mut().map(|id| id.as_str());
+    bound_keys::check_chat_call(&call.caller, method, conversation)?;
+    // A ban after this ends the call, and one before it is found by the check.
+    let activity = call.begin_activity();
+    let answer = async move {
+        call.check_account().await?;
+        let flagged = call.screen(method, &mut request).await?;
+        let answer = request.run(call).await?;
+        if let Some(flagged) = flagged {
+            flagged.report(None);
         }
-        bound_keys::check_chat_call(&call.caller, &mut request)?;
-        Ok((call, request))
+        Ok(answer)
+    };
+    match activity {
+        Some(mut activity) => activity.run(answer).await,
+        None => answer.await,
     }
 }
 
-/// The deadline of a call, and whether the caller set it. Otherwise it is `usual` from now.
-pub(super) fn deadline(metadata: &MetadataMap, usual: Duration) -> (Instant, bool) {
-    let requested = metadata
-        .get("grpc-timeout")
-        .and_then(|value| value.to_str().ok())
-        .and_then(parse_timeout);
+fn server_info(gateway: &Gateway) -> v1::GetServerInfoResponse {
+    let providers = gateway.providers.as_ref();
+    let key = providers.map(|providers| providers.web_push_public_key());
+    v1::GetServerInfoResponse {
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        features: gateway.features(),
+        limits: Some(announced()),
+        web_push_public_key: key.unwrap_or_default(),
+    }
+}
+
+/// The deadline of a call. Without a timeout of the caller, it is `usual` from now.
+pub(super) fn deadline(requested: Option<Duration>, usual: Duration) -> Instant {
     let timeout = requested.map_or(usual, |requested| requested.min(CALL_TIMEOUT_MAX));
     let margin = (timeout / DEADLINE_MARGIN_PART).min(DEADLINE_MARGIN_MAX);
-    (Instant::now() + (timeout - margin), requested.is_some())
+    Instant::now() + (timeout - margin)
 }
 
 impl Call {
@@ -132,6 +146,14 @@ impl Call {
         let active_users = &self.gateway.accounts.cache.active_users;
         let is_of_user = !matches!(self.caller, Caller::Backend(_));
         is_of_user.then(|| active_users.begin(&self.caller, &self.user))
+    }
+
+    /// Completes the table of methods. [`answer`] returns the same before it needs a user.
+    async fn get_server_info(
+        self,
+        _: v1::GetServerInfoRequest,
+    ) -> Result<v1::GetServerInfoResponse, Failure> {
+        Ok(server_info(&self.gateway))
     }
 
     /// Rejects users who are banned or deleted.
@@ -154,19 +176,21 @@ impl Call {
 
     /// Filters and reviews the text that other users see, unless the request has a content. Returns
     /// what to report if the call succeeds.
-    async fn screen<R>(&self, request: &mut R) -> Result<Option<Arc<Flagged>>, Failure>
-    where
-        R: Message + Name + Default,
-    {
+    async fn screen(
+        &self,
+        method: &Method,
+        request: &mut Box<dyn ChatRequest>,
+    ) -> Result<Option<Arc<Flagged>>, Failure> {
+        let input = method.descriptor().input();
         let intake = &self.gateway.intake;
-        let Some(kind) = intake.screened_kind(&self.caller, R::NAME) else {
+        let Some(kind) = intake.screened_kind(&self.caller, input.name()) else {
             return Ok(None);
         };
-        let encoded = request.encode_to_vec().into();
+        let encoded = request.encoded().into();
         // Boxed: otherwise each call would hold the memory of a review.
-        let screened = intake.screen(self.actor(), (R::NAME, kind), encoded, self.deadline);
+        let screened = intake.screen(self.actor(), (input.name(), kind), encoded, self.deadline);
         let (masked, flagged) = Box::pin(screened).await?;
-        *request = R::decode(masked).map_err(|error| Failure::internal(error.to_string()))?;
+        *request = decode(method, masked)?;
         Ok(flagged)
     }
 
@@ -212,8 +236,9 @@ impl Call {
     }
 }
 
-fn caller(metadata: &MetadataMap) -> Result<UserId, Failure> {
-    let user = metadata.get(USER_METADATA_KEY).ok_or_else(|| {
+/// The user that the headers of a call name.
+pub(super) fn user_of(headers: &HeaderMap) -> Result<UserId, Failure> {
+    let user = headers.get(USER_METADATA_KEY).ok_or_else(|| {
         let message = format!("the call names no user; set the header {USER_METADATA_KEY}");
         Failure::new(Reason::UserIdRequired, message)
     })?;
@@ -238,17 +263,6 @@ pub(super) fn parse_timeout(text: &str) -> Option<Duration> {
     })
 }
 
-/// Does a part of a call, unless a ban ends the call.
-async fn run<T>(
-    activity: &mut Option<Activity>,
-    work: impl Future<Output = Result<T, Failure>>,
-) -> Result<T, Failure> {
-    match activity {
-        Some(activity) => activity.run(work).await,
-        None => work.await,
-    }
-}
-
 /// Defines the methods of [`Call`] that only pass their request to a shard.
 macro_rules! forward {
     ($($name:ident($request:ident) -> $response:ident;)*) => {
@@ -262,66 +276,48 @@ macro_rules! forward {
 
 carillon_routing::forwarded_reads!(forward);
 
-/// Answers a call with the result of the method of [`Call`] that has the same name.
-macro_rules! answer {
-    // The only call without a user.
-    ($unary:expr, $request:expr, get_server_info) => {{
-        let v1::GetServerInfoRequest {} = $request.into_inner();
-        let providers = $unary.gateway.providers.as_ref();
-        let key = providers.map(|providers| providers.web_push_public_key());
-        Ok(Response::new(v1::GetServerInfoResponse {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            features: $unary.gateway.features(),
-            limits: Some(announced()),
-            web_push_public_key: key.unwrap_or_default(),
-        }))
-    }};
-    ($unary:expr, $request:expr, $method:ident) => {{
-        let (call, mut request) = $unary.begin($request)?;
-        // A ban after this ends the call, and one before it is found by the check.
-        let mut activity = call.begin_activity();
-        let answer = async move {
-            call.check_account().await?;
-            let flagged = call.screen(&mut request).await?;
-            let response = call.$method(request).await?;
-            if let Some(flagged) = flagged {
-                flagged.report(None);
-            }
-            Ok::<_, Failure>(response)
-        };
-        Ok(Response::new(run(&mut activity, answer).await?))
-    }};
+/// A decoded request of any method. The checks that all methods share are compiled once, for this
+/// trait.
+trait ChatRequest: ClientRequest + Send {
+    fn encoded(&self) -> Vec<u8>;
+
+    /// Passes the request to its method of [`Call`].
+    fn run(self: Box<Self>, call: Call) -> BoxFuture<'static, Result<Answer, Failure>>;
 }
 
-/// Implements the service from its list of methods.
-macro_rules! service {
-    (unary { $($name:ident($request:ty) -> $response:ty;)* } server_streaming $streams:tt) => {
-        #[tonic::async_trait]
-        impl Chat for UnaryService {
-            type ConnectStream = tokio_stream::Empty<Result<v1::ServerFrame, Status>>;
-
-
-            $(async fn $name(
-                &self,
-                request: Request<$request>,
-            ) -> Result<Response<$response>, Status> {
-                answer!(self, request, $name)
-            })*
-
-            /// Unreachable: [`crate::service`] handles this path before the generated server.
-            async fn connect(
-                &self,
-                _request: Request<Streaming<v1::ClientFrame>>,
-            ) -> Result<Response<Self::ConnectStream>, Status> {
-                let text = "the Connect stream reached the handler of unary calls";
-                Err(Failure::internal(text).into())
+/// Implements [`ChatRequest`] and `decode` from the list of methods.
+macro_rules! requests {
+    (unary { $($method:literal $name:ident($request:ty) -> $response:ty;)* } server_streaming {}) => {
+        $(impl ChatRequest for $request {
+            fn encoded(&self) -> Vec<u8> {
+                self.encode_to_vec()
             }
 
+            fn run(self: Box<Self>, call: Call) -> BoxFuture<'static, Result<Answer, Failure>> {
+                Box::pin(async move {
+                    let response: $response = call.$name(*self).await?;
+                    Ok(Answer::message(&response))
+                })
+            }
+        })*
+
+        fn decode(method: &Method, encoded: Bytes) -> Result<Box<dyn ChatRequest>, Failure> {
+            match method.name() {
+                $($method => decode_boxed::<$request>(encoded),)*
+                _ => Err(rpc::unknown_call()),
+            }
         }
     };
 }
 
-carillon_proto::chat_methods!(service);
+carillon_proto::chat_methods!(requests);
+
+fn decode_boxed<R>(encoded: Bytes) -> Result<Box<dyn ChatRequest>, Failure>
+where
+    R: ChatRequest + Name + Default + 'static,
+{
+    Ok(Box::new(rpc::decode::<R>(encoded)?))
+}
 
 #[cfg(test)]
 mod tests;

@@ -25,12 +25,12 @@ fn parses_grpc_timeouts() {
 
 #[test]
 fn user_metadata_is_required() {
-    let mut metadata = MetadataMap::new();
-    let missing = caller(&metadata).expect_err("no user");
+    let mut metadata = HeaderMap::new();
+    let missing = user_of(&metadata).expect_err("no user");
     assert_eq!(missing.reason, Reason::UserIdRequired);
     metadata.insert(USER_METADATA_KEY, "a b".parse().expect("metadata"));
-    let invalid = caller(&metadata).expect_err("a space");
+    let invalid = user_of(&metadata).expect_err("a space");
     assert_eq!(invalid.reason, Reason::InvalidId);
     metadata.insert(USER_METADATA_KEY, "alice".parse().expect("metadata"));
-    assert_eq!(caller(&metadata).expect("alice").as_str(), "alice");
+    assert_eq!(user_of(&metadata).expect("alice").as_str(), "alice");
 }

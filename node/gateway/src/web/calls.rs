@@ -1,43 +1,29 @@
 //! Unary calls as HTTP requests, in the Connect protocol: `POST /carillon.v1.Chat/SendMessage` with
 //! the request as JSON or protobuf. <https://connectrpc.com/docs/protocol#unary-request>
 
-use axum::Extension;
+use std::time::Duration;
+
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use bytes::{Bytes, BytesMut};
-use carillon_proto::methods::Method;
-use carillon_proto::v1::chat_server;
-use futures_util::stream;
-use http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
-use http_body::Frame;
-use http_body_util::{BodyExt as _, StreamBody};
-use tonic::body::Body;
-use tonic::{Code, Status};
+use carillon_base::rpc::{Answer, unknown_call};
+use carillon_proto::methods::{CHAT, Method};
+use http::request::Parts;
+use http::{HeaderMap, StatusCode, header};
+use http_body_util::BodyExt as _;
+use tonic::Status;
 
 use crate::admission::budget::Charge;
 use crate::admission::guard::{self, Admitted};
 use crate::admission::work::{self, JSON_KIB_PRICE, JSON_VALUE_PRICE};
 use crate::intake::request_size::count_json_values;
-use crate::web::contract::{Encoding, UnknownNames, from_json, to_json};
-use crate::web::{Web, errors, frames};
+use crate::service::{self, Dispatcher, RequestMessage};
+use crate::web::contract::{Encoding, UnknownNames, from_json, to_json, unary_method};
+use crate::web::{Web, errors};
 use carillon_base::error::{Failure, Reason};
-use carillon_base::listen::ConnectionInfo;
 
 /// The header with the caller's timeout, in milliseconds.
 pub(super) const TIMEOUT: &str = "connect-timeout-ms";
-/// gRPC allows 8 digits.
-const TIMEOUT_MS_MAX: u64 = 99_999_999;
-/// Headers that are not forwarded: those of HTTP/1.1, and those that describe the original body.
-const NOT_PASSED_ON: [header::HeaderName; 8] = [
-    header::HOST,
-    header::CONNECTION,
-    header::UPGRADE,
-    header::TRANSFER_ENCODING,
-    header::CONTENT_LENGTH,
-    header::CONTENT_TYPE,
-    header::ACCEPT_ENCODING,
-    header::CONTENT_ENCODING,
-];
 
 /// The encoding of a request's body.
 pub(super) fn encoding_of(headers: &HeaderMap) -> Option<Encoding> {
@@ -50,11 +36,7 @@ pub(super) fn encoding_of(headers: &HeaderMap) -> Option<Encoding> {
 }
 
 /// Answers a unary call.
-pub(super) async fn answer(
-    State(web): State<Web>,
-    Extension(connection): Extension<ConnectionInfo>,
-    request: Request,
-) -> Response {
+pub(super) async fn answer(State(web): State<Web>, request: Request) -> Response {
     // CORS does not protect against DNS rebinding: a page whose host name now resolves to this node
     // counts as same-origin.
     if let Some(origin) = web.origins.disallowed_origin(request.headers()) {
@@ -65,7 +47,7 @@ pub(super) async fn answer(
         let what = "set the header content-type to application/json or application/proto\n";
         return (StatusCode::UNSUPPORTED_MEDIA_TYPE, what).into_response();
     };
-    match answered(&web, encoding, connection, request).await {
+    match answered(&web, encoding, request).await {
         Ok(body) => {
             let kind = match encoding {
                 Encoding::Json => "application/json",
@@ -77,16 +59,11 @@ pub(super) async fn answer(
     }
 }
 
-async fn answered(
-    web: &Web,
-    encoding: Encoding,
-    connection: ConnectionInfo,
-    request: Request,
-) -> Result<Bytes, Status> {
+async fn answered(web: &Web, encoding: Encoding, request: Request) -> Result<Bytes, Status> {
     let caller = guard::caller(&web.admission.security, &request);
     let (parts, body) = request.into_parts();
     let path = parts.uri.path();
-    let call = web.contract.call(path).ok_or_else(|| {
+    let method = unary_method(path).ok_or_else(|| {
         let message = format!(
             "{path} is not a unary call of this API; docs/reference/api.md lists the calls"
         );
@@ -99,42 +76,32 @@ async fn answered(
     // The body is read only for authenticated callers. The guard limits its size and time.
     let caller = caller?;
     let body = read_body(body).await.map_err(unreadable)?;
-    let (admission, kind) = (&web.admission, call.request_type.clone());
+    let admission = &web.admission;
     let meter = admission.meter(&caller, &parts.headers);
-    let is_chat = path.split('/').nth(1) == Some(chat_server::SERVICE_NAME);
-    // A service reads a body after it has admitted the call. So a rejected call parses no JSON.
-    let message = stream::once(async move {
-        let message = match encoding {
-            Encoding::Json if is_chat => {
-                let price = work::price(JSON_VALUE_PRICE, count_json_values(&body)?);
-                let price = price + work::price(JSON_KIB_PRICE, body.len() >> 10);
-                meter.map(|meter| meter.prepay(price)).transpose()?;
-                from_json(&kind, &body, UnknownNames::Reject)?.into()
-            }
-            Encoding::Json => from_json(&kind, &body, UnknownNames::Reject)?.into(),
-            Encoding::Proto => body,
-        };
-        Ok::<_, Status>(Frame::data(frames::frame(&message)))
-    });
-    let body = Body::new(StreamBody::new(message));
-    let mut request = grpc(parts.uri.clone(), &parts.headers, connection, body);
-    let admitted = parts.extensions.get::<Admitted>();
-    if let Some(admitted) = admitted {
-        request.extensions_mut().insert(admitted.clone());
-    }
-    let message = message_of(web.call(request).await).await?;
-    let response: Bytes = match encoding {
-        Encoding::Json => {
-            if let Some(meter) = admission.meter(&caller, &parts.headers) {
-                meter.add(work::price(JSON_KIB_PRICE, message.len() >> 10));
-            }
-            to_json(&call.answers, &message)?.into()
+    let response_meter = admission.meter(&caller, &parts.headers);
+    let admitted = parts.extensions.get::<Admitted>().cloned();
+    // The dispatcher runs this after it has admitted the call. So a rejected call parses no JSON.
+    let message = async move {
+        if encoding == Encoding::Proto {
+            return Ok(body);
         }
-        Encoding::Proto => message,
+        if method.is_of(CHAT) {
+            let price = work::price(JSON_VALUE_PRICE, count_json_values(&body)?);
+            let price = price + work::price(JSON_KIB_PRICE, body.len() >> 10);
+            meter.map(|meter| meter.prepay(price)).transpose()?;
+        }
+        Ok(from_json(&method.descriptor().input(), &body, UnknownNames::Reject)?.into())
     };
+    let mut response = dispatch(&web.dispatcher, method, parts, Box::pin(message)).await?;
+    if encoding == Encoding::Json {
+        if let Some(meter) = response_meter {
+            meter.add(work::price(JSON_KIB_PRICE, response.len() >> 10));
+        }
+        response = to_json(&method.descriptor().output(), &response)?.into();
+    }
     // HTTP/1.1 cannot report an error after the headers, when the guard charges the response.
     if let Some(admitted) = admitted
-        && Method::at(path).is_some_and(Method::is_read)
+        && method.is_read()
     {
         Charge::new(admitted.permit.clone()).try_resize(response.len())?;
     }
@@ -162,57 +129,32 @@ pub(super) fn unreadable(error: axum::Error) -> Status {
     }
 }
 
-/// Builds a gRPC call with the headers of an HTTP request.
-pub(super) fn grpc(
-    uri: Uri,
-    headers: &HeaderMap,
-    connection: ConnectionInfo,
-    body: Body,
-) -> http::Request<Body> {
-    let mut call = http::Request::new(body);
-    *call.method_mut() = http::Method::POST;
-    *call.uri_mut() = uri;
-    *call.version_mut() = http::Version::HTTP_2;
-    let mut passed_on = headers.clone();
-    for name in NOT_PASSED_ON {
-        passed_on.remove(name);
+/// Runs a unary call with the headers of an HTTP request.
+pub(super) async fn dispatch(
+    dispatcher: &Dispatcher,
+    method: &'static Method,
+    parts: Parts,
+    message: RequestMessage,
+) -> Result<Bytes, Status> {
+    let timeout = parts
+        .headers
+        .get(TIMEOUT)
+        .and_then(|ms| ms.to_str().ok()?.parse().ok())
+        .map(Duration::from_millis)
+        .or_else(|| service::timeout(&parts.headers));
+    let head = http::Request::from_parts(parts, ());
+    match dispatcher
+        .dispatch(Some(method), head, timeout, message)
+        .await?
+    {
+        Answer::Message(response) => Ok(response),
+        Answer::Stream(_) => Err(unknown_call().into()),
     }
-    let timeout = passed_on.remove(TIMEOUT);
-    let timeout_ms = timeout.and_then(|ms| ms.to_str().ok()?.parse::<u64>().ok());
-    if let Some(ms) = timeout_ms {
-        let timeout = HeaderValue::from_str(&format!("{}m", ms.min(TIMEOUT_MS_MAX)));
-        passed_on.extend(
-            timeout.map(|timeout| (header::HeaderName::from_static("grpc-timeout"), timeout)),
-        );
-    }
-    let grpc = HeaderValue::from_static("application/grpc");
-    passed_on.insert(header::CONTENT_TYPE, grpc);
-    *call.headers_mut() = passed_on;
-    call.extensions_mut().insert(connection);
-    call
-}
-
-/// Reads the single message of a unary response.
-pub(super) async fn message_of(answer: http::Response<Body>) -> Result<Bytes, Status> {
-    let failed = |headers: &HeaderMap| {
-        let status = Status::from_header_map(headers);
-        status.filter(|status| status.code() != Code::Ok)
-    };
-    if let Some(status) = failed(answer.headers()) {
-        return Err(status);
-    }
-    let body = answer.into_body().collect().await?;
-    if let Some(status) = body.trailers().and_then(failed) {
-        return Err(status);
-    }
-    let mut received = BytesMut::from(&body.to_bytes()[..]);
-    let message = frames::next(&mut received);
-    message.ok_or_else(|| Failure::internal("the response has no message").into())
 }
 
 #[cfg(test)]
 mod tests {
-    use futures_util::{FutureExt as _, StreamExt as _};
+    use futures_util::{FutureExt as _, StreamExt as _, stream};
 
     use super::*;
 

@@ -3,7 +3,7 @@
 //! The console changes requests and responses by their descriptors, and also serves the admin API.
 //! So its calls use the reflective form of [`carillon_proto::json`].
 
-use std::convert::Infallible;
+use std::future::ready;
 use std::sync::Arc;
 
 use axum::extract::Request;
@@ -14,26 +14,22 @@ use carillon_base::error::{Failure, Reason};
 use carillon_base::listen::ConnectionInfo;
 use carillon_core::files::MediaId;
 use carillon_core::records::FileRecord;
-use carillon_proto::admin::admin_server;
 use carillon_proto::methods::Method;
 use http::request::Parts;
-use http_body_util::Full;
 use prost::Message as _;
 use prost_reflect::DynamicMessage;
 use serde_json::Value;
 use tokio::time::Instant;
 use tonic::Status;
-use tonic::body::Body;
-use tower_service::Service;
 
-use crate::Gateway;
 use crate::admission::guard::Admitted;
 use crate::audit::{Origin, Subject};
 use crate::intake::request_size::count_json_values;
-use crate::web::contract::{Contract, Encoding};
+use crate::web::contract::Encoding;
 pub use crate::web::errors::response as error_response;
 pub use crate::web::stream::FrameFilter;
-use crate::web::{Origins, Web, calls, frames, stream};
+use crate::web::{Origins, Web, calls, stream};
+use crate::{AdminApi, Dispatcher, Gateway};
 
 /// Reads the JSON body of a request. The guard limits its size and time.
 ///
@@ -66,15 +62,8 @@ pub struct ConsoleServices {
 impl ConsoleServices {
     /// Returns the services of a gateway.
     pub fn new(gateway: Arc<Gateway>) -> Self {
-        let web = Web {
-            chat: gateway.service(),
-            backend: gateway.backend_service(),
-            moderation: gateway.moderation_service(),
-            contract: Arc::new(Contract::load()),
-            // The console checks origins itself.
-            origins: Arc::new(Origins::new(&[], false)),
-            admission: gateway.admission(),
-        };
+        // The console checks origins itself.
+        let web = Web::new(gateway.clone(), Origins::new(&[], false));
         Self { gateway, web }
     }
 
@@ -82,32 +71,19 @@ impl ConsoleServices {
     ///
     /// # Errors
     /// The status of a failed call.
-    pub async fn call<S>(
+    pub async fn call(
         &self,
-        mut admin: S,
-        (method, parts): (&Method, &Parts),
+        admin: Arc<dyn AdminApi>,
+        (method, parts): (&'static Method, &Parts),
         request: &DynamicMessage,
-    ) -> Result<DynamicMessage, Status>
-    where
-        S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>,
-    {
-        let connection = parts.extensions.get::<ConnectionInfo>();
-        let (Some(connection), Some(admitted)) = (connection, parts.extensions.get::<Admitted>())
-        else {
+    ) -> Result<DynamicMessage, Status> {
+        // Otherwise the dispatcher would accept other credentials than the session.
+        if parts.extensions.get::<Admitted>().is_none() {
             return Err(Failure::internal("the call was not authenticated").into_status());
-        };
-        let body = Body::new(Full::new(frames::frame(&request.encode_to_vec())));
-        let mut call = calls::grpc(parts.uri.clone(), &parts.headers, connection.clone(), body);
-        call.extensions_mut().insert(admitted.clone());
-        let is_admin =
-            method.descriptor().parent_service().full_name() == admin_server::SERVICE_NAME;
-        let answer = if is_admin {
-            let Ok(answer) = admin.call(call).await;
-            answer
-        } else {
-            self.web.call(call).await
-        };
-        let message = calls::message_of(answer).await?;
+        }
+        let dispatcher = Dispatcher::new(self.gateway.clone(), Some(admin));
+        let request = Box::pin(ready(Ok(request.encode_to_vec().into())));
+        let message = calls::dispatch(&dispatcher, method, parts.clone(), request).await?;
         DynamicMessage::decode(method.descriptor().output(), message).map_err(|error| {
             Failure::internal(format!("cannot decode the response: {error}")).into_status()
         })

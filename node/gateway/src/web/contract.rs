@@ -1,10 +1,9 @@
 //! The methods and frames of `carillon.v1`, and their JSON encoding.
 
-use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use carillon_proto::json;
-use carillon_proto::v1::{backend_server, chat_server, moderation_server};
+use carillon_proto::methods::{ADMIN, Method};
 use prost_reflect::MessageDescriptor;
 use tonic::Status;
 
@@ -12,54 +11,17 @@ use crate::web::json::SCHEMA;
 pub(crate) use crate::web::json::UnknownNames;
 use carillon_base::error::{Failure, Reason};
 
-/// The request and response types of a method.
-pub(super) struct Call {
-    pub request_type: MessageDescriptor,
-    pub answers: MessageDescriptor,
-}
+/// The type of the frames that a client sends.
+pub(super) static CLIENT_FRAME: LazyLock<MessageDescriptor> =
+    LazyLock::new(|| json::descriptor("ClientFrame"));
+/// The type of the frames that a client gets.
+pub(super) static SERVER_FRAME: LazyLock<MessageDescriptor> =
+    LazyLock::new(|| json::descriptor("ServerFrame"));
 
-/// The calls and frames of `carillon.v1` and their JSON form.
-pub(super) struct Contract {
-    /// The unary methods, by path.
-    calls: HashMap<String, Call>,
-    /// The frame types of the `Connect` stream.
-    pub stream: Call,
-}
-
-impl Contract {
-    pub fn load() -> Self {
-        // At the start, so that no client waits for it.
-        LazyLock::force(&SCHEMA);
-        let (mut calls, mut stream) = (HashMap::new(), None);
-        for name in [
-            chat_server::SERVICE_NAME,
-            backend_server::SERVICE_NAME,
-            moderation_server::SERVICE_NAME,
-        ] {
-            let service = json::CONTRACT.get_service_by_name(name);
-            for method in service.expect("a service of the contract").methods() {
-                let call = Call {
-                    request_type: method.input(),
-                    answers: method.output(),
-                };
-                match (method.is_client_streaming(), method.is_server_streaming()) {
-                    (true, _) => stream = Some(call),
-                    (false, true) => {}
-                    (false, false) => {
-                        calls.insert(format!("/{name}/{}", method.name()), call);
-                    }
-                }
-            }
-        }
-        Self {
-            calls,
-            stream: stream.expect("a stream of the contract"),
-        }
-    }
-
-    pub fn call(&self, path: &str) -> Option<&Call> {
-        self.calls.get(path)
-    }
+/// The unary method of `carillon.v1` at a path.
+pub(super) fn unary_method(path: &str) -> Option<&'static Method> {
+    Method::at(path)
+        .filter(|method| !method.is_of(ADMIN) && !method.descriptor().is_server_streaming())
 }
 
 /// The encoding of messages.
@@ -112,9 +74,8 @@ mod tests {
 
     #[test]
     fn json_uses_proto_names_and_ignores_or_rejects_unknown_ones() {
-        let contract = Contract::load();
-        let call = contract.call("/carillon.v1.Chat/ListMessages");
-        let request_type = &call.expect("a call").request_type;
+        let call = unary_method("/carillon.v1.Chat/ListMessages");
+        let request_type = &call.expect("a call").descriptor().input();
         for seq in ["7", "\"7\""] {
             let json = format!(
                 r#"{{"conversation_id": "team", "min_seq": {seq}, "newer_than_this": {{"a": 1}}}}"#
@@ -137,8 +98,8 @@ mod tests {
                 from_json(request_type, wrong.as_bytes(), UnknownNames::Reject).expect_err(wrong);
             assert!(error.message().contains("ListMessagesRequest"), "{error}");
         }
-        assert!(contract.call("/carillon.v1.Chat/Connect").is_none());
-
-        assert!(contract.call("/carillon.v1.Backend/BanUser").is_some());
+        assert!(unary_method("/carillon.v1.Chat/Connect").is_none());
+        assert!(unary_method("/carillon.admin.v1.Admin/ListNodes").is_none());
+        assert!(unary_method("/carillon.v1.Backend/BanUser").is_some());
     }
 }

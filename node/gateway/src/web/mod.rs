@@ -1,5 +1,5 @@
 //! The port for browsers and other clients without gRPC. Unary calls are HTTP requests with JSON; a
-//! device's stream is a WebSocket. Each becomes a gRPC call to the same services.
+//! device's stream is a WebSocket. Both reach the same dispatcher as gRPC does.
 //!
 //! [`stream`] opens a WebSocket, [`socket`] reads and writes its messages, and [`relay`] forwards them.
 //!
@@ -20,27 +20,21 @@ mod relay;
 mod socket;
 mod stream;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use axum::Router;
 use axum::response::Html;
 use axum::routing::{get, post};
-use carillon_proto::v1::{backend_server, chat_server, moderation_server};
-use carillon_proto::{HISTORY_GENERATION_METADATA_KEY, USER_METADATA_KEY};
+use carillon_proto::{HISTORY_GENERATION_METADATA_KEY, USER_METADATA_KEY, methods};
 use http::{HeaderName, Method, header};
 use tokio::sync::watch;
-use tonic::body::Body;
 use tower_http::cors::{AllowOrigin, CorsLayer};
-use tower_service::Service as _;
 
 use crate::admission::Admission;
 use crate::admission::guard::{Guard, PortKind, serve_http1};
-use crate::backend::{BackendService, ModerationService};
-use crate::service::ChatService;
-use crate::session::SessionTable;
-use crate::web::contract::Contract;
 pub use crate::web::origins::Origins;
+use crate::{Dispatcher, Gateway};
 use carillon_base::listen::GuardedListener;
 
 /// The demo chat page, built from `clients/web-chat`.
@@ -65,63 +59,34 @@ const HEADERS: [HeaderName; 6] = [
 /// The shared state of all request handlers.
 #[derive(Clone)]
 struct Web {
-    chat: ChatService,
-    backend: BackendService,
-    moderation: ModerationService,
-    contract: Arc<Contract>,
+    dispatcher: Dispatcher,
     origins: Arc<Origins>,
     admission: Arc<Admission>,
 }
 
 impl Web {
-    /// Passes a gRPC call to its service.
-    async fn call(&self, call: http::Request<Body>) -> http::Response<Body> {
-        let service = call.uri().path().split('/').nth(1);
-        let answer = match service {
-            Some(backend_server::SERVICE_NAME) => self.backend.clone().call(call).await,
-            Some(moderation_server::SERVICE_NAME) => self.moderation.clone().call(call).await,
-            _ => self.chat.clone().call(call).await,
-        };
-        match answer {
-            Ok(answer) => answer,
-            Err(never) => match never {},
+    fn new(gateway: Arc<Gateway>, origins: Origins) -> Self {
+        // At the start, so that no client waits for it.
+        LazyLock::force(&json::SCHEMA);
+        Self {
+            origins: Arc::new(origins),
+            admission: gateway.admission(),
+            dispatcher: Dispatcher::new(gateway, None),
         }
     }
-}
-
-/// The parts of the gateway that this port uses.
-pub struct Services {
-    pub(crate) chat: ChatService,
-    pub(crate) backend: BackendService,
-    pub(crate) moderation: ModerationService,
-    pub(crate) admission: Arc<Admission>,
-    pub(crate) sessions: Arc<SessionTable>,
 }
 
 /// Serves connections until the process ends.
 pub async fn serve(
     listener: GuardedListener,
-    services: Services,
+    gateway: Arc<Gateway>,
     origins: Origins,
     ready: watch::Receiver<bool>,
 ) -> std::io::Result<()> {
-    let Services {
-        chat,
-        backend,
-        moderation,
-        admission,
-        sessions,
-    } = services;
+    let admission = gateway.admission();
     let origins_are_local = origins.local();
-    let health = health::routes(sessions, ready, origins_are_local);
-    let web = Web {
-        chat,
-        backend,
-        moderation,
-        contract: Arc::new(Contract::load()),
-        origins: Arc::new(origins),
-        admission: admission.clone(),
-    };
+    let health = health::routes(gateway.sessions.clone(), ready, origins_are_local);
+    let web = Web::new(gateway, origins);
     let origins = web.origins.clone();
     let allowed = AllowOrigin::predicate(move |origin, _| origins.has(origin));
     let cors = CorsLayer::new()
@@ -137,7 +102,7 @@ pub async fn serve(
             page = page.route(path, get(([(header::CONTENT_TYPE, kind)], bytes)));
         }
     }
-    let connect = format!("/{}/Connect", chat_server::SERVICE_NAME);
+    let connect = format!("/{}/Connect", methods::CHAT);
     let app = Router::new()
         .route(&connect, get(stream::connect))
         .route("/{service}/{call}", post(calls::answer))

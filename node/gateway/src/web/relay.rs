@@ -30,7 +30,7 @@ use tonic::{Code, Status};
 
 use crate::admission::pacer::Pacer;
 use crate::intake::request_size::count_json_values;
-use crate::web::contract::{Contract, Encoding, frame_from_json, to_json};
+use crate::web::contract::{CLIENT_FRAME, Encoding, SERVER_FRAME, frame_from_json, to_json};
 use crate::web::frames;
 use crate::web::incoming::IncomingFrames;
 use crate::web::socket::{Io, Socket};
@@ -56,7 +56,6 @@ const CLOSE_REASON_BYTES_MAX: usize = 123;
 pub(super) struct FrameSocket<S> {
     pub socket: Socket<S>,
     pub encoding: Encoding,
-    pub contract: Arc<Contract>,
 }
 
 impl<S: Io> FrameSocket<S> {
@@ -68,7 +67,7 @@ impl<S: Io> FrameSocket<S> {
         match self.encoding {
             Encoding::Proto => self.socket.queue(Data::Binary, frame),
             Encoding::Json => {
-                let json = to_json(&self.contract.stream.answers, frame)?;
+                let json = to_json(&SERVER_FRAME, frame)?;
                 self.socket.queue(Data::Text, json.as_bytes());
             }
         }
@@ -223,16 +222,13 @@ impl<S: Io> Relay<S> {
         loop {
             ready!(self.incoming.poll_space(cx));
             let frame = match ready!(self.poll_message(cx))? {
-                Message::Text(json) => {
-                    let kind = &self.client.contract.stream.request_type;
-                    match frame_from_json(kind, json.as_bytes()) {
-                        Ok(frame) => Bytes::from(frame),
-                        Err(status) => {
-                            self.reject(json.as_bytes(), status)?;
-                            break;
-                        }
+                Message::Text(json) => match frame_from_json(&CLIENT_FRAME, json.as_bytes()) {
+                    Ok(frame) => Bytes::from(frame),
+                    Err(status) => {
+                        self.reject(json.as_bytes(), status)?;
+                        break;
                     }
-                }
+                },
                 Message::Binary(frame) => frame,
                 Message::Close(_) => return Poll::Ready(Ok(())),
                 Message::Ping(_) => break,
@@ -371,7 +367,6 @@ mod tests {
         let client = FrameSocket {
             socket: Socket::new(near, None, MESSAGE_BYTES_MAX),
             encoding: Encoding::Proto,
-            contract: Arc::new(Contract::load()),
         };
         let parts = parts.map(|part| Ok::<_, Infallible>(Frame::data(part)));
         let relay = Relay::new(client, incoming, Body::new(StreamBody::new(parts)), None);

@@ -22,7 +22,7 @@ use crate::admission::guard::{self, Guard, PortKind};
 use crate::web::contract::Encoding;
 use crate::web::relay::{self, FrameSocket, MESSAGE_BYTES_MAX, Relay};
 use crate::web::socket::Socket;
-use crate::web::{Web, calls, errors, frames, incoming};
+use crate::web::{Web, errors, frames, incoming};
 use carillon_base::listen::ConnectionInfo;
 
 /// The supported subprotocols.
@@ -106,7 +106,10 @@ pub(super) fn open(
     }
     let upgraded = hyper::upgrade::on(&mut request);
     let (incoming, body) = incoming::queue();
-    let mut call = calls::grpc(request.uri().clone(), &headers, connection, Body::new(body));
+    let mut call = http::Request::new(Body::new(body));
+    *call.uri_mut() = request.uri().clone();
+    *call.headers_mut() = headers;
+    call.extensions_mut().insert(connection);
     let filter = console.map(|(caller, filter)| {
         call.extensions_mut().insert(caller);
         filter
@@ -117,7 +120,11 @@ pub(super) fn open(
         let upgraded = upgraded.await.ok()?;
         let caller = guard::caller(&web.admission.security, &call);
         let pacer = || web.admission.pacer(caller.as_ref().ok()?);
-        let mut chat = Guard::new(web.admission.clone(), PortKind::WebSocket, web.chat.clone());
+        let mut chat = Guard::new(
+            web.admission.clone(),
+            PortKind::WebSocket,
+            web.dispatcher.clone(),
+        );
         let Ok(answer) = chat.call(call).await;
         let rejection = Status::from_header_map(answer.headers());
         let bytes_max = match rejection {
@@ -127,7 +134,6 @@ pub(super) fn open(
         let client = FrameSocket {
             socket: Socket::new(TokioIo::new(upgraded), pacer(), bytes_max),
             encoding: encoding.unwrap_or(Encoding::Json),
-            contract: web.contract.clone(),
         };
         if let Some(status) = rejection {
             drop(answer);

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use carillon_proto::json::CONTRACT;
 use carillon_proto::methods::{Method, Quota};
-use carillon_proto::v1;
 use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor, ServiceDescriptor};
 
 use crate::comments::comment;
@@ -84,7 +83,7 @@ fn service_section(service: &ServiceDescriptor) -> String {
 fn properties(method: &Method) -> String {
     let service = method.descriptor().parent_service();
     let is_client_api = service.package_name() == "carillon.v1";
-    let is_chat = service.full_name() == v1::chat_server::SERVICE_NAME;
+    let is_chat = service.full_name() == carillon_proto::methods::CHAT;
     let all = [
         (method.is_read(), "only reads"),
         (

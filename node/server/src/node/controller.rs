@@ -44,7 +44,7 @@ use carillon_routing::convert::{
 use carillon_shard::Replica;
 use carillon_shard::snapshot::merge_state_from_proto;
 use futures_util::future::join_all;
-use tonic::{Response, Status};
+use tonic::Status;
 
 use crate::node::Node;
 use crate::node::replicas::meta_member;
@@ -416,18 +416,15 @@ impl Node {
                     new_shard_id: new_shard_id.0,
                 };
                 let client = self.calls.client(leader);
-                let mut client = client.map_err(|error| error.to_string())?;
-                let answer = client.split_shard(request).await;
-                answer
-                    .map(drop)
-                    .map_err(|status| status.message().to_owned())
+                let client = client.map_err(|error| error.to_string())?;
+                done(client.split_shard(request).await)
             }
             Step::PrepareMerge {
                 shard_id,
                 leader,
                 merge_id,
             } => {
-                let (mut client, request) = self.merge_call(leader, shard_id, merge_id)?;
+                let (client, request) = self.merge_call(leader, shard_id, merge_id)?;
                 done(client.prepare_merge(request).await)
             }
             Step::PersistPreparedMerge {
@@ -436,7 +433,7 @@ impl Node {
                 merge_id,
             } => {
                 let keep = nodes.into_iter().map(async |node| {
-                    let (mut client, request) = self.merge_call(node, shard_id, merge_id)?;
+                    let (client, request) = self.merge_call(node, shard_id, merge_id)?;
                     done(client.persist_prepared_merge(request).await)
                         .map_err(|why| format!("node {node}: {why}"))
                 });
@@ -448,7 +445,7 @@ impl Node {
                 leader,
                 merge_id,
             } => {
-                let (mut client, request) = self.merge_call(leader, shard_id, merge_id)?;
+                let (client, request) = self.merge_call(leader, shard_id, merge_id)?;
                 done(client.rollback_merge(request).await)
             }
             Step::CommitMerge {
@@ -456,7 +453,7 @@ impl Node {
                 leader,
                 merge_id,
             } => {
-                let (mut client, request) = self.merge_call(leader, shard_id, merge_id)?;
+                let (client, request) = self.merge_call(leader, shard_id, merge_id)?;
                 done(client.commit_merge(request).await)
             }
             Step::TransferLeader { shard_id, from, to } => {
@@ -465,11 +462,8 @@ impl Node {
                     shard_id,
                     target_node_id,
                 };
-                let mut client = self.calls.client(from).map_err(|error| error.to_string())?;
-                let moved = client.transfer_leader(request).await;
-                moved
-                    .map(drop)
-                    .map_err(|status| status.message().to_owned())
+                let client = self.calls.client(from).map_err(|error| error.to_string())?;
+                done(client.transfer_leader(request).await)
             }
             Step::MetaAddLearner { node_id, config } => {
                 let change = MembershipChange::AddLearner(meta_member(node_id));
@@ -550,14 +544,11 @@ impl Node {
             config: Some(log_position_to_proto(config)),
             change: Some(change),
         };
-        let mut client = self
+        let client = self
             .calls
             .client(leader)
             .map_err(|error| error.to_string())?;
-        let changed = client.change_replicas(request).await;
-        changed
-            .map(drop)
-            .map_err(|status| status.message().to_owned())
+        done(client.change_replicas(request).await)
     }
 }
 
@@ -571,7 +562,7 @@ fn drain_phase(step: DrainStep) -> DrainPhase {
     }
 }
 
-fn done<T>(answer: Result<Response<T>, Status>) -> Result<(), String> {
+fn done<T>(answer: Result<T, Status>) -> Result<(), String> {
     answer
         .map(drop)
         .map_err(|status| status.message().to_owned())

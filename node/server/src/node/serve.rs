@@ -4,26 +4,29 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_admin::{AdminContext, AdminService, AdminTransport, GuardedAdmin};
+use axum::extract::Request;
+use axum::{Extension, Router};
+use carillon_admin::{AdminContext, AdminService};
+use carillon_auth::caller::Caller;
 use carillon_auth::tls::ClientCertPolicy;
 use carillon_base::connections::{ConnectionLimits, Connections};
 use carillon_base::cork::CorkedStream;
 use carillon_base::exit::die;
-use carillon_base::limits::REQUEST_BYTES_MAX;
 use carillon_base::listen::{GuardedListener, Protocol};
+use carillon_base::rpc::unknown_call;
 use carillon_console::{AdminServices, Console};
 use carillon_gateway::guard::{Guard, PortKind, SMALL_REQUEST_BYTES_MAX};
 use carillon_gateway::web::{self, Origins};
-use carillon_gateway::{AuthenticatedService, ErrorDetailsService, unknown_call};
+use carillon_gateway::{AuthenticatedService, Dispatcher};
 use carillon_peer::{PeerService, Peers, SnapshotInbox};
-use carillon_proto::admin::admin_server::AdminServer;
-use carillon_proto::internal::peer_server::PeerServer;
+use carillon_proto::methods::{ADMIN, BACKEND, CHAT, MODERATION};
 use carillon_routing::dial::{
     CONNECTION_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
 };
 use futures_util::StreamExt as _;
 use tokio::net::{TcpListener, UnixListener};
 use tokio_stream::wrappers::UnixListenerStream;
+use tonic::body::Body;
 use tonic::service::{Routes, RoutesBuilder};
 use tonic::transport::Server;
 
@@ -61,10 +64,6 @@ const CLIENT_STREAM_WINDOW_BYTES: u32 = 256 << 10;
 /// The same for a connection. It is larger than the windows of all streams of a user, who therefore
 /// cannot block a connection that a proxy shares among users.
 const CLIENT_CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
-const CHAT: &str = "carillon.v1.Chat";
-const BACKEND: &str = "carillon.v1.Backend";
-const MODERATION: &str = "carillon.v1.Moderation";
-const ADMIN: &str = "carillon.admin.v1.Admin";
 /// Interval of keep-alive pings on client connections.
 const CLIENT_KEEPALIVE: Duration = Duration::from_secs(30);
 
@@ -79,15 +78,13 @@ pub(super) async fn serve_peers(node: Arc<Node>, peers: Arc<Peers>, listener: Tc
         node.connection_metrics.of("peer"),
     )
     .encrypted(node.security.tls(), ClientCertPolicy::Nodes);
-    let service = PeerService {
+    let service = Arc::new(PeerService {
         jobs: node.job_context(),
         node,
         peers,
         inbox,
-    };
-    let service = PeerServer::new(service)
-        .max_decoding_message_size(carillon_raft::PACKET_BYTES_MAX + 1024)
-        .max_encoding_message_size(carillon_raft::PACKET_BYTES_MAX + 1024);
+    });
+    let answer = move |request: Request| service.answer(request.map(Body::new));
     let incoming = incoming
         .incoming()
         .map(|stream| stream.map(CorkedStream::new));
@@ -96,8 +93,10 @@ pub(super) async fn serve_peers(node: Arc<Node>, peers: Arc<Peers>, listener: Tc
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-        .add_service(service)
-        .serve_with_incoming(incoming)
+        .serve_with_incoming(
+            Routes::from(Router::new().fallback(answer)).prepare(),
+            incoming,
+        )
         .await;
     if let Err(error) = served {
         die(&format!("the server for other nodes stopped: {error}"));
@@ -143,23 +142,12 @@ pub(super) async fn serve_clients(
         node.connection_metrics.of("client"),
     )
     .encrypted(node.security.tls(), ClientCertPolicy::Clients)
-    .under(overload)
-    .incoming()
-    .map(|stream| stream.map(CorkedStream::of_client));
+    .under(overload);
     let mut services = vec![CHAT, BACKEND, MODERATION];
-    let mut routes = routes();
-    routes.add_service(node.gateway.service());
-    routes.add_service(node.gateway.backend_service());
-    routes.add_service(node.gateway.moderation_service());
     if node.config.listen.admin.is_none() {
         services.push(ADMIN);
-        routes.add_service(admin(&node, AdminTransport::Connection));
     }
-    add_common(&node, &mut routes, &services);
-    client_server()
-        .serve_with_incoming(guarded(&node, routes), incoming)
-        .await?;
-    Ok(())
+    Ok(serve_grpc(&node, incoming, &services).await?)
 }
 
 /// Serves browsers. Their connections count towards the limit for client connections.
@@ -178,8 +166,8 @@ async fn serve_pages(node: Arc<Node>, listener: TcpListener, connections: Arc<Co
     .under(Some(gateway.overload()));
     let is_open = node.security.tls().is_none();
     let origins = Origins::new(&node.config.web.origins, is_open);
-    let services = gateway.web_services();
-    if let Err(error) = web::serve(listener, services, origins, node.ready.subscribe()).await {
+    if let Err(error) = web::serve(listener, gateway.clone(), origins, node.ready.subscribe()).await
+    {
         die(&format!("the server for browsers stopped: {error}"));
     }
 }
@@ -194,15 +182,8 @@ pub(super) async fn serve_operators(node: Arc<Node>, listener: TcpListener) {
         },
         node.connection_metrics.of("admin"),
     )
-    .encrypted(node.security.tls(), ClientCertPolicy::Operators)
-    .incoming();
-    let mut routes = routes();
-    routes.add_service(admin(&node, AdminTransport::Connection));
-    add_common(&node, &mut routes, &[ADMIN]);
-    let served = client_server()
-        .serve_with_incoming(guarded(&node, routes), incoming)
-        .await;
-    if let Err(error) = served {
+    .encrypted(node.security.tls(), ClientCertPolicy::Operators);
+    if let Err(error) = serve_grpc(&node, incoming, &[ADMIN]).await {
         die(&format!("the server for operators stopped: {error}"));
     }
 }
@@ -220,10 +201,9 @@ pub(super) async fn serve_console(node: Arc<Node>, listener: TcpListener) {
         node.connection_metrics.of("console"),
     )
     .encrypted(security.tls(), ClientCertPolicy::Pages);
-    let polled = node.admin_service().for_polling();
     let admin = AdminServices {
-        changes: admin(&node, AdminTransport::Connection),
-        reads: guarded_admin(&node, polled, AdminTransport::Connection),
+        changes: Arc::new(node.admin_service()),
+        reads: Arc::new(node.admin_service().for_polling()),
     };
     let node_id = node.cluster().me().0;
     let console = Console::new(config, node_id, security, node.gateway.clone(), admin);
@@ -233,9 +213,9 @@ pub(super) async fn serve_console(node: Arc<Node>, listener: TcpListener) {
 /// Serves the socket in the data directory. A process that may open it can read the data as well,
 /// so it needs no credential.
 pub(super) async fn serve_local(node: Arc<Node>, listener: UnixListener) {
+    let routes = routes(&node, &[ADMIN]).layer(Extension(Caller::Local));
     let served = Server::builder()
-        .add_service(admin(&node, AdminTransport::Socket))
-        .serve_with_incoming(UnixListenerStream::new(listener))
+        .serve_with_incoming(Routes::from(routes), UnixListenerStream::new(listener))
         .await;
     if let Err(error) = served {
         die(&format!("the server for the local socket stopped: {error}"));
@@ -253,37 +233,41 @@ impl Node {
     }
 }
 
-fn admin(node: &Arc<Node>, transport: AdminTransport) -> GuardedAdmin {
-    guarded_admin(node, node.admin_service(), transport)
-}
-
-fn guarded_admin(node: &Node, service: AdminService, transport: AdminTransport) -> GuardedAdmin {
-    let admin = AdminServer::new(service);
-    let admin = ErrorDetailsService(admin.max_decoding_message_size(REQUEST_BYTES_MAX));
-    let audit = node.gateway.audit().clone();
-    GuardedAdmin::new(admin, node.security.clone(), audit, transport)
-}
-
-/// The gRPC server for clients and operators.
-fn client_server() -> Server {
+/// Serves these services to clients or operators. Both ports have the same type of connection, so
+/// that the HTTP/2 server is compiled once for them.
+async fn serve_grpc(
+    node: &Arc<Node>,
+    listener: GuardedListener,
+    services: &[&'static str],
+) -> Result<(), tonic::transport::Error> {
+    let incoming = listener
+        .incoming()
+        .map(|stream| stream.map(CorkedStream::of_client));
+    let mut routes = RoutesBuilder::from(routes(node, services));
+    add_common(node, &mut routes, services);
+    let guarded = Guard::new(
+        node.gateway.admission(),
+        PortKind::Grpc,
+        routes.routes().prepare(),
+    );
     Server::builder()
         .max_concurrent_streams(Some(STREAMS_PER_CONNECTION_MAX))
         .initial_stream_window_size(CLIENT_STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CLIENT_CONNECTION_WINDOW_BYTES)
         .http2_keepalive_interval(Some(CLIENT_KEEPALIVE))
+        .serve_with_incoming(guarded, incoming)
+        .await
 }
 
-fn guarded(node: &Node, routes: RoutesBuilder) -> Guard<Routes> {
-    Guard::new(
-        node.gateway.admission(),
-        PortKind::Grpc,
-        routes.routes().prepare(),
-    )
-}
-
-/// Routes that answer calls of unknown services with a reason.
-fn routes() -> RoutesBuilder {
-    axum::Router::new().fallback(async || unknown_call()).into()
+/// Passes the calls of these services to the dispatcher, and rejects others with a reason.
+fn routes(node: &Arc<Node>, services: &[&str]) -> Router {
+    let dispatcher = Dispatcher::new(node.gateway.clone(), Some(Arc::new(node.admin_service())));
+    let mut routes =
+        Router::new().fallback(async || unknown_call().into_status().into_http::<Body>());
+    for service in services {
+        routes = routes.route_service(&format!("/{service}/{{*method}}"), dispatcher.clone());
+    }
+    routes
 }
 
 /// Adds the health service for all callers, and server reflection for authenticated ones.

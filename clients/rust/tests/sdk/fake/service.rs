@@ -1,24 +1,29 @@
 //! The `Chat` service of a node.
 
 use std::collections::HashMap;
-use std::pin::Pin;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll};
 
 use carillon_client::proto as v1;
+use carillon_proto::codec::ProtoCodec;
 use carillon_proto::{ERROR_DOMAIN, HISTORY_GENERATION_METADATA_KEY, USER_METADATA_KEY};
-use futures_util::Stream;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::body::Body;
+use tonic::server::Grpc;
 use tonic::{Code, Request, Response, Status, Streaming};
 use tonic_types::{ErrorDetails, StatusExt};
-use v1::chat_server::Chat;
+use tower_service::Service;
 use v1::client_frame::Frame as FromClient;
 use v1::server_frame::Frame as ToClient;
 
 use super::{HEARTBEAT_MS, OpenStream, State, reject, reject_with, server_frame, take};
 
+#[derive(Clone)]
 pub(super) struct FakeNode {
     pub(super) node: usize,
     pub(super) state: Arc<Mutex<State>>,
@@ -61,41 +66,70 @@ impl FakeNode {
 }
 
 type RpcResult<T> = Result<Response<T>, Status>;
-type BoxStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type Frames = UnboundedReceiverStream<Result<v1::ServerFrame, Status>>;
 
-/// Implements `Chat` with the trait `Calls`, which has a default for each unary call.
-macro_rules! chat_with_defaults {
-    (unary { $($name:ident($request:ty) -> $response:ty;)* } server_streaming {}) => {
-        trait Calls {
-            $(async fn $name(&self, _: Request<$request>) -> RpcResult<$response> {
-                Err(reject(Code::Unimplemented, "UNUSED_CALL"))
-            })*
-        }
+/// A function as the handler of one call.
+struct Handler<F>(F);
 
-        #[tonic::async_trait]
-        impl Chat for FakeNode {
-            type ConnectStream = BoxStream<v1::ServerFrame>;
+impl<R, T, F, A> Service<R> for Handler<F>
+where
+    F: FnMut(R) -> A,
+    A: Future<Output = RpcResult<T>>,
+{
+    type Response = Response<T>;
+    type Error = Status;
+    type Future = A;
 
-            async fn connect(
-                &self,
-                request: Request<Streaming<v1::ClientFrame>>,
-            ) -> RpcResult<Self::ConnectStream> {
-                self.open_stream(request).await
-            }
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        Poll::Ready(Ok(()))
+    }
 
-            $(async fn $name(&self, request: Request<$request>) -> RpcResult<$response> {
-                Calls::$name(self, request).await
-            })*
-        }
-    };
+    fn call(&mut self, request: R) -> A {
+        self.0(request)
+    }
 }
-carillon_proto::chat_methods!(chat_with_defaults);
+
+impl Service<http::Request<Body>> for FakeNode {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, call: http::Request<Body>) -> Self::Future {
+        let node = self.clone();
+        macro_rules! serve {
+            ($kind:ident, $method:ident) => {{
+                let handler = Handler(move |request| {
+                    let node = node.clone();
+                    async move { node.$method(request).await }
+                });
+                Box::pin(
+                    async move { Ok(Grpc::new(ProtoCodec::default()).$kind(handler, call).await) },
+                )
+            }};
+        }
+        match call.uri().path().trim_start_matches("/carillon.v1.Chat/") {
+            "Connect" => serve!(streaming, open_stream),
+            "SendMessage" => serve!(unary, send_message),
+            "ListMessages" => serve!(unary, list_messages),
+            "Sync" => serve!(unary, sync),
+            "CreateConversation" => serve!(unary, create_conversation),
+            "AddMembers" => serve!(unary, add_members),
+            "ListMembers" => serve!(unary, list_members),
+            "DeleteMessage" => serve!(unary, delete_message),
+            "ListEdits" => serve!(unary, list_edits),
+            "ListConversations" => serve!(unary, list_conversations),
+            "MarkRead" => serve!(unary, mark_read),
+            _ => Box::pin(async { Ok(reject(Code::Unimplemented, "UNUSED_CALL").into_http()) }),
+        }
+    }
+}
 
 impl FakeNode {
-    async fn open_stream(
-        &self,
-        request: Request<Streaming<v1::ClientFrame>>,
-    ) -> RpcResult<BoxStream<v1::ServerFrame>> {
+    async fn open_stream(&self, request: Request<Streaming<v1::ClientFrame>>) -> RpcResult<Frames> {
         self.check_up()?;
         let mut inbound = request.into_inner();
         let (frames, outbound) = mpsc::unbounded_channel();
@@ -187,13 +221,9 @@ impl FakeNode {
                 state.sessions.retain(|s| !s.frames.same_channel(&frames));
             }
         });
-        Ok(Response::new(Box::pin(UnboundedReceiverStream::new(
-            outbound,
-        ))))
+        Ok(Response::new(Frames::new(outbound)))
     }
-}
 
-impl Calls for FakeNode {
     async fn send_message(
         &self,
         request: Request<v1::SendMessageRequest>,

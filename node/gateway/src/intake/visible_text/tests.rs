@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use carillon_proto::json::{CONTRACT, descriptor};
-use carillon_proto::v1;
 use prost_reflect::{Kind, MessageDescriptor};
 
 use super::*;
@@ -110,7 +109,7 @@ fn add_fields(message: &MessageDescriptor, all: &mut BTreeMap<String, FieldDescr
 }
 
 fn requests() -> Vec<MessageDescriptor> {
-    let chat = CONTRACT.get_service_by_name(v1::chat_server::SERVICE_NAME);
+    let chat = CONTRACT.get_service_by_name(carillon_proto::methods::CHAT);
     let chat = chat.expect("a service of the contract");
     chat.methods().map(|method| method.input()).collect()
 }

@@ -1,0 +1,106 @@
+//! Passes gRPC calls to the [`Dispatcher`], and guards the services of libraries.
+
+use std::convert::Infallible;
+use std::future::ready;
+use std::sync::{Arc, LazyLock};
+use std::task::{Context, Poll};
+
+use carillon_base::rpc::Answer;
+use carillon_base::security::Security;
+use carillon_proto::methods::Method;
+use futures_util::future::BoxFuture;
+use http::{Request, Response};
+use tonic::Status;
+use tonic::body::Body;
+use tonic::server::NamedService;
+use tower_service::Service;
+
+use crate::admission::guard;
+use crate::connect::connect;
+use crate::intake::request_size::{check_uncompressed, read_message};
+use crate::service::{Dispatcher, RequestMessage, is_connect, timeout};
+
+impl<B> Service<Request<B>> for Dispatcher
+where
+    B: http_body::Body<Data = bytes::Bytes> + Send + 'static,
+    B::Error: Into<axum::BoxError>,
+{
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = Responding;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<B>) -> Responding {
+        self.answer_grpc(request.map(Body::new))
+    }
+}
+
+type Responding = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+
+impl Dispatcher {
+    fn answer_grpc(&self, request: Request<Body>) -> Responding {
+        let (parts, body) = request.into_parts();
+        let mut head = Request::from_parts(parts, ());
+        let method = Method::at(head.uri().path());
+        if is_connect(method) {
+            let response = match self.admit_chat(method, &mut head) {
+                Ok((caller, _)) => connect(&self.gateway.streams, caller, head.map(|()| body)),
+                Err(status) => status.into_http(),
+            };
+            return Box::pin(ready(Ok(response)));
+        }
+        let message: RequestMessage = match check_uncompressed(head.headers()) {
+            Ok(()) => Box::pin(read_message(body)),
+            Err(status) => Box::pin(ready(Err(status))),
+        };
+        let timeout = timeout(head.headers());
+        let call = self.dispatch(method, head, timeout, message);
+        Box::pin(async { Ok(call.await.map_or_else(Status::into_http, Answer::into_http)) })
+    }
+}
+
+/// A service that is open to every authenticated caller. The first call creates it, so it must always
+/// be ready.
+#[derive(Clone)]
+pub struct AuthenticatedService<S> {
+    inner: Arc<LazyLock<S, Box<dyn FnOnce() -> S + Send>>>,
+    security: Arc<Security>,
+}
+
+impl<S> AuthenticatedService<S> {
+    /// Wraps the service that `create` returns.
+    pub fn new(create: impl FnOnce() -> S + Send + 'static, security: Arc<Security>) -> Self {
+        Self {
+            inner: Arc::new(LazyLock::new(Box::new(create))),
+            security,
+        }
+    }
+}
+
+impl<S: NamedService> NamedService for AuthenticatedService<S> {
+    const NAME: &'static str = S::NAME;
+}
+
+impl<S> Service<Request<Body>> for AuthenticatedService<S>
+where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone,
+    S::Future: Send + 'static,
+{
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = Responding;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        match guard::caller(&self.security, &request) {
+            Ok(_) => Box::pin(S::clone(&self.inner).call(request)),
+            Err(failure) => Box::pin(ready(Ok(failure.into_status().into_http()))),
+        }
+    }
+}
