@@ -11,6 +11,7 @@ use carillon_backup::{
 use carillon_base::clock;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::objects::UPLOAD_BYTES_PER_S;
+use carillon_base::task;
 use carillon_cold::worker::referred_to;
 use carillon_config::address;
 use carillon_core::offloading::SegmentId;
@@ -138,7 +139,7 @@ impl AdminService {
             is_automatic: false,
         };
         let (answers, receiver) = mpsc::channel(ANSWERS_AHEAD);
-        tokio::spawn(created(
+        task::spawn(created(
             self.jobs.clone(),
             self.node.clone(),
             backup_store,
@@ -191,7 +192,7 @@ impl AdminService {
             Failure::new(Reason::BackupNotFound, text).into_status()
         })?;
         let (answers, receiver) = mpsc::channel(ANSWERS_AHEAD);
-        tokio::spawn(async move {
+        task::spawn(async move {
             let mut problems = Vec::new();
             let report = &mut |files, files_total, problem: Option<String>| {
                 problems.extend(problem);
@@ -231,7 +232,7 @@ impl AdminService {
         let deadline = Instant::now() + COUNT_LIMIT;
         let needed = referred_to(&self.jobs.router, deadline).await?;
         let (answers, receiver) = mpsc::channel(ANSWERS_AHEAD);
-        tokio::spawn(async move {
+        task::spawn(async move {
             let mut now = RepairSegmentsResponse {
                 segments_total: needed.len() as u64,
                 ..RepairSegmentsResponse::default()

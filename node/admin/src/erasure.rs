@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use carillon_base::clock::now;
 use carillon_base::error::{Failure, Reason};
+use carillon_base::task;
 use carillon_control::map::{MetaState, NodeState};
 use carillon_core::command::{
     EraseConsentRecords, EraseFromReport, EraseMessage, EraseTexts, RoutedCommand,
@@ -104,7 +105,7 @@ impl AdminService {
             skips_compaction: request.skip_compaction,
         };
         let (answers, receiver) = mpsc::channel(ANSWERS_AHEAD);
-        tokio::spawn(async move {
+        task::spawn(async move {
             let done = tokio::select! {
                 done = erasure.run(&answers), if !follows_source => done,
                 done = erasure.run_on_standby(&answers), if follows_source => done,

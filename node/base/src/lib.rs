@@ -14,7 +14,7 @@
 //!   [`concealment`]: system messages for readers who may not see the members.
 //! - [`http`](crate::http): binds ports. [`listen`]: accepts connections. [`connections`]: limits
 //!   their number. `credit`: limits floods on them. [`cork`]: batches their writes.
-//! - [`rpc`]: the handlers of gRPC methods.
+//! - [`rpc`]: the handlers of gRPC methods. [`task`]: starts tasks.
 //! - [`security`]: certificates, tokens and API keys.
 //! - [`disk`]: disk space. [`files`]: the limit of open files. [`memory`]: the memory limit.
 //!   [`objects`]: access to object stores. [`damage`]: data that a node must not use.
@@ -52,6 +52,7 @@ pub mod rpc;
 pub mod security;
 mod shareable;
 pub mod stderr;
+pub mod task;
 pub mod time_zones;
 pub mod trace;
 

@@ -23,6 +23,7 @@ use bytes::Bytes;
 use carillon_base::clock;
 use carillon_base::grid;
 use carillon_base::leader_epoch::LeaderEpoch;
+use carillon_base::task;
 use carillon_core::ids::NodeId;
 use carillon_proto::backoff::Backoff;
 use carillon_raft::{GroupRegistry, Link, LinkEpoch, Links, OutStream, next_frame, run_link};
@@ -147,7 +148,7 @@ impl Peers {
         let raft = self.links.link(peer);
         if self.cluster.me() < peer {
             for (kind, link) in [(LinkKind::Raft, raft), (LinkKind::Relay, relay)] {
-                tokio::spawn(self.clone().dial(kind, link));
+                task::spawn(self.clone().dial(kind, link));
             }
         }
     }
@@ -248,7 +249,7 @@ impl Peers {
         }
         self.close(kind, &link, epoch);
         if kind == LinkKind::Raft {
-            tokio::spawn(self.clone().campaign_for_dead_peer(peer));
+            task::spawn(self.clone().campaign_for_dead_peer(peer));
         }
         tracing::info!(peer = peer.0, ?kind, "peer link down");
     }
@@ -432,7 +433,7 @@ impl Peers {
                 continue;
             }
             let turn = self.turn(&replica, peer);
-            tokio::spawn(async move {
+            task::spawn(async move {
                 tokio::time::sleep(ELECTION_TURN * turn).await;
                 if replica.leader().is_some_and(|route| route.node == peer) {
                     match replica.group().force_election(peer).await {

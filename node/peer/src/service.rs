@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use carillon_backup::{BackupContext, copy_source_file, take_part};
 use carillon_base::rpc::{self, Answer};
+use carillon_base::task;
 use carillon_base::{clock, handlers, recent_errors};
 use carillon_control::map::{
     JoinNode, JoinToken, Merge, MergeStep, MetaCommandError, NodeInfo, NodeJoined,
@@ -206,7 +207,7 @@ impl PeerService {
             LinkKind::Relay => self.peers.accept_relay(&link),
         };
         let inbound = peers.inbound(node, boot_id, messages(request));
-        tokio::spawn(peers.clone().serve(kind, link, out.epoch(), inbound));
+        task::spawn(peers.clone().serve(kind, link, out.epoch(), inbound));
         // Packets are encoded directly into the send buffer.
         let encoder = ProtoCodec::<Packet, Packet>::default().encoder();
         let response = rpc::respond(encoder, peers.outbound(kind, out).map(Ok).boxed());
@@ -265,7 +266,7 @@ impl PeerService {
     fn backup(&self, from: NodeId, commands: Streaming<BackupCommand>) -> Answer {
         let (events, receiver) = mpsc::channel(1);
         let jobs = self.jobs.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             if let Err(error) = take_part(jobs, commands, events.clone()).await {
                 let text = format!("{error:#}");
                 tracing::info!(peer = from.0, error = text, "cannot take part in backup");

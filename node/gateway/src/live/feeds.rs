@@ -16,6 +16,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use carillon_base::error::Failure;
+use carillon_base::task;
 use carillon_core::{Slot, UserId};
 use carillon_proto::v1;
 use carillon_proto::v1::server_frame::Frame;
@@ -150,7 +151,7 @@ impl Live {
         let watch = watch.get_or_insert_with(|| {
             let started = FeedWatch::new(user);
             let session = Arc::downgrade(session);
-            tokio::spawn(self.clone().report_feed(session, started.clone()));
+            task::spawn(self.clone().report_feed(session, started.clone()));
             started
         });
         if watch.is_on.swap(is_on, Ordering::AcqRel) != is_on {

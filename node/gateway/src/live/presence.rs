@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use carillon_base::task;
 use carillon_core::{ShardId, Slot, UserId};
 use carillon_proto::v1;
 use carillon_proto::v1::server_frame::Frame;
@@ -202,7 +203,7 @@ impl Live {
                     has_ended: AtomicBool::new(false),
                 });
                 let session = Arc::downgrade(session);
-                tokio::spawn(self.clone().report_presence(session, started.clone()));
+                task::spawn(self.clone().report_presence(session, started.clone()));
                 new.insert(started)
             }
         };
@@ -294,7 +295,7 @@ impl Live {
     /// offline. They are also marked when this node has subscribed there.
     pub(super) fn refresh_watches(&self, shard: ShardId) {
         let (router, watches) = (self.shards.router.clone(), self.watches.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             tokio::time::sleep(LEADER_SETTLE_TIME).await;
             let is_there = |slot| router.shard_of(slot) == shard;
             for user in watches.users_of(is_there) {

@@ -21,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use carillon_base::task;
 use carillon_core::{ConversationId, NodeId, ShardId, Slot, UserId};
 use carillon_proto::backoff::Backoff;
 use carillon_routing::query::{self, Topic, TopicRequest, TopicState, Topics};
@@ -343,7 +344,7 @@ impl Subscriptions {
             delayed.insert(broadcast) && delayed.len() == 1
         };
         if is_first && let Some(myself) = self.myself.upgrade() {
-            tokio::spawn(async move {
+            task::spawn(async move {
                 tokio::time::sleep(PARTICIPANTS_DELAY).await;
                 let delayed = std::mem::take(&mut *myself.delayed.lock());
                 for id in delayed {
@@ -364,7 +365,7 @@ impl Subscriptions {
         pending.topics.entry(topic).or_default().merge(change);
         drop(tasks);
         if idle && let Some(myself) = self.myself.upgrade() {
-            tokio::spawn(myself.run(task));
+            task::spawn(myself.run(task));
         }
     }
 

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
 use carillon_base::error::Reason;
+use carillon_base::task;
 use carillon_core::{ConversationId, UserId};
 use carillon_proto::v1::{self, server_frame::Frame};
 use carillon_routing::pushes::FeedTopic;
@@ -45,7 +46,7 @@ impl Live {
             let kept = before.as_mut().and_then(|before| before.0.remove(&team));
             let watch = kept.filter(|watch| !watch.has_ended()).unwrap_or_else(|| {
                 let (session, watch) = (Arc::downgrade(session), FeedWatch::new(user));
-                tokio::spawn(
+                task::spawn(
                     self.clone()
                         .report_queue(session, watch.clone(), team.clone()),
                 );

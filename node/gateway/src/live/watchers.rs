@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use carillon_base::limits::UNCROWDED_WATCHERS_MAX;
+use carillon_base::task;
 use carillon_core::annotations::Revision;
 use carillon_core::ids::Slot;
 use carillon_core::{ConversationId, UserId};
@@ -298,7 +299,7 @@ impl Watchers {
     ) {
         conversation.revision = conversation.revision.max(revision);
         if !std::mem::replace(&mut conversation.has_task, true) {
-            tokio::spawn(self.clone().run(id.clone()));
+            task::spawn(self.clone().run(id.clone()));
         }
     }
 

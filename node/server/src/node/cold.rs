@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_base::clock::now;
+use carillon_base::task;
 use carillon_cold::ColdTier;
 use carillon_cold::worker::{
     Offloader, OffloaderContext, SegmentCollector, find_damaged_segments, find_missing_segments,
@@ -31,11 +32,11 @@ impl Node {
             store: self.store.clone(),
             webhooks_enabled: self.services.batch_context().webhooks.entries,
         };
-        tokio::spawn(Offloader::new(cold.clone(), context).run());
-        tokio::spawn(watch_cold_tier(cold.clone(), self.services.router.clone()));
-        tokio::spawn(self.clone().scrub_segments(cold.clone()));
+        task::spawn(Offloader::new(cold.clone(), context).run());
+        task::spawn(watch_cold_tier(cold.clone(), self.services.router.clone()));
+        task::spawn(self.clone().scrub_segments(cold.clone()));
         let collector = SegmentCollector::new(cold, self.services.router.clone());
-        tokio::spawn(self.clone().collect_segments(collector));
+        task::spawn(self.clone().collect_segments(collector));
     }
 
     async fn scrub_segments(self: Arc<Self>, cold: Arc<ColdTier>) {

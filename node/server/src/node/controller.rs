@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use carillon_admin::{plan_placement, remaining_work};
 use carillon_base::clock;
 use carillon_base::grid;
+use carillon_base::task;
 use carillon_control::controller::{
     ClusterObservation, DrainStep, FollowerObservation, Loads, MetaGroupObservation,
     NodeObservation, ShardObservation, Step, drain_status, drain_violations, plan,
@@ -261,8 +262,7 @@ impl Node {
         let meta = self.cluster().meta();
         let observed = self.observe(&meta, &meta_group).await;
         // A dry run calls the solver several times.
-        let planned =
-            tokio::task::spawn_blocking(move || plan_placement(&meta, &observed, request));
+        let planned = task::run_blocking(move || plan_placement(&meta, &observed, request));
         planned.await.ok()
     }
 

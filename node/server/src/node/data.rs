@@ -14,6 +14,7 @@ use anyhow::Context as _;
 use carillon_base::damage::Damage;
 use carillon_base::exit::{die, die_damaged};
 use carillon_base::grid;
+use carillon_base::task;
 use carillon_config::Config;
 use carillon_log::{LogEngine, LogError};
 use carillon_raft::GroupError;
@@ -117,7 +118,7 @@ pub(super) async fn exit_when_deleted(data_dir: PathBuf) {
         grid::sleep(DELETION_CHECK_INTERVAL).await;
         let files = files.clone();
         // A disk that hangs blocks only a thread of its own.
-        let checked = tokio::task::spawn_blocking(move || {
+        let checked = task::run_blocking(move || {
             let is_deleted = |file: &&PathBuf| matches!(file.try_exists(), Ok(false));
             if let Some(file) = files.iter().find(is_deleted) {
                 die(&format!(

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use carillon_base::recent_errors;
+use carillon_base::task;
 use carillon_control::map::META_SHARD;
 use carillon_core::ids::SLOTS;
 use carillon_proto::internal::{EraseFromDiskRequest, EraseFromDiskResponse};
 use carillon_raft::Retention;
 use carillon_shard::Replica;
 use carillon_shard::flush::LogRetention as _;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::node::Node;
@@ -57,7 +57,7 @@ impl Node {
             self.rewrite_log(&replicas).await?;
             self.rewrite_state().await?;
             if let Some(cold) = self.services.cold.clone() {
-                let cleared = spawn_blocking(move || cold.clear_disk_cache()).await?;
+                let cleared = task::run_blocking(move || cold.clear_disk_cache()).await?;
                 cleared.context("cannot empty the disk cache of the cold tier")?;
             }
         }
@@ -119,7 +119,7 @@ impl Node {
             );
         }
         let log = self.log.clone();
-        Ok(spawn_blocking(move || log.rewrite_all()).await??)
+        Ok(task::run_blocking(move || log.rewrite_all()).await??)
     }
 
     /// Compacts all table files. The state must be flushed.
@@ -133,7 +133,7 @@ impl Node {
         let slots = SLOTS.div_ceil(u16::try_from(steps).unwrap_or(SLOTS));
         for first in (0..SLOTS).step_by(slots.into()) {
             let store = self.store.clone();
-            let is_done = spawn_blocking(move || store.rewrite(first, first + slots)).await??;
+            let is_done = task::run_blocking(move || store.rewrite(first, first + slots)).await??;
             ensure!(is_done, DISK_FULL);
         }
         Ok(())

@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use carillon_base::damage::Damage;
 use carillon_base::grid;
+use carillon_base::task;
 use carillon_codec::{Decode, Encode, Record};
 use carillon_core::TimestampMs;
 use carillon_core::ids::ShardId;
 use carillon_core::offloading::SegmentId;
 use carillon_proto::admin::ReplicaChecksum;
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::node::Node;
@@ -120,7 +120,7 @@ impl Node {
                 continue;
             }
             let data = self.config.data_dir.clone();
-            match spawn_blocking(move || findings.save(&data).map(|()| findings)).await {
+            match task::run_blocking(move || findings.save(&data).map(|()| findings)).await {
                 Ok(Ok(findings)) => saved = findings,
                 Ok(Err(error)) => {
                     tracing::warn!(%error, "cannot save the findings of the scrub; will retry");

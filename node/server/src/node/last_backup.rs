@@ -4,10 +4,10 @@
 //! Owner of the state: a record of the node in its state store. The status uses a copy in memory,
 //! because it must not wait for a disk.
 
+use carillon_base::task;
 use carillon_proto::internal::BackupLocation;
 use carillon_store::Store;
 use prost::Message as _;
-use tokio::task::spawn_blocking;
 
 use crate::node::Node;
 
@@ -23,6 +23,6 @@ impl Node {
     pub(super) async fn record_backup(&self, location: BackupLocation) -> anyhow::Result<()> {
         let (store, record) = (self.store.clone(), location.encode_to_vec());
         *self.last_backup.lock() = Some(location);
-        Ok(spawn_blocking(move || store.meta_put(RECORD_KEY, &record)).await??)
+        Ok(task::run_blocking(move || store.meta_put(RECORD_KEY, &record)).await??)
     }
 }

@@ -6,6 +6,7 @@
 //! merged shard is deleted only after the merge is durable.
 
 use anyhow::Context as _;
+use carillon_base::task;
 use carillon_control::map::Merge;
 use carillon_core::ids::ShardId;
 use carillon_core::merge::MergeId;
@@ -38,7 +39,7 @@ impl Node {
             return Err(MergeStepError::NotReady);
         }
         let flusher = self.flusher.clone();
-        let flushed = tokio::task::spawn_blocking(move || flusher.flush_now()).await;
+        let flushed = task::run_blocking(move || flusher.flush_now()).await;
         match flushed {
             Ok(Ok(())) => {}
             Ok(Err(error)) => {
@@ -131,7 +132,7 @@ impl Node {
             replica.retire().await;
         }
         let flusher = self.flusher.clone();
-        tokio::task::spawn_blocking(move || flusher.flush_now()).await??;
+        task::run_blocking(move || flusher.flush_now()).await??;
         failpoint::hit("node.merge.durable");
         Ok(())
     }

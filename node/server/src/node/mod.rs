@@ -54,6 +54,7 @@ use carillon_base::http::bind;
 use carillon_base::metrics::{ConnectionMetrics, NodeMetrics, ScrubMetrics, registry};
 use carillon_base::overload::OverloadMonitor;
 use carillon_base::security::Security;
+use carillon_base::task;
 use carillon_base::trace::Tracer;
 use carillon_cold::ColdTier;
 use carillon_config::reserve::Reserve;
@@ -316,9 +317,9 @@ async fn run_until(
         relay_changes: Mutex::new(()),
     });
     node.spawn_background();
-    tokio::spawn(serve_peers(node.clone(), peers.clone(), peer_listener));
-    tokio::spawn(http::serve(http_listener, node.clone()));
-    tokio::spawn(http::serve_probe_socket(probe_listener, node.clone()));
+    task::spawn(serve_peers(node.clone(), peers.clone(), peer_listener));
+    task::spawn(http::serve(http_listener, node.clone()));
+    task::spawn(http::serve_probe_socket(probe_listener, node.clone()));
     tokio::select! {
         joined = node.identity.wait_for_cluster(&node.config) => match joined {
             Err(error) if error.is_damage() => data::die_of(&error.into()),
@@ -332,45 +333,45 @@ async fn run_until(
     if let Err(error) = node.start_meta().await {
         data::die_of(&error);
     }
-    tokio::spawn(peers.clone().watch_nodes());
-    tokio::spawn(peers.clone().find_moved_nodes());
-    tokio::spawn(peers.clone().compare_clocks());
-    tokio::spawn(peers.clone().measure_round_trips());
-    tokio::spawn(node.clone().record_history());
-    tokio::spawn(node.clone().run_meta_group());
-    tokio::spawn(node.clone().watch_shard_map());
-    tokio::spawn(node.clone().run_rerouting());
-    tokio::spawn(node.clone().restore_preferred_leaders());
-    tokio::spawn(node.clone().transfer_leaders_on_disk_pressure());
-    tokio::spawn(node.clone().transfer_leaders_on_partial_partition());
-    tokio::spawn(node.clone().transfer_leaders_on_clock_skew());
-    tokio::spawn(node.clone().run_controller());
-    tokio::spawn(node.clone().drain_clients());
-    tokio::spawn(node.clone().collect_media());
-    tokio::spawn(node.clone().rebuild_file_references());
-    tokio::spawn(node.clone().run_scrub());
-    tokio::spawn(node.clone().save_findings());
-    tokio::spawn(node.clone().compare_replicas());
-    tokio::spawn(node.clone().watch_progress());
-    tokio::spawn(node.clone().export_problems());
-    tokio::spawn(node.clone().record_rewinds());
-    tokio::spawn(node.clone().exit_when_revoked());
+    task::spawn(peers.clone().watch_nodes());
+    task::spawn(peers.clone().find_moved_nodes());
+    task::spawn(peers.clone().compare_clocks());
+    task::spawn(peers.clone().measure_round_trips());
+    task::spawn(node.clone().record_history());
+    task::spawn(node.clone().run_meta_group());
+    task::spawn(node.clone().watch_shard_map());
+    task::spawn(node.clone().run_rerouting());
+    task::spawn(node.clone().restore_preferred_leaders());
+    task::spawn(node.clone().transfer_leaders_on_disk_pressure());
+    task::spawn(node.clone().transfer_leaders_on_partial_partition());
+    task::spawn(node.clone().transfer_leaders_on_clock_skew());
+    task::spawn(node.clone().run_controller());
+    task::spawn(node.clone().drain_clients());
+    task::spawn(node.clone().collect_media());
+    task::spawn(node.clone().rebuild_file_references());
+    task::spawn(node.clone().run_scrub());
+    task::spawn(node.clone().save_findings());
+    task::spawn(node.clone().compare_replicas());
+    task::spawn(node.clone().watch_progress());
+    task::spawn(node.clone().export_problems());
+    task::spawn(node.clone().record_rewinds());
+    task::spawn(node.clone().exit_when_revoked());
     node.spawn_cold_tier();
-    tokio::spawn(run_roles(node.job_context()));
+    task::spawn(run_roles(node.job_context()));
     if let Some(archive) = node.config.log_archive.clone() {
-        tokio::spawn(run_log_archiver(node.job_context(), archive));
+        task::spawn(run_log_archiver(node.job_context(), archive));
     }
     let local_listener = Socket::Admin.bind(&node.config.data_dir)?;
-    tokio::spawn(serve_local(node.clone(), local_listener));
+    task::spawn(serve_local(node.clone(), local_listener));
     if let Some(listener) = admin_listener {
-        tokio::spawn(serve_operators(node.clone(), listener));
+        task::spawn(serve_operators(node.clone(), listener));
     }
     if let Some(listener) = console_listener {
-        tokio::spawn(serve_console(node.clone(), listener));
+        task::spawn(serve_console(node.clone(), listener));
     }
     // Without a majority the node serves nevertheless: operators may use the client port.
     let _ = tokio::time::timeout(FIRST_COMPARISON_WAIT_MAX, clock::until_trusted()).await;
-    tokio::spawn(
+    task::spawn(
         node.gateway
             .clone()
             .redirect_streams(node.ready.subscribe()),
@@ -387,7 +388,7 @@ async fn run_until(
     node.shut_down().await;
     if let Some(tracer) = node.services.tracer.clone() {
         // This blocks for up to two seconds if the collector does not answer.
-        tokio::task::spawn_blocking(move || tracer.stop()).await?;
+        task::run_blocking(move || tracer.stop()).await?;
     }
     Socket::Admin.remove(&node.config.data_dir);
     Socket::Probe.remove(&node.config.data_dir);
@@ -631,26 +632,26 @@ impl Node {
     }
 
     fn spawn_background(self: &Arc<Self>) {
-        tokio::spawn(self.services.router.clone().run());
-        tokio::spawn(self.services.batcher.clone().run());
-        tokio::spawn(self.services.fanout.clone().run());
-        tokio::spawn(self.gateway.clone().run());
-        tokio::spawn(self.gateway.clone().disconnect_revoked());
-        tokio::spawn(self.gateway.audit().clone().run());
-        tokio::spawn(self.gateway.overload().clone().run());
-        tokio::spawn(self.disk_monitor.clone().run());
-        tokio::spawn(data::exit_when_deleted(self.config.data_dir.clone()));
-        tokio::spawn(self.security.clone().watch_files());
+        task::spawn(self.services.router.clone().run());
+        task::spawn(self.services.batcher.clone().run());
+        task::spawn(self.services.fanout.clone().run());
+        task::spawn(self.gateway.clone().run());
+        task::spawn(self.gateway.clone().disconnect_revoked());
+        task::spawn(self.gateway.audit().clone().run());
+        task::spawn(self.gateway.overload().clone().run());
+        task::spawn(self.disk_monitor.clone().run());
+        task::spawn(data::exit_when_deleted(self.config.data_dir.clone()));
+        task::spawn(self.security.clone().watch_files());
         self.key_fetchers.spawn();
         if let Some(providers) = self.providers.clone() {
-            tokio::spawn(providers.watch_files());
+            task::spawn(providers.watch_files());
         }
         if let Some(notifications) = self.notifications.clone() {
-            tokio::spawn(notifications.run());
+            task::spawn(notifications.run());
         }
         let store = self.flusher.store().clone();
-        tokio::spawn(flush::compact_within(self.disk_monitor.clone(), store));
-        tokio::spawn(flush::run(
+        task::spawn(flush::compact_within(self.disk_monitor.clone(), store));
+        task::spawn(flush::run(
             self.replicas().clone(),
             self.flusher.clone(),
             self.disk_monitor.clone(),
@@ -658,8 +659,8 @@ impl Node {
             self.config.log.clone(),
             self.archive.clone(),
         ));
-        tokio::spawn(self.clone().watch_ready());
-        tokio::spawn(self.clone().finish_voter_changes());
+        task::spawn(self.clone().watch_ready());
+        task::spawn(self.clone().finish_voter_changes());
     }
 }
 

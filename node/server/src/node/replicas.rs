@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use carillon_base::clock;
 use carillon_base::exit::die;
+use carillon_base::task;
 use carillon_control::map::{
     CreateCluster, JoinToken, META_SHARD, MetaState, MetaStateUpdated, NodeInfo, ShardDescriptor,
     TypedMetaCommand, UpdateNode, initial_map,
@@ -276,7 +277,7 @@ impl Node {
         replicas: Vec<(ShardId, LocalReplica)>,
     ) -> anyhow::Result<()> {
         let local = self.local.clone();
-        Ok(tokio::task::spawn_blocking(move || local.put(replicas)).await??)
+        Ok(task::run_blocking(move || local.put(replicas)).await??)
     }
 
     async fn start_shard(
@@ -358,7 +359,7 @@ impl Node {
             group.initialize(&voters).await?;
             return Ok(());
         }
-        tokio::spawn(async move {
+        task::spawn(async move {
             let mut leadership = group.leadership();
             let elected = leadership.wait_for(|leadership| leadership.leader.is_some());
             if tokio::time::timeout(INITIALIZE_FALLBACK, elected)
@@ -412,7 +413,7 @@ impl Node {
             state.clear()?;
             Ok(())
         };
-        let deleted = tokio::task::spawn_blocking(delete);
+        let deleted = task::run_blocking(delete);
         watched(shard, "its log and state", deleted).await??;
         self.flusher.expire();
         self.record(vec![(shard, state(LocalReplicaState::Gone))])
@@ -505,9 +506,9 @@ impl Node {
             machine_ended,
         );
         self.replicas().add(replica.clone());
-        tokio::spawn(replica.clone().run());
+        task::spawn(replica.clone().run());
         let node = self.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             let reason = replica.group().stopped().await;
             let ended = replica.is_retired() || replica.reader().is_merged();
             if !node.stopping.load(Ordering::Acquire) && !ended {

@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use carillon_backup::{RestoredState, fetch};
+use carillon_base::task;
 use carillon_control::map::{MetaState, RestoredFrom};
 use carillon_core::ids::ShardId;
 use carillon_core::merge::MergeState;
@@ -91,7 +92,7 @@ impl Node {
             state.install(&files, &applied, clock, slots, MergeState::default())?;
             Ok::<_, StoreError>(state)
         };
-        let state = tokio::task::spawn_blocking(install).await??;
+        let state = task::run_blocking(install).await??;
         failpoint::hit("restore.installed");
         if let Err(error) = tokio::fs::remove_dir_all(&directory).await {
             tracing::warn!(directory = %directory.display(), %error, "cannot delete downloaded backup files");

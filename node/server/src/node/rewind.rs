@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use carillon_base::clock;
 use carillon_base::grid;
+use carillon_base::task;
 use carillon_codec::Record as _;
 use carillon_control::map::{META_SHARD, RecordRewind};
 use carillon_core::ids::NodeId;
 use carillon_routing::identity::IdentityError;
 use carillon_store::{Store, StoreError};
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use crate::node::data::die_of;
@@ -46,7 +46,8 @@ impl Node {
     async fn store_rewind(&self, rewind: Option<RecordRewind>) -> anyhow::Result<()> {
         let record = rewind.as_ref().map(|rewind| rewind.encoded());
         let store = self.store.clone();
-        spawn_blocking(move || store.meta_put(RECORD_KEY, &record.unwrap_or_default())).await??;
+        task::run_blocking(move || store.meta_put(RECORD_KEY, &record.unwrap_or_default()))
+            .await??;
         self.rewind.send_replace(rewind);
         Ok(())
     }

@@ -12,10 +12,10 @@ use std::time::Duration;
 use carillon_admin::AdminService;
 use carillon_base::clock;
 use carillon_base::damage::Damage;
+use carillon_base::task;
 use carillon_core::ids::ShardId;
 use carillon_peer::shard_that_needs;
 use carillon_proto::admin::ReplicaChecksum;
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::node::Node;
@@ -77,14 +77,14 @@ impl Node {
         let mut rest = self.log.start_scrub().filter(|_| position.is_empty());
         while let Some(scrub) = rest {
             let log = self.log.clone();
-            rest = spawn_blocking(move || log.scrub(scrub, STEP_BYTES)).await??;
+            rest = task::run_blocking(move || log.scrub(scrub, STEP_BYTES)).await??;
             sleep(pause).await;
         }
         let mut next = Some(position);
         while let Some(from) = next {
             self.advance_pass(Pass::OwnData, from.clone());
             let store = self.store.clone();
-            next = spawn_blocking(move || store.scrub(&from, STEP_BYTES)).await??;
+            next = task::run_blocking(move || store.scrub(&from, STEP_BYTES)).await??;
             sleep(pause).await;
         }
         Ok(())
@@ -214,7 +214,7 @@ impl Node {
             return false;
         }
         let (damage, data) = (damage.clone(), self.config.data_dir.clone());
-        let written = spawn_blocking(move || damage.write(&data)).await;
+        let written = task::run_blocking(move || damage.write(&data)).await;
         if let Ok(Err(error)) = written {
             tracing::error!(%error, "cannot record the damage in the data directory; will retry");
             return false;

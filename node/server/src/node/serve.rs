@@ -14,6 +14,7 @@ use carillon_base::cork::CorkedStream;
 use carillon_base::exit::die;
 use carillon_base::listen::{GuardedListener, Protocol};
 use carillon_base::rpc::unknown_call;
+use carillon_base::task;
 use carillon_console::{AdminServices, Console};
 use carillon_gateway::guard::{Guard, PortKind, SMALL_REQUEST_BYTES_MAX};
 use carillon_gateway::web::{self, Origins};
@@ -131,7 +132,7 @@ pub(super) async fn serve_clients(
             .map_or(usize::MAX, |_| CLIENTS_ANONYMOUS_MAX),
     });
     if let Some(listener) = web {
-        tokio::spawn(serve_pages(node.clone(), listener, connections.clone()));
+        task::spawn(serve_pages(node.clone(), listener, connections.clone()));
     }
     let incoming = GuardedListener::new(
         listener,
@@ -274,7 +275,7 @@ fn routes(node: &Arc<Node>, services: &[&str]) -> Router {
 fn add_common(node: &Arc<Node>, routes: &mut RoutesBuilder, services: &[&'static str]) {
     const COMPILED: &str = "the descriptors are compiled in";
     let (reporter, health) = tonic_health::server::health_reporter();
-    tokio::spawn(report_health(node.clone(), reporter, services.to_vec()));
+    task::spawn(report_health(node.clone(), reporter, services.to_vec()));
     let reflection = || {
         let reflection = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(carillon_proto::FILE_DESCRIPTOR_SET)

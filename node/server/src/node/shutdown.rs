@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use carillon_base::task;
 use carillon_core::ids::NodeId;
 use carillon_peer::is_clock_skewed;
 use carillon_shard::Replica;
@@ -70,7 +71,7 @@ impl Node {
             replica.group().shutdown().await;
         }
         let (flusher, log) = (self.flusher.clone(), self.log.clone());
-        let flushed = tokio::task::spawn_blocking(move || -> anyhow::Result<()> {
+        let flushed = task::run_blocking(move || -> anyhow::Result<()> {
             flusher.flush_now()?;
             log.shutdown()?;
             Ok(())

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use carillon_base::task;
 use carillon_control::map::{META_SHARD, MetaState};
 use carillon_core::ids::{Epoch, ShardId, SlotRange};
 use carillon_raft::{AppliedRecord, Group};
@@ -33,7 +34,7 @@ impl Node {
     /// group's state on this node knows them.
     pub(super) async fn adopt(self: &Arc<Self>, meta: &MetaState) -> anyhow::Result<()> {
         let store = self.store.clone();
-        let shards = tokio::task::spawn_blocking(move || store.shards()).await??;
+        let shards = task::run_blocking(move || store.shards()).await??;
         let known = self.local.all();
         let mut adopted = Vec::new();
         for (shard, (slots, applied)) in shards {
@@ -90,7 +91,7 @@ impl Node {
         // The record and the new shard's log must not be ahead of the state. After a crash, the old shard
         // might replay its log with the reduced slots, or be deleted before it splits again.
         let flusher = self.flusher.clone();
-        tokio::task::spawn_blocking(move || flusher.flush_now()).await??;
+        task::run_blocking(move || flusher.flush_now()).await??;
         self.record(adopted).await?;
         carillon_log::failpoint::hit("node.split.adopted");
         Ok(())
@@ -101,7 +102,7 @@ impl Node {
         tracing::info!(shard = shard.0, "deleting orphaned shard state");
         let store = self.store.clone();
         let clear = move || store.shard(shard, slots)?.clear();
-        Ok(tokio::task::spawn_blocking(clear).await??)
+        Ok(task::run_blocking(clear).await??)
     }
 
     /// Starts elections in the new shard on the node that leads the old one, until a quorum has
@@ -112,7 +113,7 @@ impl Node {
             return;
         };
         let old = old.group().clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             let mut leadership = group.leadership();
             for _ in 0..CAMPAIGNS_MAX {
                 if let Err(error) = group.campaign().await {

@@ -15,10 +15,10 @@ use carillon_auth::issuers::{FETCH_INTERVAL_MIN, Issuer, RemoteKeys};
 use carillon_base::clock;
 use carillon_base::failing::FailureStreak;
 use carillon_base::security::Security;
+use carillon_base::task;
 use carillon_http::{HttpClient, check_discovered_url, trusted_cas};
 use carillon_metrics::{Counter, Family, Gauge, Registry, metrics};
 use carillon_proto::admin::{Problem, ProblemKind, Severity};
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
 /// The directory of the fetched keys, in the data directory.
@@ -107,9 +107,9 @@ impl KeyFetchers {
 
     /// Starts the tasks, which run until the node stops.
     pub fn spawn(&self) {
-        tokio::spawn(self.metrics.clone().watch_keys(self.security.clone()));
+        task::spawn(self.metrics.clone().watch_keys(self.security.clone()));
         for fetcher in &self.all {
-            tokio::spawn(fetcher.clone().run(self.security.clone()));
+            task::spawn(fetcher.clone().run(self.security.clone()));
         }
     }
 
@@ -189,7 +189,7 @@ impl KeyFetcher {
         discovered: &mut Discovered,
     ) -> anyhow::Result<()> {
         let fetcher = self.clone();
-        let client = spawn_blocking(move || client(&fetcher.remote)).await??;
+        let client = task::run_blocking(move || client(&fetcher.remote)).await??;
         let url = self.jwks_url(&client, discovered).await?;
         let began_at_s = u64::try_from(clock::now().0 / 1_000).unwrap_or(0);
         let text = client.get(&url).await?;
@@ -199,7 +199,7 @@ impl KeyFetcher {
             security.announce_change();
         }
         let fetcher = self.clone();
-        let stored = spawn_blocking(move || fetcher.store(&text)).await?;
+        let stored = task::run_blocking(move || fetcher.store(&text)).await?;
         stored.with_context(|| format!("cannot write {}", self.cache.display()))
     }
 

@@ -20,6 +20,7 @@ use bytes::Bytes;
 use carillon_base::clock::now;
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::CONTENT_BYTES_MAX;
+use carillon_base::task;
 use carillon_control::map::PublishFilters;
 use carillon_core::TimestampMs;
 use carillon_core::command::SaveFilters;
@@ -248,7 +249,7 @@ fn compile_change(change: &v1::UpdateFiltersRequest) -> Result<Matcher, Failure>
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Failure> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = task::run_blocking(work).await;
     done.map_err(|_| Failure::draining())?
 }
 
