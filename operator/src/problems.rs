@@ -4,7 +4,7 @@
 
 use carillon_crds::ImClusterStatus;
 use carillon_crds::cluster::{ProblemSeverity, ProblemStatus};
-use carillon_proto::admin as proto;
+use carillon_proto::{admin as proto, twin};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 /// Maximum number of problems in a status.
@@ -39,11 +39,10 @@ pub fn parse(mut answer: proto::ListProblemsResponse) -> Diagnosis {
     let problems = answer.problems.iter().take(PROBLEMS_MAX);
     let problems = problems.map(|problem| ProblemStatus {
         kind: problem.kind().name(),
-        severity: match problem.severity() {
-            proto::Severity::Info => ProblemSeverity::Info,
-            proto::Severity::Warning | proto::Severity::Unspecified => ProblemSeverity::Warning,
-            proto::Severity::Critical => ProblemSeverity::Critical,
-        },
+        severity: twin!(problem.severity(), proto::Severity => ProblemSeverity {
+            Info, Warning, Critical;
+            Unspecified => ProblemSeverity::Warning,
+        }),
         node_ids: problem.node_ids.iter().copied().take(IDS_MAX).collect(),
         shard_ids: problem.shard_ids.iter().copied().take(IDS_MAX).collect(),
         message: short(&problem.message),

@@ -9,6 +9,7 @@ use carillon_operator_plan::{
     CanaryClients, DesiredState, MemberName, Placement, Places, Preflight, Promotion, Replacement,
     Rule, ShardSettings, Size, Subject, UpdateStrategy, versions,
 };
+use carillon_proto::twin;
 
 use crate::build::config::NodeFiles;
 use crate::build::{Context, pod};
@@ -196,9 +197,10 @@ pub fn desired(
         paused: spec.paused,
         hibernated: spec.hibernated,
         restores: spec.restore.is_some(),
-        promotion: spec.promotion.map(|promotion| match promotion {
-            carillon_crds::cluster::Promotion::Switchover => Promotion::Switchover,
-            carillon_crds::cluster::Promotion::Failover => Promotion::Failover,
+        promotion: spec.promotion.map(|promotion| {
+            twin!(promotion, carillon_crds::cluster::Promotion => Promotion {
+                Switchover, Failover,
+            })
         }),
         demoted: spec.demoted,
         unsupported_upgrade: unsupported_upgrade.or_else(|| files.unsupported_field.clone()),

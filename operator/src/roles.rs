@@ -3,6 +3,7 @@
 use carillon_crds::ImClusterStatus;
 use carillon_crds::cluster::{RoleStatus, StandbyStatus};
 use carillon_operator_plan::ClusterRole;
+use carillon_proto::twin;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
@@ -26,15 +27,9 @@ pub fn for_status(
         });
         return (before.role, standby);
     };
-    let role = match report.cluster.role {
-        ClusterRole::Primary => RoleStatus::Primary,
-        ClusterRole::Standby { .. } => RoleStatus::Standby,
-        ClusterRole::Promoting => RoleStatus::Promoting,
-        ClusterRole::Demoting => RoleStatus::Demoting,
-        ClusterRole::Demoted => RoleStatus::Demoted,
-        ClusterRole::Replaced { .. } => RoleStatus::Replaced,
-        ClusterRole::Resuming => RoleStatus::Resuming,
-    };
+    let role = twin!(report.cluster.role, ClusterRole => RoleStatus {
+        Primary, Standby, Promoting, Demoting, Demoted, Replaced, Resuming,
+    });
     let source = report.source.as_ref();
     let standby = source.map(|(id, through)| progress(id, *through, before.standby.as_ref(), now));
     (Some(role), standby)

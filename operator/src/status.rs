@@ -22,6 +22,7 @@ use carillon_operator_plan::{
     Blocker, BlockerKind, DesiredState, Member, MemberDisposition, Members, NodeState,
     ObservedState, OperationKind, Plan,
 };
+use carillon_proto::twin;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use self::hibernation::Hibernation;
@@ -186,21 +187,10 @@ fn operation(plan: &Plan) -> Option<OperationStatus> {
         .iter()
         .find(of_member)
         .map(|blocker| blocker.reason.clone());
-    let kind = match operation.kind {
-        OperationKind::Hibernating => OperationType::Hibernating,
-        OperationKind::Creating => OperationType::Creating,
-        OperationKind::Restoring => OperationType::Restoring,
-        OperationKind::ChangingRole => OperationType::ChangingRole,
-        OperationKind::Moving => OperationType::Moving,
-        OperationKind::Replacing => OperationType::Replacing,
-        OperationKind::ScalingIn => OperationType::ScalingIn,
-        OperationKind::ScalingOut => OperationType::ScalingOut,
-        OperationKind::RollingUpdate => OperationType::RollingUpdate,
-        OperationKind::Recovering => OperationType::Recovering,
-        OperationKind::Placing => OperationType::Placing,
-        OperationKind::Resizing => OperationType::Resizing,
-        OperationKind::RotatingCA => OperationType::RotatingCA,
-    };
+    let kind = twin!(operation.kind, OperationKind => OperationType {
+        Hibernating, Creating, Restoring, ChangingRole, Moving, Replacing, ScalingIn, ScalingOut,
+        RollingUpdate, Recovering, Placing, Resizing, RotatingCA,
+    });
     let member = operation.member.as_ref().map(ToString::to_string);
     let mut summary = format!("{kind:?}");
     if let Some(member) = &member {

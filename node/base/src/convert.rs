@@ -17,12 +17,13 @@ use carillon_core::system_message::lacks_actor;
 use carillon_core::user_settings::{NotificationLevel, NotificationSetting, UserSettings};
 use carillon_core::users::Account;
 use carillon_core::{ClientMessageId, ConversationId, ReadView, Seq, TimestampMs, UserId, read};
+use carillon_proto::twin;
 use carillon_proto::v1::message::Body;
 use carillon_proto::v1::system_message::Change;
 use carillon_proto::v1::{self, deletion, user::Restriction};
 use prost::Message;
 
-use crate::error::Failure;
+use crate::error::{Failure, Reason};
 
 /// Mirror of an unchanged `v1::Message` of a user that shares the record's memory. Only used for
 /// encoding.
@@ -133,13 +134,18 @@ pub fn hidden_message(conversation: &ConversationId, seq: Seq) -> v1::Message {
     removed_message(conversation.as_str(), seq, deletion::Reason::Hidden)
 }
 
+/// Parses the number of an enum's value in a request.
+///
+/// # Errors
+/// INVALID_REQUEST if the enum has no such value. The message calls the enum `what`.
+pub fn enum_value<E: TryFrom<i32>>(what: &str, number: i32) -> Result<E, Failure> {
+    E::try_from(number)
+        .map_err(|_| Failure::new(Reason::InvalidRequest, format!("unknown {what} {number}")))
+}
+
 /// Converts a level of notifications.
 pub fn notification_level(level: NotificationLevel) -> v1::NotificationLevel {
-    match level {
-        NotificationLevel::All => v1::NotificationLevel::All,
-        NotificationLevel::Mentions => v1::NotificationLevel::Mentions,
-        NotificationLevel::None => v1::NotificationLevel::None,
-    }
+    twin!(level, NotificationLevel => v1::NotificationLevel { All, Mentions, None })
 }
 
 /// Converts a choice of notifications.
@@ -152,12 +158,10 @@ fn notification_setting(setting: NotificationSetting) -> v1::NotificationSetting
 
 /// Converts a push target, without its token and keys.
 pub fn push_target(target: &PushTargetRecord) -> v1::PushTarget {
-    let transport = match target.destination.address {
-        Address::Apns { .. } => v1::PushTransport::Apns,
-        Address::FcmFid(_) | Address::FcmToken(_) => v1::PushTransport::Fcm,
-        Address::WebPush(_) => v1::PushTransport::WebPush,
-        Address::Webhook(_) => v1::PushTransport::Webhook,
-    };
+    let transport = twin!(target.destination.address, Address => v1::PushTransport {
+        Apns, WebPush, Webhook;
+        FcmFid | FcmToken => v1::PushTransport::Fcm,
+    });
     v1::PushTarget {
         transport: transport.into(),
         app_id: target.destination.app_id.as_str().to_owned(),
@@ -167,12 +171,9 @@ pub fn push_target(target: &PushTargetRecord) -> v1::PushTarget {
 }
 
 fn push_result(result: &PushResult) -> v1::PushResult {
-    let outcome = match result.outcome {
-        Outcome::Accepted => v1::push_result::Outcome::Accepted,
-        Outcome::Unavailable { .. } => v1::push_result::Outcome::Unavailable,
-        Outcome::Rejected => v1::push_result::Outcome::Rejected,
-        Outcome::Unregistered { .. } => v1::push_result::Outcome::Unregistered,
-    };
+    let outcome = twin!(result.outcome, Outcome => v1::push_result::Outcome {
+        Accepted, Unavailable, Rejected, Unregistered,
+    });
     v1::PushResult {
         outcome: outcome.into(),
         status: result.status.into(),
@@ -183,21 +184,12 @@ fn push_result(result: &PushResult) -> v1::PushResult {
 
 /// Converts a setting of consent.
 pub fn who(who: Who) -> v1::Who {
-    match who {
-        Who::Everyone => v1::Who::Everyone,
-        Who::Contacts => v1::Who::Contacts,
-        Who::Nobody => v1::Who::Nobody,
-    }
+    twin!(who, Who => v1::Who { Everyone, Contacts, Nobody })
 }
 
 /// The setting of consent that a value of the protocol names; `None` if it is unspecified.
 pub fn chosen_who(who: v1::Who) -> Option<Who> {
-    match who {
-        v1::Who::Unspecified => None,
-        v1::Who::Everyone => Some(Who::Everyone),
-        v1::Who::Contacts => Some(Who::Contacts),
-        v1::Who::Nobody => Some(Who::Nobody),
-    }
+    Some(twin!(who, v1::Who => Who { Everyone, Contacts, Nobody; Unspecified => return None }))
 }
 
 /// Converts a user's settings. Those of consent are unspecified unless the user has chosen them.
@@ -252,12 +244,10 @@ pub fn conversation_state(
 
 /// Converts a user's contact for the user's devices.
 pub fn contact(user: &UserId, record: &ContactRecord) -> v1::Contact {
-    let state = match record.state {
-        ContactState::Stranger => v1::ContactState::Unspecified,
-        ContactState::RequestSent => v1::ContactState::RequestSent,
-        ContactState::RequestReceived => v1::ContactState::RequestReceived,
-        ContactState::Contact => v1::ContactState::Contact,
-    };
+    let state = twin!(record.state, ContactState => v1::ContactState {
+        RequestSent, RequestReceived, Contact;
+        Stranger => v1::ContactState::Unspecified,
+    });
     let block_mode = match record.block_mode {
         None => v1::BlockMode::Unspecified,
         Some(BlockMode::Reject) => v1::BlockMode::Reject,
@@ -406,21 +396,18 @@ pub fn edit(conversation: &ConversationId, seq: Seq, former: EditRecord) -> v1::
 
 /// Converts the kind of a conversation.
 pub fn conversation_kind(kind: ConversationKind) -> v1::ConversationKind {
-    match kind {
-        ConversationKind::Direct => v1::ConversationKind::Direct,
-        ConversationKind::Group => v1::ConversationKind::Group,
-        ConversationKind::Channel => v1::ConversationKind::Channel,
-        ConversationKind::Room => v1::ConversationKind::Room,
-        ConversationKind::SupportTeam => v1::ConversationKind::SupportTeam,
-        ConversationKind::Support => v1::ConversationKind::Support,
-        ConversationKind::Broadcast => v1::ConversationKind::Broadcast,
-        ConversationKind::Posts => v1::ConversationKind::Posts,
-    }
+    twin!(kind, ConversationKind => v1::ConversationKind {
+        Direct, Group, Channel, Room, SupportTeam, Support, Broadcast, Posts,
+    })
 }
 
 /// Converts a conversation for clients.
 pub fn conversation(summary: &ConversationSummary) -> v1::Conversation {
     let kind = conversation_kind(summary.kind);
+    let history = summary.rules.history_visibility;
+    let history_visibility = twin!(history, HistoryVisibility => v1::HistoryVisibility {
+        FromJoin, FromStart,
+    });
     v1::Conversation {
         conversation_id: summary.conversation.as_str().to_owned(),
         kind: kind.into(),
@@ -443,18 +430,12 @@ pub fn conversation(summary: &ConversationSummary) -> v1::Conversation {
             .collect(),
         send_permission: group_permission(summary.rules.send_permission).into(),
         add_members_permission: group_permission(summary.rules.add_members_permission).into(),
-        history_visibility: match summary.rules.history_visibility {
-            HistoryVisibility::FromJoin => v1::HistoryVisibility::FromJoin,
-            HistoryVisibility::FromStart => v1::HistoryVisibility::FromStart,
-        }
-        .into(),
+        history_visibility: history_visibility.into(),
         large: summary.is_large,
         large_group_threshold: summary.rules.large_group_threshold,
-        join_rule: match summary.rules.join_rule {
-            JoinRule::Invite => v1::JoinRule::Invite,
-            JoinRule::OnRequest => v1::JoinRule::OnRequest,
-            JoinRule::Public => v1::JoinRule::Public,
-        }
+        join_rule: twin!(summary.rules.join_rule, JoinRule => v1::JoinRule {
+            Invite, OnRequest, Public,
+        })
         .into(),
         retention_days: summary.rules.retention.days,
         retention_entries: summary.rules.retention.entries,
@@ -491,19 +472,12 @@ pub fn scheduled(id: &ClientMessageId, record: ScheduledRecord) -> v1::Scheduled
 }
 
 fn group_permission(group_permission: GroupPermission) -> v1::GroupPermission {
-    match group_permission {
-        GroupPermission::Everyone => v1::GroupPermission::Everyone,
-        GroupPermission::Admins => v1::GroupPermission::Admins,
-    }
+    twin!(group_permission, GroupPermission => v1::GroupPermission { Everyone, Admins })
 }
 
 /// Converts a member of a group for clients.
 pub fn member(user: &UserId, record: &MemberRecord) -> v1::Member {
-    let role = match record.role {
-        Role::Member => v1::MemberRole::Member,
-        Role::Owner => v1::MemberRole::Owner,
-        Role::Admin => v1::MemberRole::Admin,
-    };
+    let role = twin!(record.role, Role => v1::MemberRole { Member, Owner, Admin });
     v1::Member {
         user_id: user.as_str().to_owned(),
         role: role.into(),
@@ -514,11 +488,7 @@ pub fn member(user: &UserId, record: &MemberRecord) -> v1::Member {
 
 /// Converts the status of a support conversation for clients.
 pub fn support(record: &SupportRecord) -> v1::SupportStatus {
-    let state = match record.state {
-        SupportState::Waiting => v1::SupportState::Waiting,
-        SupportState::Open => v1::SupportState::Open,
-        SupportState::Closed => v1::SupportState::Closed,
-    };
+    let state = twin!(record.state, SupportState => v1::SupportState { Waiting, Open, Closed });
     let rating = record.rating.as_ref();
     v1::SupportStatus {
         state: state.into(),

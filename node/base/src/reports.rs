@@ -3,37 +3,24 @@
 use carillon_core::records::{ReportRecord, ReportedMessageRecord, StatementRecord};
 use carillon_core::reports::{ReportId, ReportReason, Resolution};
 use carillon_core::{ConversationId, ReadView, Seq, UserId, read};
-use carillon_proto::v1;
+use carillon_proto::{twin, v1};
 use prost::Message as _;
 
 use crate::convert;
 
 /// Converts the reason of a report.
 pub fn reason(reason: ReportReason) -> v1::ReportReason {
-    match reason {
-        ReportReason::Spam => v1::ReportReason::Spam,
-        ReportReason::Harassment => v1::ReportReason::Harassment,
-        ReportReason::Hate => v1::ReportReason::Hate,
-        ReportReason::SexualContent => v1::ReportReason::SexualContent,
-        ReportReason::Violence => v1::ReportReason::Violence,
-        ReportReason::ChildSafety => v1::ReportReason::ChildSafety,
-        ReportReason::Other => v1::ReportReason::Other,
-        ReportReason::Filter => v1::ReportReason::Filter,
-    }
+    twin!(reason, ReportReason => v1::ReportReason {
+        Spam, Harassment, Hate, SexualContent, Violence, ChildSafety, Other, Filter,
+    })
 }
 
 /// The reason that a value of the protocol names; `None` if users cannot choose it.
 pub fn chosen_reason(reason: v1::ReportReason) -> Option<ReportReason> {
-    match reason {
-        v1::ReportReason::Unspecified | v1::ReportReason::Filter => None,
-        v1::ReportReason::Spam => Some(ReportReason::Spam),
-        v1::ReportReason::Harassment => Some(ReportReason::Harassment),
-        v1::ReportReason::Hate => Some(ReportReason::Hate),
-        v1::ReportReason::SexualContent => Some(ReportReason::SexualContent),
-        v1::ReportReason::Violence => Some(ReportReason::Violence),
-        v1::ReportReason::ChildSafety => Some(ReportReason::ChildSafety),
-        v1::ReportReason::Other => Some(ReportReason::Other),
-    }
+    Some(twin!(reason, v1::ReportReason => ReportReason {
+        Spam, Harassment, Hate, SexualContent, Violence, ChildSafety, Other;
+        Unspecified | Filter => return None,
+    }))
 }
 
 /// Reads the webhook event of a report. If the report is deleted, the event has only its id.

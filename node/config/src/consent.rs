@@ -5,6 +5,7 @@ use carillon_auth::caller::Caller;
 use carillon_core::ConversationId;
 use carillon_core::consent::Who;
 use carillon_core::records::ConversationKind;
+use carillon_proto::twin;
 use serde::Deserialize;
 
 use crate::{ClientConfig, ConfigError};
@@ -112,11 +113,10 @@ impl ClientConfig {
                 "has {prefix:?}, with which no group id begins; use letters, digits, '.', '_' and '-'"
             )));
         }
-        let kinds = self.reserved_kinds.iter().map(|kind| match kind {
-            KindConfig::Group => ConversationKind::Group,
-            KindConfig::Channel => ConversationKind::Channel,
-            KindConfig::Room => ConversationKind::Room,
-            KindConfig::SupportTeam => ConversationKind::SupportTeam,
+        let kinds = self.reserved_kinds.iter().map(|kind| {
+            twin!(kind, KindConfig => ConversationKind {
+                Group, Channel, Room, SupportTeam,
+            })
         });
         Ok(ConsentRules {
             can_message: if self.allow_messages_from_non_contacts {
@@ -124,11 +124,7 @@ impl ClientConfig {
             } else {
                 Who::Contacts
             },
-            can_add: match self.can_add {
-                WhoConfig::Everyone => Who::Everyone,
-                WhoConfig::Contacts => Who::Contacts,
-                WhoConfig::Nobody => Who::Nobody,
-            },
+            can_add: twin!(self.can_add, WhoConfig => Who { Everyone, Contacts, Nobody }),
             searchable: self.searchable,
             new_contacts_per_day: self.new_contacts_per_day,
             reserved_kinds: kinds.collect(),

@@ -52,6 +52,7 @@ use carillon_control::placement::Zone;
 use carillon_core::devices::ConcurrentDevices;
 use carillon_core::ids::NodeId;
 use carillon_log::failpoint;
+use carillon_proto::twin;
 use serde::Deserialize;
 use tracing_subscriber::filter::{Directive, EnvFilter, ParseError};
 
@@ -453,11 +454,9 @@ pub enum ConcurrentDevicesConfig {
 
 impl From<ConcurrentDevicesConfig> for ConcurrentDevices {
     fn from(concurrent_devices: ConcurrentDevicesConfig) -> Self {
-        match concurrent_devices {
-            ConcurrentDevicesConfig::Unlimited => ConcurrentDevices::Unlimited,
-            ConcurrentDevicesConfig::OnePerPlatform => ConcurrentDevices::OnePerPlatform,
-            ConcurrentDevicesConfig::One => ConcurrentDevices::One,
-        }
+        twin!(concurrent_devices, ConcurrentDevicesConfig => ConcurrentDevices {
+            Unlimited, OnePerPlatform, One,
+        })
     }
 }
 

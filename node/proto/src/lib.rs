@@ -11,6 +11,7 @@
 //! * [`errors`]: the reasons of errors.
 //! * [`audit`]: the reason that a caller gives for a call.
 //! * [`backoff`]: the wait before a retry.
+//! * [`twin!`]: converts between enums whose variants have the same names.
 
 pub mod audit;
 pub mod backoff;
@@ -24,6 +25,7 @@ mod message;
 pub mod methods;
 mod names;
 pub mod requests;
+mod twin;
 
 // The modules mirror the packages, because the generated code contains references between them.
 #[expect(

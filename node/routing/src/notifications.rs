@@ -7,8 +7,8 @@ use carillon_core::command::NotifyMembers;
 use carillon_core::notifications::{Candidate, NotificationKind, SourceQuery, SummaryQuery};
 use carillon_core::read::{JobPlan, LargeGroupSummary};
 use carillon_core::{Seq, UserId};
-use carillon_proto::v1;
 use carillon_proto::v1::notification::Kind;
+use carillon_proto::{twin, v1};
 use tokio::time::Instant;
 
 use crate::operation::OperationError;
@@ -30,13 +30,10 @@ pub struct Source {
 
 impl Source {
     fn of(notification: v1::Notification) -> Option<Source> {
-        let kind = match notification.kind() {
-            Kind::Message => NotificationKind::Message,
-            Kind::Mention => NotificationKind::Mention,
-            Kind::Request => NotificationKind::Request,
-            Kind::Support => NotificationKind::Support,
-            Kind::Unspecified | Kind::Custom | Kind::Clear => return None,
-        };
+        let kind = twin!(notification.kind(), Kind => NotificationKind {
+            Message, Mention, Request, Support;
+            Unspecified | Custom | Clear => return None,
+        });
         let candidate = Candidate {
             kind,
             seq: Seq(notification.seq),

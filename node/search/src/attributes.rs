@@ -6,21 +6,18 @@ use std::ops::Bound;
 use carillon_base::error::{Failure, Reason};
 use carillon_config::{self as config, SearchConfig};
 use carillon_core::UserId;
-use carillon_proto::v1;
 use carillon_proto::v1::attribute_filter::Condition;
 use carillon_proto::v1::search_filter::Kind;
+use carillon_proto::{twin, v1};
 use carillon_search_index::{AttributeType, Attributes, Comparison, Filter};
 
 /// The attributes that a node's configuration declares.
 pub fn declared_attributes(search: Option<&SearchConfig>) -> Attributes {
     let declared = search.into_iter().flat_map(|search| &search.attributes);
     let typed = declared.map(|(name, kind)| {
-        let kind = match kind {
-            config::AttributeType::Keyword => AttributeType::Keyword,
-            config::AttributeType::Text => AttributeType::Text,
-            config::AttributeType::Number => AttributeType::Number,
-            config::AttributeType::Time => AttributeType::Time,
-        };
+        let kind = twin!(kind, config::AttributeType => AttributeType {
+            Keyword, Text, Number, Time,
+        });
         (name.clone(), kind)
     });
     typed.collect()

@@ -4,11 +4,12 @@
 
 use carillon_crds::cluster::spec::Section;
 use carillon_crds::cluster::{
-    AttributeType, ColdTier, Encryption, EncryptionMode, FailurePolicy, ImClusterSpec, Media,
-    NodeConfig, Review, ReviewKind, SearchAttribute, SearchLanguage, WebhookEvent, Webhooks,
+    ColdTier, Encryption, ImClusterSpec, Media, NodeConfig, Review, SearchAttribute,
+    SearchLanguage, Webhooks,
 };
 use carillon_crds::quantity;
 use carillon_operator_plan::MemberName;
+use heck::ToSnakeCase as _;
 use serde_json::{Map, Value, json};
 
 use super::settings::{NEW_SETTINGS, remove_newer};
@@ -225,27 +226,14 @@ fn merged(section: &Section, own: Value) -> Value {
 
 fn attributes(declared: &[SearchAttribute]) -> Value {
     let entries = declared.iter().map(|attribute| {
-        let kind = match attribute.r#type {
-            AttributeType::Keyword => "keyword",
-            AttributeType::Text => "text",
-            AttributeType::Number => "number",
-            AttributeType::Time => "time",
-        };
+        let kind = variant_name(attribute.r#type);
         (attribute.name.clone(), json!(kind))
     });
     Value::Object(entries.collect())
 }
 
 fn webhooks(webhooks: &Webhooks) -> Value {
-    let events = webhooks.events.iter().map(|event| match event {
-        WebhookEvent::MessageCreated => "message_created",
-        WebhookEvent::MessageMissed => "message_missed",
-        WebhookEvent::MessageAnnotated => "message_annotated",
-        WebhookEvent::MessageRead => "message_read",
-        WebhookEvent::PresenceChanged => "presence_changed",
-        WebhookEvent::NotificationCreated => "notification_created",
-        WebhookEvent::ReportCreated => "report_created",
-    });
+    let events = webhooks.events.iter().map(variant_name);
     let mut table = json!({
         "url": webhooks.url,
         "secret_file": format!("{WEBHOOKS_DIR}/secret"),
@@ -269,21 +257,10 @@ fn review(review: &Review) -> Value {
         table["timeout"] = json!(timeout.to_string());
     }
     if let Some(failure_policy) = review.failure_policy {
-        table["failure_policy"] = json!(match failure_policy {
-            FailurePolicy::Accept => "accept",
-            FailurePolicy::Reject => "reject",
-        });
+        table["failure_policy"] = json!(variant_name(failure_policy));
     }
     if let Some(kinds) = &review.kinds {
-        let names = kinds.iter().map(|kind| match kind {
-            ReviewKind::Message => "message",
-            ReviewKind::Profile => "profile",
-            ReviewKind::Conversation => "conversation",
-            ReviewKind::ContactRequest => "contact_request",
-            ReviewKind::JoinRequest => "join_request",
-            ReviewKind::Reaction => "reaction",
-            ReviewKind::SupportRating => "support_rating",
-        });
+        let names = kinds.iter().map(variant_name);
         table["kinds"] = json!(names.collect::<Vec<_>>());
     }
     table
@@ -344,11 +321,13 @@ fn cold(cold: &ColdTier) -> Value {
     table
 }
 
+/// The node's name for a variant of a resource's enum: `JoinRequest` is `join_request`.
+fn variant_name(variant: impl std::fmt::Debug) -> String {
+    format!("{variant:?}").to_snake_case()
+}
+
 fn encryption(encryption: &Encryption) -> Value {
-    let mode = match encryption.mode {
-        EncryptionMode::S3 => "s3",
-        EncryptionMode::Kms => "kms",
-    };
+    let mode = variant_name(encryption.mode);
     clean(&json!({"mode": mode, "kms_key_id": encryption.kms_key_id}))
 }
 

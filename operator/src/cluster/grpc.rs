@@ -9,6 +9,7 @@ use carillon_operator_plan::{
     CanaryClients, ClusterSettings, MemberName, NodeId, NodeState, Promotion, RoleChange,
 };
 use carillon_proto::client::{self, AdminRequest, Rpc};
+use carillon_proto::twin;
 use carillon_proto::{ACTOR_METADATA_KEY, admin as proto};
 use k8s_openapi::jiff::Timestamp;
 use tonic::codegen::Bytes;
@@ -242,13 +243,9 @@ impl Admin for GrpcAdmin {
     ) -> Result<(), AdminError> {
         let asked = proto::SetNodeStateRequest {
             node_id: node.0,
-            state: match state {
-                NodeState::Active => proto::NodeState::Active,
-                NodeState::Cordoned => proto::NodeState::Cordoned,
-                NodeState::Draining => proto::NodeState::Draining,
-                NodeState::Decommissioning => proto::NodeState::Decommissioning,
-                NodeState::Lost => proto::NodeState::Lost,
-            }
+            state: twin!(state, NodeState => proto::NodeState {
+                Active, Cordoned, Draining, Decommissioning, Lost,
+            })
             .into(),
             force,
         };
@@ -290,10 +287,8 @@ impl Admin for GrpcAdmin {
     async fn change_role(&self, change: RoleChange) -> Result<(), AdminError> {
         let done = match change {
             RoleChange::Promote(promotion) => {
-                let mode = match promotion {
-                    Promotion::Switchover => proto::PromotionMode::Switchover,
-                    Promotion::Failover => proto::PromotionMode::Failover,
-                };
+                let mode =
+                    twin!(promotion, Promotion => proto::PromotionMode { Switchover, Failover });
                 let asked = proto::PromoteRequest { mode: mode.into() };
                 self.call(asked).await.map(drop)
             }

@@ -10,7 +10,7 @@ use carillon_operator_plan::{
     NodeState,
 };
 use carillon_operator_plan::{ClusterRole, Promotion};
-use carillon_proto::admin as proto;
+use carillon_proto::{admin as proto, twin};
 use k8s_openapi::jiff::Timestamp;
 use proto::replica_status::Role;
 
@@ -172,17 +172,11 @@ fn shard_report(shard: &proto::ShardStatus, names: &BTreeMap<u64, MemberName>) -
         zone => format!("{}({zone})", replica.member),
     });
     let status = ImShardStatus {
-        state: match shard.state() {
-            proto::ShardState::Healthy => ShardState::Healthy,
-            proto::ShardState::Moving => ShardState::Moving,
-            proto::ShardState::Splitting => ShardState::Splitting,
-            proto::ShardState::Merging => ShardState::Merging,
-            proto::ShardState::OverReplicated => ShardState::OverReplicated,
-            proto::ShardState::UnderReplicated => ShardState::UnderReplicated,
-            proto::ShardState::Recovering => ShardState::Recovering,
-            proto::ShardState::Unavailable => ShardState::Unavailable,
-            proto::ShardState::Unspecified => ShardState::Unknown,
-        },
+        state: twin!(shard.state(), proto::ShardState => ShardState {
+            Healthy, Moving, Splitting, Merging, OverReplicated, UnderReplicated, Recovering,
+            Unavailable;
+            Unspecified => ShardState::Unknown,
+        }),
         slots: format!("{}-{}", shard.slot_first, shard.slot_last),
         leader,
         leader_zone,
@@ -227,13 +221,10 @@ fn observe_node(
     caught_up: bool,
     drain: Option<&proto::GetDrainResponse>,
 ) -> NodeObservation {
-    let state = match node.state() {
-        proto::NodeState::Cordoned => NodeState::Cordoned,
-        proto::NodeState::Draining => NodeState::Draining,
-        proto::NodeState::Decommissioning => NodeState::Decommissioning,
-        proto::NodeState::Lost => NodeState::Lost,
-        proto::NodeState::Active | proto::NodeState::Unspecified => NodeState::Active,
-    };
+    let state = twin!(node.state(), proto::NodeState => NodeState {
+        Cordoned, Draining, Decommissioning, Lost, Active;
+        Unspecified => NodeState::Active,
+    });
     let drained = matches!(state, NodeState::Draining | NodeState::Decommissioning);
     NodeObservation {
         id: NodeId(node.node_id),

@@ -3,7 +3,7 @@
 use carillon_base::error::{Failure, Reason};
 use carillon_config::ReviewKind;
 use carillon_core::UserId;
-use carillon_proto::v1;
+use carillon_proto::{twin, v1};
 use carillon_webhooks::review::{Review, ReviewOutcome};
 use prost::Message as _;
 use prost_reflect::DynamicMessage;
@@ -78,15 +78,9 @@ pub(super) async fn ask_about_texts(
 }
 
 fn to_proto(kind: ReviewKind) -> v1::ReviewKind {
-    match kind {
-        ReviewKind::Message => v1::ReviewKind::Message,
-        ReviewKind::Profile => v1::ReviewKind::Profile,
-        ReviewKind::Conversation => v1::ReviewKind::Conversation,
-        ReviewKind::ContactRequest => v1::ReviewKind::ContactRequest,
-        ReviewKind::JoinRequest => v1::ReviewKind::JoinRequest,
-        ReviewKind::Reaction => v1::ReviewKind::Reaction,
-        ReviewKind::SupportRating => v1::ReviewKind::SupportRating,
-    }
+    twin!(kind, ReviewKind => v1::ReviewKind {
+        Message, Profile, Conversation, ContactRequest, JoinRequest, Reaction, SupportRating,
+    })
 }
 
 /// Asks the webhook.

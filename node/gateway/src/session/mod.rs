@@ -27,6 +27,7 @@ use carillon_auth::caller::Caller;
 use carillon_core::command::SendMessage;
 use carillon_core::reply::MessageSent;
 use carillon_core::{ConversationId, DeviceId, Reply, Seq, UserId};
+use carillon_proto::twin;
 use carillon_proto::v1::recent_error::Kind;
 use carillon_proto::v1::server_frame::Frame;
 use carillon_proto::v1::{Disconnect, NodeAddress, SendAck, disconnect};
@@ -564,15 +565,10 @@ fn disconnect_frame(
     message: &str,
     reconnect_after_ms: u32,
 ) -> Disconnect {
-    let reason = match reason {
-        DisconnectReason::Replaced => disconnect::Reason::Replaced,
-        DisconnectReason::Draining => disconnect::Reason::Draining,
-        DisconnectReason::HeartbeatTimeout => disconnect::Reason::HeartbeatTimeout,
-        DisconnectReason::ProtocolError => disconnect::Reason::ProtocolError,
-        DisconnectReason::CredentialInvalid => disconnect::Reason::CredentialInvalid,
-        DisconnectReason::DeviceRemoved => disconnect::Reason::DeviceRemoved,
-        DisconnectReason::HistoryChanged => disconnect::Reason::HistoryChanged,
-    };
+    let reason = twin!(reason, DisconnectReason => disconnect::Reason {
+        Replaced, Draining, HeartbeatTimeout, ProtocolError, CredentialInvalid, DeviceRemoved,
+        HistoryChanged,
+    });
     Disconnect {
         reason: reason.into(),
         message: message.to_owned(),

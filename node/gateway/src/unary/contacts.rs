@@ -15,7 +15,7 @@ use carillon_core::{ConversationId, UserId};
 use carillon_proto::v1;
 
 use crate::unary::Call;
-use carillon_base::convert::contact;
+use carillon_base::convert::{contact, enum_value};
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::text;
 
@@ -115,13 +115,9 @@ impl Call {
         self,
         request: v1::BlockUserRequest,
     ) -> Result<v1::BlockUserResponse, Failure> {
-        let block_mode = match v1::BlockMode::try_from(request.block_mode) {
-            Ok(v1::BlockMode::Unspecified | v1::BlockMode::Reject) => BlockMode::Reject,
-            Ok(v1::BlockMode::Shadow) => BlockMode::Shadow,
-            Err(_) => {
-                let message = format!("unknown block mode {}", request.block_mode);
-                return Err(Failure::new(Reason::InvalidRequest, message));
-            }
+        let block_mode = match enum_value("block mode", request.block_mode)? {
+            v1::BlockMode::Unspecified | v1::BlockMode::Reject => BlockMode::Reject,
+            v1::BlockMode::Shadow => BlockMode::Shadow,
         };
         let other = UserId::parse(request.user_id)?;
         let change = RelationChange::Block(Some(block_mode));

@@ -6,14 +6,14 @@ use carillon_core::files::Holder;
 use carillon_core::records::ConversationKind;
 use carillon_core::settings::{GroupPermission, HistoryVisibility, JoinRule, SettingsChange};
 use carillon_core::{ConversationId, ConversationName, RequestId, UserId};
-use carillon_proto::v1;
+use carillon_proto::{twin, v1};
 use carillon_routing::query;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::intake::consent::user_ids;
 use crate::unary::groups::settings;
 use crate::unary::{Call, members};
-use carillon_base::convert::conversation;
+use carillon_base::convert::{conversation, enum_value};
 use carillon_base::error::{Failure, Reason};
 
 /// Number of hash bits in a generated conversation id.
@@ -36,24 +36,15 @@ impl Call {
             return Err(Failure::new(Reason::InvalidId, message).with("field", "conversation id"));
         }
         let name = ConversationName::parse(request.name)?;
-        let kind = match v1::ConversationKind::try_from(request.kind) {
-            Ok(v1::ConversationKind::Unspecified | v1::ConversationKind::Group) => {
-                ConversationKind::Group
-            }
-            Ok(v1::ConversationKind::Channel) => ConversationKind::Channel,
-            Ok(v1::ConversationKind::Room) => ConversationKind::Room,
-            Ok(v1::ConversationKind::SupportTeam) => ConversationKind::SupportTeam,
-            Ok(
-                v1::ConversationKind::Direct
-                | v1::ConversationKind::Support
-                | v1::ConversationKind::Broadcast
-                | v1::ConversationKind::Posts,
-            )
-            | Err(_) => {
+        let kind = enum_value("conversation kind", request.kind)?;
+        let kind = twin!(kind, v1::ConversationKind => ConversationKind {
+            Group, Channel, Room, SupportTeam;
+            Unspecified => ConversationKind::Group,
+            Direct | Support | Broadcast | Posts => {
                 let message = format!("conversations of kind {} cannot be created", request.kind);
                 return Err(Failure::new(Reason::InvalidRequest, message));
             }
-        };
+        });
         self.check_not_reserved(kind, (!is_generated).then_some(&id))?;
         let settings = Box::new(first_settings(kind, request.update.unwrap_or_default())?);
         let members = members::first_members(&self.user, request.member_ids)?;

@@ -8,13 +8,13 @@ use carillon_core::settings::{
     SettingsChange,
 };
 use carillon_core::{ConversationId, ConversationName, TimestampMs, UserId};
-use carillon_proto::v1;
 use carillon_proto::v1::update_member_request::Change;
+use carillon_proto::{twin, v1};
 
 use crate::accounts::attributes;
 use crate::unary::Call;
 use carillon_base::clock::now;
-use carillon_base::convert::conversation;
+use carillon_base::convert::{conversation, enum_value};
 use carillon_base::error::{Failure, Reason};
 use carillon_base::limits::{BAN_SECONDS_MAX, MUTE_SECONDS_MAX, SLOW_MODE_SECONDS_MAX, text};
 
@@ -92,15 +92,14 @@ impl Call {
 }
 
 fn parse_role(role: i32) -> Result<Role, Failure> {
-    match v1::MemberRole::try_from(role) {
-        Ok(v1::MemberRole::Member) => Ok(Role::Member),
-        Ok(v1::MemberRole::Admin) => Ok(Role::Admin),
-        Ok(v1::MemberRole::Owner) => Ok(Role::Owner),
-        Ok(v1::MemberRole::Unspecified) | Err(_) => {
+    let known = v1::MemberRole::try_from(role).unwrap_or_default();
+    Ok(twin!(known, v1::MemberRole => Role {
+        Member, Admin, Owner;
+        Unspecified => {
             let message = format!("unknown role {role}; use a role of members");
-            Err(Failure::new(Reason::InvalidRole, message))
+            return Err(Failure::new(Reason::InvalidRole, message));
         }
-    }
+    }))
 }
 
 /// When a mute of this duration ends; `None` for 0, which unmutes.
@@ -123,23 +122,10 @@ fn end_after(seconds: u32, limit: &'static str, max: u32) -> Result<Option<Times
 
 /// Checks the requested changes of settings.
 pub(super) fn settings(update: v1::ConversationUpdate) -> Result<SettingsChange, Failure> {
-    let (send_permission, add_members_permission) = (
-        group_permission(update.send_permission)?,
-        group_permission(update.add_members_permission)?,
-    );
-    let history_visibility = match v1::HistoryVisibility::try_from(update.history_visibility) {
-        Ok(v1::HistoryVisibility::Unspecified) => None,
-        Ok(v1::HistoryVisibility::FromJoin) => Some(HistoryVisibility::FromJoin),
-        Ok(v1::HistoryVisibility::FromStart) => Some(HistoryVisibility::FromStart),
-        Err(_) => return Err(unknown("history visibility", update.history_visibility)),
-    };
-    let join_rule = match v1::JoinRule::try_from(update.join_rule) {
-        Ok(v1::JoinRule::Unspecified) => None,
-        Ok(v1::JoinRule::Invite) => Some(JoinRule::Invite),
-        Ok(v1::JoinRule::OnRequest) => Some(JoinRule::OnRequest),
-        Ok(v1::JoinRule::Public) => Some(JoinRule::Public),
-        Err(_) => return Err(unknown("join rule", update.join_rule)),
-    };
+    let send_permission = group_permission(update.send_permission)?;
+    let add_members_permission = group_permission(update.add_members_permission)?;
+    let history_visibility = history_visibility(update.history_visibility)?;
+    let join_rule = join_rule(update.join_rule)?;
     if let Some(above) = update
         .large_group_threshold
         .filter(|above| *above > LARGE_GROUP_THRESHOLD)
@@ -189,18 +175,30 @@ pub(crate) fn slow_mode(seconds: u32) -> Result<u32, Failure> {
     Ok(seconds)
 }
 
-fn group_permission(group_permission: i32) -> Result<Option<GroupPermission>, Failure> {
-    match v1::GroupPermission::try_from(group_permission) {
-        Ok(v1::GroupPermission::Unspecified) => Ok(None),
-        Ok(v1::GroupPermission::Everyone) => Ok(Some(GroupPermission::Everyone)),
-        Ok(v1::GroupPermission::Admins) => Ok(Some(GroupPermission::Admins)),
-        Err(_) => Err(unknown("group permission", group_permission)),
-    }
+fn group_permission(number: i32) -> Result<Option<GroupPermission>, Failure> {
+    let value = enum_value("group permission", number)?;
+    Ok(Some(twin!(value, v1::GroupPermission => GroupPermission {
+        Everyone, Admins;
+        Unspecified => return Ok(None),
+    })))
 }
 
-fn unknown(what: &str, number: i32) -> Failure {
-    let message = format!("unknown {what} {number}");
-    Failure::new(Reason::InvalidRequest, message)
+fn history_visibility(number: i32) -> Result<Option<HistoryVisibility>, Failure> {
+    let value = enum_value("history visibility", number)?;
+    Ok(Some(
+        twin!(value, v1::HistoryVisibility => HistoryVisibility {
+            FromJoin, FromStart;
+            Unspecified => return Ok(None),
+        }),
+    ))
+}
+
+fn join_rule(number: i32) -> Result<Option<JoinRule>, Failure> {
+    let value = enum_value("join rule", number)?;
+    Ok(Some(twin!(value, v1::JoinRule => JoinRule {
+        Invite, OnRequest, Public;
+        Unspecified => return Ok(None),
+    })))
 }
 
 #[cfg(test)]

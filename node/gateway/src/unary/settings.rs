@@ -1,6 +1,6 @@
 //! `GetSettings` and `UpdateSettings`.
 
-use carillon_base::convert::{chosen_who, user_settings, who};
+use carillon_base::convert::{chosen_who, enum_value, user_settings, who};
 use carillon_base::error::Failure;
 use carillon_base::limits::time;
 use carillon_base::time_zones;
@@ -11,7 +11,7 @@ use carillon_core::user_settings::{
     NotificationLevel, NotificationSetting, QuietHours, TIME_ZONE_BYTES_MAX, UserSettingsChange,
 };
 use carillon_proto::errors::Reason;
-use carillon_proto::v1;
+use carillon_proto::{twin, v1};
 use carillon_routing::query;
 
 use super::Call;
@@ -74,16 +74,11 @@ fn consent(number: i32) -> Result<Option<Who>, Failure> {
 pub(super) fn notifications(
     setting: v1::NotificationSetting,
 ) -> Result<Option<NotificationSetting>, Failure> {
-    let level = match v1::NotificationLevel::try_from(setting.level) {
-        Ok(v1::NotificationLevel::Unspecified) => return Ok(None),
-        Ok(v1::NotificationLevel::All) => NotificationLevel::All,
-        Ok(v1::NotificationLevel::Mentions) => NotificationLevel::Mentions,
-        Ok(v1::NotificationLevel::None) => NotificationLevel::None,
-        Err(_) => {
-            let message = format!("unknown notification level {}", setting.level);
-            return Err(Failure::new(Reason::InvalidRequest, message));
-        }
-    };
+    let level = enum_value("notification level", setting.level)?;
+    let level = twin!(level, v1::NotificationLevel => NotificationLevel {
+        All, Mentions, None;
+        Unspecified => return Ok(None),
+    });
     let until = time("until_ms", setting.until_ms)?;
     Ok(Some(NotificationSetting { level, until }))
 }

@@ -12,8 +12,8 @@ use carillon_base::clock::{self, ClockState};
 use carillon_base::grid;
 use carillon_control::map::NodeState;
 use carillon_core::ids::NodeId;
-use carillon_proto::admin;
 use carillon_proto::internal::StatusResponse;
+use carillon_proto::{admin, twin};
 
 use crate::node::Node;
 
@@ -46,11 +46,8 @@ impl Node {
 
 /// The state of this node's clock, for its status.
 pub(super) fn clock_state() -> admin::ClockState {
-    match clock::state() {
-        ClockState::Unknown => admin::ClockState::Unspecified,
-        ClockState::Synchronized => admin::ClockState::Synchronized,
-        ClockState::Drifting => admin::ClockState::Drifting,
-        ClockState::Disputed => admin::ClockState::Disputed,
-        ClockState::Skewed => admin::ClockState::Skewed,
-    }
+    twin!(clock::state(), ClockState => admin::ClockState {
+        Synchronized, Drifting, Disputed, Skewed;
+        Unknown => admin::ClockState::Unspecified,
+    })
 }

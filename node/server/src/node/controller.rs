@@ -36,6 +36,7 @@ use carillon_proto::internal::{
     self, ChangeReplicasRequest, GroupStatus, MergeRequest, RaftVoters, ShardReplica,
     SplitShardRequest, StatusResponse, TransferLeaderRequest,
 };
+use carillon_proto::twin;
 use carillon_raft::{MembershipChange, RaftReplica};
 use carillon_routing::calls::Client;
 use carillon_routing::convert::{
@@ -553,13 +554,9 @@ impl Node {
 }
 
 fn drain_phase(step: DrainStep) -> DrainPhase {
-    match step {
-        DrainStep::NotDraining => DrainPhase::NotDraining,
-        DrainStep::TransferringLeaders => DrainPhase::TransferringLeaders,
-        DrainStep::DisconnectingClients => DrainPhase::DisconnectingClients,
-        DrainStep::MovingReplicas => DrainPhase::MovingReplicas,
-        DrainStep::Done => DrainPhase::Done,
-    }
+    twin!(step, DrainStep => DrainPhase {
+        NotDraining, TransferringLeaders, DisconnectingClients, MovingReplicas, Done,
+    })
 }
 
 fn done<T>(answer: Result<T, Status>) -> Result<(), String> {

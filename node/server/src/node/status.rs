@@ -16,6 +16,7 @@ use carillon_proto::admin::{NodeStatus, ReplicaStatus};
 use carillon_proto::internal::{
     FollowerStatus, GroupStatus, RoundTrip, ShardReplica, StatusResponse, UnreachableNode,
 };
+use carillon_proto::twin;
 use carillon_raft::{LinkStats, RaftReplica, Role};
 use carillon_routing::convert::{log_position_to_proto, replica_to_proto};
 use carillon_shard::snapshot::merge_state_to_proto;
@@ -337,13 +338,10 @@ impl Node {
 
     fn replica_status(&self, replica: &Replica) -> ShardReplica {
         let status = replica.group().status();
-        let role = match status.role {
-            Role::Leader => RoleStatus::Leader,
-            Role::Follower => RoleStatus::Follower,
-            Role::Candidate => RoleStatus::Candidate,
-            Role::Learner => RoleStatus::Learner,
-            Role::Stopped => RoleStatus::Unknown,
-        };
+        let role = twin!(status.role, Role => RoleStatus {
+            Leader, Follower, Candidate, Learner;
+            Stopped => RoleStatus::Unknown,
+        });
         let index = |position: Option<LogPosition>| position.map_or(0, |position| position.index);
         ShardReplica {
             shard_id: replica.shard().0,

@@ -5,7 +5,7 @@ use carillon_core::records::FollowState;
 use carillon_core::settings::JoinRule;
 use carillon_core::view::ReadView;
 use carillon_core::{ConversationId, UserId, read};
-use carillon_proto::v1;
+use carillon_proto::{twin, v1};
 use carillon_routing::query::{self, AuthorAnswer, ClientRead};
 
 use crate::query::{Answerable, QueryError};
@@ -16,16 +16,13 @@ impl Answerable for query::Author {
         let follow = read::follow_of(reader, &posts, &self.reader);
         let head = read::posts_head(reader, &posts);
         let counts = read::follow_counts(reader, &self.user);
-        let join_rule = match head.rules.join_rule {
-            JoinRule::Invite => v1::JoinRule::Invite,
-            JoinRule::OnRequest => v1::JoinRule::OnRequest,
-            JoinRule::Public => v1::JoinRule::Public,
-        };
-        let state = match follow.state {
-            FollowState::NotFollowing => v1::FollowState::Unspecified,
-            FollowState::Requested => v1::FollowState::Requested,
-            FollowState::Following => v1::FollowState::Following,
-        };
+        let join_rule = twin!(head.rules.join_rule, JoinRule => v1::JoinRule {
+            Invite, OnRequest, Public,
+        });
+        let state = twin!(follow.state, FollowState => v1::FollowState {
+            Requested, Following;
+            NotFollowing => v1::FollowState::Unspecified,
+        });
         let mut request_count = 0;
         if self.reader == self.user && head.join_requests > 0 {
             let all = read::join_requests(reader, &posts, None, head.join_requests as usize);

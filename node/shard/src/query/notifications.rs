@@ -10,11 +10,11 @@ use carillon_core::read::{self, NotificationSource, prefetch};
 use carillon_core::records::MessageRecord;
 use carillon_core::view::ReadView;
 use carillon_core::{ConversationId, Seq, UserId};
-use carillon_proto::v1;
 use carillon_proto::v1::notification::Kind;
 use carillon_proto::v1::system_message::Change;
 use carillon_proto::v1::text_style::Style;
 use carillon_proto::v1::{attachment, message::Body};
+use carillon_proto::{twin, v1};
 use carillon_routing::query;
 
 use crate::query::{Answerable, QueryError};
@@ -62,13 +62,9 @@ fn notification(
     previews: &mut Previews,
 ) -> v1::Notification {
     let (candidate, info) = (source.candidate, source.info);
-    let kind = match candidate.kind {
-        NotificationKind::Message => Kind::Message,
-        NotificationKind::Mention => Kind::Mention,
-        NotificationKind::Request => Kind::Request,
-        NotificationKind::Support => Kind::Support,
-        NotificationKind::Custom => Kind::Custom,
-    };
+    let kind = twin!(candidate.kind, NotificationKind => Kind {
+        Message, Mention, Request, Support, Custom,
+    });
     let shown = |record: MessageRecord| {
         let known = previews.entry((query.conversation.clone(), candidate.seq));
         let known = known.or_insert_with(|| {

@@ -5,7 +5,7 @@ use carillon_core::ConversationId;
 use carillon_core::read;
 use carillon_core::support::SupportState;
 use carillon_core::view::ReadView;
-use carillon_proto::v1;
+use carillon_proto::{twin, v1};
 use carillon_routing::query::ClientRead;
 
 use crate::query::{Answerable, QueryError, member};
@@ -15,11 +15,10 @@ impl Answerable for ClientRead<v1::ListSupportConversationsRequest> {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let team = ConversationId::copied(&self.request.team_id)?;
         member(reader, &team, &self.user)?;
-        let state = match self.request.state() {
-            v1::SupportState::Unspecified | v1::SupportState::Waiting => SupportState::Waiting,
-            v1::SupportState::Open => SupportState::Open,
-            v1::SupportState::Closed => SupportState::Closed,
-        };
+        let state = twin!(self.request.state(), v1::SupportState => SupportState {
+            Waiting, Open, Closed;
+            Unspecified => SupportState::Waiting,
+        });
         let PageRequest { after, limit } = self.page()?;
         let page = read::support_page(reader, &team, state, after.as_ref(), limit);
         let customers = page
