@@ -1,5 +1,7 @@
 //! Compiles the `.proto` files with protox, so that no `protoc` is needed.
 
+mod build_policies;
+
 use std::fmt::{self, Write as _};
 use std::path::PathBuf;
 
@@ -25,6 +27,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     // The file that gRPC reflection serves.
     std::fs::write(out.join("carillon.bin"), set.encode_to_vec())?;
     let contract = DescriptorPool::from_file_descriptor_set(set.clone())?;
+    let policies = build_policies::generate(&contract)?;
+    std::fs::write(out.join("policies.rs"), policies)?;
     std::fs::write(out.join("requests.rs"), request_impls(&contract)?)?;
     std::fs::write(out.join("methods.rs"), method_macros(&contract)?)?;
     std::fs::write(out.join("client.rs"), client_impls(&contract)?)?;

@@ -2,7 +2,8 @@
 //! general ones.
 
 use carillon_core::{ConversationId, UserId};
-use carillon_proto::methods::{CHAT, Method, Quota};
+use carillon_proto::methods::{CHAT, Method};
+use carillon_proto::policy::Quota;
 use serde::Deserialize;
 
 use crate::rate_limits::{RateLimits, UserRateLimits};

@@ -1,4 +1,4 @@
-//! The calls of the API, and the stream of an agent: authorized by the table, and redacted.
+//! The calls of the API, and the stream of an agent: authorized by their policy, and redacted.
 
 use std::sync::Arc;
 
@@ -11,6 +11,7 @@ use carillon_base::listen::ConnectionInfo;
 use carillon_gateway::web::console::{FrameFilter, error_response, read_json};
 use carillon_proto::audit::{REASON_METADATA_KEY, decode_reason};
 use carillon_proto::methods::Method;
+use carillon_proto::policy::Content;
 use carillon_proto::{USER_METADATA_KEY, json};
 use http::{HeaderMap, HeaderValue};
 use prost::Message as _;
@@ -18,8 +19,7 @@ use prost_reflect::{DynamicMessage, Value};
 use tonic::Status;
 
 use crate::redaction::{hide_chat_ids, hide_content, is_about};
-use crate::roles::{self, Content};
-use crate::{Console, JSON, failed};
+use crate::{Console, JSON, failed, roles};
 
 /// Maximum size of the field `reason`, in bytes. The audit log keeps more of the header.
 const REASON_FIELD_BYTES_MAX: usize = 256;
@@ -122,7 +122,7 @@ fn redact(
         Content::OfSupport if is_about(request, &is_open) => {}
         Content::OfSupport => hide_content(response, &is_open),
         // The admin API has no content.
-        Content::Hidden if roles::service(method) == "Admin" => {
+        Content::Hidden if method.service() == "Admin" => {
             if !session.has_any(&[ConsoleRole::Admin]) {
                 hide_chat_ids(response);
             }

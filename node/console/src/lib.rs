@@ -6,11 +6,11 @@
 //! Code map:
 //! - `browser`: the checks of `Origin` and `Host`, cookies, and the headers of all responses.
 //! - `session`: the login with an API key or a link. `oidc`: the login at an identity provider.
-//! - `roles`: the table of who may call what. `redaction`: what a response must not contain.
+//! - `roles`: who may call what. `redaction`: what a response must not contain.
 //! - `calls`: applies both to calls and to an agent's stream. `files`: serves uploaded files.
 //!
 //! Owner of no state, except the provider's endpoints. Invariant: no call reaches a service unless
-//! its row in `roles` allows it.
+//! the policy of its method allows it.
 
 mod browser;
 mod calls;

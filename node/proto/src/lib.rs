@@ -7,6 +7,7 @@
 //! * [`json`]: the JSON encoding of their messages.
 //! * [`limits`]: the limits of requests and responses.
 //! * [`methods`]: the methods and their properties.
+//! * [`policy`]: how each method is audited and limited, and who may call it.
 //! * [`requests`]: what the requests of clients have in common.
 //! * [`errors`]: the reasons of errors.
 //! * [`audit`]: the reason that a caller gives for a call.
@@ -24,6 +25,7 @@ pub mod limits;
 mod message;
 pub mod methods;
 mod names;
+pub mod policy;
 pub mod requests;
 mod twin;
 

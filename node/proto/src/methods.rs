@@ -20,6 +20,7 @@ use prost_reflect::MethodDescriptor;
 use prost_reflect::prost_types::method_options::IdempotencyLevel;
 
 use crate::json::CONTRACT;
+use crate::policy::{POLICIES, Policy, Quota};
 
 include!(concat!(env!("OUT_DIR"), "/methods.rs"));
 
@@ -33,12 +34,15 @@ pub const MODERATION: &str = "carillon.v1.Moderation";
 pub const ADMIN: &str = "carillon.admin.v1.Admin";
 
 /// All methods, by their path.
-static METHODS: LazyLock<HashMap<String, Method>> = LazyLock::new(|| {
+static METHODS: LazyLock<HashMap<&str, Method>> = LazyLock::new(|| {
     let mut methods = HashMap::new();
-    for name in [CHAT, BACKEND, MODERATION, ADMIN] {
-        let service = CONTRACT.get_service_by_name(name);
-        for method in service.expect("a service of the contract").methods() {
-            methods.insert(format!("/{name}/{}", method.name()), Method(method));
+    for service in CONTRACT.services() {
+        for descriptor in service.methods() {
+            let path = format!("/{}/{}", service.full_name(), descriptor.name());
+            // Only the methods between nodes have no policy.
+            if let Some((path, policy)) = POLICIES.iter().find(|(known, _)| *known == path) {
+                methods.insert(*path, Method { descriptor, policy });
+            }
         }
     }
     methods
@@ -46,17 +50,9 @@ static METHODS: LazyLock<HashMap<String, Method>> = LazyLock::new(|| {
 
 /// A method of the API.
 #[derive(Debug)]
-pub struct Method(MethodDescriptor);
-
-/// The rate limits of a user that a call counts against.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Quota {
-    /// No class. Each message on the stream counts separately.
-    None,
-    /// The limits of messages.
-    Sends,
-    /// The limits of other calls.
-    Calls,
+pub struct Method {
+    descriptor: MethodDescriptor,
+    policy: &'static Policy,
 }
 
 impl Method {
@@ -65,9 +61,24 @@ impl Method {
         METHODS.get(path)
     }
 
+    /// All methods, in the order of the contract.
+    pub fn all() -> impl Iterator<Item = &'static Self> {
+        POLICIES.iter().filter_map(|(path, _)| Self::at(path))
+    }
+
+    /// The policy that the method declares.
+    pub fn policy(&self) -> &Policy {
+        self.policy
+    }
+
+    /// The name of the method's service, without its package.
+    pub fn service(&self) -> &str {
+        self.descriptor.parent_service().name()
+    }
+
     /// The method's name, for example `ListMessages`.
     pub fn name(&self) -> &str {
-        self.0.name()
+        self.descriptor.name()
     }
 
     /// Whether the method belongs to a service such as [`CHAT`].
@@ -77,29 +88,25 @@ impl Method {
 
     /// The descriptor, with the types of the request and the response.
     pub fn descriptor(&self) -> &MethodDescriptor {
-        &self.0
+        &self.descriptor
     }
 
     /// Whether the method only reads. Viewers may call such methods of the admin API, so none of
     /// them returns a secret.
     pub fn is_read(&self) -> bool {
-        let options = self.0.method_descriptor_proto().options.as_ref();
+        let options = self.descriptor.method_descriptor_proto().options.as_ref();
         options.is_some_and(|all| all.idempotency_level() == IdempotencyLevel::NoSideEffects)
     }
 
     /// Whether a standby or a demoted cluster answers calls of the method. It changes nothing, and
     /// does not push new entries.
     pub fn works_on_standby(&self) -> bool {
-        self.is_read() && !self.0.is_server_streaming()
+        self.is_read() && !self.descriptor.is_server_streaming()
     }
 
     /// The rate limits that a call counts against.
     pub fn quota(&self) -> Quota {
-        match self.name() {
-            "Connect" => Quota::None,
-            "SendMessage" | "ScheduleMessage" => Quota::Sends,
-            _ => Quota::Calls,
-        }
+        self.policy.quota
     }
 }
 

@@ -1,8 +1,8 @@
 //! The calls that an API key may make if it is bound to users or conversations, and the
 //! conversations of an agent in the console.
 //!
-//! Invariant: such a key is denied each call that this module does not know to stay within its
-//! lists. So a new call is denied until it is added here, or has a field `conversation_id` in `Chat`.
+//! Invariant: such a key is denied each call that is not known to stay within its lists. So a new
+//! call is denied unless its policy allows it, or it has a field `conversation_id` in `Chat`.
 //!
 //! Has no state.
 
@@ -11,21 +11,10 @@ use carillon_auth::keys::ApiKey;
 use carillon_base::error::Failure;
 use carillon_base::security::denied;
 use carillon_proto::methods::Method;
-use carillon_proto::v1;
-use prost::{Message as _, Name as _};
+use carillon_proto::policy::Exempt;
+use prost_reflect::{DynamicMessage, Value};
 
-/// The requests of `Chat` that name no conversation, and that a bot needs in its conversations.
-const WITHOUT_CONVERSATION: [&str; 3] = [
-    v1::CreateUploadRequest::NAME,
-    v1::GetMediaUrlsRequest::NAME,
-    v1::GetProfilesRequest::NAME,
-];
-
-/// The requests with which an agent in the console looks at their team. They return no messages.
-const ABOUT_TEAMS: [&str; 2] = [
-    v1::GetConversationRequest::NAME,
-    v1::ListMembersRequest::NAME,
-];
+const NOT_LIMITED: &str = "this call cannot be limited to its users and conversations";
 
 /// Checks the conversation of a call or a frame, if the caller is an agent in the console.
 pub(crate) fn check_agent(caller: &Caller, conversation_id: &[u8]) -> Result<(), Failure> {
@@ -43,13 +32,13 @@ pub(crate) fn check_chat_call(
     method: &Method,
     conversation: Option<&str>,
 ) -> Result<(), Failure> {
-    let request = method.descriptor().input();
+    let exempt = method.policy().exempt;
     if let Some(id) = conversation
-        && !ABOUT_TEAMS.contains(&request.name())
+        && exempt != Exempt::Agents
     {
         check_agent(caller, id.as_bytes())?;
     }
-    if caller.bound_key().is_none() || WITHOUT_CONVERSATION.contains(&request.name()) {
+    if caller.bound_key().is_none() || exempt == Exempt::BoundKeys {
         return Ok(());
     }
     caller
@@ -71,34 +60,65 @@ pub(crate) fn check_backend_call(
 }
 
 fn names_subjects(key: &ApiKey, method: &Method, encoded: &[u8]) -> Result<(), AuthorizationError> {
-    macro_rules! check {
-        ($($name:ident: $($kind:ident)|+ => $check:expr;)+) => {
-            $($(if method.descriptor().input().name() == v1::$kind::NAME
-                && let Ok($name) = v1::$kind::decode(encoded)
-            {
-                return $check;
-            })+)+
+    let subjects = method.policy().subjects;
+    match DynamicMessage::decode(method.descriptor().input(), encoded) {
+        Ok(request) if !subjects.is_empty() => subjects
+            .iter()
+            .try_for_each(|path| names_field(key, &request, path)),
+        _ => Err(key.bound(NOT_LIMITED)),
+    }
+}
+
+/// Checks all ids at a path of the policy's `subjects`.
+fn names_field(
+    key: &ApiKey,
+    message: &DynamicMessage,
+    path: &str,
+) -> Result<(), AuthorizationError> {
+    let (name, rest) = path.split_once('.').unwrap_or((path, ""));
+    let field = name.trim_end_matches('?');
+    let value = message
+        .get_field_by_name(field)
+        .ok_or_else(|| key.bound(NOT_LIMITED))?;
+    let items = value.as_list().unwrap_or(std::slice::from_ref(&*value));
+    items.iter().try_for_each(|item| match item {
+        Value::Message(part) => names_field(key, part, rest),
+        Value::String(id) if id.is_empty() && name.ends_with('?') => Ok(()),
+        Value::String(id) if field == "conversation_id" => key.names_conversation(id),
+        Value::String(id) => key.names_user(id),
+        _ => Err(key.bound(NOT_LIMITED)),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use carillon_auth::keys::{self, ApiKeys};
+    use prost::Message as _;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn bound_key_must_list_each_subject() {
+        let scope = keys::Scope::parse("chat.read").expect("a scope");
+        let (secret, entry) = keys::make("shop", &[scope]).expect("a key");
+        let file = format!("{entry}\nusers = ['bot']\nconversations = ['shop']\n");
+        let all = ApiKeys::parse(&file).expect("a valid file");
+        let key = all.find(&secret).expect("the key");
+        let allows = |name: &str, body: serde_json::Value| {
+            let method = Method::at(&format!("/carillon.v1.Backend/{name}")).expect("a method");
+            let request = DynamicMessage::deserialize(method.descriptor().input(), body);
+            names_subjects(key, method, &request.expect("a request").encode_to_vec()).is_ok()
         };
+        for (user, expected) in [("bot", true), ("bob", false), ("", false)] {
+            let body = json!({"users": [{"user_id": "bot"}, {"user_id": user}]});
+            assert_eq!(allows("UpdateUsers", body), expected, "{user}");
+        }
+        for (sender, expected) in [("bot", true), ("bob", false), ("", true)] {
+            let body = json!({"conversation_id": "shop", "user_id": "bot", "sender_id": sender});
+            assert_eq!(allows("ExplainDelivery", body), expected, "{sender}");
+        }
+        assert!(!allows("ExplainDelivery", json!({"user_id": "bot"})));
+        assert!(!allows("SearchUsers", json!({})));
     }
-    check! {
-        one: BanUserRequest | ReactivateUserRequest | DeleteUserRequest | SignOutUserRequest
-            | RevokeTokensRequest | TestPushTargetsRequest
-            => key.names_user(&one.user_id);
-        many: GetUsersRequest | SendNotificationRequest
-            => many.user_ids.iter().try_for_each(|id| key.names_user(id));
-        update: UpdateUsersRequest
-            => update.users.iter().try_for_each(|user| key.names_user(&user.user_id));
-        within: SearchRequest | ImportMessagesRequest | ImportAnnotationsRequest
-            => key.names_conversation(&within.conversation_id);
-        inspected: InspectUserRequest => key.names_user(&inspected.user_id);
-        inspected: InspectConversationRequest => key.names_conversation(&inspected.conversation_id);
-        // The answer has the recipient's devices, and the sender's restriction.
-        asked: ExplainDeliveryRequest => key.names_conversation(&asked.conversation_id)
-            .and_then(|()| key.names_user(&asked.user_id))
-            .and_then(|()| match asked.sender_id.as_str() {
-                "" => Ok(()),
-                sender => key.names_user(sender),
-            });
-    }
-    Err(key.bound("this call cannot be limited to its users and conversations"))
 }

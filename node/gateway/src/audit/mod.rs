@@ -1,6 +1,5 @@
 //! The audit log: records the calls of API keys and operators, and rejected credentials.
 //!
-//! - [`classes`]: how the calls of each method are recorded.
 //! - [`logins`]: the logins to the console.
 //! - [`subject`]: what a request is about.
 //! - [`window`]: counts equal calls in one record, and limits the number of records.
@@ -9,7 +8,6 @@
 //! after its record is stored, unless the cluster is read-only, or the call is a read and the disk is
 //! full. For a person in the console, these exceptions apply only to the admin API.
 
-mod classes;
 mod logins;
 mod subject;
 mod window;
@@ -29,6 +27,7 @@ use carillon_core::audit::{AuditName, AuditTarget, AuditText, AuditedCall};
 use carillon_core::command::StoreAuditRecord;
 use carillon_proto::audit::{REASON_METADATA_KEY, decode_reason};
 use carillon_proto::methods::Method;
+use carillon_proto::policy::AuditClass;
 use carillon_proto::{ACTOR_METADATA_KEY, USER_METADATA_KEY};
 use carillon_routing::cluster::Cluster;
 use carillon_routing::router::Router;
@@ -38,8 +37,6 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Code;
 
-pub(crate) use crate::audit::classes::Class;
-use crate::audit::classes::{is_change, service};
 pub(crate) use crate::audit::subject::Subject;
 use crate::audit::window::{Entry, Limit, Window};
 use crate::metrics::GatewayMetrics;
@@ -95,7 +92,7 @@ impl Origin {
         AuditedCall {
             actor: AuditName::cut(&actor),
             on_behalf_of: self.on_behalf_of.clone(),
-            method: AuditName::cut(&format!("{}.{}", service(method), method.name())),
+            method: AuditName::cut(&format!("{}.{}", method.service(), method.name())),
             target: AuditTarget::Cluster,
             arguments: AuditText::default(),
             reason: self.reason.clone(),
@@ -172,7 +169,7 @@ impl Audit {
         mut subject: Subject,
         deadline: Instant,
     ) -> Result<RecordedCall, Failure> {
-        let class = Class::of(method);
+        let class = method.policy().audit;
         let mut call = origin.call(Some(caller), method);
         call.arguments = AuditText::cut(&subject.arguments);
         if call.reason.is_empty() {
@@ -182,13 +179,13 @@ impl Audit {
             subject.targets.push(AuditTarget::Cluster);
         }
         let limit = Limit::of_class(class, self.config.records_per_window_max);
-        let deadline = if class == Class::Repair {
+        let deadline = if class == AuditClass::Repair {
             deadline.min(Instant::now() + WRITE_TIMEOUT)
         } else {
             deadline
         };
         // A change may have been undone since the last equal one. So the stored record counts each.
-        let is_each_stored = class != Class::Frequent && is_change(method);
+        let is_each_stored = class != AuditClass::Frequent && is_change(method);
         let (mut entries, mut writes) = (Vec::new(), Vec::new());
         for target in subject.targets {
             call.target = target;
@@ -197,7 +194,7 @@ impl Audit {
                 entry.log();
             }
             let calls = if is_each_stored { number } else { 1 };
-            if class != Class::Status {
+            if class != AuditClass::Status {
                 entry.keep_current(Instant::now());
                 if entry.stored_calls() < calls {
                     writes.push(self.store(entry.clone(), calls, deadline));
@@ -208,7 +205,7 @@ impl Audit {
         let mut recorded = RecordedCall { entries };
         let written = join_all(writes).await;
         // A person gets no content without a record.
-        let needs_record = matches!(caller, Caller::Console(_)) && service(method) != "Admin";
+        let needs_record = matches!(caller, Caller::Console(_)) && method.service() != "Admin";
         // An operator must be able to see what fills the disks.
         let is_excused = |failure: &Failure| {
             !needs_record
@@ -220,7 +217,7 @@ impl Audit {
             return Ok(recorded);
         };
         // A standby can store nothing of its own.
-        if class == Class::Repair || (!needs_record && self.cluster.meta().is_read_only()) {
+        if class == AuditClass::Repair || (!needs_record && self.cluster.meta().is_read_only()) {
             if is_each_stored {
                 recorded.entries.iter().for_each(|entry| entry.log());
             }
@@ -242,7 +239,7 @@ impl Audit {
         // Apps renew a token when it has expired. Browsers send preflight requests and open
         // WebSockets without the metadata.
         let is_routine = failure.reason == Reason::TokenExpired
-            || (failure.reason == Reason::CredentialMissing && service(method) != "Admin");
+            || (failure.reason == Reason::CredentialMissing && method.service() != "Admin");
         if !is_routine && failure.code() == Code::Unauthenticated {
             let origin = Origin::of(None, request.headers(), request.extensions());
             let mut call = origin.call(None, method);
@@ -386,4 +383,11 @@ impl Audit {
         // The log has what is not stored in time.
         let _ = timeout(WRITE_TIMEOUT, self.write_due()).await;
     }
+}
+
+/// Whether a method changes something. Some reads are not marked as such in the contract, so that
+/// viewers and standbys reject them.
+fn is_change(method: &Method) -> bool {
+    let (name, verbs) = (method.name(), ["Get", "List", "Read", "Test"]);
+    !method.is_read() && !verbs.iter().any(|verb| name.starts_with(verb))
 }

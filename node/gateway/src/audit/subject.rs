@@ -10,7 +10,7 @@ use carillon_core::{ConversationId, NodeId, ShardId, UserId};
 use carillon_proto::methods::Method;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Value};
 
-use crate::audit::classes::{is_change, service};
+use crate::audit::is_change;
 
 /// Maximum number of targets that a call names. The lists of users in requests are not longer.
 const TARGETS_MAX: usize = 100;
@@ -40,7 +40,7 @@ impl Subject {
         let mut subject = Self::default();
         // The service rejects a request that does not decode.
         if let Ok(request) = DynamicMessage::decode(method.descriptor().input(), encoded) {
-            subject.add_message(&request, service(method) == "Admin");
+            subject.add_message(&request, method.service() == "Admin");
         }
         if !is_change(method) && method.name() != "ReadMedia" {
             // A reader that moves through a list must not get a record for each page.

@@ -11,10 +11,9 @@ use carillon_core::audit::{AuditId, AuditName, AuditTarget, AuditText, AuditedCa
 use carillon_core::records::AuditRecord;
 use carillon_proto::backoff::Backoff;
 use carillon_proto::json::JAVASCRIPT_INTEGER_MAX;
+use carillon_proto::policy::AuditClass;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::audit::classes::Class;
 
 /// Maximum number of records that count calls. With more, all are closed before the window ends.
 const OPEN_MAX: usize = 10_000;
@@ -41,11 +40,11 @@ pub(super) enum Limit {
 
 impl Limit {
     /// The limit for the authorized calls of a class.
-    pub fn of_class(class: Class, records_max: u32) -> Self {
+    pub fn of_class(class: AuditClass, records_max: u32) -> Self {
         match class {
             // A viewer must not fill the disks with status calls whose reasons differ.
-            Class::Frequent | Class::Status => Limit::OfMethod(records_max),
-            Class::Strict | Class::Repair => Limit::None,
+            AuditClass::Frequent | AuditClass::Status => Limit::OfMethod(records_max),
+            AuditClass::Strict | AuditClass::Repair => Limit::None,
         }
     }
 
@@ -380,7 +379,7 @@ mod tests {
             reason: AuditText::cut(&number.to_string()),
             ..call("viewer/vera", 0)
         };
-        let (records, _) = hour(Limit::of_class(Class::Status, 5), with_reason);
+        let (records, _) = hour(Limit::of_class(AuditClass::Status, 5), with_reason);
         assert_eq!(records.len(), 6);
     }
 

@@ -8,6 +8,7 @@ use carillon_base::rpc::Answer;
 use carillon_base::security::denied;
 use carillon_proto::errors::code_name;
 use carillon_proto::methods::{CHAT, Method};
+use carillon_proto::policy::AuditClass;
 use carillon_proto::v1;
 use futures_util::{StreamExt as _, stream};
 use http::HeaderMap;
@@ -15,7 +16,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use crate::admission::bound_keys::check_backend_call;
-use crate::audit::{Audit, Class, OK, Origin, RecordedCall, Subject, named_user};
+use crate::audit::{Audit, OK, Origin, RecordedCall, Subject, named_user};
 use crate::intake::request_size::count_fields;
 use crate::service::Call;
 
@@ -51,7 +52,7 @@ pub(super) async fn begin(
     // A part of the caller's timeout is left for the error. A repair runs without its record, so it
     // keeps most of the timeout.
     let wait = timeout.map_or(audit.call_timeout, |timeout| {
-        if Class::of(method) == Class::Repair {
+        if method.policy().audit == AuditClass::Repair {
             timeout / 4
         } else {
             timeout - timeout / 10
@@ -101,9 +102,11 @@ fn subject(
     encoded: &[u8],
 ) -> Result<Option<Subject>, Failure> {
     if !method.is_of(CHAT) {
-        return Ok(Some(match Class::of(method) {
-            Class::Status => Subject::default(),
-            Class::Strict | Class::Frequent | Class::Repair => Subject::of(method, encoded),
+        return Ok(Some(match method.policy().audit {
+            AuditClass::Status => Subject::default(),
+            AuditClass::Strict | AuditClass::Frequent | AuditClass::Repair => {
+                Subject::of(method, encoded)
+            }
         }));
     }
     let Some(user) = named_user(headers) else {

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use carillon_proto::json::CONTRACT;
-use carillon_proto::methods::{Method, Quota};
+use carillon_proto::methods::Method;
+use carillon_proto::policy::Quota;
 use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor, ServiceDescriptor};
 
 use crate::comments::comment;
