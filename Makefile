@@ -3,7 +3,7 @@
 ENVIRONMENT = . scripts/environment.sh &&
 
 help:
-	@echo 'make run    start a three-node cluster on this machine, with a demo chat'
+	@echo 'make run    start a three-node cluster on this machine, with a demo chat; OPTIMIZE=1 builds faster nodes'
 	@echo 'make run-kubernetes    the same on Kubernetes: kind, k3d, minikube, or a test bed on this machine'
 	@echo 'make clean-kubernetes  remove what make run-kubernetes made'
 	@echo 'make build  build all programs and tests'
@@ -86,6 +86,7 @@ fuzz:
 	@scripts/build/dev.sh fuzz
 	@$(ENVIRONMENT) scripts/test/fuzz.py --minutes $(MINUTES) $(TARGETS)
 
+bench bench-operations: export CARILLON_PROFILE ?= bench
 bench: OPTIONS ?= --publish
 bench:
 	@scripts/build/install-tools.sh bench

@@ -6,6 +6,7 @@
 # CONTEXT     a context of the kubeconfig, or test-bed; default: the current one, or else the test bed
 # REGISTRY    where to push the images, for a named context
 # PORT        the local port of the web chat; default: 7800
+# OPTIMIZE    1 builds an optimized node, which takes longer
 # SKIP_BUILD  use the programs in CARILLON_BIN_DIR as they are
 set -euo pipefail
 cd "$(dirname "$0")/.."

@@ -10,6 +10,7 @@ all bugs, and the name of its executable selects one.
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -78,8 +79,6 @@ def planted_files():
         files[bug.file] = text.replace(bug.old, bug.new.replace("BUG", is_selected))
     manifest = "node/server/Cargo.toml"
     files[manifest] = f'{Path(manifest).read_text()}\n[[bin]]\nname = "{PROGRAM}"\npath = "src/main.rs"\n'
-    # In virtual time the node needs no optimization, which would double the time of the build.
-    files["Cargo.toml"] = re.sub(r"(?m)^carillon-\S+ = \{ opt-level.*", "", Path("Cargo.toml").read_text())
     return files
 
 
@@ -91,6 +90,7 @@ def build(copy):
         if not (copy / file).exists() or (copy / file).read_bytes() != content:
             (copy / file).parent.mkdir(parents=True, exist_ok=True)
             (copy / file).write_bytes(content)
+            shutil.copymode(file, copy / file)
     # With a wrapper, cargo keeps these crates apart from the real ones, and shares the dependencies.
     command = f"RUSTC_WORKSPACE_WRAPPER=env cargo build --locked -p carillon-node -p carillon-cli --bin {PROGRAM}"
     subprocess.run(command, shell=True, cwd=copy, check=True)

@@ -21,6 +21,7 @@ from pathlib import Path
 
 # The files at the start of the last build, by path: [hash, time in ns].
 BUILT = "file-times.json"
+PROGRESS_INTERVAL_S = 60
 
 
 def contents():
@@ -51,20 +52,29 @@ def give_back(files, known):
         os.utime(path, ns=(file[1], file[1]))
 
 
+def run_cargo(arguments):
+    """Returns the exit code. Prints the elapsed time, because one large crate can take minutes."""
+    cargo = subprocess.Popen(["cargo", *arguments])
+    started = time.monotonic()
+    # In a terminal, the line replaces the progress bar of cargo, which draws it again.
+    clear = "\r\033[K" if sys.stderr.isatty() else ""
+    while True:
+        try:
+            return cargo.wait(PROGRESS_INTERVAL_S)
+        except subprocess.TimeoutExpired:
+            print(f"{clear}{'Elapsed':>12} {(time.monotonic() - started) / 60:.0f} min", file=sys.stderr)
+        except KeyboardInterrupt:
+            # Cargo received the signal, too, and exits.
+            pass
+
+
 def main():
     target = Path(os.environ["CARGO_TARGET_DIR"])
     built = target / BUILT
     files = contents()
     if built.exists() and is_newest(built, target):
         give_back(files, json.loads(built.read_text()))
-    cargo = subprocess.Popen(["cargo", *sys.argv[1:]])
-    while True:
-        try:
-            code = cargo.wait()
-            break
-        except KeyboardInterrupt:
-            # Cargo received the signal, too, and exits.
-            pass
+    code = run_cargo(sys.argv[1:])
     # Omit files that changed during the build: cargo may have compiled the old or the new content.
     kept = {
         path: file

@@ -18,9 +18,12 @@ new=$(
 # Written by scripts/build/configure.sh.
 [build]
 target-dir = "$CARGO_TARGET_DIR"
+rustc-wrapper = "scripts/build/rustc-for-tests.sh"
 
 [env]
 $variable
+# Seed random numbers from the kernel. Measuring the jitter of the CPU would delay each start of a process.
+AWS_LC_SYS_NO_JITTER_ENTROPY = "1"
 END
 )
 # Write the file only if it changes: editors rebuild after each write.

@@ -1,12 +1,11 @@
 #!/usr/bin/env bash
 # Builds the programs for `make run` or `make run-kubernetes`, all programs and tests, or the fuzzer.
 #   scripts/build/dev.sh run|kubernetes|all|fuzz
+# With OPTIMIZE=1, run and kubernetes build the optimized node of the tests.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . scripts/environment.sh
 
-# Duration of a first build on two cores; docs/internals/build-times.md has the measurements. The fuzzer is a part of all.
-declare -A MINUTES_ON_TWO_CORES=([run]=9 [kubernetes]=12 [all]=20 [fuzz]=20)
 declare -A SELECTION=(
     [run]="--package carillon-node --package carillon-cli --bins"
     [kubernetes]="--package carillon-node --package carillon-cli --package carillon-operator --package carillon-kubectl --bins"
@@ -14,17 +13,27 @@ declare -A SELECTION=(
     # An example, so that its dependencies have the same features as those of the tests.
     [fuzz]="$CARILLON_TESTED --example fuzzer"
 )
+# Duration without any build output, on two cores; docs/internals/build-times.md has the measurements.
+declare -A MINUTES=([run-dev]="6 to 10" [kubernetes-dev]="8 to 13" [all-test]="20 to 30")
 what=${1:?usage: scripts/build/dev.sh run|kubernetes|all|fuzz}
+if [[ ${OPTIMIZE:-0} != [01] ]]; then
+    echo "error: OPTIMIZE is '$OPTIMIZE'; set it to 1 or 0" >&2
+    exit 2
+fi
+case $what-${OPTIMIZE:-0} in
+    all-* | run-1 | kubernetes-1) profile=test ;;
+    *) profile=dev ;;
+esac
 
 echo "[1/2] tools and libraries"
 scripts/build/install-tools.sh build
 scripts/build/configure.sh
-if [ -e "$CARGO_TARGET_DIR/debug/.fingerprint" ]; then
+built=$CARGO_TARGET_DIR/debug/.built-$what-$profile
+if [ -e "$built" ]; then
     echo "[2/2] compiling changes"
 else
-    cores=$(nproc)
-    minutes=$(((MINUTES_ON_TWO_CORES[$what] * 2 + cores - 1) / cores))
-    echo "[2/2] first build: about $minutes minutes on $cores cores; later builds compile only changes"
+    minutes=${MINUTES[$what-$profile]:-}
+    echo "[2/2] first build${minutes:+: about $minutes minutes on two cores}; later builds compile only changes"
 fi
 read -ra selection <<<"${SELECTION[$what]}"
 if [ "$what" = fuzz ]; then
@@ -33,8 +42,11 @@ if [ "$what" = fuzz ]; then
     export RUSTC_WORKSPACE_WRAPPER=$CARGO_TARGET_DIR/fuzz/rustc-$(sha256sum <$wrapper | cut -c 1-16)
     [ -x "$RUSTC_WORKSPACE_WRAPPER" ] || install -D $wrapper "$RUSTC_WORKSPACE_WRAPPER"
 fi
-run_cargo build --locked "${selection[@]}"
+run_cargo build --locked --profile $profile "${selection[@]}"
+touch "$built"
 if [ "$what" = fuzz ]; then
     # The next build of all tests replaces the example by one without coverage.
     install -D "$CARGO_TARGET_DIR/debug/examples/fuzzer" "$CARGO_TARGET_DIR/fuzz/fuzzer"
+elif [ $profile = dev ]; then
+    echo "This demo is not optimized, so do not judge its speed. Add OPTIMIZE=1 to make for faster nodes and a longer build."
 fi

@@ -11,7 +11,7 @@ scripts/build/unify-features.py
 scripts/check/layers.py
 CARILLON_WRITE_DOCS=1 run_cargo test "${select[@]}" --locked --quiet --test docs
 "$(tests/compatibility/venv.sh)/bin/python" -B node/proto/openapi/generate.py
-run_cargo build "${select[@]}" --locked --quiet --example write_yaml
+run_cargo build --profile test "${select[@]}" --locked --quiet --example write_yaml
 "$CARGO_TARGET_DIR/debug/examples/write_yaml"
 scripts/build/render-charts.sh
 clients/backend/go/generate.sh

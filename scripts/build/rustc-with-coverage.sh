@@ -7,8 +7,7 @@ set -euo pipefail
 if [[ " $* " == *" --crate-name build_script_"* || " $* " == *" --crate-type proc-macro "* ]]; then
     exec "$@"
 fi
-# Most code of these crates is no parser, and optimizing it would take longer than a run.
-exec "$@" -Copt-level=0 -Cpasses=sancov-module \
+exec "$@" -Cpasses=sancov-module \
     -Cllvm-args=-sanitizer-coverage-level=4 \
     -Cllvm-args=-sanitizer-coverage-inline-8bit-counters \
     -Cllvm-args=-sanitizer-coverage-pc-table \
