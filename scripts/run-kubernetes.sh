@@ -306,6 +306,7 @@ serve_chat() {
 }
 
 print_hints() {
+    [[ ${OPTIMIZE:-} = 1 || -n ${SKIP_BUILD:-} ]] || echo "The nodes are not optimized. For faster ones: make run-kubernetes OPTIMIZE=1"
     cat <<END
 
 Chat in your browser:  http://localhost:$PORT/?as=alice

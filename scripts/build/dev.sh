@@ -47,6 +47,6 @@ touch "$built"
 if [ "$what" = fuzz ]; then
     # The next build of all tests replaces the example by one without coverage.
     install -D "$CARGO_TARGET_DIR/debug/examples/fuzzer" "$CARGO_TARGET_DIR/fuzz/fuzzer"
-elif [ $profile = dev ]; then
-    echo "This demo is not optimized, so do not judge its speed. Add OPTIMIZE=1 to make for faster nodes and a longer build."
+elif [ "$what-$profile" = run-dev ]; then
+    echo "The nodes are not optimized. For faster ones: make run OPTIMIZE=1"
 fi

@@ -4,6 +4,15 @@
 use carillon_config::{Config, ReviewKind};
 use carillon_core::version::ClusterVersion;
 
+/// The release of this node, which also says if the build is not optimized.
+pub(crate) fn version() -> String {
+    let release = env!("CARGO_PKG_VERSION");
+    match env!("OPT_LEVEL") {
+        "0" => format!("{release}{}", carillon_proto::UNOPTIMIZED_SUFFIX),
+        _ => release.to_owned(),
+    }
+}
+
 /// A feature: its name, the first cluster version that has it, and whether it is configured. A new
 /// call or field that older releases lack needs a new row, so that applications can ask for it.
 type Feature = (&'static str, ClusterVersion, fn(&Config) -> bool);

@@ -57,6 +57,10 @@ pub use carillon::v1;
 /// The file descriptor set of all packages, for gRPC reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/carillon.bin"));
 
+/// The end of `GetServerInfoResponse.version` in a build without optimization, such as that of the
+/// demo. It is build metadata of Semantic Versioning.
+pub const UNOPTIMIZED_SUFFIX: &str = "+unoptimized";
+
 /// The `ErrorInfo.domain` of every error.
 pub const ERROR_DOMAIN: &str = "carillon";
 

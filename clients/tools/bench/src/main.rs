@@ -66,6 +66,9 @@ fn main() -> ExitCode {
                 "measure any other cluster with: carillon bench live",
             ));
         }
+        if bench.devices.nats.is_empty() {
+            live_bench::warn_if_unoptimized(&arguments.cluster).await?;
+        }
         run(*bench, &arguments.cluster, arguments.output).await
     })
 }

@@ -125,7 +125,7 @@ fn server_info(gateway: &Gateway) -> v1::GetServerInfoResponse {
     let providers = gateway.providers.as_ref();
     let key = providers.map(|providers| providers.web_push_public_key());
     v1::GetServerInfoResponse {
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        version: crate::features::version(),
         features: gateway.features(),
         limits: Some(announced()),
         web_push_public_key: key.unwrap_or_default(),

@@ -93,7 +93,7 @@ pub struct DevicesArguments {
     /// They must be a cluster of at least three with JetStream. The devices speak the protocol of
     /// NATS, and are quiet.
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
-    nats: Vec<String>,
+    pub nats: Vec<String>,
 }
 
 fn parse_share(text: &str) -> Result<f64, String> {

@@ -11,7 +11,7 @@ use clap::{Args, value_parser};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use serde_json::json;
 use tokio::signal::ctrl_c;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::arguments::{Cluster, Output};
 use crate::commands::admin::NOT_DONE;
@@ -24,6 +24,8 @@ const BACKLOG_S_MAX: u32 = 5;
 const FAILED_MAX: usize = 100;
 /// Number of calls that measure the way to the cluster. The fastest one counts.
 const ROUND_TRIPS: usize = 11;
+/// Time limit for asking a node for its version.
+const VERSION_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval between two lines of progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -55,6 +57,20 @@ struct Measurement {
     stopped: Option<String>,
 }
 
+/// Warns if a node says that it is not optimized. If none answers, the benchmark reports why.
+pub async fn warn_if_unoptimized(cluster: &Cluster) -> anyhow::Result<()> {
+    let api = super::api(cluster, "carillon-bench")?;
+    if let Ok(Ok(info)) = timeout(VERSION_TIMEOUT, api.call(v1::GetServerInfoRequest {})).await
+        && info.version.ends_with(carillon_proto::UNOPTIMIZED_SUFFIX)
+    {
+        output::note(
+            "warning: the nodes are not optimized, so they are much slower than a release\n  \
+             do:  start the demo with OPTIMIZE=1, or measure with: make bench",
+        )?;
+    }
+    Ok(())
+}
+
 /// Runs the load, and deletes its groups. The exit code is 3 if it has stopped early.
 pub async fn run(
     arguments: &LiveBenchArguments,
@@ -67,6 +83,7 @@ pub async fn run(
          users, and reach your webhooks."
     );
     confirm::require("bench", arguments.confirm.as_deref(), &warning)?;
+    warn_if_unoptimized(cluster).await?;
     let prefix = format!("carillon-bench-{:08x}", rand::random::<u32>());
     let backend = super::api(cluster, &prefix)?;
     let mut round_trip = Duration::MAX;
