@@ -21,14 +21,14 @@ use carillon_core::{ClientMessageId, TimestampMs, UserId, read};
 use carillon_media::Files;
 use carillon_routing::first_message::FirstMessageRules;
 use carillon_store::ShardReader;
-use tokio::sync::Semaphore;
+use futures_util::{StreamExt as _, stream};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::Instant;
 
 use carillon_base::clock::{self, now};
 use carillon_routing::operation::{CommandResult, OperationError};
 use carillon_routing::router::Router;
-use carillon_worker::ShardJobs;
+use carillon_worker::{Claim, ShardJobs};
 
 /// Maximum number of timers that are read at once.
 const DUE_MAX: usize = 1_024;
@@ -45,6 +45,23 @@ const SHARD_LIMIT: Duration = Duration::from_secs(10);
 /// The time through which timers are due; `None` while this node must not run timers.
 fn timer_time() -> Option<TimestampMs> {
     clock::trusted_now().filter(|_| !clock::is_skewed())
+}
+
+/// Waits until timers may be due, and claims them.
+async fn claim_due(jobs: &Arc<ShardJobs>, reader: &ShardReader, priority: Priority) -> Vec<Claim> {
+    let is_due = |now: &TimestampMs| jobs.next_at(priority).is_some_and(|at| at <= *now);
+    loop {
+        if let Some(now) = timer_time().filter(is_due) {
+            let jobs = jobs.clone();
+            let view = reader.clone();
+            let scan = move || jobs.claim(&view, || view.slots(), priority, now, DUE_MAX);
+            // This fails only when the node stops.
+            if let Ok(claims) = spawn_blocking(scan).await {
+                return claims;
+            }
+        }
+        grid::sleep(CHECK_INTERVAL).await;
+    }
 }
 
 /// Runs the timers of the shards that this node leads: expiry, retention and scheduled messages.
@@ -73,37 +90,18 @@ impl Timers {
     }
 
     async fn run(self, jobs: Arc<ShardJobs>, reader: ShardReader, priority: Priority) {
-        let permits = Arc::new(Semaphore::new(CONCURRENT_MAX));
-        let is_due = |now: &TimestampMs| jobs.next_at(priority).is_some_and(|at| at <= *now);
-        loop {
-            if let Some(now) = timer_time().filter(is_due) {
-                let jobs = jobs.clone();
-                let view = reader.clone();
-                let scan = move || jobs.claim(&view, || view.slots(), priority, now, DUE_MAX);
-                // This fails only when the node stops.
-                let Ok(claims) = spawn_blocking(scan).await else {
-                    return;
-                };
-                for claim in claims {
-                    let permit = permits.clone().acquire_owned().await;
-                    let timers = self.clone();
-                    let reader = reader.clone();
-                    tokio::spawn(async move {
-                        let result = timers.run_timer(&reader, &claim.job).await;
-                        drop(permit);
-                        if let Err(error) = result {
-                            let slot = claim.job.slot.0;
-                            tracing::debug!(slot, %error, "cannot run due timer; will retry");
-                            tokio::time::sleep(RETRY_INTERVAL).await;
-                        }
-                        drop(claim);
-                    });
-                }
-                if is_due(&now) {
-                    continue;
-                }
-            }
-            grid::sleep(CHECK_INTERVAL).await;
+        let batches = stream::repeat(()).then(|()| claim_due(&jobs, &reader, priority));
+        // One task polls all timers, so that scheduled messages start in the order of their times.
+        batches
+            .flat_map(stream::iter)
+            .for_each_concurrent(CONCURRENT_MAX, |claim| self.run_claim(&reader, claim))
+            .await;
+    }
+
+    async fn run_claim(&self, reader: &ShardReader, claim: Claim) {
+        if let Err(error) = self.run_timer(reader, &claim.job).await {
+            tracing::debug!(slot = claim.job.slot.0, %error, "cannot run due timer; will retry");
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
 
