@@ -60,7 +60,7 @@ BUGS = {
     ),
     "offload-before-durable": Bug(
         "power::objects_in_directories_survive_a_power_cut",
-        "node/base/src/objects.rs",
+        "node/objects/src/lib.rs",
         ".with_fsync(true)",
         ".with_fsync(!BUG)",
     ),

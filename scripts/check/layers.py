@@ -38,7 +38,13 @@ LAYERS = {
     ),
     "node and cluster": (
         ["replication and storage"],
-        [["node/config"], ["node/base", "node/http"], ["node/routing"], ["node/worker"]],
+        [
+            ["node/config"],
+            ["node/clock", "node/http", "node/objects", "node/telemetry"],
+            ["node/api", "node/process"],
+            ["node/ports", "node/routing"],
+            ["node/worker"],
+        ],
     ),
     "chat": (
         ["node and cluster"],

@@ -1,7 +1,7 @@
 //! The actor of an admin call, for the event log. It has no influence on access control.
 
+use carillon_api::error::Failure;
 use carillon_auth::caller::Caller;
-use carillon_base::error::Failure;
 use carillon_control::map::{ACTOR_BYTES_MAX, Actor};
 use carillon_proto::ACTOR_METADATA_KEY;
 use http::HeaderMap;

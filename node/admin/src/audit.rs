@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use carillon_base::error::{Failure, Reason};
-use carillon_base::pages::PageToken;
+use carillon_api::error::{Failure, Reason};
+use carillon_api::pages::PageToken;
 use carillon_core::audit::{AuditId, AuditTarget};
 use carillon_core::{Page, SlotRange, TimestampMs};
 use carillon_proto::admin::{AuditRecord, ListAuditRecordsRequest, ListAuditRecordsResponse};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use carillon_backup::{BackupInfo, BackupStore, RecoveryWindow};
-use carillon_base::clock::now;
+use carillon_clock::now;
 use carillon_proto::admin::{GetBackupStatusRequest, GetBackupStatusResponse, LogArchive};
 use carillon_proto::internal::BackupLocation;
 use tokio::time::{Instant, timeout};

@@ -3,19 +3,18 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use carillon_backup::BackupContext;
+use carillon_api::error::{Failure, Reason};
 use carillon_backup::{
-    BackupCreation, BackupInfo, BackupRequest, BackupStore, DeletionResult, Outcome, Verification,
-    make, repair,
+    BackupContext, BackupCreation, BackupInfo, BackupRequest, BackupStore, DeletionResult, Outcome,
+    Verification, make, repair,
 };
-use carillon_base::clock;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::objects::UPLOAD_BYTES_PER_S;
-use carillon_base::task;
+use carillon_clock as clock;
 use carillon_cold::worker::referred_to;
 use carillon_config::address;
 use carillon_core::offloading::SegmentId;
+use carillon_objects::UPLOAD_BYTES_PER_S;
 use carillon_peer::NodeControl;
+use carillon_process::task;
 use carillon_proto::admin::{
     Backup, CreateBackupRequest, CreateBackupResponse, DeleteBackupsRequest, DeleteBackupsResponse,
     ListBackupsRequest, ListBackupsResponse, LogArchive, RepairSegmentsRequest,

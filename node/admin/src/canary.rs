@@ -1,6 +1,6 @@
 //! Converts the canary between the admin API and the meta group.
 
-use carillon_base::error::{Failure, Reason};
+use carillon_api::error::{Failure, Reason};
 use carillon_control::map::{Canary, SetCanary};
 use carillon_core::ids::{NodeId, TimestampMs};
 use carillon_proto::admin as proto;

@@ -12,9 +12,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_base::clock::now;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::task;
+use carillon_api::error::{Failure, Reason};
+use carillon_clock::now;
 use carillon_control::map::{MetaState, NodeState};
 use carillon_core::command::{
     EraseConsentRecords, EraseFromReport, EraseMessage, EraseTexts, RoutedCommand,
@@ -22,6 +21,7 @@ use carillon_core::command::{
 use carillon_core::ids::NodeId;
 use carillon_core::{SLOTS, Slot, SlotRange, UserId};
 use carillon_gateway::{ACCOUNT_CACHE_TTL, Gateway};
+use carillon_process::task;
 use carillon_proto::admin::{EraseUserRequest, EraseUserResponse};
 use carillon_proto::internal::EraseFromDiskRequest;
 use carillon_proto::v1::user::Restriction;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::error::Error as _;
 
-use carillon_base::error::{Failure, Reason};
+use carillon_api::error::{Failure, Reason};
 use carillon_control::map::{MetaCommandError, MetaState, upgrade_blockers};
 use carillon_core::ids::NodeId;
 use carillon_peer::supported_by;

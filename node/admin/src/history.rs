@@ -1,8 +1,7 @@
 //! `GetMetricHistory` and `GetLoad`: combines what the nodes have in memory. Has no state.
 
 use carillon_auth::caller::Access;
-use carillon_base::clock::now;
-use carillon_base::history::series;
+use carillon_clock::now;
 use carillon_core::ids::{NodeId, SLOTS, ShardId, Slot, SlotRange};
 use carillon_proto::admin::{
     GetLoadRequest, GetLoadResponse, GetMetricHistoryRequest, GetMetricHistoryResponse, ShardLoad,
@@ -10,6 +9,7 @@ use carillon_proto::admin::{
 use carillon_proto::internal::GetMetricSamplesRequest;
 use carillon_routing::calls::CallError;
 use carillon_shard::load::{Counts, LoadMinutes, combine};
+use carillon_telemetry::history::series;
 use tonic::Status;
 
 use crate::AdminService;

@@ -28,38 +28,35 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use carillon_api::error::{Failure, Reason};
+use carillon_api::handlers;
+use carillon_api::rpc::Running;
 use carillon_auth::caller::Caller;
 use carillon_backup::BackupContext;
-use carillon_base::clock::now;
-use carillon_base::console_links::LINK_TTL;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::handlers;
-use carillon_base::rpc::Running;
+use carillon_clock::now;
 use carillon_config::{Mode, newest_version};
-use carillon_control::map::{Actor, CancelDemotion, Demote};
 use carillon_control::map::{
-    FinalizeUpgrade, JoinToken, META_SHARD, MetaStateUpdated, OperatorCommand, Promote, RemoveNode,
-    RotateJoinToken, SetNodeState, ShardDescriptor, TypedMetaCommand,
+    Actor, CancelDemotion, Demote, FinalizeUpgrade, JoinToken, META_SHARD, MetaStateUpdated,
+    OperatorCommand, Promote, RemoveNode, RotateJoinToken, SetNodeState, ShardDescriptor,
+    TypedMetaCommand,
 };
 use carillon_core::ids::{NodeId, ShardId};
 use carillon_gateway::{AdminApi, Gateway};
 use carillon_peer::NodeControl;
+use carillon_ports::console_links::LINK_TTL;
 use carillon_proto::admin::replica_status::Role;
 use carillon_proto::admin::{
     CancelDemotionRequest, CancelDemotionResponse, CancelPromotionRequest, CancelPromotionResponse,
-    DemoteRequest, DemoteResponse,
+    ChecksumShardRequest, ChecksumShardResponse, CreateConsoleLinkRequest,
+    CreateConsoleLinkResponse, DemoteRequest, DemoteResponse, FinalizeUpgradeRequest,
+    FinalizeUpgradeResponse, FlushShardRequest, FlushShardResponse, GetClusterSettingsRequest,
+    GetClusterSettingsResponse, GetDrainRequest, GetDrainResponse, GetJoinTokenRequest,
+    GetJoinTokenResponse, ListProblemsRequest, ListProblemsResponse, PlanShardRecoveryRequest,
+    PlanShardRecoveryResponse, PromoteRequest, PromoteResponse, RecoverShardRequest,
+    RecoverShardResponse, RemoveNodeRequest, RemoveNodeResponse, RestartNodeRequest,
+    RestartNodeResponse, RotateJoinTokenRequest, RotateJoinTokenResponse, SetCanaryRequest,
+    SetCanaryResponse, SetNodeStateRequest, SetNodeStateResponse,
 };
-use carillon_proto::admin::{
-    ChecksumShardRequest, ChecksumShardResponse, FinalizeUpgradeRequest, FinalizeUpgradeResponse,
-    FlushShardRequest, FlushShardResponse, GetClusterSettingsRequest, GetClusterSettingsResponse,
-    GetDrainRequest, GetDrainResponse, GetJoinTokenRequest, GetJoinTokenResponse,
-    ListProblemsRequest, ListProblemsResponse, PlanShardRecoveryRequest, PlanShardRecoveryResponse,
-    PromoteRequest, PromoteResponse, RecoverShardRequest, RecoverShardResponse, RemoveNodeRequest,
-    RemoveNodeResponse, RestartNodeRequest, RestartNodeResponse, RotateJoinTokenRequest,
-    RotateJoinTokenResponse, SetCanaryRequest, SetCanaryResponse, SetNodeStateRequest,
-    SetNodeStateResponse,
-};
-use carillon_proto::admin::{CreateConsoleLinkRequest, CreateConsoleLinkResponse};
 use carillon_proto::internal::{FlushRequest, RestartRequest, StatusResponse};
 use carillon_proto::methods::Method;
 use carillon_routing::calls::{CallError, Client};
@@ -366,7 +363,7 @@ impl AdminService {
             url,
             token,
             node_id: self.jobs.cluster.me().0,
-            expires_at_ms: carillon_base::clock::after(LINK_TTL).0,
+            expires_at_ms: carillon_clock::after(LINK_TTL).0,
         })
     }
 

@@ -4,7 +4,7 @@
 //! Invariant: a recovery starts only while most voters do not answer. It uses the replica with the
 //! most recent log.
 
-use carillon_base::error::{Failure, Reason};
+use carillon_api::error::{Failure, Reason};
 use carillon_control::map::META_SHARD;
 use carillon_core::ids::{NodeId, Replica, ReplicaId};
 use carillon_proto::admin::replica_status::Role;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use carillon_base::clock::now;
+use carillon_clock::now;
 use carillon_config::newest_version;
 use carillon_control::map::{META_SHARD, MetaState, NodeState, ShardDescriptor};
 use carillon_core::ids::{NodeId, ShardId};

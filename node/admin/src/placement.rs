@@ -4,8 +4,8 @@
 //! Only the meta group's leader observes the shards. So it calls [`plan_placement`] and
 //! [`remaining_work`], and the other nodes ask it.
 
-use carillon_base::clock::now;
-use carillon_base::error::Reason;
+use carillon_api::error::Reason;
+use carillon_clock::now;
 use carillon_control::controller::{
     ClusterObservation, DryRunError, Forecast, PlacementChange, Plan, RequestedMove, dry_run,
 };

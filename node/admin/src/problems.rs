@@ -6,13 +6,12 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use carillon_base::clock::now;
+use carillon_clock::now;
 use carillon_control::map::{META_SHARD, MergeStep, MetaState, NodeState, Standby, StandbyStep};
 use carillon_core::ids::{NodeId, ShardId, TimestampMs};
-use carillon_proto::admin::ProblemKind as Kind;
 use carillon_proto::admin::Severity::{Critical, Info, Warning};
 use carillon_proto::admin::{
-    ClockState, Health, ListProblemsResponse, NodeStatus, Problem, UnmetGoal,
+    ClockState, Health, ListProblemsResponse, NodeStatus, Problem, ProblemKind as Kind, UnmetGoal,
 };
 use carillon_proto::internal::StatusResponse;
 

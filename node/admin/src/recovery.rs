@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use carillon_base::clock::now;
-use carillon_base::error::{Failure, Reason};
+use carillon_api::error::{Failure, Reason};
+use carillon_clock::now;
 use carillon_control::map::{MetaState, NodeState, RecoverShard, ShardDescriptor};
 use carillon_core::ids::{LogPosition as CorePosition, NodeId, Replica, ReplicaId, ShardId};
 use carillon_proto::admin::replica_status::Role;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use carillon_base::error::{Failure, Reason};
+use carillon_api::error::{Failure, Reason};
 use carillon_control::map::{
     Demotion, DemotionStep, MetaState, Promotion, PromotionMode, Standby, StandbyStep,
 };

@@ -1,7 +1,7 @@
 //! Admin calls for the cluster settings, the placement rules and their manager. Has no state.
 
-use carillon_base::clock::now;
-use carillon_base::error::Reason;
+use carillon_api::error::Reason;
+use carillon_clock::now;
 use carillon_control::map::{
     ClusterSettingsChange, MetaCommandError, MetaReply, MetaState, MetaStateUpdated, PlacementRule,
     RULE_NAME_BYTES_MAX, RuleSubject, UpdateClusterSettings, apply_meta,

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use carillon_base::clock::now;
-use carillon_base::error::{Failure, Reason};
+use carillon_api::error::{Failure, Reason};
+use carillon_clock::now;
 use carillon_config::newest_version;
 use carillon_control::map::{
     CancelMerge, ClusterVersion, META_SHARD, MergeError, MergeReason, SetPreferredLeaders,

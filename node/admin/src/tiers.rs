@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_base::error::{Failure, Reason};
-use carillon_cold::ColdTier;
-use carillon_cold::worker;
+use carillon_api::error::{Failure, Reason};
+use carillon_cold::{ColdTier, worker};
 use carillon_core::ConversationId;
 use carillon_core::offloading::SegmentId;
 use carillon_proto::admin::{

@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use carillon_backup_format::{Chunk, Cutter, entry_key};
-use carillon_base::clock::now;
-use carillon_base::failing::FailureStreak;
+use carillon_clock::now;
 use carillon_core::command::offloaded;
 use carillon_core::ids::ShardId;
 use carillon_core::offloading::SegmentId;
@@ -22,15 +21,15 @@ use carillon_proto::internal::{BackupArchived, ShardLogIndex, TakeCheckpoint};
 use carillon_routing::cluster::Cluster;
 use carillon_shard::ReplicaCheckpoint;
 use carillon_shard::flush::LogRetention;
+use carillon_telemetry::failing::FailureStreak;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use object_store::ObjectStoreExt as _;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::BackupContext;
 use crate::log_archiver::checkpoint_directory;
-use crate::{BackupStore, LOG, SEGMENTS};
+use crate::{BackupContext, BackupStore, LOG, SEGMENTS};
 
 /// Maximum number of files that wait to be copied, each of a few megabytes.
 const FILES_AHEAD: usize = 1;

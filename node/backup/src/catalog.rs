@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use anyhow::Context as _;
 use bytes::Bytes;
 use carillon_backup_format::Manifest;
-use carillon_base::clock::now;
+use carillon_clock::now;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStoreExt as _};

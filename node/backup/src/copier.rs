@@ -14,7 +14,7 @@ use bytes::Bytes;
 use carillon_backup_format::{
     Chunk, ChunkLocation, Cutter, FORMAT, Part, Segment, ShardLogPosition,
 };
-use carillon_base::clock::ago;
+use carillon_clock::ago;
 use carillon_cold::ColdTier;
 use carillon_core::offloading::SegmentId;
 use carillon_core::read;

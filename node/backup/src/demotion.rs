@@ -5,15 +5,14 @@
 //! operator forces it.
 
 use anyhow::Context as _;
-use carillon_base::clock::now;
+use carillon_clock::now;
 use carillon_control::map::{Demotion, DemotionStep, MetaState, UpdateDemotion};
 use carillon_core::command::RoleStep;
 use carillon_core::records::ShardClock;
 use carillon_log::failpoint;
 
-use crate::BackupContext;
-use crate::BackupStore;
 use crate::role_steps::{propose, run_in_all};
+use crate::{BackupContext, BackupStore};
 
 /// Executes the current step, and advances the demotion if the step is done.
 pub(super) async fn advance(

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use carillon_backup_format::{Checkpoint, FORMAT, Manifest, ShardCheckpoint, cover_all_slots};
-use carillon_base::clock::{ago, now, until_trusted};
-use carillon_base::objects::UPLOAD_BYTES_PER_S;
+use carillon_clock::{ago, now, until_trusted};
 use carillon_config::LogArchiveConfig;
 use carillon_control::map::{Demotion, META_SHARD};
 use carillon_log::failpoint;
+use carillon_objects::UPLOAD_BYTES_PER_S;
 use carillon_proto::internal::backup_command::Command;
 use carillon_proto::internal::backup_event::Event;
 use carillon_proto::internal::{
@@ -27,9 +27,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::BackupContext;
 use crate::maker::{REPORT_TIMEOUT, STEP_MAX, pause_all, send_all};
-use crate::{BackupRequest, BackupStore, LOG, Verification, make};
+use crate::{BackupContext, BackupRequest, BackupStore, LOG, Verification, make};
 
 /// The file that completes a checkpoint's directory.
 const CHECKPOINT: &str = "checkpoint.json";

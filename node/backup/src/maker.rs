@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
 use carillon_backup_format::{FORMAT, Manifest, Part};
-use carillon_base::clock::now;
+use carillon_clock::now;
 use carillon_control::map::NodeState;
 use carillon_core::TimestampMs;
 use carillon_core::ids::NodeId;
@@ -30,8 +30,7 @@ use tokio::time::{Instant, interval, sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use crate::BackupContext;
-use crate::{BackupStore, HEARTBEAT_INTERVAL, IN_PROGRESS, MANIFEST};
+use crate::{BackupContext, BackupStore, HEARTBEAT_INTERVAL, IN_PROGRESS, MANIFEST};
 
 /// Timeout for reaching a node. Other nodes lead the shards of an unreachable one, or will soon.
 const REACH_MAX: Duration = Duration::from_secs(2);

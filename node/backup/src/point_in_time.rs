@@ -10,7 +10,7 @@ use std::time::Instant;
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use carillon_backup_format::{Checkpoint, ChunkName, Content, FORMAT, Manifest, Part};
-use carillon_base::clock::now;
+use carillon_clock::now;
 use carillon_core::SlotRange;
 use carillon_core::slots::Slot;
 use carillon_log::failpoint;

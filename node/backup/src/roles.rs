@@ -5,16 +5,15 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
-use carillon_base::clock::now;
+use carillon_clock::now;
 use carillon_config::RestoreConfig;
 use carillon_control::map::{META_SHARD, MetaState, PromotionMode, RestoredFrom};
 use carillon_core::{Slot, SlotRange};
 use tokio::time::{sleep, timeout};
 
-use crate::BackupContext;
 use crate::resolver::configured_backup;
 use crate::standby::{FailoverTimer, Follower};
-use crate::{BackupStore, demotion};
+use crate::{BackupContext, BackupStore, demotion};
 
 /// Interval between checks of the archive and of the leadership, and between the first retries.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

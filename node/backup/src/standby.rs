@@ -15,7 +15,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use carillon_backup_format::{Checkpoint, Manifest, Part, Segment};
-use carillon_base::clock::now;
+use carillon_clock::now;
 use carillon_control::map::{
     MetaState, PromotionMode, PublishFilters, SourceCheckpoint, Standby, StandbyStep, UpdateStandby,
 };
@@ -31,12 +31,11 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::BackupContext;
-use crate::BackupStore;
 use crate::log_archiver::name_of;
 use crate::resolver::check;
 use crate::role_steps::{COMMAND_TIMEOUT, NeedsBackup, propose, run_in_all, run_in_shard};
 use crate::source_files::copy_on_next_node;
+use crate::{BackupContext, BackupStore};
 
 /// Maximum number of checkpoints in a round.
 const ROUND_CHECKPOINTS_MAX: usize = 64;

@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, HashMap};
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use carillon_backup_format::{Checkpoint, ChunkError, ChunkName, Content, Manifest, Part};
-use carillon_base::clock::now;
+use carillon_clock::now;
 use carillon_core::SlotRange;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::ObjectStoreExt as _;

@@ -21,9 +21,13 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use carillon_cold_format::{Block, Part};
+use carillon_config::ColdConfig;
 use carillon_core::offloading::{MessageRangeValue, OffloadedRange, SegmentId, SegmentLocation};
 use carillon_core::records::{EditRecord, MessageRecord, Record as _};
 use carillon_metrics::{Counter, Registry, metrics};
+use carillon_objects as objects;
+use carillon_routing::identity::Identity;
+use carillon_telemetry::failing::FailureStreak;
 use futures_util::{StreamExt as _, stream};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _};
@@ -34,10 +38,6 @@ use tokio::time::timeout;
 use crate::block_cache::DiskBlockCache;
 pub use crate::compaction_requests::CompactionRequests;
 use crate::lost::LostSegments;
-use carillon_base::failing::FailureStreak;
-use carillon_base::objects;
-use carillon_config::ColdConfig;
-use carillon_routing::identity::Identity;
 
 /// A segment id is the creation time in milliseconds since 1970, followed by this many random bits.
 /// So segment names sort by creation time.

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use carillon_base::failing::FailureStreak;
 use carillon_config::address;
 use carillon_core::offloading::SegmentId;
+use carillon_telemetry::failing::FailureStreak;
 use futures_util::StreamExt as _;
 use object_store::{ObjectMeta, ObjectStoreExt as _};
 use parking_lot::Mutex;

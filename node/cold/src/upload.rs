@@ -13,8 +13,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, ensure};
 use bytes::{Bytes, BytesMut};
-use carillon_base::clock;
-use carillon_base::objects::UPLOAD_BYTES_PER_S;
+use carillon_clock as clock;
 use carillon_cold_format::{Index, Part, Writer};
 use carillon_config::ColdConfig;
 use carillon_core::command::Offload;
@@ -22,6 +21,7 @@ use carillon_core::offloading::{MessageRange, SegmentId, SegmentLocation};
 use carillon_core::read::{self, OffloadCriteria};
 use carillon_core::{ConversationId, Seq};
 use carillon_log::failpoint;
+use carillon_objects::UPLOAD_BYTES_PER_S;
 use carillon_routing::router::Router;
 use carillon_store::ShardReader;
 use futures_util::StreamExt as _;

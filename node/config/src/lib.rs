@@ -430,7 +430,7 @@ pub struct ClientConfig {
     #[serde(with = "humantime_serde")]
     pub inbox_ttl: Duration,
     /// Task delay, for a whole second, from which the node rejects new connections and streams;
-    /// from twice this delay it also rejects reads (see `carillon_base::overload`). Also the latency
+    /// from twice this delay it also rejects reads (see `carillon_ports::overload`). Also the latency
     /// of all sends to a shard from which the node rejects some of them. 0s: never. Default: 250ms.
     #[serde(with = "humantime_serde")]
     pub load_shedding_delay: Duration,

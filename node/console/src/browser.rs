@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
-use carillon_base::error::{Failure, Reason};
+use carillon_api::error::{Failure, Reason};
 use carillon_proto::ACTOR_METADATA_KEY;
 use http::uri::Authority;
 use http::{HeaderMap, HeaderValue, header};

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
+use carillon_api::error::{Failure, Reason};
 use carillon_auth::console::ConsoleSession;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::security::now_s;
+use carillon_ports::security::now_s;
 use http::{HeaderMap, HeaderValue, header};
 use prost_reflect::{DynamicMessage, Value};
 

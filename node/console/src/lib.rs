@@ -26,13 +26,13 @@ use axum::Router;
 use axum::middleware::from_fn_with_state;
 use axum::response::{Html, Response};
 use axum::routing::{get, post};
-use carillon_base::error::Failure;
-use carillon_base::listen::GuardedListener;
-use carillon_base::security::Security;
+use carillon_api::error::Failure;
 use carillon_config::{Config, ConsoleConfig};
 use carillon_gateway::guard::{Guard, PortKind, serve_http1};
 use carillon_gateway::web::console::{ConsoleServices, error_response};
 use carillon_gateway::{AdminApi, Gateway};
+use carillon_ports::listen::GuardedListener;
+use carillon_ports::security::Security;
 use http::{HeaderName, header};
 
 use crate::oidc::Provider;
@@ -66,7 +66,7 @@ pub struct Console {
     provider: Option<Provider>,
 }
 
-carillon_base::shareable! {
+carillon_process::shareable! {
     Console { config, cluster_name, node_id, security, gateway, services, admin, provider }
 }
 

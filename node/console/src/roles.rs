@@ -1,7 +1,7 @@
 //! Applies the policy of a method to the roles of a person.
 
+use carillon_api::error::{Failure, Reason};
 use carillon_auth::console::ConsoleSession;
-use carillon_base::error::{Failure, Reason};
 use carillon_proto::methods::Method;
 use carillon_proto::policy::Content;
 

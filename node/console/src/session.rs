@@ -5,13 +5,13 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
+use carillon_api::error::{Failure, Reason};
 use carillon_auth::caller::Caller;
 use carillon_auth::console::{ConsoleRole, ConsoleSession, Login, SESSION_PURPOSE};
-use carillon_base::error::{Failure, Reason};
-use carillon_base::listen::ConnectionInfo;
-use carillon_base::security::{SESSION_COOKIE, now_s};
 use carillon_gateway::guard;
 use carillon_gateway::web::console::{error_response, read_json};
+use carillon_ports::listen::ConnectionInfo;
+use carillon_ports::security::{SESSION_COOKIE, now_s};
 use http::StatusCode;
 use serde_json::json;
 

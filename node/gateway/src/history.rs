@@ -4,7 +4,7 @@
 //! Has no state. Invariant: a stream or a call reads the generation before its data. So data from
 //! before a rewind never has the generation from after it.
 
-use carillon_base::error::Failure;
+use carillon_api::error::Failure;
 use carillon_proto::HISTORY_GENERATION_METADATA_KEY;
 use carillon_proto::errors::Reason;
 use carillon_routing::cluster::Cluster;

@@ -52,15 +52,14 @@ pub mod web;
 
 use std::sync::Arc;
 
-use carillon_base::error::{Failure, Reason};
-use carillon_base::overload::OverloadMonitor;
-use carillon_base::security::Security;
-use carillon_base::trace::Tracer;
+use carillon_api::error::{Failure, Reason};
 use carillon_config::AuditConfig;
 use carillon_control::streams::Scheduler;
 use carillon_core::NodeId;
 use carillon_core::command::RoutedCommand;
 use carillon_media::{Files, Media};
+use carillon_ports::overload::OverloadMonitor;
+use carillon_ports::security::Security;
 use carillon_proto::methods::Method;
 use carillon_push::Providers;
 use carillon_routing::calls::PeerCalls;
@@ -69,6 +68,7 @@ use carillon_routing::query::TypedQuery;
 use carillon_routing::router::Router;
 use carillon_routing::sessions::Sessions;
 use carillon_search::Attributes;
+use carillon_telemetry::trace::Tracer;
 use carillon_webhooks::client::WebhookClient;
 use carillon_webhooks::review::Review;
 use carillon_webhooks::transient::TransientEvents;
@@ -167,7 +167,7 @@ pub struct Gateway {
     webhook_calls: Semaphore,
 }
 
-carillon_base::shareable! {
+carillon_process::shareable! {
     Gateway {
         limits,
         features,

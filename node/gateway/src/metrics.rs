@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use carillon_base::disk;
-use carillon_base::metrics::DurationHistogram;
 use carillon_control::streams::RedirectReason;
 use carillon_metrics::{Counter, Family, Gauge, metrics};
+use carillon_process::disk;
 use carillon_proto::errors::{Reason, code_name};
 use carillon_proto::v1::RequestError;
+use carillon_telemetry::metrics::DurationHistogram;
 use tonic::Code;
 
 /// Timeouts of calls with a shorter deadline than this do not count as server errors.
@@ -272,7 +272,7 @@ fn is_failure(error: &RequestError, timeout: Option<Duration>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use carillon_base::error::Failure;
+    use carillon_api::error::Failure;
 
     use super::*;
 

@@ -3,8 +3,8 @@
 //! Has no state.
 
 use bytes::Bytes;
-use carillon_base::error::Failure;
-use carillon_base::limits::PAGE_BYTES_MAX;
+use carillon_api::error::Failure;
+use carillon_api::limits::PAGE_BYTES_MAX;
 use carillon_codec::{Decode, Encode};
 use carillon_core::keys::{KEY_BYTES_MAX, slot_of};
 use carillon_core::names::{NameQuery, NameRank};

@@ -11,8 +11,8 @@
 
 use std::sync::Arc;
 
-use carillon_base::convert::conversation_state;
-use carillon_base::error::Failure;
+use carillon_api::convert::conversation_state;
+use carillon_api::error::Failure;
 use carillon_core::command::{MarkRead, UpdateReceipt};
 use carillon_core::conversation_state::ReadMarker;
 use carillon_core::reply::ReadMarked;

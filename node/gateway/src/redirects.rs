@@ -7,16 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use carillon_base::clock::now;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::grid;
-use carillon_base::overload::OverloadMonitor;
+use carillon_api::error::{Failure, Reason};
+use carillon_clock::{grid, now};
 use carillon_control::map::{META_SHARD, NodeState};
 use carillon_control::streams::{
     Client, NodeReport, Proximity, Readiness, RedirectReason, Scheduler,
 };
 use carillon_core::NodeId;
 use carillon_core::records::Record as _;
+use carillon_ports::overload::OverloadMonitor;
 use carillon_proto::v1;
 use carillon_routing::cluster::Cluster;
 use carillon_routing::frames::STREAMS;

@@ -4,9 +4,9 @@
 //! entries of others. Of a request it takes only valid ids.
 
 use bytes::Bytes;
+use carillon_api::error::{Failure, Reason};
+use carillon_api::recent_errors::{self, RecentError};
 use carillon_auth::caller::Caller;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::recent_errors::{self, RecentError};
 use carillon_core::{ClientMessageId, ConversationId, UserId};
 use carillon_proto::methods::Method;
 use carillon_proto::policy::Quota;

@@ -15,8 +15,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use carillon_api::error::{self, Failure};
+use carillon_api::limits::PAGE_BYTES_MAX;
+use carillon_api::rpc::{Answer, Running, unknown_call};
 use carillon_auth::caller::{Access, AuthorizationError, Caller};
-use carillon_base::rpc::{Answer, Running, unknown_call};
+use carillon_config::rate_limits::device_key;
+use carillon_ports::overload::CallClass;
+use carillon_ports::security::{access, denied};
 use carillon_proto::USER_METADATA_KEY;
 use carillon_proto::methods::{ADMIN, BACKEND, CHAT, MODERATION, Method};
 use carillon_proto::policy::Quota;
@@ -34,11 +39,6 @@ use crate::rejections::{self, RequestIds};
 pub use crate::service::grpc::AuthenticatedService;
 use crate::unary::{self, deadline, parse_timeout};
 use crate::{Gateway, backend, history};
-use carillon_base::error::{self, Failure};
-use carillon_base::limits::PAGE_BYTES_MAX;
-use carillon_base::overload::CallClass;
-use carillon_base::security::{access, denied};
-use carillon_config::rate_limits::device_key;
 
 /// The class of a method, for load shedding. Unknown methods count as writes; rejecting them is
 /// cheap.

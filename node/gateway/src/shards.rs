@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use carillon_base::error::Failure;
+use carillon_api::error::Failure;
 use carillon_core::command::{ChangeFile, CreateReport, RoutedCommand};
 use carillon_core::files::{FileChange, FileName};
 use carillon_core::read::LargeGroupSummaries;

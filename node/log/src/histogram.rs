@@ -1,6 +1,6 @@
 //! A histogram of durations without a lock, for paths that run for each message.
 //!
-//! The log measures its syncs with it, and `carillon-base` exports it to Prometheus.
+//! The log measures its syncs with it, and `carillon-telemetry` exports it to Prometheus.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use carillon_clock as clock;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use object_store::Error;
 
 use crate::{FileState, Media};
-use carillon_base::clock;
 
 impl Media {
     /// Deletes all expired files. A failed deletion is retried in the next run.

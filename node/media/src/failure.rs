@@ -1,6 +1,6 @@
 //! The errors that clients get for rejected files.
 
-use carillon_base::error::{Failure, Reason};
+use carillon_api::error::{Failure, Reason};
 
 use crate::MediaError;
 

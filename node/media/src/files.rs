@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::QUERIES_CONCURRENT_MAX;
+use carillon_api::error::{Failure, Reason};
+use carillon_api::limits::QUERIES_CONCURRENT_MAX;
 use carillon_control::map::{AdvanceReferenceRebuild, MetaState, RecordRewind};
 use carillon_core::command::{ChangeFile, RunTimer};
 use carillon_core::files::{FileChange, FileInfo, FileName, FileTimer, Holder, MediaId};

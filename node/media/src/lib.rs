@@ -21,7 +21,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use carillon_clock as clock;
+use carillon_config::MediaConfig;
+use carillon_core::files::{FileInfo, MediaId};
 use carillon_metrics::{Counter, Registry, metrics};
+use carillon_objects as objects;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method};
@@ -34,9 +38,6 @@ pub use crate::files::{Files, Purge};
 use crate::headers::FileType;
 use crate::local::LocalFiles;
 use crate::s3::S3Signer;
-use carillon_base::{clock, objects};
-use carillon_config::MediaConfig;
-use carillon_core::files::{FileInfo, MediaId};
 
 /// Time limit for deleting the objects of one file.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(5);

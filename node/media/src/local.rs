@@ -22,6 +22,8 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use carillon_clock as clock;
+use carillon_objects as objects;
 use futures_util::StreamExt as _;
 use http::header::{self, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
@@ -32,7 +34,6 @@ use object_store::{Error, ObjectStore, ObjectStoreExt as _, WriteMultipart};
 
 use crate::headers::OVERRIDE_PREFIX;
 use crate::s3::escaped;
-use carillon_base::{clock, objects};
 
 const KEY_FILE: &str = "key";
 const KEY_BYTES: usize = 32;

@@ -9,12 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::{digest, hmac};
+use carillon_objects::Reloading;
 use http::{HeaderMap, Method};
 use object_store::aws::{AmazonS3, AwsCredential};
 use object_store::path::Path;
 use object_store::signer::{SignedUrlOptions, Signer, Url};
-
-use carillon_base::objects::Reloading;
 
 /// Signs URLs of a bucket, with any headers and query parameters.
 #[derive(Debug)]

@@ -291,7 +291,7 @@ async fn s3_upload_url_signs_the_type_and_the_length() {
         .with_access_key_id("id")
         .with_secret_access_key("secret");
     let s3 = Arc::new(s3.build().expect("a client without requests"));
-    let s3 = Arc::new(carillon_base::objects::Reloading::fixed(s3));
+    let s3 = Arc::new(carillon_objects::Reloading::fixed(s3));
     let media = Media {
         config,
         files: s3.clone(),

@@ -4,15 +4,14 @@
 //! sender. The answer repeats it, then has the wall clock and, if it is confirmed, the cluster
 //! time. A frame that a link rejects is not repeated: the next request follows soon.
 //!
-//! Has no state: `carillon_base::clock` has it.
+//! Has no state: `carillon_clock` has it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
-use carillon_base::clock::{self, ClockAnswer};
-use carillon_base::grid;
+use carillon_clock::{self as clock, ClockAnswer, grid};
 use carillon_control::map::META_SHARD;
 use carillon_core::ids::NodeId;
 use carillon_raft::Link;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use carillon_base::damage::Damage;
-use carillon_base::exit::die_damaged;
-use carillon_base::grid;
+use carillon_clock::grid;
 use carillon_control::map::META_SHARD;
 use carillon_core::ids::NodeId;
+use carillon_process::damage::Damage;
+use carillon_process::exit::die_damaged;
 use carillon_proto::internal::Packet;
 use carillon_raft::{OutStream, next_frame, put_frame};
 use carillon_routing::frames::WATERMARK;

@@ -1,6 +1,6 @@
 //! What other nodes ask of this node as a whole. `carillon-node` implements it.
 
-use carillon_base::error::Failure;
+use carillon_api::error::Failure;
 use carillon_control::map::{Merge, SupportedVersions};
 use carillon_core::ids::{NodeId, ReplicaId, ShardId};
 use carillon_proto::admin::{

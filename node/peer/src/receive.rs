@@ -16,10 +16,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use carillon_base::disk::Disk;
-use carillon_base::error::Failure;
+use carillon_api::error::Failure;
 use carillon_control::controller::DISK_RESERVE_BYTES;
 use carillon_core::ids::{NodeId, SLOTS, ShardId, Slot, SlotRange};
+use carillon_process::disk::Disk;
 use carillon_proto::internal::snapshot_chunk::Part;
 use carillon_proto::internal::{SnapshotChunk, SnapshotFile as FileHeader, SnapshotHeader};
 use carillon_shard::snapshot::{

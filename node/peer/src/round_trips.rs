@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf as _, BufMut as _, Bytes};
-use carillon_base::grid;
+use carillon_clock::grid;
 use carillon_control::map::META_SHARD;
 use carillon_raft::Link;
 use carillon_routing::frames::{ECHO_ANSWER, ECHO_REQUEST};

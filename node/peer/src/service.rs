@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use carillon_api::rpc::{self, Answer};
+use carillon_api::{handlers, recent_errors};
 use carillon_backup::{BackupContext, copy_source_file, take_part};
-use carillon_base::rpc::{self, Answer};
-use carillon_base::task;
-use carillon_base::{clock, handlers, recent_errors};
+use carillon_clock as clock;
 use carillon_control::map::{
     JoinNode, JoinToken, Merge, MergeStep, MetaCommandError, NodeInfo, NodeJoined,
     SupportedVersions,
@@ -16,6 +16,7 @@ use carillon_control::map::{
 use carillon_control::placement::Zone;
 use carillon_core::command::BatchReader;
 use carillon_core::ids::{NodeId, ShardId};
+use carillon_process::task;
 use carillon_proto::admin::{
     GetDrainRequest, GetDrainResponse, GetLoadRequest, GetLoadResponse, PlanPlacementRequest,
     PlanPlacementResponse, ReplicaChecksum,
@@ -26,13 +27,13 @@ use carillon_proto::internal::{
     BackupCommand, BackupEvent, ChangeReplicasRequest, ChangeReplicasResponse, ChecksumRequest,
     ChecksumResponse, CopySourceFileRequest, CopySourceFileResponse, EraseFromDiskRequest,
     EraseFromDiskResponse, FlushRequest, FlushResponse, GetActivityRequest, GetActivityResponse,
-    GetLastLogPositionRequest, GetLastLogPositionResponse, IdentifyRequest,
-    InstallSnapshotResponse, JoinRequest, JoinResponse, KnownNode, MergeRequest, MergeResponse,
-    Packet, RecoverMetaGroupRequest, RecoverMetaGroupResponse, RestartRequest, RestartResponse,
-    SnapshotChunk, SplitShardRequest, SplitShardResponse, StatusRequest, StatusResponse,
-    TransferLeaderRequest, TransferLeaderResponse, UpdateAccountRequest, UpdateAccountResponse,
+    GetLastLogPositionRequest, GetLastLogPositionResponse, GetMetricSamplesRequest,
+    GetMetricSamplesResponse, IdentifyRequest, InstallSnapshotResponse, JoinRequest, JoinResponse,
+    KnownNode, MergeRequest, MergeResponse, Packet, RecoverMetaGroupRequest,
+    RecoverMetaGroupResponse, RestartRequest, RestartResponse, SnapshotChunk, SplitShardRequest,
+    SplitShardResponse, StatusRequest, StatusResponse, TransferLeaderRequest,
+    TransferLeaderResponse, UpdateAccountRequest, UpdateAccountResponse,
 };
-use carillon_proto::internal::{GetMetricSamplesRequest, GetMetricSamplesResponse};
 use carillon_proto::v1::{ListRecentErrorsRequest, ListRecentErrorsResponse};
 use carillon_raft::{MembershipChange, TransferError};
 use carillon_routing::activity;

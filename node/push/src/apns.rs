@@ -5,7 +5,7 @@ use std::sync::Arc;
 use aws_lc_rs::signature::EcdsaKeyPair;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use carillon_base::clock;
+use carillon_clock as clock;
 use carillon_config::push::ApnsConfig;
 use carillon_core::TimestampMs;
 use carillon_core::records::PushTargetRecord;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use bytes::Bytes;
-use carillon_base::clock;
+use carillon_clock as clock;
 use carillon_config::push::AllowedHosts;
 use carillon_http::{USER_AGENT, tls_config, trusted_cas};
 use carillon_proto::v1::push_result::Outcome;

@@ -8,7 +8,7 @@ use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use carillon_base::clock;
+use carillon_clock as clock;
 use carillon_config::push::FcmConfig;
 use carillon_proto::v1::push_result::Outcome::{Rejected, Unavailable, Unregistered};
 use http::{Request, header};

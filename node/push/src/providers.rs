@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use carillon_base::{clock, grid};
+use carillon_clock as clock;
+use carillon_clock::grid;
 use carillon_config::push::{AllowedHosts, PushConfig};
 use carillon_config::{WebhookEventKind, WebhooksConfig};
 use carillon_core::jobs::Priority;

@@ -6,7 +6,7 @@ use aws_lc_rs::signature::{EcdsaKeyPair, KeyPair as _};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use carillon_base::clock;
+use carillon_clock as clock;
 use carillon_config::push::WebPushConfig;
 use carillon_proto::v1::push_result::Outcome::{Rejected, Unavailable, Unregistered};
 use http::{Request, Uri, header};

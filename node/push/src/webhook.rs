@@ -6,7 +6,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-use carillon_base::clock;
+use carillon_clock as clock;
 use carillon_proto::v1::{self, push_result::Outcome};
 use carillon_webhooks::client::{PostOutcome, WebhookClient, outcome_of};
 use carillon_webhooks::events;

@@ -20,9 +20,9 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, watch};
 
 use crate::frames;
+use crate::leader_epoch::LeaderEpoch;
 use crate::local::{LocalShards, RequestSource};
 use crate::operation::{AttemptError, Payload, Route};
-use carillon_base::leader_epoch::LeaderEpoch;
 
 /// Cluster state that all modules of a node share.
 pub struct Cluster {
@@ -44,7 +44,7 @@ pub struct Cluster {
     announced: RwLock<HashMap<ShardId, Route>>,
 }
 
-carillon_base::shareable! {
+carillon_process::shareable! {
     Cluster {
         me,
         meta,

@@ -2,7 +2,7 @@
 //!
 //! Has no state.
 
-use carillon_base::error::{Failure, Reason};
+use carillon_api::error::{Failure, Reason};
 
 use crate::operation::OperationError;
 

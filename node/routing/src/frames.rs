@@ -18,11 +18,11 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use carillon_core::ids::{NodeId, ShardId};
 use carillon_core::records::Record as _;
 use carillon_core::reply::Reply;
+use carillon_process::disk::RESERVE_LIMIT;
 use carillon_raft::{FRAME_BYTES_MAX, FrameKind, Link};
 
+use crate::leader_epoch::LeaderEpoch;
 use crate::operation::{AttemptError, AttemptResult, Response, Route};
-use carillon_base::disk::RESERVE_LIMIT;
-use carillon_base::leader_epoch::LeaderEpoch;
 
 /// An encoded core command.
 pub const COMMAND: FrameKind = FrameKind(FrameKind::USER_FIRST);

@@ -9,9 +9,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use carillon_base::damage::Damage;
+use carillon_config::{Config, Join};
 use carillon_control::map::NODE_TEXT_BYTES_MAX;
 use carillon_core::ids::NodeId;
+use carillon_process::damage::Damage;
 use carillon_proto::internal::peer_client::PeerClient;
 use carillon_proto::internal::{JoinRequest, JoinResponse};
 use carillon_store::Store;
@@ -23,7 +24,6 @@ use crate::identity::{
     IdentityError, contact, data_identity, data_node, random_id, store_join_result,
     store_replacement,
 };
-use carillon_config::{Config, Join};
 
 /// Interval between rounds of asking the configured peers.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

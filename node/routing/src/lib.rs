@@ -19,7 +19,7 @@
 //!   `moved`: finds nodes at new addresses. [`rounds`]: requests to all nodes.
 //!
 //! Services, shards, the gateway and all layers above them use this crate. It uses only the
-//! configuration, `carillon-base`, and the libraries below.
+//! configuration and the crates below.
 
 pub mod activity;
 pub mod calls;
@@ -31,6 +31,7 @@ pub mod first_message;
 pub mod frames;
 pub mod identity;
 pub mod join;
+pub mod leader_epoch;
 pub mod local;
 mod moved;
 pub mod notifications;

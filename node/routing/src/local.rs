@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use carillon_base::leader_epoch::LeaderEpoch;
 use carillon_core::ids::{ConversationId, NodeId, ShardId, UserId};
 use carillon_raft::Link;
 
+use crate::leader_epoch::LeaderEpoch;
 use crate::operation::{AttemptError, Payload, Route};
 
 /// Where the result of an operation goes.

@@ -6,7 +6,6 @@ use std::any::type_name;
 use std::fmt;
 
 use bytes::Bytes;
-use carillon_base::leader_epoch::LeaderEpoch;
 use carillon_control::map::{ClusterVersion, MetaCommandError, MetaReply, TypedMetaCommand};
 use carillon_core::command::TypedCommand;
 use carillon_core::error::CommandError;
@@ -14,6 +13,8 @@ use carillon_core::ids::NodeId;
 use carillon_core::records::Record as _;
 use carillon_core::reply::Reply;
 use tokio::time::Instant;
+
+use crate::leader_epoch::LeaderEpoch;
 
 /// The leader of a shard in one leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

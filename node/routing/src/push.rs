@@ -2,7 +2,7 @@
 //!
 //! Has no state.
 
-use carillon_base::error::Failure;
+use carillon_api::error::Failure;
 use carillon_core::command::{
     ChangePushTarget, ClaimPushToken, ReleasePushToken, RoutedCommand, SetPushTarget,
 };

@@ -14,8 +14,8 @@ mod table;
 mod wire;
 
 use bytes::Bytes;
-use carillon_base::error::Failure;
-use carillon_base::pages::{PageRequest, PageToken};
+use carillon_api::error::Failure;
+use carillon_api::pages::{PageRequest, PageToken};
 use carillon_codec::{Decode, Encode};
 use carillon_core::annotations::Revision;
 use carillon_core::audit::{AuditId, AuditTarget};
@@ -545,7 +545,7 @@ impl Users {
     pub fn of(users: Vec<UserId>) -> Self {
         Users {
             users,
-            now: carillon_base::clock::now(),
+            now: carillon_clock::now(),
             is_brief: false,
             reader: None,
         }

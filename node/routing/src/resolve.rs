@@ -3,6 +3,8 @@
 
 use std::collections::HashMap;
 
+use carillon_api::error::Failure;
+use carillon_api::limits::{PAGE_BYTES_MAX, RESOLVE_CHUNK};
 use carillon_core::{ConversationId, Seq, Slot, UserId};
 use carillon_proto::v1;
 use prost::Message;
@@ -10,8 +12,6 @@ use tokio::time::Instant;
 
 use crate::query::{self, MessageRef, MessagesByRefAnswer, QueryWork};
 use crate::router::Router;
-use carillon_base::error::Failure;
-use carillon_base::limits::{PAGE_BYTES_MAX, RESOLVE_CHUNK};
 
 /// The messages and conversations that references point to.
 #[derive(Default)]

@@ -2,7 +2,7 @@
 //!
 //! Every shard has a **lane**. Operations enter a lane in order, and the router sends them to the
 //! shard's leader in that order, together with the known
-//! [`LeaderEpoch`](carillon_base::leader_epoch::LeaderEpoch). The leader accepts them only in that
+//! [`LeaderEpoch`](crate::leader_epoch::LeaderEpoch). The leader accepts them only in that
 //! epoch. When an operation fails (not the leader, connection lost, new leader
 //! elected), the lane stops and waits until all others in flight have settled. Then it puts the
 //! failed operations back in front, in their order, and continues with the next leader. Every
@@ -71,7 +71,7 @@ pub struct Router {
     rerouting: Mutex<()>,
 }
 
-carillon_base::shareable! {
+carillon_process::shareable! {
     Router {
         cluster,
         send_latency_target,

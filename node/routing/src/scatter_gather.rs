@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 
+use carillon_api::error::Failure;
+use carillon_api::limits::QUERIES_CONCURRENT_MAX;
 use carillon_core::{ShardId, Slot, SlotRange};
 use futures_util::{StreamExt, TryStreamExt};
 use tokio::time::Instant;
 
 use crate::query::Subject as _;
 use crate::router::Router;
-use carillon_base::error::Failure;
-use carillon_base::limits::QUERIES_CONCURRENT_MAX;
 
 /// The items in one shard.
 struct Part<T> {

@@ -15,10 +15,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use carillon_base::damage::Damage;
 use carillon_codec::{Decode, DecodeError, Encode, Record};
 use carillon_core::ids::NodeId;
 use carillon_log::{GroupId, LogEngine, LogError};
+use carillon_process::damage::Damage;
 use carillon_raft::LogRecord;
 use carillon_store::{Store, StoreError};
 use parking_lot::Mutex;

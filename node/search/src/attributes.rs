@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use carillon_base::error::{Failure, Reason};
+use carillon_api::error::{Failure, Reason};
 use carillon_config::{self as config, SearchConfig};
 use carillon_core::UserId;
 use carillon_proto::v1::attribute_filter::Condition;

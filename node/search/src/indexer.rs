@@ -17,6 +17,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use carillon_cold::ColdTier;
 use carillon_control::map::META_SHARD;
 use carillon_core::offloading::OffloadedRange;
 use carillon_core::read::{self, Direction, MessagesQuery};
@@ -35,7 +36,6 @@ use crate::changes::{ChangeSet, Conversations, SenderErasure};
 use crate::document::{Entry, entry};
 use crate::watermark::IndexWatermark;
 use crate::{Changes, Metrics, Progress};
-use carillon_cold::ColdTier;
 
 /// Minimum time between two commits, unless messages are deferred.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
@@ -118,7 +118,7 @@ pub(super) fn start(
 ) -> std::io::Result<()> {
     let runtime = Handle::current();
     let run = move || {
-        carillon_base::background::lower_priority(NICENESS);
+        carillon_process::background::lower_priority(NICENESS);
         match Indexer::open(&directory, &options, sources) {
             Ok((indexer, index)) => {
                 opened.get_or_init(|| index);

@@ -1,6 +1,6 @@
 //! The limit of a search by name.
 
-use carillon_base::error::Failure;
+use carillon_api::error::Failure;
 
 /// Maximum length of a query, in characters.
 const QUERY_CHARACTERS_MAX: usize = 100;

@@ -2,6 +2,7 @@
 //! caller's time zone, and adds its own declarations of attributes. So all shards search for the
 //! same, also while nodes have different configurations.
 
+use carillon_api::error::{Failure, Reason};
 use carillon_proto::v1;
 use carillon_proto::v1::SearchOrder;
 use carillon_routing::query::{QueryPeriod, SearchTerms};
@@ -11,7 +12,6 @@ use carillon_search_index::{
 };
 
 use crate::attributes::filter_of;
-use carillon_base::error::{Failure, Reason};
 
 /// Time zone of callers who name none.
 const TIME_ZONE_DEFAULT: &str = "UTC";

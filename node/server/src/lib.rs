@@ -4,11 +4,16 @@
 //!   clients, operators, metrics and probes.
 //! - [`drain`] and [`probe`] are commands for the node that runs on the same machine.
 //! - [`permissions`] keeps the data from other accounts. `socket` has the local sockets.
-//! - [`os_limits`] raises and checks the limits of the operating system.
+//! - [`os_limits`] raises and checks the limits of the operating system. `cgroup`, `cpu`, `files` and
+//!   `memory` read them, and what the process uses.
 //!
 //! Only the program `carillon-node` uses this crate. No other crate of the node may depend on it.
 
+mod cgroup;
+mod cpu;
 pub mod drain;
+mod files;
+mod memory;
 pub mod node;
 pub mod os_limits;
 pub mod permissions;

@@ -6,10 +6,10 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use carillon_base::stderr::{self, Stderr};
 use carillon_config::{Config, ConfigError, LogFormat, Logging, Mode};
 use carillon_node::node::{DamagePolicy, ExitReason, check_issuers, is_new_data_dir};
 use carillon_node::probe::ProbeKind;
+use carillon_process::stderr::{self, Stderr};
 use clap::{Parser, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -93,8 +93,8 @@ fn main() -> anyhow::Result<ExitCode> {
     let existing_cluster = arguments.existing_cluster.filter(|id| !id.is_empty());
     if arguments.check || arguments.check_stores || arguments.check_restore {
         let config = Config::load(&arguments.config, mode)?;
-        carillon_base::objects::set_encryption(&config);
-        let security = carillon_base::security::Security::load(&config)?;
+        carillon_objects::set_encryption(&config);
+        let security = carillon_ports::security::Security::load(&config)?;
         let key_problems = check_issuers(&security)?;
         carillon_console::check_files(&config)?;
         // An unusable `ca_file` stops a node, so it must stop a rollout before that.
@@ -113,7 +113,7 @@ fn main() -> anyhow::Result<ExitCode> {
             Err(error) => format!(", but only for a cluster that exists: {error}"),
         };
         if arguments.check_stores {
-            until_terminated(carillon_base::objects::check_stores(&config))?;
+            until_terminated(carillon_objects::check_stores(&config))?;
         }
         if arguments.check_restore {
             check_restore(&config, arguments.disk_bytes)?;
@@ -137,15 +137,15 @@ fn main() -> anyhow::Result<ExitCode> {
     };
     match arguments.command {
         None => {
-            carillon_base::exit::set_disks(&config);
-            carillon_base::objects::set_encryption(&config);
+            carillon_process::exit::set_disks(&config);
+            carillon_objects::set_encryption(&config);
             let policy = if arguments.accept_data_loss {
                 DamagePolicy::AcceptDataLoss
             } else {
                 DamagePolicy::Rebuild
             };
             let code = run(config, policy, existing_cluster).unwrap_or_else(|error| {
-                carillon_base::exit::report_disks();
+                carillon_process::exit::report_disks();
                 stderr::print(format!("Error: {error:?}"));
                 ExitCode::FAILURE
             });
@@ -223,7 +223,7 @@ fn run(
     // process.
     std::panic::set_hook(Box::new(|panic| {
         let trace = std::backtrace::Backtrace::force_capture();
-        carillon_base::exit::die(&format!("panic: {panic}\n{trace}"));
+        carillon_process::exit::die(&format!("panic: {panic}\n{trace}"));
     }));
     if carillon_log::failpoint::init()? {
         tracing::warn!("failpoints are on: this node will fail on purpose");

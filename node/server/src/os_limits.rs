@@ -4,9 +4,10 @@
 //! Has no state.
 
 use anyhow::bail;
-use carillon_base::cgroup;
-use carillon_base::files::FILES_MIN;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use crate::cgroup;
+use crate::files::FILES_MIN;
 
 /// A node has a thread for each core, about twenty others, and some for calls that block.
 const THREADS_MIN: u64 = 256;

@@ -28,7 +28,7 @@ pub(crate) const OWN_DIRECTORIES: [&str; 7] = [
 ];
 /// The files that it creates there.
 const OWN_FILES: [&str; 3] = [
-    carillon_base::damage::FILE_NAME,
+    carillon_process::damage::FILE_NAME,
     Socket::Admin.file_name(),
     Socket::Probe.file_name(),
 ];

@@ -5,20 +5,20 @@
 
 use std::sync::Arc;
 
-use carillon_base::clock;
+use carillon_clock as clock;
+use carillon_cold::{ColdError, ColdTier};
 use carillon_core::command::Rehydrate;
 use carillon_core::offloading::{MessageRangeValue, OffloadedRange};
 use carillon_core::read::{self, RehydratedRanges, TieredView, offloaded_range_at};
 use carillon_core::records::{MessageRecord, Record as _};
 use carillon_core::{CommandError, ConversationId, Seq};
+use carillon_routing::operation::AttemptError;
+use carillon_routing::query::{self, Answer, AnswerKind, Query, Topic};
 use carillon_store::ShardReader;
 use tokio::time::Instant;
 
 use crate::conversation_list_cache::ConversationListCache;
 use crate::{READ_INDEX_TIMEOUT, Replica, Services};
-use carillon_cold::{ColdError, ColdTier};
-use carillon_routing::operation::AttemptError;
-use carillon_routing::query::{self, Answer, AnswerKind, Query, Topic};
 
 /// Maximum number of rounds in which a query reads further ranges from the cold tier. A page of the
 /// longest messages needs fewer.

@@ -1,6 +1,6 @@
 //! Finds the watchers of a conversation who get its ephemeral events, such as typing.
 
-use carillon_base::clock::now;
+use carillon_clock::now;
 use carillon_core::keys::ConversationKeys;
 use carillon_core::permissions::{Action, allows};
 use carillon_core::read::{self, Membership};

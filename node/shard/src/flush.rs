@@ -10,10 +10,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use carillon_base::grid;
+use carillon_clock::grid;
+use carillon_config::LogConfig;
 use carillon_control::map::META_SHARD;
 use carillon_core::ids::ShardId;
 use carillon_log::LogEngine;
+use carillon_process::disk::DiskMonitor;
 use carillon_raft::{FlushJob, LogRecord, Retention};
 use carillon_store::Store;
 use futures_util::future::BoxFuture;
@@ -21,8 +23,6 @@ use parking_lot::Mutex;
 
 use crate::Replica;
 use crate::replicas::Replicas;
-use carillon_base::disk::DiskMonitor;
-use carillon_config::LogConfig;
 
 /// Time after which a flush is due, if there were any writes.
 const FLUSH_AFTER: Duration = Duration::from_secs(300);

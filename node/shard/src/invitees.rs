@@ -2,7 +2,7 @@
 //! no members and may be strangers to each other.
 
 use bytes::Bytes;
-use carillon_base::convert::Envelope;
+use carillon_api::convert::Envelope;
 use carillon_core::UserId;
 use carillon_proto::v1::{self, message::Body, system_message::Change};
 use prost::Message as _;

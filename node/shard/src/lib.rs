@@ -48,6 +48,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use carillon_cold::ColdTier;
+use carillon_config::RaftConfig;
 use carillon_control::map::{META_SHARD, Split};
 use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{self, TypedCommand as _};
@@ -55,8 +57,18 @@ use carillon_core::ids::{ConversationId, NodeId, Seq, ShardId, UserId};
 use carillon_core::merge::{MergeId, MergeState};
 use carillon_core::read::outbox_markers;
 use carillon_core::records::MessageRecord;
+use carillon_process::disk::DiskMonitor;
 use carillon_raft::{Group, Leadership};
+use carillon_routing::cluster::Cluster;
+use carillon_routing::leader_epoch::LeaderEpoch;
+use carillon_routing::operation::Route;
+use carillon_routing::router::Router;
+use carillon_routing::sessions::Sessions;
+use carillon_search::{Changes, Search};
 use carillon_store::ShardReader;
+use carillon_telemetry::metrics::NodeMetrics;
+use carillon_telemetry::trace::Tracer;
+use carillon_worker::{ShardJobs, ShardObserver};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
@@ -68,23 +80,10 @@ use crate::load::{Load, LoadCounter};
 use crate::machine::MachineEnded;
 use crate::proposal_batcher::ProposalBatcher;
 pub use crate::proposal_pause::{ProposalPause, ReplicaCheckpoint};
-use crate::queue::Queue;
-use crate::queue::Urgency;
+use crate::queue::{Queue, Urgency};
 use crate::replicas::Replicas;
 use crate::subscribers::Subscribers;
 use crate::timers::Timers;
-use carillon_base::disk::DiskMonitor;
-use carillon_base::leader_epoch::LeaderEpoch;
-use carillon_base::metrics::NodeMetrics;
-use carillon_base::trace::Tracer;
-use carillon_cold::ColdTier;
-use carillon_config::RaftConfig;
-use carillon_routing::cluster::Cluster;
-use carillon_routing::operation::Route;
-use carillon_routing::router::Router;
-use carillon_routing::sessions::Sessions;
-use carillon_search::{Changes, Search};
-use carillon_worker::{ShardJobs, ShardObserver};
 
 /// Number of conversations that are read from the outbox at once.
 const OUTBOX_PAGE: usize = 1_000;
@@ -202,7 +201,7 @@ pub struct Replica {
     me: Weak<Replica>,
 }
 
-carillon_base::shareable! {
+carillon_process::shareable! {
     Replica {
         shard,
         group,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use carillon_base::clock;
+use carillon_clock as clock;
 use carillon_core::apply::{ApplyContext, Effects, SideEffect, apply};
 use carillon_core::command::BatchReader;
 use carillon_core::ids::{ConversationId, NodeId, Seq, ShardId};
@@ -19,6 +19,8 @@ use carillon_log::failpoint;
 use carillon_raft::{
     AppliedRecord, CommittedEntry, FlushJob, Machine, RaftReplica, SnapshotContent,
 };
+use carillon_routing::convert::raft_replica;
+use carillon_routing::pushes::LiveMessage;
 use carillon_store::{MergedShard, ShardStore, SplitOff};
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
@@ -27,8 +29,6 @@ use crate::Shared;
 use crate::fanout::Fanout;
 use crate::flush::Flusher;
 use crate::snapshot::{Content, ReceivedSnapshot, clock_of};
-use carillon_routing::convert::raft_replica;
-use carillon_routing::pushes::LiveMessage;
 
 /// The state machine of one replica.
 pub struct ShardMachine {

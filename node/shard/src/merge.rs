@@ -14,11 +14,11 @@ use carillon_core::ids::{ShardId, SlotRange};
 use carillon_core::merge::{MergeId, MergeState};
 use carillon_core::reply::Reply;
 use carillon_log::failpoint;
+use carillon_routing::leader_epoch::LeaderEpoch;
 use tokio::sync::watch;
 
 use crate::Replica;
 use crate::queue::{Origin, Proposal};
-use carillon_base::leader_epoch::LeaderEpoch;
 
 /// Timeout for applying a proposed step on this replica.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);

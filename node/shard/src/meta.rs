@@ -14,13 +14,13 @@ use carillon_core::apply::Effects;
 use carillon_core::command::BatchReader;
 use carillon_core::records::ShardClock;
 use carillon_core::reply::Reply;
+use carillon_process::exit::die;
 use carillon_raft::{CommittedEntry, FlushJob, Machine, SnapshotContent};
+use carillon_routing::cluster::Cluster;
 use carillon_store::ShardStore;
 
 use crate::flush::Flusher;
 use crate::snapshot::{Content, ReceivedSnapshot};
-use carillon_base::exit::die;
-use carillon_routing::cluster::Cluster;
 
 /// The applied record of shard 0.
 #[derive(Clone, Debug, Decode, Encode)]

@@ -19,6 +19,8 @@ use std::sync::atomic::{AtomicIsize, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use carillon_clock as clock;
+use carillon_config::RaftConfig;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -27,8 +29,6 @@ use tokio::time::Instant;
 use crate::Replica;
 use crate::deferral::Deferral;
 use crate::queue::Urgency;
-use carillon_base::clock;
-use carillon_config::RaftConfig;
 
 /// The pause after a round, for each of its entries.
 const LINGER_PER_ENTRY: Duration = Duration::from_millis(2);

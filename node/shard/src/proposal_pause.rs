@@ -11,10 +11,10 @@
 use std::sync::Arc;
 
 use carillon_core::SlotRange;
+use carillon_routing::leader_epoch::LeaderEpoch;
 use carillon_store::ShardSnapshot;
 
 use crate::Replica;
-use carillon_base::leader_epoch::LeaderEpoch;
 
 /// A replica that proposes nothing until this is dropped.
 pub struct ProposalPause {

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
+use carillon_api::convert::Envelope;
+use carillon_clock as clock;
 use carillon_control::map::META_SHARD;
 use carillon_core::TimestampMs;
 use carillon_core::apply::{Effects, SideEffect};
@@ -16,19 +18,17 @@ use carillon_core::command::{
     BATCH_HEADER_BYTES_MAX, allowed_during_merge, encode_batch_header, push_command, pushed_bytes,
 };
 use carillon_core::reply::{MessageSent, Reply};
+use carillon_process::disk;
 use carillon_raft::ProposalOutcome;
+use carillon_routing::leader_epoch::LeaderEpoch;
+use carillon_routing::local::RequestSource;
+use carillon_routing::operation::{AttemptError, Payload, Response, Route};
+use carillon_telemetry::trace::Tracer;
 
 use crate::Replica;
 use crate::fanout::DeliverBatch;
 use crate::fanout::batch::{BATCH_ITEMS_MAX, DeliveryOutcome, read_batch};
 use crate::queue::{EnqueueError, Origin, Proposal, Urgency};
-use carillon_base::clock;
-use carillon_base::convert::Envelope;
-use carillon_base::disk;
-use carillon_base::leader_epoch::LeaderEpoch;
-use carillon_base::trace::Tracer;
-use carillon_routing::local::RequestSource;
-use carillon_routing::operation::{AttemptError, Payload, Response, Route};
 
 /// Number of deliveries that may wait in addition to the limit for client commands. Stored messages
 /// must be delivered even if clients send too much. A few full batches.

@@ -5,6 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use carillon_api::concealment::ConcealedEntry;
+use carillon_api::convert::{
+    self, Envelope, contact, conversation_state, encode_message, hidden_message,
+};
+use carillon_api::limits::DEVICE_REPORT_INTERVAL;
+use carillon_clock::now;
 use carillon_core::annotations::Revision;
 use carillon_core::apply::{Delivery, SideEffect};
 use carillon_core::ids::{ConversationId, NodeId, Seq, UserId};
@@ -13,22 +19,16 @@ use carillon_core::records::{MessageRecord, UserRecord};
 use carillon_core::settings::GroupSize;
 use carillon_core::system_message::{self, AffectedUsers};
 use carillon_proto::v1;
+use carillon_routing::pushes::{
+    EntryKind, FeedTopic, Push, RemainingMembers, RevisionUpdate, Target, Targets, TimelineUpdate,
+    send_push,
+};
 use carillon_routing::query::UserDevices;
 use prost::Message as _;
 
 use crate::Replica;
 use crate::invitees::InvitationDelivery;
 use crate::queue::Origin;
-use carillon_base::clock::now;
-use carillon_base::concealment::ConcealedEntry;
-use carillon_base::convert::{
-    self, Envelope, contact, conversation_state, encode_message, hidden_message,
-};
-use carillon_base::limits::DEVICE_REPORT_INTERVAL;
-use carillon_routing::pushes::{
-    EntryKind, FeedTopic, Push, RemainingMembers, RevisionUpdate, Target, Targets, TimelineUpdate,
-    send_push,
-};
 
 /// A device counts as offline if it was not reported as connected for this time, in milliseconds.
 const ONLINE_MS_MAX: i64 = 2 * DEVICE_REPORT_INTERVAL.as_millis() as i64;

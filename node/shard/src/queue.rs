@@ -18,10 +18,10 @@ use bytes::Bytes;
 use carillon_core::command::{
     allowed_during_merge, is_bulk, is_deferrable, is_exclusive, pushed_bytes,
 };
+use carillon_routing::leader_epoch::LeaderEpoch;
+use carillon_routing::local::RequestSource;
 
 use crate::fanout::DeliverBatch;
-use carillon_base::leader_epoch::LeaderEpoch;
-use carillon_routing::local::RequestSource;
 
 /// Number of waiting commands from which all are urgent, so that deferred ones never fill a queue.
 /// In a small queue, it is half of the capacity.

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use carillon_base::leader_epoch::LeaderEpoch;
 use carillon_core::read::UnreadRows;
 use carillon_core::{ConversationId, NodeId, ShardId, UserId};
+use carillon_routing::leader_epoch::LeaderEpoch;
 use carillon_routing::local::{LocalShards, RequestSource};
 use carillon_routing::operation::{AttemptError, Payload, Route};
 use carillon_store::ShardReader;

@@ -7,8 +7,8 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use carillon_base::convert::encode_message;
-use carillon_base::limits::UNCROWDED_WATCHERS_MAX;
+use carillon_api::convert::encode_message;
+use carillon_api::limits::UNCROWDED_WATCHERS_MAX;
 use carillon_core::ids::{ConversationId, NodeId, Seq, Slot, SlotRange, UserId};
 use carillon_core::read::LiveAudience;
 use carillon_core::records::MessageRecord;

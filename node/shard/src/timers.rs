@@ -8,8 +8,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_base::error::Failure;
-use carillon_base::grid;
+use carillon_api::error::Failure;
+use carillon_clock::{self as clock, grid, now};
 use carillon_core::command::{ChangeFile, ChangeSchedule, RoutedCommand, RunTimer, SendMessageRef};
 use carillon_core::consent::Who;
 use carillon_core::files::{CONTENT_FILES_MAX, FileChange, Holder, named_files};
@@ -20,15 +20,13 @@ use carillon_core::users::Account;
 use carillon_core::{ClientMessageId, TimestampMs, UserId, read};
 use carillon_media::Files;
 use carillon_routing::first_message::FirstMessageRules;
+use carillon_routing::operation::{CommandResult, OperationError};
+use carillon_routing::router::Router;
 use carillon_store::ShardReader;
+use carillon_worker::{Claim, ShardJobs};
 use futures_util::{StreamExt as _, stream};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::Instant;
-
-use carillon_base::clock::{self, now};
-use carillon_routing::operation::{CommandResult, OperationError};
-use carillon_routing::router::Router;
-use carillon_worker::{Claim, ShardJobs};
 
 /// Maximum number of timers that are read at once.
 const DUE_MAX: usize = 1_024;

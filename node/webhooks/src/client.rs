@@ -10,7 +10,8 @@ use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use carillon_base::recent_errors::{self, RecentError};
+use carillon_api::recent_errors::{self, RecentError};
+use carillon_clock::now;
 use carillon_config::WebhooksConfig;
 use carillon_http::{HttpClient, RootCertStore, trusted_cas};
 use carillon_proto::v1::{self, recent_error::Kind, webhook_result::Outcome};
@@ -20,7 +21,6 @@ use tokio::time::Instant;
 
 use crate::diagnosis::{self, Failures, shown_address};
 use crate::events;
-use carillon_base::clock::now;
 
 /// The prefix of secrets in that specification; the rest is base64.
 const SECRET_PREFIX: &str = "whsec_";

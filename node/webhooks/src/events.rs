@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use bytes::Bytes;
+use carillon_api::convert;
 use carillon_core::records::MessageRecord;
 use carillon_core::reports::ReportId;
 use carillon_core::webhooks::{EventId, REPORT_CREATED_SEQ, TimelineId};
@@ -10,8 +11,6 @@ use carillon_core::{ConversationId, InboxSeq, Seq, UserId};
 use carillon_proto::{json, v1};
 use prost::Message;
 use prost_reflect::{DynamicMessage, MessageDescriptor};
-
-use carillon_base::convert;
 
 static BATCH: LazyLock<MessageDescriptor> = LazyLock::new(|| json::descriptor("WebhookBatch"));
 

@@ -8,7 +8,7 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use carillon_base::clock;
+use carillon_clock as clock;
 use carillon_core::jobs::{Due, DueJob, Job, JobSchedule, Priority, Wakeup};
 use carillon_core::keys::SlotKeys;
 use carillon_core::{ReadView, Slot, SlotRange, TimestampMs, read};

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_base::clock;
-use carillon_base::error::Failure;
+use carillon_api::error::Failure;
+use carillon_clock as clock;
 use carillon_core::offloading::SegmentId;
 use carillon_core::{Slot, SlotRange, TimestampMs};
 use carillon_log::failpoint;

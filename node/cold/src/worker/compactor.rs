@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_base::clock;
+use carillon_clock as clock;
 use carillon_core::offloading::{OffloadedRange, SegmentId};
 use carillon_core::read;
 use carillon_log::failpoint;

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use carillon_base::clock;
+use carillon_clock as clock;
 use carillon_config::OffloadAfter;
 use carillon_control::map::META_SHARD;
 use carillon_core::read::{self, OffloadCriteria};

@@ -11,11 +11,11 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::State;
 use axum::response::{IntoResponse as _, Redirect, Response};
+use carillon_api::error::{Failure, Reason};
 use carillon_auth::console::ConsoleSession;
 use carillon_auth::keys::random_token;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::listen::ConnectionInfo;
-use carillon_base::security::{cookie, now_s};
+use carillon_ports::listen::ConnectionInfo;
+use carillon_ports::security::{cookie, now_s};
 use http::{HeaderMap, Uri};
 use serde::{Deserialize, Serialize};
 

@@ -6,12 +6,11 @@ use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use carillon_api::error::Failure;
 use carillon_auth::caller::Caller;
 use carillon_core::UserId;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
-
-use carillon_base::error::Failure;
 
 /// The running activities of each user on this node.
 #[derive(Default)]
@@ -125,7 +124,7 @@ impl Drop for Activity {
 mod tests {
     use std::future::{pending, ready};
 
-    use carillon_base::error::Reason;
+    use carillon_api::error::Reason;
     use futures_util::FutureExt as _;
 
     use super::*;

@@ -7,8 +7,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use carillon_api::error::{Failure, Reason};
 use carillon_auth::caller::Caller;
-use carillon_base::error::{Failure, Reason};
 use carillon_core::text::Text;
 use carillon_core::{CommandError, TimestampMs, UserId, UserTag};
 use carillon_proto::v1::{self, user::Restriction};

@@ -9,6 +9,7 @@
 
 use std::time::Duration;
 
+use carillon_api::error::{Failure, Reason};
 use carillon_core::command::ChangeFollowers;
 use carillon_core::feeds::FollowersChange;
 use carillon_core::{NodeId, UserId};
@@ -18,7 +19,6 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::accounts::Accounts;
-use carillon_base::error::{Failure, Reason};
 
 /// How long to wait for another node's answer before checking whether it is still reachable.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);

@@ -16,7 +16,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use carillon_api::convert;
+use carillon_api::error::{Failure, Reason};
+use carillon_api::limits::{USERS_MAX, text, time};
 use carillon_auth::caller::Caller;
+use carillon_clock::now;
 use carillon_core::command::ChangeAccount;
 use carillon_core::settings::Attributes;
 use carillon_core::users::{AccountChange, ProfileChange, Status};
@@ -25,16 +29,12 @@ use carillon_proto::v1;
 use carillon_routing::calls::PeerCalls;
 use carillon_routing::cluster::Cluster;
 use carillon_routing::query;
+use carillon_routing::scatter_gather::in_order;
 use tokio::time::Instant;
 
 pub use crate::accounts::cache::ACCOUNT_CACHE_TTL;
 use crate::accounts::cache::{AccountCache, tags_of};
 use crate::shards::Shards;
-use carillon_base::clock::now;
-use carillon_base::convert;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::{USERS_MAX, text, time};
-use carillon_routing::scatter_gather::in_order;
 
 /// How long a call waits for the user's shard.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);

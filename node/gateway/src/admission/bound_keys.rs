@@ -6,10 +6,10 @@
 //!
 //! Has no state.
 
+use carillon_api::error::Failure;
 use carillon_auth::caller::{AuthorizationError, Caller};
 use carillon_auth::keys::ApiKey;
-use carillon_base::error::Failure;
-use carillon_base::security::denied;
+use carillon_ports::security::denied;
 use carillon_proto::methods::Method;
 use carillon_proto::policy::Exempt;
 use prost_reflect::{DynamicMessage, Value};

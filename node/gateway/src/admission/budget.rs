@@ -14,14 +14,14 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
+use carillon_api::error::Failure;
+use carillon_api::limits::CONTENT_BYTES_MAX;
+use carillon_ports::connections::CallInFlight;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::admission::limits::Limits;
-use carillon_base::connections::CallInFlight;
-use carillon_base::error::Failure;
-use carillon_base::limits::CONTENT_BYTES_MAX;
 
 /// Size up to which a request, a response or a queue is not charged: a message of any size fits.
 pub(crate) const UNCHARGED_BYTES: usize = CONTENT_BYTES_MAX + (8 << 10);

@@ -1,4 +1,4 @@
-//! Limits of the gateway that an operator may change. `carillon_base::limits` has those that are
+//! Limits of the gateway that an operator may change. `carillon_api::limits` has those that are
 //! part of the client contract.
 
 use std::time::Duration;

@@ -21,9 +21,9 @@ pub(crate) mod work;
 use std::sync::Arc;
 use std::time::Duration;
 
+use carillon_api::error::Failure;
 use carillon_auth::caller::Caller;
-use carillon_base::error::Failure;
-use carillon_base::security::Security;
+use carillon_ports::security::Security;
 
 use crate::admission::budget::Budgets;
 use crate::admission::limits::Limits;

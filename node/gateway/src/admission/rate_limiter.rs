@@ -12,15 +12,14 @@
 
 use std::time::Duration;
 
+use carillon_api::error::Failure;
 use carillon_auth::caller::Caller;
+use carillon_config::rate_limits::{Rate, RateLimitKey, RateLimits, method_key};
 use carillon_core::ConversationId;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
-
-use carillon_base::error::Failure;
-use carillon_config::rate_limits::{Rate, RateLimitKey, RateLimits, method_key};
 
 const NANOS_PER_SECOND: u128 = 1_000_000_000;
 /// Number of locks over which users are spread.

@@ -15,7 +15,9 @@ use std::cell::{Cell, RefCell};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use carillon_api::error::Failure;
 use carillon_auth::caller::Caller;
+use carillon_config::rate_limits::{BURST_SECONDS, Rate, RateLimitKey};
 use carillon_core::UserId;
 use carillon_proto::methods::Method;
 use carillon_proto::{USER_METADATA_KEY, v1};
@@ -30,8 +32,6 @@ use tokio::time::Instant;
 
 use crate::admission::Admission;
 use crate::admission::rate_limiter::RateLimiter;
-use carillon_base::error::Failure;
-use carillon_config::rate_limits::{BURST_SECONDS, Rate, RateLimitKey};
 
 /// The price of a query to a shard.
 const QUERY_PRICE: Duration = Duration::from_micros(50);

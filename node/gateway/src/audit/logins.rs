@@ -1,9 +1,9 @@
 //! The records of logins to the console. A login goes on without a quorum, with its log line alone.
 
+use carillon_api::error::Failure;
 use carillon_auth::console::{ConsoleRole, ConsoleSession};
-use carillon_base::error::Failure;
-use carillon_base::listen::ConnectionInfo;
 use carillon_core::audit::{AuditName, AuditTarget, AuditText, AuditedCall};
+use carillon_ports::listen::ConnectionInfo;
 use tokio::time::Instant;
 
 use crate::audit::window::Limit;

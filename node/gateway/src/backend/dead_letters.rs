@@ -6,9 +6,15 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use carillon_api::error::{Failure, Reason};
+use carillon_api::limits::{
+    DEAD_LETTERS_MAX, PAGE_BYTES_MAX, PAGE_ENTRIES_DEFAULT, QUERIES_CONCURRENT_MAX,
+};
+use carillon_api::pages::page_entries;
 use carillon_core::command::ChangeDeadLetter;
 use carillon_core::webhooks::{DeadLetterChange, EventId};
 use carillon_core::{ConversationId, Seq, SlotRange, TimestampMs, UserId};
+use carillon_ports::security::denied;
 use carillon_proto::v1::{self, webhook_event::Event, webhook_result::Outcome};
 use carillon_routing::query::{self, DeadLettersPage};
 use carillon_routing::resolve::Reader;
@@ -21,12 +27,6 @@ use crate::admission::work;
 use crate::backend::Call;
 use crate::history;
 use crate::unary::page_token::DEAD_LETTERS;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::{
-    DEAD_LETTERS_MAX, PAGE_BYTES_MAX, PAGE_ENTRIES_DEFAULT, QUERIES_CONCURRENT_MAX,
-};
-use carillon_base::pages::page_entries;
-use carillon_base::security::denied;
 
 /// The time before the deadline of a retry that is reserved for the last deletion. It is at most a
 /// quarter of the call's time.

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use carillon_api::error::{Failure, Reason};
+use carillon_api::recent_errors;
 use carillon_auth::caller::Caller;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::recent_errors;
 use carillon_core::{ConversationId, NodeId, UserId};
 use carillon_proto::v1::{self, recent_error::Kind};
 use carillon_webhooks::client::WebhookClient;

@@ -1,6 +1,6 @@
 //! `GetFilters`, `UpdateFilters` and `TestFilters`.
 
-use carillon_base::error::Failure;
+use carillon_api::error::Failure;
 use carillon_proto::v1;
 
 use crate::backend::Call;

@@ -1,7 +1,7 @@
 //! `ModerateGroup`: changes of any group by the application's moderators.
 
-use carillon_base::convert::conversation;
-use carillon_base::error::{Failure, Reason};
+use carillon_api::convert::conversation;
+use carillon_api::error::{Failure, Reason};
 use carillon_core::command::ModerateGroup;
 use carillon_core::settings::GroupModeration;
 use carillon_core::{ConversationId, UserId};

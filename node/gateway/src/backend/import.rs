@@ -1,10 +1,14 @@
 //! `ImportMessages` and `ImportAnnotations`: import message history from another system.
 
+use carillon_api::error::Failure;
+use carillon_api::limits::{IMPORTED_MAX, QUERIES_CONCURRENT_MAX};
 use carillon_auth::caller::Access;
+use carillon_clock::now;
 use carillon_core::annotations::Annotation;
 use carillon_core::command::{ImportAnnotation, ImportMessage, RoutedCommand};
 use carillon_core::records::{EDITS_MAX, EditRecord};
 use carillon_core::{CommandError, ConversationId, Seq, TimestampMs, UserId};
+use carillon_ports::security::denied;
 use carillon_proto::v1;
 use carillon_routing::operation::CommandResult;
 use futures_util::future::maybe_done;
@@ -13,10 +17,6 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use crate::backend::Call;
 use crate::intake::emoji::reaction;
 use crate::intake::{Actor, Draft};
-use carillon_base::clock::now;
-use carillon_base::error::Failure;
-use carillon_base::limits::{IMPORTED_MAX, QUERIES_CONCURRENT_MAX};
-use carillon_base::security::denied;
 
 /// Maximum number of imported messages or annotations in flight.
 const IMPORTS_IN_FLIGHT_MAX: usize = 64;

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use carillon_base::clock::now;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::pages::INSPECTED_MEMBERS;
+use carillon_api::error::{Failure, Reason};
+use carillon_api::pages::INSPECTED_MEMBERS;
+use carillon_clock::now;
 use carillon_core::consent::Who;
 use carillon_core::explanation::{
     Cause, Explanation, MessageKey, Outcome, Question, SendAttempt, Stage, Step,

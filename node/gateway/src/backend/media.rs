@@ -1,10 +1,10 @@
 //! `Moderation.ReadMedia` and `Moderation.DeleteMedia`.
 
+use carillon_api::error::Failure;
 use carillon_proto::v1;
 
 use crate::backend::Call;
 use crate::intake::media::parse_urls;
-use carillon_base::error::Failure;
 
 impl Call {
     pub(super) async fn read_media(

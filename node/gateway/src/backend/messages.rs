@@ -6,6 +6,11 @@
 
 use std::time::Duration;
 
+use carillon_api::error::{Failure, Reason};
+use carillon_api::limits::{
+    PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX, QUERIES_CONCURRENT_MAX, text, time,
+};
+use carillon_api::pages::page_entries;
 use carillon_core::command::ModerateMessage;
 use carillon_core::read::PageStart;
 use carillon_core::text::Text;
@@ -19,11 +24,6 @@ use tokio::time::Instant;
 
 use crate::backend::Call;
 use crate::unary::page_token::{DELETION, DeletionPosition, READ_BACKWARD, READ_FORWARD};
-use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::{
-    PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX, QUERIES_CONCURRENT_MAX, text, time,
-};
-use carillon_base::pages::page_entries;
 
 /// Maximum size of the reason of a call, in bytes.
 const REASON_BYTES_MAX: usize = 256;

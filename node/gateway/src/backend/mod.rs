@@ -21,9 +21,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use carillon_api::convert::user;
+use carillon_api::error::{Failure, Reason};
+use carillon_api::handlers;
+use carillon_api::limits::{BAN_SECONDS_MAX, QUERIES_CONCURRENT_MAX, USER_TAGS_MAX, text};
+use carillon_api::rpc::Running;
 use carillon_auth::caller::Caller;
-use carillon_base::handlers;
-use carillon_base::rpc::Running;
+use carillon_clock::now;
 use carillon_core::command::{ChangeAccount, ChangeProfile, RoutedCommand};
 use carillon_core::files::Holder;
 use carillon_core::records::UserRecord;
@@ -36,10 +40,6 @@ use tokio::time::Instant;
 
 use crate::Gateway;
 use crate::accounts::{check_count, parse_users, profile_change};
-use carillon_base::clock::now;
-use carillon_base::convert::user;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::{BAN_SECONDS_MAX, QUERIES_CONCURRENT_MAX, USER_TAGS_MAX, text};
 
 const MS_PER_SECOND: i64 = 1_000;
 

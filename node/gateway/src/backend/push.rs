@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use carillon_base::clock::now;
-use carillon_base::convert;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::{NOTIFIED_USERS_MAX, text};
+use carillon_api::convert;
+use carillon_api::error::{Failure, Reason};
+use carillon_api::limits::{NOTIFIED_USERS_MAX, text};
+use carillon_clock::now;
 use carillon_core::command::{CompleteNotifications, SendNotification};
 use carillon_core::notifications::{CustomContent, NOTIFICATION_BYTES_MAX, PushReport};
 use carillon_core::push::{Outcome, PushResult};

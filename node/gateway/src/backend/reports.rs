@@ -5,6 +5,9 @@
 
 use std::pin::pin;
 
+use carillon_api::error::{Failure, Reason};
+use carillon_api::limits::{PAGE_BYTES_MAX, text};
+use carillon_api::reports::resolution;
 use carillon_core::command::ResolveReport;
 use carillon_core::error::CommandError;
 use carillon_core::reports::{ModeratorName, ReportDecision, ReportId};
@@ -16,9 +19,6 @@ use prost::Message as _;
 
 use crate::backend::Call;
 use crate::unary::page_token::REPORTS;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::{PAGE_BYTES_MAX, text};
-use carillon_base::reports::resolution;
 
 /// Maximum number of reports that a call reads at the same time. Each may have almost 4 MiB.
 const REPORTS_CONCURRENT_MAX: usize = 8;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use carillon_base::clock::now;
-use carillon_base::error::{Failure, Reason};
+use carillon_api::error::{Failure, Reason};
+use carillon_clock::now;
 use carillon_core::command::ChangeAccount;
 use carillon_core::users::AccountChange;
 use carillon_core::{TimestampMs, UserId};

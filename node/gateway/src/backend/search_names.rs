@@ -7,23 +7,23 @@
 
 use std::pin::pin;
 
+use carillon_api::error::Failure;
+use carillon_api::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_DEFAULT};
+use carillon_api::pages::{PageRequest, invalid_page_token, page_entries};
+use carillon_clock::now;
 use carillon_core::names::NameQuery;
 use carillon_core::slots::SLOTS;
 use carillon_core::{ConversationId, Slot, SlotRange};
+use carillon_ports::security::denied;
 use carillon_proto::v1;
 use carillon_routing::query::{self, NameIndex, NameSearch, SearchScope, TypedQuery};
+use carillon_search::check_name_query;
 use futures_util::{StreamExt as _, stream};
 use prost::Message;
 use tokio::time::{Duration, Instant, timeout_at};
 
 use crate::backend::Call;
 use crate::unary::page_token::ACCOUNTS;
-use carillon_base::clock::now;
-use carillon_base::error::Failure;
-use carillon_base::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_DEFAULT};
-use carillon_base::pages::{PageRequest, invalid_page_token, page_entries};
-use carillon_base::security::denied;
-use carillon_search::check_name_query;
 
 /// Slots that are searched at the same time.
 const SLOTS_CONCURRENT_MAX: usize = 16;

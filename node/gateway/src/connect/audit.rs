@@ -1,7 +1,7 @@
 //! The audit records of streams. A stream gets its record with its hello; its frames get none.
 
+use carillon_api::error::{Failure, Reason};
 use carillon_auth::caller::Caller;
-use carillon_base::error::{Failure, Reason};
 use carillon_core::UserId;
 use carillon_proto::methods::Method;
 use tokio::time::Instant;

@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use carillon_base::limits::CURSOR_INTERVAL;
+use carillon_api::limits::CURSOR_INTERVAL;
 use carillon_core::command::AckCursor;
 use carillon_core::{DeviceId, InboxSeq, SLOTS, UserId};
 use parking_lot::Mutex;

@@ -4,16 +4,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use carillon_clock::now;
 use carillon_core::Reply;
 use carillon_core::command::{RoutedCommand, UpdateDevice};
 use carillon_core::devices::DeviceEvent;
 use carillon_core::text::Text;
 use carillon_proto::v1;
+use carillon_routing::operation::{CommandSink, OperationError, RequestContext};
 use tokio::time::Instant;
 
 use crate::connect::{Identity, Reader, Streams};
-use carillon_base::clock::now;
-use carillon_routing::operation::{CommandSink, OperationError, RequestContext};
 
 /// Time limit of a command while the node stops. The other nodes may have stopped, too.
 const STOPPING_TIMEOUT: Duration = Duration::from_secs(1);

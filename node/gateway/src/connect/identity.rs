@@ -1,14 +1,14 @@
 //! Checks the hello of a stream.
 
 use bytes::Bytes;
+use carillon_api::error::Failure;
+use carillon_api::limits::{CLIENT_BYTES_MAX, PLATFORM_BYTES_MAX};
 use carillon_auth::caller::{Access, Caller};
-use carillon_base::error::Failure;
-use carillon_base::limits::{CLIENT_BYTES_MAX, PLATFORM_BYTES_MAX};
-use carillon_base::security::denied;
 use carillon_config::rate_limits::device_key;
 use carillon_control::map::NODE_TEXT_BYTES_MAX;
 use carillon_control::streams::{Client, Proximity};
 use carillon_core::{DeviceId, UserId};
+use carillon_ports::security::denied;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::history;

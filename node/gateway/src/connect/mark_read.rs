@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use carillon_base::error::Failure;
-use carillon_base::limits::{CALL_TIMEOUT_MAX, READ_MARKS_IN_FLIGHT_MAX};
+use carillon_api::error::Failure;
+use carillon_api::limits::{CALL_TIMEOUT_MAX, READ_MARKS_IN_FLIGHT_MAX};
 use carillon_core::UserId;
 use carillon_proto::v1;
 use carillon_proto::v1::recent_error::Kind;

@@ -17,12 +17,18 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use carillon_api::error::{Failure, Reason};
+use carillon_api::limits;
+use carillon_api::limits::{DEVICE_REPORT_INTERVAL, FRAME_BYTES_MAX, HEARTBEATS_MISSED_MAX};
 use carillon_auth::caller::Caller;
+use carillon_clock::{grid, now};
 use carillon_core::devices::DeviceEvent;
 use carillon_core::{ConversationId, NodeId};
 use carillon_proto::v1;
 use carillon_proto::v1::server_frame::Frame as ServerFrame;
+use carillon_routing::cluster::Cluster;
 use carillon_routing::query;
+use carillon_webhooks::transient::TransientEvents;
 use tokio::time::{Instant, Sleep};
 use tonic::{Code, Status};
 
@@ -57,13 +63,6 @@ use crate::session::frames::{ClientFrame, Frame, Hello};
 use crate::session::queue::ReadGate;
 use crate::session::{Session, SessionBody, SessionTable};
 use crate::shards::Shards;
-use carillon_base::clock::now;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::grid;
-use carillon_base::limits;
-use carillon_base::limits::{DEVICE_REPORT_INTERVAL, FRAME_BYTES_MAX, HEARTBEATS_MISSED_MAX};
-use carillon_routing::cluster::Cluster;
-use carillon_webhooks::transient::TransientEvents;
 
 /// What all `Connect` streams of this node share.
 pub(super) struct Streams {

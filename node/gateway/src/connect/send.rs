@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use carillon_base::error::Failure;
-use carillon_base::limits::SENDS_IN_FLIGHT_MAX;
+use carillon_api::error::Failure;
+use carillon_api::limits::SENDS_IN_FLIGHT_MAX;
 use carillon_core::command::TypedCommand as _;
 use carillon_core::{ConversationId, Reply};
 use carillon_proto::v1::recent_error::Kind;

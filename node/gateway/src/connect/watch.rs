@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use carillon_base::error::Failure;
-use carillon_base::limits::{WATCHED_CONVERSATIONS_MAX, WATCHED_TEAMS_MAX, WATCHED_USERS_MAX};
+use carillon_api::error::Failure;
+use carillon_api::limits::{WATCHED_CONVERSATIONS_MAX, WATCHED_TEAMS_MAX, WATCHED_USERS_MAX};
 use carillon_core::records::Side;
 use carillon_core::{ConversationId, UserId};
 use carillon_proto::errors::Reason;

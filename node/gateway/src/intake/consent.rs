@@ -3,8 +3,8 @@
 //!
 //! Owner of no state.
 
+use carillon_api::error::Failure;
 use carillon_auth::caller::Caller;
-use carillon_base::error::Failure;
 use carillon_config::consent::ConsentRules;
 use carillon_core::budget::Expense;
 use carillon_core::command::{CountInvitations, SpendBudget};

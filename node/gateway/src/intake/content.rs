@@ -9,6 +9,8 @@ mod parts;
 mod rules;
 
 use bytes::Buf;
+use carillon_api::error::{Failure, Reason};
+use carillon_api::limits::CONTENT_BYTES_MAX;
 use carillon_core::UserId;
 use carillon_proto::v1;
 use prost::Message;
@@ -17,8 +19,6 @@ use prost::encoding::{WireType, decode_key, decode_varint};
 use crate::intake::content::parts::{
     CONTENT, FIELDS_MAX, FORWARDS_DEPTH_MAX, Field, Kind, Part, Times,
 };
-use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::CONTENT_BYTES_MAX;
 
 /// Checks an encoded `Content` that a client wants to send.
 ///

@@ -4,7 +4,7 @@
 //! conversation ids. It leaves invalid ids unchanged, and the code that parses them rejects them.
 
 use bytes::Bytes;
-use carillon_base::limits::WATCHED_CONVERSATIONS_MAX;
+use carillon_api::limits::WATCHED_CONVERSATIONS_MAX;
 use carillon_core::{ConversationId, UserId};
 
 use crate::session::frames::{ClientFrame, Frame};

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use carillon_base::clock::now;
-use carillon_base::error::Failure;
-use carillon_base::limits;
+use carillon_api::error::Failure;
+use carillon_api::limits;
+use carillon_clock::now;
 use carillon_config::consent::ConsentRules;
 use carillon_core::command::{
     ChangeMessage, ChangeSchedule, ImportMessage, ImportedEdits, SendMessageRef,

@@ -6,8 +6,8 @@
 
 use std::sync::Arc;
 
+use carillon_api::error::Failure;
 use carillon_auth::caller::Caller;
-use carillon_base::error::Failure;
 use carillon_core::budget::Expense;
 use carillon_core::command::{CreateReport, SpendBudget};
 use carillon_core::reports::{ReportComment, ReportReason, ReportSubject, Statement};

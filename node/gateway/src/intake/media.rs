@@ -3,16 +3,16 @@
 //!
 //! Only messages that may name uploads are decoded; this check costs almost nothing.
 
+use carillon_api::error::{Failure, Reason};
+use carillon_api::limits::MEDIA_MAX;
 use carillon_core::UserId;
 use carillon_core::files::{
     CONTENT_FILES_MAX, FileName, Holder, MediaId, may_name_files, named_files,
 };
 use carillon_core::settings::AvatarUrl;
+use carillon_media::{Media, ReferencedFile};
 
 use crate::intake::{Intake, content};
-use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::MEDIA_MAX;
-use carillon_media::{Media, ReferencedFile};
 
 const _: () = assert!(
     MEDIA_MAX <= CONTENT_FILES_MAX,

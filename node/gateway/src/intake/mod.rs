@@ -52,8 +52,8 @@ mod visible_text;
 
 use std::sync::Arc;
 
+use carillon_api::error::Failure;
 use carillon_auth::caller::Caller;
-use carillon_base::error::Failure;
 use carillon_config::ReviewKind;
 use carillon_core::files::{CONTENT_FILES_MAX, named_files};
 use carillon_core::{CommandError, UserId};
@@ -129,7 +129,7 @@ impl Intake {
                 && let Some(key) = caller.bound_key()
             {
                 let named = key.names_conversation(draft.conversation.as_str());
-                named.map_err(|why| carillon_base::security::denied(&why))?;
+                named.map_err(|why| carillon_ports::security::denied(&why))?;
             }
             let rate_limiter = &self.admission.rate_limiter;
             rate_limiter.check_conversation(caller, &draft.conversation)?;

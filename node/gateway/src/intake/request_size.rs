@@ -8,6 +8,8 @@
 //! it reads a field beyond the end of its message, and a map whatever its wire type is.
 
 use bytes::{Bytes, BytesMut};
+use carillon_api::error::{Failure, Reason};
+use carillon_api::limits::{CONTENT_BYTES_MAX, REQUEST_BYTES_MAX};
 use carillon_proto::codec::GRPC_PREFIX_BYTES;
 use http::HeaderMap;
 use http_body_util::BodyExt as _;
@@ -18,8 +20,6 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
 use crate::intake::content;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::{CONTENT_BYTES_MAX, REQUEST_BYTES_MAX};
 
 /// Maximum number of fields and list items in a request. No valid one has as many.
 const REQUEST_FIELDS_MAX: usize = 65_536;
@@ -259,7 +259,7 @@ mod tests {
                 let parts = body.chunks(part_bytes).map(Ok::<_, Status>);
                 let body = axum::body::Body::from_stream(futures_util::stream::iter(parts));
                 let message = read_message(Body::new(body)).await;
-                message.map_err(|status| carillon_base::error::reason(&status))
+                message.map_err(|status| carillon_api::error::reason(&status))
             };
             assert_eq!(read(b"\0\0\0\0\x02ab").await, Ok("ab".into()));
             assert_eq!(read(b"\0\0\0\0\0").await, Ok(Bytes::new()));

@@ -1,6 +1,6 @@
 //! Has the application backend review a message or another text before it is accepted.
 
-use carillon_base::error::{Failure, Reason};
+use carillon_api::error::{Failure, Reason};
 use carillon_config::ReviewKind;
 use carillon_core::UserId;
 use carillon_proto::{twin, v1};

@@ -6,9 +6,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use carillon_api::error::{Failure, Reason};
+use carillon_api::limits::CONTENT_BYTES_MAX;
 use carillon_auth::caller::Caller;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::CONTENT_BYTES_MAX;
 use carillon_config::ReviewKind;
 use carillon_core::ConversationId;
 use carillon_proto::json::descriptor;

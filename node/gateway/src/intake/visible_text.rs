@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use carillon_base::error::Failure;
+use carillon_api::error::Failure;
 use carillon_config::ReviewKind;
 use carillon_core::ConversationId;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Value};

@@ -15,9 +15,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use carillon_base::error::Failure;
-use carillon_base::task;
+use carillon_api::error::Failure;
 use carillon_core::{Slot, UserId};
+use carillon_process::task;
 use carillon_proto::v1;
 use carillon_proto::v1::server_frame::Frame;
 use carillon_routing::pushes::FeedTopic;

@@ -28,16 +28,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use carillon_base::clock::now;
-use carillon_base::convert::Envelope;
-use carillon_base::error::Failure;
-use carillon_base::trace::Tracer;
+use carillon_api::convert::Envelope;
+use carillon_api::error::Failure;
+use carillon_clock::now;
 use carillon_core::{NodeId, ShardId, TimestampMs, UserId};
 use carillon_proto::v1;
 use carillon_raft::FrameKind;
 use carillon_routing::cluster::Cluster;
 use carillon_routing::pushes::{EntryKind, Push, Targets};
 use carillon_routing::sessions::Sessions;
+use carillon_telemetry::trace::Tracer;
 use prost::Message as _;
 use tokio::time::Instant;
 

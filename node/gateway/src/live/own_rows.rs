@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_base::error::{Failure, Reason};
+use carillon_api::error::{Failure, Reason};
 use carillon_core::command::RoutedCommand;
 use carillon_core::{CommandError, ConversationId, Seq, UserId};
 use carillon_proto::v1::ConversationKind;

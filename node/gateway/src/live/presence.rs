@@ -16,8 +16,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use carillon_base::task;
+use carillon_api::error::Failure;
+use carillon_api::limits::PRESENCE_USERS_MAX;
+use carillon_clock::now;
 use carillon_core::{ShardId, Slot, UserId};
+use carillon_process::task;
 use carillon_proto::v1;
 use carillon_proto::v1::server_frame::Frame;
 use carillon_routing::query::{self, UserDevices};
@@ -30,9 +33,6 @@ use tokio::time::Instant;
 
 use crate::live::Live;
 use crate::session::Session;
-use carillon_base::clock::now;
-use carillon_base::error::Failure;
-use carillon_base::limits::PRESENCE_USERS_MAX;
 
 /// Minimum time between two presence reports to a stream.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);

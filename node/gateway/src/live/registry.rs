@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Waker;
 
 use bytes::Bytes;
+use carillon_api::error::Failure;
 use carillon_core::{ConversationId, DeviceId, Seq, Slot, UserId};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
@@ -15,7 +16,6 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::session::Session;
 use crate::session::frames::Entry;
-use carillon_base::error::Failure;
 
 /// Number of locks over which users are spread.
 const STRIPES: usize = 64;
@@ -296,7 +296,7 @@ impl Registry {
 
 #[cfg(test)]
 mod tests {
-    use carillon_base::error::Reason;
+    use carillon_api::error::Reason;
     use carillon_routing::pushes::EntryKind;
 
     use super::*;

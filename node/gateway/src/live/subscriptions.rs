@@ -21,10 +21,15 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use carillon_base::task;
+use carillon_api::error::Failure;
+use carillon_api::limits::SUBSCRIBE_TOPICS_MAX;
 use carillon_core::{ConversationId, NodeId, ShardId, Slot, UserId};
+use carillon_process::task;
 use carillon_proto::backoff::Backoff;
+use carillon_routing::operation::OperationError;
+use carillon_routing::pushes::{FeedTopic, LiveMessage, RevisionUpdate, TimelineUpdate};
 use carillon_routing::query::{self, Topic, TopicRequest, TopicState, Topics};
+use carillon_routing::router::Router;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
@@ -37,11 +42,6 @@ use crate::live::registry::Registry;
 use crate::live::timelines::{TimelineRequest, Timelines};
 use crate::live::watchers::{Watchers, WatchersRequest};
 use crate::session::Session;
-use carillon_base::error::Failure;
-use carillon_base::limits::SUBSCRIBE_TOPICS_MAX;
-use carillon_routing::operation::OperationError;
-use carillon_routing::pushes::{FeedTopic, LiveMessage, RevisionUpdate, TimelineUpdate};
-use carillon_routing::router::Router;
 
 /// Time limit of a query before it is retried.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);

@@ -8,9 +8,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
-use carillon_base::error::Reason;
-use carillon_base::task;
+use carillon_api::error::Reason;
 use carillon_core::{ConversationId, UserId};
+use carillon_process::task;
 use carillon_proto::v1::{self, server_frame::Frame};
 use carillon_routing::pushes::FeedTopic;
 use carillon_routing::query::ClientRead;

@@ -19,9 +19,10 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use carillon_base::concealment::ConcealedEntry;
+use carillon_api::concealment::ConcealedEntry;
 use carillon_core::{ConversationId, Seq, Slot, UserId};
 use carillon_proto::v1;
+use carillon_routing::pushes::{RemainingMembers, TimelineUpdate};
 use carillon_routing::query::TopicState;
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -29,7 +30,6 @@ use prost::Message as _;
 use crate::live::push_rounds::PushRounds;
 use crate::live::registry::Registry;
 use crate::session::frames::put_timeline_message;
-use carillon_routing::pushes::{RemainingMembers, TimelineUpdate};
 
 /// A user on this node who gets a group's entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -20,11 +20,11 @@ use std::task::Waker;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use carillon_base::limits::UNCROWDED_WATCHERS_MAX;
-use carillon_base::task;
+use carillon_api::limits::UNCROWDED_WATCHERS_MAX;
 use carillon_core::annotations::Revision;
 use carillon_core::ids::Slot;
 use carillon_core::{ConversationId, UserId};
+use carillon_process::task;
 use carillon_proto::v1::MessagesUpdated;
 use carillon_proto::v1::server_frame::Frame;
 use carillon_routing::pushes::{LiveMessage, RevisionUpdate};

@@ -2,10 +2,10 @@
 
 use std::task::{Poll, ready};
 
+use carillon_api::error::{self, Failure};
+use carillon_api::rpc::Answer;
 use carillon_auth::caller::{Access, Caller};
-use carillon_base::error::{self, Failure};
-use carillon_base::rpc::Answer;
-use carillon_base::security::denied;
+use carillon_ports::security::denied;
 use carillon_proto::errors::code_name;
 use carillon_proto::methods::{CHAT, Method};
 use carillon_proto::policy::AuditClass;

@@ -5,8 +5,8 @@ use std::future::ready;
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 
-use carillon_base::rpc::Answer;
-use carillon_base::security::Security;
+use carillon_api::rpc::Answer;
+use carillon_ports::security::Security;
 use carillon_proto::methods::Method;
 use futures_util::future::BoxFuture;
 use http::{Request, Response};

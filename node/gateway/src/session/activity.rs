@@ -1,6 +1,6 @@
 //! Whether the user is using the device of a stream. An active device gets no notifications.
 
-use carillon_base::clock;
+use carillon_clock as clock;
 use carillon_core::TimestampMs;
 use tokio::time::Instant;
 

@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes, BytesMut};
-use carillon_base::limits::FRAME_BYTES_MAX;
+use carillon_api::limits::FRAME_BYTES_MAX;
 use carillon_proto::codec::GRPC_PREFIX_BYTES;
 use http_body::Body as _;
 use parking_lot::Mutex;

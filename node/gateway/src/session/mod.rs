@@ -23,6 +23,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
+use carillon_api::error::Failure;
 use carillon_auth::caller::Caller;
 use carillon_core::command::SendMessage;
 use carillon_core::reply::MessageSent;
@@ -31,6 +32,8 @@ use carillon_proto::twin;
 use carillon_proto::v1::recent_error::Kind;
 use carillon_proto::v1::server_frame::Frame;
 use carillon_proto::v1::{Disconnect, NodeAddress, SendAck, disconnect};
+use carillon_routing::operation::{CommandResult, OperationError, RequestContext, typed_reply};
+use carillon_telemetry::trace::Tracer;
 use futures_util::task::AtomicWaker;
 use http_body::Frame as BodyFrame;
 use parking_lot::Mutex;
@@ -45,9 +48,6 @@ use crate::session::frames::Entry;
 use crate::session::permits::SessionPermit;
 use crate::session::queue::{End, NextFrame, PushOutcome, ReadGate, SessionQueue};
 pub use crate::session::table::SessionTable;
-use carillon_base::error::Failure;
-use carillon_base::trace::Tracer;
-use carillon_routing::operation::{CommandResult, OperationError, RequestContext, typed_reply};
 
 struct Inner {
     queue: SessionQueue,

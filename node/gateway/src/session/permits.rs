@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use carillon_base::error::Failure;
+use carillon_api::error::Failure;
 use tokio::sync::Notify;
 
 /// Counts the permits in use, up to `sessions_max`, and notifies when none is left.

@@ -17,6 +17,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
+use carillon_api::limits::{READ_MARKS_IN_FLIGHT_MAX, SENDS_IN_FLIGHT_MAX};
 use carillon_core::{ConversationId, Seq};
 use carillon_proto::v1::server_frame::Frame;
 use carillon_proto::v1::{Disconnect, Resync, TimelineHead, resync};
@@ -25,7 +26,6 @@ use tonic::{Code, Status};
 use crate::admission::budget::{Charge, UNCHARGED_BYTES};
 use crate::session::frames::{Entry, inbox_entry_len, put_frame, put_inbox_entry};
 use crate::session::rooms::Rooms;
-use carillon_base::limits::{READ_MARKS_IN_FLIGHT_MAX, SENDS_IN_FLIGHT_MAX};
 
 /// Ephemeral events are dropped while more than 1/N of the queue is full; N is this value.
 const EPHEMERAL_QUEUE_PARTS: usize = 4;

@@ -11,7 +11,7 @@
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
-use carillon_base::limits::WATCHED_CONVERSATIONS_MAX;
+use carillon_api::limits::WATCHED_CONVERSATIONS_MAX;
 use carillon_core::{ConversationId, Seq};
 use carillon_proto::v1::server_frame::Frame;
 use carillon_proto::v1::{RoomMessagesSkipped, TimelineHead};

@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use carillon_api::error::Failure;
 use carillon_auth::caller::Caller;
-use carillon_base::error::Failure;
-use carillon_base::trace::Tracer;
 use carillon_core::NodeId;
 use carillon_proto::v1::NodeAddress;
+use carillon_telemetry::trace::Tracer;
 use parking_lot::Mutex;
 use rand::Rng as _;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};

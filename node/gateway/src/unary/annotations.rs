@@ -1,6 +1,8 @@
 //! Reactions, pins and read positions of members: `AddReaction`, `DeleteReaction`, `ListReactions`,
 //! `PinMessage`, `UnpinMessage` and `ListReceipts`.
 
+use carillon_api::error::Failure;
+use carillon_api::pages::RECEIPTS;
 use carillon_core::annotations::Annotation;
 use carillon_core::command::AnnotateMessage;
 use carillon_core::{ConversationId, Seq, UserId};
@@ -10,8 +12,6 @@ use carillon_routing::query;
 
 use crate::intake::emoji::reaction;
 use crate::unary::Call;
-use carillon_base::error::Failure;
-use carillon_base::pages::RECEIPTS;
 
 impl Call {
     /// Adds or deletes an annotation. Returns the message's revision.

@@ -3,13 +3,13 @@
 //! With the failpoint `gateway.list_edits`, tests make single client calls fail without affecting
 //! other work.
 
+use carillon_api::error::Failure;
 use carillon_core::command::ChangeMessage;
 use carillon_core::{ConversationId, Seq};
 use carillon_proto::v1;
 
 use crate::intake::Draft;
 use crate::unary::Call;
-use carillon_base::error::Failure;
 
 impl Call {
     pub(super) async fn edit_message(

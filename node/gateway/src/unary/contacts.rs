@@ -5,6 +5,9 @@
 //! in the caller's shard, and the other user's shard records a block, too. A call returns after all
 //! its changes. If one of them fails, the caller can repeat the call.
 
+use carillon_api::convert::{contact, enum_value};
+use carillon_api::error::{Failure, Reason};
+use carillon_api::limits::text;
 use carillon_core::command::{ChangeRelation, UpdateBlocker, UpdateContact, UpdateFollow};
 use carillon_core::contacts::{
     BlockMode, ContactChange, NICKNAME_BYTES_MAX, REQUEST_MESSAGE_BYTES_MAX, RelationChange,
@@ -15,9 +18,6 @@ use carillon_core::{ConversationId, UserId};
 use carillon_proto::v1;
 
 use crate::unary::Call;
-use carillon_base::convert::{contact, enum_value};
-use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::text;
 
 impl Call {
     /// Changes the relation between the caller and another user. Returns the caller's contact, and

@@ -1,10 +1,10 @@
 //! `ListConversations`: complete rows, from the caller's shard, the conversations' shards and the
 //! shards of the users whom the rows show.
 
-use carillon_base::clock::now;
-use carillon_base::error::Failure;
-use carillon_base::limits::PAGE_ENTRIES_DEFAULT;
-use carillon_base::pages::{invalid_page_token, page_entries};
+use carillon_api::error::Failure;
+use carillon_api::limits::PAGE_ENTRIES_DEFAULT;
+use carillon_api::pages::{invalid_page_token, page_entries};
+use carillon_clock::now;
 use carillon_core::read::RowFilter;
 use carillon_core::{ConversationId, InboxSeq, Seq, UserId};
 use carillon_proto::errors::Reason;

@@ -1,5 +1,7 @@
 //! `CreateConversation` and `GetConversation`.
 
+use carillon_api::convert::{conversation, enum_value};
+use carillon_api::error::{Failure, Reason};
 use carillon_config::consent::ConsentRules;
 use carillon_core::command::CreateGroup;
 use carillon_core::files::Holder;
@@ -13,8 +15,6 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::intake::consent::user_ids;
 use crate::unary::groups::settings;
 use crate::unary::{Call, members};
-use carillon_base::convert::{conversation, enum_value};
-use carillon_base::error::{Failure, Reason};
 
 /// Number of hash bits in a generated conversation id.
 const GENERATED_ID_BITS: u32 = 96;

@@ -1,13 +1,13 @@
 //! `ListDevices`, `DeleteDevice` and `GetPresence`: devices and online state of users.
 
+use carillon_api::error::Failure;
+use carillon_api::limits::PRESENCE_USERS_MAX;
 use carillon_core::command::DeleteDevice;
 use carillon_core::{DeviceId, UserId};
 use carillon_proto::v1;
 
 use crate::live::presence::presence;
 use crate::unary::Call;
-use carillon_base::error::Failure;
-use carillon_base::limits::PRESENCE_USERS_MAX;
 
 impl Call {
     pub(super) async fn list_devices(

@@ -6,6 +6,9 @@
 //! message is either in the inbox or not, and the page token has a position for each. So no message is
 //! repeated or left out.
 
+use carillon_api::error::Failure;
+use carillon_api::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_DEFAULT};
+use carillon_api::pages::page_entries;
 use carillon_core::{ConversationId, MessageId, Page};
 use carillon_proto::v1;
 use carillon_routing::query::{self, FeedMessage, InboxRef, MessageRef};
@@ -13,9 +16,6 @@ use carillon_routing::resolve::ResolvedMessages;
 
 use crate::unary::Call;
 use crate::unary::page_token::{FEED, FeedPosition};
-use carillon_base::error::Failure;
-use carillon_base::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_DEFAULT};
-use carillon_base::pages::page_entries;
 
 /// Maximum number of inbox pages that are read for one feed page. Most entries may be system
 /// messages.

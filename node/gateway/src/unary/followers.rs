@@ -3,10 +3,10 @@
 //! The author's shard decides, and its fan-out tells the shards of the followers. A call that adds a
 //! follower, and `Unfollow`, do not wait for that: they also write the result to the follower's shard.
 
+use carillon_api::convert::conversation;
+use carillon_api::error::{Failure, Reason};
+use carillon_api::limits::PAGE_ENTRIES_MAX;
 use carillon_auth::caller::Caller;
-use carillon_base::convert::conversation;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::PAGE_ENTRIES_MAX;
 use carillon_core::UserId;
 use carillon_core::command::{ChangeFollowers, UpdateFollow};
 use carillon_core::feeds::{FOLLOWS_MAX, FollowersChange};

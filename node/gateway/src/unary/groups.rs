@@ -1,6 +1,10 @@
 //! `UpdateConversation`, `DeleteConversation` and `UpdateMember`: changes of a group other than
 //! adding and removing members.
 
+use carillon_api::convert::{conversation, enum_value};
+use carillon_api::error::{Failure, Reason};
+use carillon_api::limits::{BAN_SECONDS_MAX, MUTE_SECONDS_MAX, SLOW_MODE_SECONDS_MAX, text};
+use carillon_clock::now;
 use carillon_core::command::ChangeGroup;
 use carillon_core::files::Holder;
 use carillon_core::settings::{
@@ -13,10 +17,6 @@ use carillon_proto::{twin, v1};
 
 use crate::accounts::attributes;
 use crate::unary::Call;
-use carillon_base::clock::now;
-use carillon_base::convert::{conversation, enum_value};
-use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::{BAN_SECONDS_MAX, MUTE_SECONDS_MAX, SLOW_MODE_SECONDS_MAX, text};
 
 const MS_PER_SECOND: i64 = 1_000;
 

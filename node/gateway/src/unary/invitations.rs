@@ -1,8 +1,8 @@
 //! `CreateInviteCode` and `DeleteInviteCode`, and the invitations that a block declines.
 
-use carillon_base::clock::now;
-use carillon_base::error::Failure;
-use carillon_base::limits::{PAGE_ENTRIES_MAX, text};
+use carillon_api::error::Failure;
+use carillon_api::limits::{PAGE_ENTRIES_MAX, text};
+use carillon_clock::now;
 use carillon_core::command::{DeclineInvitation, SetInviteCode};
 use carillon_core::read::RowFilter;
 use carillon_core::{ConversationId, Seq, UserId};

@@ -1,5 +1,8 @@
 //! `JoinConversation` and `RejectJoinRequests`: users who join a group or ask to join it.
 
+use carillon_api::convert::conversation;
+use carillon_api::error::Failure;
+use carillon_api::limits::text;
 use carillon_core::ConversationId;
 use carillon_core::command::{EndGrants, JoinGroup, RejectJoinRequests};
 use carillon_proto::v1;
@@ -7,9 +10,6 @@ use carillon_routing::query;
 
 use crate::unary::Call;
 use crate::unary::members::{admit_members, named_users};
-use carillon_base::convert::conversation;
-use carillon_base::error::Failure;
-use carillon_base::limits::text;
 
 impl Call {
     pub(super) async fn join_conversation(

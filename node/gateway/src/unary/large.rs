@@ -1,13 +1,13 @@
 //! Large groups of the caller: completes the state from the caller's shard with unread counts from
 //! the groups' shards. Messages of large groups are in no inbox.
 
+use carillon_api::error::Failure;
 use carillon_core::read::{LargeGroupSummaries, LargeGroupSummary};
 use carillon_proto::v1;
 use carillon_routing::query::{self, MessageRef};
 
 use crate::shards::read_positions;
 use crate::unary::Call;
-use carillon_base::error::Failure;
 
 impl Call {
     /// Reads the caller's large groups, with their unread counts.

@@ -1,5 +1,6 @@
 //! `CreateUpload` and `GetMediaUrls`. Clients transfer the files directly to and from the store.
 
+use carillon_api::error::Failure;
 use carillon_core::budget::Expense;
 use carillon_core::command::SpendBudget;
 use carillon_core::records::FileRecord;
@@ -9,7 +10,6 @@ use tokio::time::Instant;
 use crate::Gateway;
 use crate::intake::media::parse_urls;
 use crate::unary::Call;
-use carillon_base::error::Failure;
 
 impl Call {
     pub(super) async fn create_upload(

@@ -1,5 +1,8 @@
 //! `AddMembers` and `RemoveMembers`.
 
+use carillon_api::convert::conversation;
+use carillon_api::error::{Failure, Reason};
+use carillon_api::limits::MEMBERS_CHANGED_MAX;
 use carillon_core::command::{AddMembers, RemoveMembers};
 use carillon_core::reply::GroupChanged;
 use carillon_core::{ConversationId, UserId};
@@ -9,9 +12,6 @@ use crate::admission::work::{self, MEMBER_PRICE};
 use crate::intake::consent::user_ids;
 use crate::unary::Call;
 use crate::unary::groups::ban_end;
-use carillon_base::convert::conversation;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::MEMBERS_CHANGED_MAX;
 
 impl Call {
     pub(super) async fn add_members(

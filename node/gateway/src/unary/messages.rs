@@ -1,5 +1,8 @@
 //! `SendMessage` and `ListMessages`.
 
+use carillon_api::error::{Failure, Reason};
+use carillon_api::limits::{PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX};
+use carillon_api::pages::page_entries;
 use carillon_core::ConversationId;
 use carillon_proto::v1;
 use carillon_proto::v1::list_messages_request::Start;
@@ -11,9 +14,6 @@ use super::page_token::MessageOrder;
 use crate::intake::Draft;
 use crate::session::{sent, trace_send};
 use crate::unary::Call;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::{PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX};
-use carillon_base::pages::page_entries;
 
 impl Call {
     pub(super) async fn send_message(

@@ -37,13 +37,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use carillon_api::error::{Failure, Reason};
+use carillon_api::limits::{CALL_TIMEOUT_MAX, announced};
+use carillon_api::rpc::{self, Answer};
 use carillon_auth::caller::Caller;
-use carillon_base::rpc::{self, Answer};
 use carillon_core::UserId;
 use carillon_core::command::RoutedCommand;
 use carillon_proto::methods::Method;
 use carillon_proto::requests::ClientRequest;
 use carillon_proto::{USER_METADATA_KEY, v1};
+use carillon_routing::query::{CheckedRead, ClientRead, TypedQuery};
+use carillon_routing::resolve::Reader;
 use futures_util::future::BoxFuture;
 use http::HeaderMap;
 use prost::{Message, Name};
@@ -54,10 +58,6 @@ use crate::accounts::active_users::Activity;
 use crate::admission::{bound_keys, work};
 use crate::intake::filter_reports::Flagged;
 use crate::intake::{Accepted, Actor, Draft, Purpose, direct};
-use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::{CALL_TIMEOUT_MAX, announced};
-use carillon_routing::query::{CheckedRead, ClientRead, TypedQuery};
-use carillon_routing::resolve::Reader;
 
 /// The part of the caller's deadline that is reserved for the answer. It lets the call end with its
 /// own error instead of the transport's. It is longer than the router needs to notice a deadline.

@@ -2,10 +2,10 @@
 
 use std::collections::HashMap;
 
-use carillon_base::clock::now;
-use carillon_base::error::Failure;
-use carillon_base::limits::{PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX};
-use carillon_base::pages::page_entries;
+use carillon_api::error::Failure;
+use carillon_api::limits::{PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX};
+use carillon_api::pages::page_entries;
+use carillon_clock::now;
 use carillon_core::names::NameQuery;
 use carillon_core::{ConversationId, UserId};
 use carillon_proto::v1;

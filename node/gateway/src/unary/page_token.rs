@@ -6,7 +6,7 @@ pub(crate) mod fuzzing;
 use std::collections::BTreeSet;
 
 use bytes::{BufMut as _, BytesMut};
-use carillon_base::pages::PageToken;
+use carillon_api::pages::PageToken;
 use carillon_codec::{Decode, DecodeError, Encode, Reader};
 use carillon_core::read::RowCursor;
 use carillon_core::webhooks::EventId;

@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use carillon_api::convert::profile;
+use carillon_api::error::Failure;
+use carillon_clock::now;
 use carillon_core::UserId;
 use carillon_core::command::ChangeProfile;
 use carillon_core::files::Holder;
@@ -13,9 +16,6 @@ use tokio::time::Instant;
 use crate::accounts::{parse_users, profile_change};
 use crate::admission::work::{self, MEMBER_PRICE};
 use crate::unary::Call;
-use carillon_base::clock::now;
-use carillon_base::convert::profile;
-use carillon_base::error::Failure;
 
 /// How long a page of messages waits for the profiles of its senders.
 const PROFILES_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,11 +1,11 @@
 //! `SetPushTarget`: where the notifications of a device go.
 
+use carillon_api::error::{Failure, Reason};
 use carillon_auth::caller::Access;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::security::denied;
 use carillon_core::DeviceId;
 use carillon_core::command::{ChangePushTarget, SetPushTarget};
 use carillon_core::push::PushTargetChange;
+use carillon_ports::security::denied;
 use carillon_proto::v1;
 use carillon_push::TargetError;
 

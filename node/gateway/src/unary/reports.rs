@@ -1,5 +1,8 @@
 //! `CreateReport`.
 
+use carillon_api::error::{Failure, Reason};
+use carillon_api::limits::text;
+use carillon_api::reports::chosen_reason;
 use carillon_core::budget::Expense;
 use carillon_core::command::{CreateReport, SpendBudget};
 use carillon_core::reports::{
@@ -11,9 +14,6 @@ use carillon_routing::query;
 
 use crate::admission::work::{self, REPORT_PRICE};
 use crate::unary::Call;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::text;
-use carillon_base::reports::chosen_reason;
 
 impl Call {
     pub(super) async fn create_report(

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use carillon_base::error::Failure;
+use carillon_api::error::Failure;
 use carillon_core::InboxSeq;
 use carillon_core::command::RewindInbox;
 use carillon_routing::query::MessageRef;

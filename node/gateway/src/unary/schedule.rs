@@ -2,6 +2,7 @@
 //!
 //! Scheduled messages are stored in the user's shard; `carillon_shard::timers` sends them.
 
+use carillon_api::error::Failure;
 use carillon_core::ClientMessageId;
 use carillon_core::command::ChangeSchedule;
 use carillon_core::records::Side;
@@ -10,7 +11,6 @@ use carillon_proto::v1;
 
 use crate::intake::Draft;
 use crate::unary::Call;
-use carillon_base::error::Failure;
 
 impl Call {
     pub(super) async fn schedule_message(

@@ -3,18 +3,18 @@
 //! Each shard returns the best hits of its conversations. The merged page ends where an incomplete
 //! shard could have better hits. The next page starts after the last hit, in every shard.
 
+use carillon_api::error::{Failure, Reason};
+use carillon_api::pages::{invalid_page_token, page_entries};
+use carillon_clock::now;
 use carillon_core::{ConversationId, UserId};
 use carillon_proto::v1;
 use carillon_routing::query::{self, SearchAnswer, SearchRank, SearchScope, SearchTerms};
+use carillon_search::search_query;
 use tokio::time::Instant;
 
 use crate::Gateway;
 use crate::admission::work::{self, CONVERSATION_PRICE};
 use crate::unary::Call;
-use carillon_base::clock::now;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::pages::{invalid_page_token, page_entries};
-use carillon_search::search_query;
 
 /// Default number of hits on a page.
 const HITS_DEFAULT: u32 = 20;

@@ -2,17 +2,17 @@
 
 use std::collections::HashMap;
 
+use carillon_api::error::Failure;
+use carillon_api::limits::{PAGE_BYTES_MAX, USERS_MAX};
+use carillon_api::pages::page_entries;
 use carillon_core::names::NameQuery;
 use carillon_core::{Seq, UserId};
 use carillon_proto::v1;
+use carillon_search::check_name_query;
 use prost::Message as _;
 
 use crate::unary::Call;
 use crate::unary::page_token::{CONVERSATION_MATCHES, MatchPosition};
-use carillon_base::error::Failure;
-use carillon_base::limits::{PAGE_BYTES_MAX, USERS_MAX};
-use carillon_base::pages::page_entries;
-use carillon_search::check_name_query;
 
 /// Default number of conversations on a page.
 const MATCHES_DEFAULT: u32 = 20;

@@ -1,9 +1,9 @@
 //! `GetSettings` and `UpdateSettings`.
 
-use carillon_base::convert::{chosen_who, enum_value, user_settings, who};
-use carillon_base::error::Failure;
-use carillon_base::limits::time;
-use carillon_base::time_zones;
+use carillon_api::convert::{chosen_who, enum_value, user_settings, who};
+use carillon_api::error::Failure;
+use carillon_api::limits::time;
+use carillon_clock::time_zones;
 use carillon_core::command::ChangeUserSettings;
 use carillon_core::consent::Who;
 use carillon_core::text::Text;

@@ -5,6 +5,9 @@
 //! that changes both returns after both changes. If one of them fails, the caller can repeat the
 //! call.
 
+use carillon_api::convert::conversation_state;
+use carillon_api::error::{Failure, Reason};
+use carillon_api::limits::{NUMBER_MAX, text};
 use carillon_core::apply::HIDDEN_MAX;
 use carillon_core::command::{HideMessages, NotifyHidden, RoutedCommand, UpdateConversationState};
 use carillon_core::conversation_state::{ConversationState, ConversationStateChange, HideHistory};
@@ -16,9 +19,6 @@ use carillon_routing::operation::CommandResult;
 use super::settings::notifications;
 use crate::read_marks::ReadMark;
 use crate::unary::Call;
-use carillon_base::convert::conversation_state;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::{NUMBER_MAX, text};
 
 impl Call {
     pub(super) async fn mark_read(

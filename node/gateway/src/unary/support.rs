@@ -1,15 +1,15 @@
 //! `AssignSupportConversation`, `CloseSupportConversation`, `RateSupportConversation` and
 //! `ListSupportConversations`: the support conversations of a team.
 
+use carillon_api::convert::support;
+use carillon_api::error::{Failure, Reason};
+use carillon_api::limits::text;
 use carillon_core::command::ChangeSupport;
 use carillon_core::support::{Rating, STARS_MAX, SupportChange};
 use carillon_core::{ConversationId, UserId};
 use carillon_proto::v1;
 
 use crate::unary::Call;
-use carillon_base::convert::support;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::text;
 
 impl Call {
     async fn change_support(

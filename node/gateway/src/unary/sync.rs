@@ -4,8 +4,11 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use carillon_api::convert::removed_message;
+use carillon_api::error::Failure;
+use carillon_api::limits::{SYNC_ENTRIES_DEFAULT, SYNC_WAIT_MS_MAX};
+use carillon_api::pages::page_entries;
 use carillon_auth::caller::Caller;
-use carillon_base::convert::removed_message;
 use carillon_core::{InboxSeq, UserId};
 use carillon_proto::v1;
 use carillon_routing::query::{self, InboxAnswer, MessageRef};
@@ -13,16 +16,12 @@ use carillon_routing::resolve::ResolvedMessages;
 use tokio::time::Instant;
 use tonic::Code;
 
-use crate::Gateway;
-use crate::history;
 use crate::live::ephemeral::is_direct_message_to;
 use crate::live::registry::{InboxWaiter, Listener};
 use crate::metrics::SYNC_METHOD;
 use crate::session::permits::SessionPermit;
 use crate::unary::Call;
-use carillon_base::error::Failure;
-use carillon_base::limits::{SYNC_ENTRIES_DEFAULT, SYNC_WAIT_MS_MAX};
-use carillon_base::pages::page_entries;
+use crate::{Gateway, history};
 
 /// Maximum time reserved for the answer after a wait. It is at most a quarter of the remaining
 /// time.

@@ -6,7 +6,8 @@ use std::time::Duration;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use bytes::{Bytes, BytesMut};
-use carillon_base::rpc::{Answer, unknown_call};
+use carillon_api::error::{Failure, Reason};
+use carillon_api::rpc::{Answer, unknown_call};
 use carillon_proto::methods::{CHAT, Method};
 use http::request::Parts;
 use http::{HeaderMap, StatusCode, header};
@@ -20,7 +21,6 @@ use crate::intake::request_size::count_json_values;
 use crate::service::{self, Dispatcher, RequestMessage};
 use crate::web::contract::{Encoding, UnknownNames, from_json, to_json, unary_method};
 use crate::web::{Web, errors};
-use carillon_base::error::{Failure, Reason};
 
 /// The header with the caller's timeout, in milliseconds.
 pub(super) const TIMEOUT: &str = "connect-timeout-ms";

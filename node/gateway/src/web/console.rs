@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use axum::extract::Request;
 use axum::response::Response;
+use carillon_api::error::{Failure, Reason};
 use carillon_auth::caller::Caller;
-use carillon_base::console_links::ConsoleLinks;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::listen::ConnectionInfo;
 use carillon_core::files::MediaId;
 use carillon_core::records::FileRecord;
+use carillon_ports::console_links::ConsoleLinks;
+use carillon_ports::listen::ConnectionInfo;
 use carillon_proto::methods::Method;
 use http::request::Parts;
 use prost::Message as _;

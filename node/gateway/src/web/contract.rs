@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use carillon_api::error::{Failure, Reason};
 use carillon_proto::json;
 use carillon_proto::methods::{ADMIN, Method};
 use prost_reflect::MessageDescriptor;
@@ -9,7 +10,6 @@ use tonic::Status;
 
 use crate::web::json::SCHEMA;
 pub(crate) use crate::web::json::UnknownNames;
-use carillon_base::error::{Failure, Reason};
 
 /// The type of the frames that a client sends.
 pub(super) static CLIENT_FRAME: LazyLock<MessageDescriptor> =

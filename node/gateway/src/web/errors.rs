@@ -78,7 +78,7 @@ fn details(status: &Status) -> Vec<Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use carillon_base::error::{Failure, Reason};
+    use carillon_api::error::{Failure, Reason};
 
     #[tokio::test]
     async fn error_response_contains_code_message_and_details() {

@@ -26,6 +26,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::response::Html;
 use axum::routing::{get, post};
+use carillon_ports::listen::GuardedListener;
 use carillon_proto::{HISTORY_GENERATION_METADATA_KEY, USER_METADATA_KEY, methods};
 use http::{HeaderName, Method, header};
 use tokio::sync::watch;
@@ -35,7 +36,6 @@ use crate::admission::Admission;
 use crate::admission::guard::{Guard, PortKind, serve_http1};
 pub use crate::web::origins::Origins;
 use crate::{Dispatcher, Gateway};
-use carillon_base::listen::GuardedListener;
 
 /// The demo chat page, built from `clients/web-chat`.
 const CHAT: &str = include_str!("generated/index.html");

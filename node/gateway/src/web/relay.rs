@@ -15,6 +15,8 @@ use std::task::{Context, Poll, Wake, Waker, ready};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
+use carillon_api::error::{Failure, Reason, reason, stream_error};
+use carillon_api::limits::FRAME_BYTES_MAX;
 use carillon_proto::codec::GRPC_PREFIX_BYTES;
 use carillon_proto::v1;
 use carillon_proto::v1::server_frame::Frame as ServerFrame;
@@ -34,8 +36,6 @@ use crate::web::contract::{CLIENT_FRAME, Encoding, SERVER_FRAME, frame_from_json
 use crate::web::frames;
 use crate::web::incoming::IncomingFrames;
 use crate::web::socket::{Io, Socket};
-use carillon_base::error::{Failure, Reason, reason, stream_error};
-use carillon_base::limits::FRAME_BYTES_MAX;
 
 /// JSON is longer than protobuf.
 pub(super) const MESSAGE_BYTES_MAX: usize = 2 * FRAME_BYTES_MAX;

@@ -10,6 +10,7 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use bytes::{Bytes, BytesMut};
 use carillon_auth::caller::Caller;
+use carillon_ports::listen::ConnectionInfo;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use http_body_util::BodyExt as _;
 use hyper_util::rt::TokioIo;
@@ -23,7 +24,6 @@ use crate::web::contract::Encoding;
 use crate::web::relay::{self, FrameSocket, MESSAGE_BYTES_MAX, Relay};
 use crate::web::socket::Socket;
 use crate::web::{Web, errors, frames, incoming};
-use carillon_base::listen::ConnectionInfo;
 
 /// The supported subprotocols.
 const JSON: &str = "carillon.v1.json";

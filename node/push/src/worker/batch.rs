@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_base::clock;
-use carillon_base::recent_errors::RecentError;
+use carillon_api::recent_errors::RecentError;
+use carillon_clock as clock;
 use carillon_core::UserId;
 use carillon_core::command::BeginNotifications;
 use carillon_core::decision::{Decision, Outgoing, Pending};

@@ -1,6 +1,6 @@
 //! Records what has become of notifications, for `ListRecentErrors`.
 
-use carillon_base::recent_errors::{self, RecentError};
+use carillon_api::recent_errors::{self, RecentError};
 use carillon_core::DeviceId;
 use carillon_core::decision::{Pending, Skip};
 use carillon_core::notifications::{NotificationStep, Subject};

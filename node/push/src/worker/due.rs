@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use carillon_base::clock;
+use carillon_clock as clock;
 use carillon_core::decision::Pending;
 use carillon_core::jobs::{Job, Priority};
 use carillon_core::keys::UserKeys;

@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use carillon_base::clock;
-use carillon_base::error::Failure;
+use carillon_api::error::Failure;
+use carillon_clock as clock;
 use carillon_core::decision::Pending;
 use carillon_core::notifications::{SourceQuery, SummaryQuery};
 use carillon_core::read::{LargeGroupSummaries, LargeGroupSummary, UnreadRows};

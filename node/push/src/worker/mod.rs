@@ -29,8 +29,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use carillon_base::clock;
-use carillon_base::error::Failure;
+use carillon_api::error::Failure;
+use carillon_clock as clock;
 use carillon_config::push::PushConfig;
 use carillon_core::decision::Delays;
 use carillon_core::jobs::{DueJob, Priority};

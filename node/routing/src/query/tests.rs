@@ -1,6 +1,6 @@
 //! Tests of the code that follows from the rows of `queries!`.
 
-use carillon_base::error::Reason;
+use carillon_api::error::Reason;
 use carillon_core::CommandError;
 
 use super::*;

@@ -6,7 +6,7 @@
 use std::any::type_name;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use carillon_base::error::Failure;
+use carillon_api::error::Failure;
 use carillon_codec::{Decode, DecodeError, Encode, Reader};
 use carillon_core::{CommandError, ParseIdError, UserId};
 

@@ -8,7 +8,6 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_base::leader_epoch::LeaderEpoch;
 use carillon_control::map::VersionedRequest;
 use carillon_core::command::{SendMessage, TypedCommand as _};
 use carillon_core::ids::{ShardId, Slot};
@@ -17,6 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
+use crate::leader_epoch::LeaderEpoch;
 use crate::operation::{
     AttemptError, AttemptResult, CommandSink, DeliverSink, OperationError, Payload, RequestContext,
     Response, Route,

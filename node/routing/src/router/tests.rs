@@ -3,8 +3,7 @@
 
 mod fixture;
 
-use carillon_base::error::Failure;
-use carillon_base::leader_epoch::LeaderEpoch;
+use carillon_api::error::Failure;
 use carillon_control::map::MergeStep;
 use carillon_core::command::NextVersion;
 use carillon_core::ids::SLOTS;
@@ -20,6 +19,7 @@ use self::fixture::{
 };
 use super::breaker::UNANSWERED_MAX;
 use super::*;
+use crate::leader_epoch::LeaderEpoch;
 use crate::operation::Route;
 
 #[tokio::test]

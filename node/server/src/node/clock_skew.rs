@@ -8,8 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use carillon_base::clock::{self, ClockState};
-use carillon_base::grid;
+use carillon_clock::{self as clock, ClockState, grid};
 use carillon_control::map::NodeState;
 use carillon_core::ids::NodeId;
 use carillon_proto::internal::StatusResponse;

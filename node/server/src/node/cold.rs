@@ -4,14 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_base::clock::now;
-use carillon_base::task;
+use carillon_clock::now;
 use carillon_cold::ColdTier;
 use carillon_cold::worker::{
     Offloader, OffloaderContext, SegmentCollector, find_damaged_segments, find_missing_segments,
     watch_cold_tier,
 };
 use carillon_core::offloading::SegmentId;
+use carillon_process::task;
 use tokio::time::{Instant, interval_at};
 
 use crate::node::Node;

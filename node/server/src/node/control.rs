@@ -2,7 +2,7 @@
 //!
 //! Has no state. Where [`Node`] has a method of the same name, the trait's method calls it.
 
-use carillon_base::error::Failure;
+use carillon_api::error::Failure;
 use carillon_control::map::{META_SHARD, Merge};
 use carillon_core::ids::{NodeId, ReplicaId, ShardId};
 use carillon_log::GroupId;

@@ -11,9 +11,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use carillon_admin::{plan_placement, remaining_work};
-use carillon_base::clock;
-use carillon_base::grid;
-use carillon_base::task;
+use carillon_clock as clock;
+use carillon_clock::grid;
 use carillon_control::controller::{
     ClusterObservation, DrainStep, FollowerObservation, Loads, MetaGroupObservation,
     NodeObservation, ShardObservation, Step, drain_status, drain_violations, plan,
@@ -26,6 +25,7 @@ use carillon_core::ids::{LogPosition, NodeId, ReplicaId, ShardId};
 use carillon_core::merge::MergeId;
 use carillon_log::failpoint;
 use carillon_peer::{is_clock_skewed, supported_by};
+use carillon_process::task;
 use carillon_proto::admin::{
     DrainPhase, GetDrainRequest, GetDrainResponse, NodeState, PlanPlacementRequest,
     PlanPlacementResponse,

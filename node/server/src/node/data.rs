@@ -11,12 +11,12 @@ use std::time::Duration;
 use std::{fs, io};
 
 use anyhow::Context as _;
-use carillon_base::damage::Damage;
-use carillon_base::exit::{die, die_damaged};
-use carillon_base::grid;
-use carillon_base::task;
+use carillon_clock::grid;
 use carillon_config::Config;
 use carillon_log::{LogEngine, LogError};
+use carillon_process::damage::Damage;
+use carillon_process::exit::{die, die_damaged};
+use carillon_process::task;
 use carillon_raft::GroupError;
 use carillon_routing::dial::Dialer;
 use carillon_routing::identity::{Identity, IdentityError, successor};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use carillon_base::disk::DiskPressure;
+use carillon_process::disk::DiskPressure;
 
 use crate::node::Node;
 

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use carillon_base::recent_errors;
-use carillon_base::task;
+use carillon_api::recent_errors;
 use carillon_control::map::META_SHARD;
 use carillon_core::ids::SLOTS;
+use carillon_process::task;
 use carillon_proto::internal::{EraseFromDiskRequest, EraseFromDiskResponse};
 use carillon_raft::Retention;
 use carillon_shard::Replica;

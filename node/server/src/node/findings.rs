@@ -10,13 +10,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_base::damage::Damage;
-use carillon_base::grid;
-use carillon_base::task;
+use carillon_clock::grid;
 use carillon_codec::{Decode, Encode, Record};
 use carillon_core::TimestampMs;
 use carillon_core::ids::ShardId;
 use carillon_core::offloading::SegmentId;
+use carillon_process::damage::Damage;
+use carillon_process::task;
 use carillon_proto::admin::ReplicaChecksum;
 use tokio::time::sleep;
 

@@ -5,10 +5,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use carillon_base::history::{MetricHistory, STEP_MS, Totals, nearest_step_ms};
-use carillon_base::{clock, grid};
+use carillon_clock as clock;
+use carillon_clock::grid;
 use carillon_proto::admin::{GetLoadRequest, GetLoadResponse};
 use carillon_shard::load::{LoadMinutes, combine};
+use carillon_telemetry::history::{MetricHistory, STEP_MS, Totals, nearest_step_ms};
 use parking_lot::Mutex;
 
 use crate::node::Node;
@@ -62,8 +63,8 @@ impl Node {
             server_errors: gateway.server_errors(),
             webhook_failures: self.webhooks.as_ref().map_or(0, |all| all.failures()),
             streams: self.gateway.sessions().count() as u64,
-            cpu_ms: carillon_base::cpu::used_ms().unwrap_or(0),
-            memory_bytes: carillon_base::memory::used_bytes().unwrap_or(0),
+            cpu_ms: crate::cpu::used_ms().unwrap_or(0),
+            memory_bytes: crate::memory::used_bytes().unwrap_or(0),
             ack_durations: gateway.send_duration().counts(),
             delivery_durations: gateway.delivery_duration().counts(),
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use carillon_base::grid;
+use carillon_clock::grid;
 use tokio::time::timeout;
 
 use crate::node::Node;

@@ -4,7 +4,7 @@
 //! Owner of the state: a record of the node in its state store. The status uses a copy in memory,
 //! because it must not wait for a disk.
 
-use carillon_base::task;
+use carillon_process::task;
 use carillon_proto::internal::BackupLocation;
 use carillon_store::Store;
 use prost::Message as _;

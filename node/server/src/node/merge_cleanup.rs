@@ -6,11 +6,11 @@
 //! merged shard is deleted only after the merge is durable.
 
 use anyhow::Context as _;
-use carillon_base::task;
 use carillon_control::map::Merge;
 use carillon_core::ids::ShardId;
 use carillon_core::merge::MergeId;
 use carillon_log::failpoint;
+use carillon_process::task;
 use carillon_shard::merge::MergeStepError;
 use carillon_shard::{Replica, flush};
 

@@ -46,16 +46,8 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use carillon_backup::BackupContext;
-use carillon_backup::{Archive, run_log_archiver, run_roles};
-use carillon_base::clock;
-use carillon_base::disk::{Disk, DiskMonitor};
-use carillon_base::http::bind;
-use carillon_base::metrics::{ConnectionMetrics, NodeMetrics, ScrubMetrics, registry};
-use carillon_base::overload::OverloadMonitor;
-use carillon_base::security::Security;
-use carillon_base::task;
-use carillon_base::trace::Tracer;
+use carillon_backup::{Archive, BackupContext, run_log_archiver, run_roles};
+use carillon_clock as clock;
 use carillon_cold::ColdTier;
 use carillon_config::reserve::Reserve;
 use carillon_config::{Config, Mode};
@@ -68,6 +60,11 @@ use carillon_gateway::limits::Limits;
 use carillon_gateway::{Features, Gateway, GatewayMetrics, GatewayOptions};
 use carillon_media::{Files, Media};
 use carillon_peer::Peers;
+use carillon_ports::http::bind;
+use carillon_ports::overload::OverloadMonitor;
+use carillon_ports::security::Security;
+use carillon_process::disk::{Disk, DiskMonitor};
+use carillon_process::task;
 use carillon_proto::admin::PlacementSummary;
 use carillon_proto::internal::BackupLocation;
 use carillon_push::Providers;
@@ -90,6 +87,8 @@ use carillon_shard::snapshot::prepare_directory;
 use carillon_shard::snapshot_sends::SnapshotSends;
 use carillon_shard::timers::Timers;
 use carillon_store::Store;
+use carillon_telemetry::metrics::{ConnectionMetrics, NodeMetrics, ScrubMetrics, registry};
+use carillon_telemetry::trace::Tracer;
 use carillon_webhooks::client::WebhookClient;
 use carillon_webhooks::review::Review;
 use carillon_webhooks::transient::TransientEvents;
@@ -171,7 +170,7 @@ pub struct Node {
     slots_changed: Arc<Notify>,
 }
 
-carillon_base::shareable! {
+carillon_process::shareable! {
     Node {
         config,
         store,
@@ -425,7 +424,7 @@ impl Node {
 
         let mut metrics = registry();
         clock::start(config.node(), &config.clock, &mut metrics);
-        carillon_base::stderr::register(&mut metrics);
+        carillon_process::stderr::register(&mut metrics);
         let node_metrics = Arc::new(NodeMetrics::register(&mut metrics));
         let connection_metrics = ConnectionMetrics::register(&mut metrics);
         let gateway_metrics = Arc::new(GatewayMetrics::register(&mut metrics));
@@ -671,7 +670,7 @@ fn prepare_resources(config: &mut Config) -> anyhow::Result<()> {
         .with_context(|| format!("cannot prepare data_dir {}", data.display()))?;
     let disk = Disk::of(data).context("cannot read the disk usage of data_dir")?;
     config.fit(disk.bytes);
-    if let Some(memory_bytes) = carillon_base::cgroup::memory_limit_bytes() {
+    if let Some(memory_bytes) = crate::cgroup::memory_limit_bytes() {
         config.fit_memory(memory_bytes);
     }
     Ok(())

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use carillon_base::grid;
+use carillon_clock::grid;
 use carillon_core::ids::NodeId;
 use carillon_proto::internal::StatusResponse;
 use futures_util::future::join_all;

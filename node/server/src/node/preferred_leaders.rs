@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use carillon_base::grid;
+use carillon_clock::grid;
 use carillon_core::ids::{NodeId, ShardId};
 use carillon_raft::TransferError;
 

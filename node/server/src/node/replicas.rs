@@ -13,9 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use carillon_base::clock;
-use carillon_base::exit::die;
-use carillon_base::task;
+use carillon_clock as clock;
 use carillon_control::map::{
     CreateCluster, JoinToken, META_SHARD, MetaState, MetaStateUpdated, NodeInfo, ShardDescriptor,
     TypedMetaCommand, UpdateNode, initial_map,
@@ -23,6 +21,8 @@ use carillon_control::map::{
 use carillon_core::ids::{NodeId, ReplicaId, SLOTS, ShardId, Slot, SlotRange};
 use carillon_core::merge::MergeState;
 use carillon_log::GroupId;
+use carillon_process::exit::die;
+use carillon_process::task;
 use carillon_raft::{Group, Machine, RaftReplica, SnapshotSender};
 use carillon_routing::convert::raft_replica;
 use carillon_routing::identity::random_id;

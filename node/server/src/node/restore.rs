@@ -8,11 +8,11 @@
 use std::time::Duration;
 
 use carillon_backup::{RestoredState, fetch};
-use carillon_base::task;
 use carillon_control::map::{MetaState, RestoredFrom};
 use carillon_core::ids::ShardId;
 use carillon_core::merge::MergeState;
 use carillon_log::failpoint;
+use carillon_process::task;
 use carillon_raft::{AppliedRecord, RaftReplica};
 use carillon_store::{ShardStore, StoreError};
 use tokio::time::{Instant, sleep};

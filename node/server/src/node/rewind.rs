@@ -7,12 +7,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_base::clock;
-use carillon_base::grid;
-use carillon_base::task;
+use carillon_clock as clock;
+use carillon_clock::grid;
 use carillon_codec::Record as _;
 use carillon_control::map::{META_SHARD, RecordRewind};
 use carillon_core::ids::NodeId;
+use carillon_process::task;
 use carillon_routing::identity::IdentityError;
 use carillon_store::{Store, StoreError};
 use tokio::time::{Instant, sleep};

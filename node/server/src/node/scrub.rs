@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_admin::AdminService;
-use carillon_base::clock;
-use carillon_base::damage::Damage;
-use carillon_base::task;
+use carillon_clock as clock;
 use carillon_core::ids::ShardId;
 use carillon_peer::shard_that_needs;
+use carillon_process::damage::Damage;
+use carillon_process::task;
 use carillon_proto::admin::ReplicaChecksum;
 use tokio::time::sleep;
 

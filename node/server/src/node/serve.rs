@@ -7,19 +7,19 @@ use std::time::Duration;
 use axum::extract::Request;
 use axum::{Extension, Router};
 use carillon_admin::{AdminContext, AdminService};
+use carillon_api::rpc::unknown_call;
 use carillon_auth::caller::Caller;
 use carillon_auth::tls::ClientCertPolicy;
-use carillon_base::connections::{ConnectionLimits, Connections};
-use carillon_base::cork::CorkedStream;
-use carillon_base::exit::die;
-use carillon_base::listen::{GuardedListener, Protocol};
-use carillon_base::rpc::unknown_call;
-use carillon_base::task;
 use carillon_console::{AdminServices, Console};
 use carillon_gateway::guard::{Guard, PortKind, SMALL_REQUEST_BYTES_MAX};
 use carillon_gateway::web::{self, Origins};
 use carillon_gateway::{AuthenticatedService, Dispatcher};
 use carillon_peer::{PeerService, Peers, SnapshotInbox};
+use carillon_ports::connections::{ConnectionLimits, Connections};
+use carillon_ports::cork::CorkedStream;
+use carillon_ports::listen::{GuardedListener, Protocol};
+use carillon_process::exit::die;
+use carillon_process::task;
 use carillon_proto::methods::{ADMIN, BACKEND, CHAT, MODERATION};
 use carillon_routing::dial::{
     CONNECTION_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
@@ -111,8 +111,8 @@ pub(super) async fn serve_clients(
     web: Option<TcpListener>,
 ) -> anyhow::Result<()> {
     let clients = &node.config.clients;
-    let files = carillon_base::files::limit();
-    let connections_max = carillon_base::files::connections_max(clients.connections_max, files);
+    let files = crate::files::limit();
+    let connections_max = crate::files::connections_max(clients.connections_max, files);
     if connections_max < clients.connections_max {
         tracing::warn!(
             files,

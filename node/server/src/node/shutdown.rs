@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use carillon_base::task;
 use carillon_core::ids::NodeId;
 use carillon_peer::is_clock_skewed;
+use carillon_process::task;
 use carillon_shard::Replica;
 use futures_util::future::join_all;
 

@@ -14,9 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use carillon_base::task;
 use carillon_control::map::{META_SHARD, MetaState};
 use carillon_core::ids::{Epoch, ShardId, SlotRange};
+use carillon_process::task;
 use carillon_raft::{AppliedRecord, Group};
 
 use crate::node::Node;

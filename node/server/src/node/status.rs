@@ -6,9 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use carillon_base::clock;
-use carillon_base::grid;
-use carillon_base::metrics::MetricValues;
+use carillon_clock as clock;
+use carillon_clock::grid;
 use carillon_control::map::{META_SHARD, MergeStep, MetaState};
 use carillon_core::ids::{LogPosition, ShardId};
 use carillon_proto::admin::replica_status::Role as RoleStatus;
@@ -21,6 +20,7 @@ use carillon_raft::{LinkStats, RaftReplica, Role};
 use carillon_routing::convert::{log_position_to_proto, replica_to_proto};
 use carillon_shard::snapshot::merge_state_to_proto;
 use carillon_shard::{Replica, flush};
+use carillon_telemetry::metrics::MetricValues;
 
 use crate::node::clock_skew::clock_state;
 use crate::node::{Node, RETRY_INTERVAL};
@@ -283,8 +283,8 @@ impl Node {
             clock_offset_ms: clock::offset_ms(),
             requests: self.gateway.metrics().requests(),
             requests_failed: self.gateway.metrics().server_errors(),
-            memory_bytes: carillon_base::memory::used_bytes().unwrap_or(0),
-            memory_limit_bytes: carillon_base::cgroup::memory_limit_bytes().unwrap_or(0),
+            memory_bytes: crate::memory::used_bytes().unwrap_or(0),
+            memory_limit_bytes: crate::cgroup::memory_limit_bytes().unwrap_or(0),
         };
         let replicas = replicas
             .iter()

@@ -12,13 +12,13 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use carillon_auth::issuers::{FETCH_INTERVAL_MIN, Issuer, RemoteKeys};
-use carillon_base::clock;
-use carillon_base::failing::FailureStreak;
-use carillon_base::security::Security;
-use carillon_base::task;
+use carillon_clock as clock;
 use carillon_http::{HttpClient, check_discovered_url, trusted_cas};
 use carillon_metrics::{Counter, Family, Gauge, Registry, metrics};
+use carillon_ports::security::Security;
+use carillon_process::task;
 use carillon_proto::admin::{Problem, ProblemKind, Severity};
+use carillon_telemetry::failing::FailureStreak;
 use tokio::time::{Instant, sleep, timeout};
 
 /// The directory of the fetched keys, in the data directory.

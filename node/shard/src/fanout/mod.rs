@@ -13,26 +13,25 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use carillon_clock as clock;
 use carillon_core::command::{AdvanceOutbox, TypedCommand as _};
 use carillon_core::delivery::DeliveryInfo;
 use carillon_core::ids::{ConversationId, NodeId, Seq, ShardId, UserId};
 use carillon_core::read;
 use carillon_core::records::MessageRecord;
-use futures_util::FutureExt as _;
-use parking_lot::Mutex;
-use tokio::sync::Notify;
-
-pub use batch::DeliverBatch;
-use state::{FanoutState, Recipients, Source};
-
-use crate::deferral::{Deferral, LiveUsage, SHORT_INTERVAL_DIVISOR};
-use crate::replicas::Replicas;
-use carillon_base::clock;
 use carillon_routing::cluster::{Cluster, Routing};
 use carillon_routing::operation::{DeliverSink, OperationError};
 use carillon_routing::pushes::{LiveMessage, Push};
 use carillon_routing::router::Router;
 use carillon_worker::ShardObserver;
+use futures_util::FutureExt as _;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use crate::deferral::{Deferral, LiveUsage, SHORT_INTERVAL_DIVISOR};
+use crate::replicas::Replicas;
+pub use batch::DeliverBatch;
+use state::{FanoutState, Recipients, Source};
 
 /// Minimum time between two updates of the outbox. A crash in between only repeats deliveries.
 const ADVANCE_INTERVAL: Duration = Duration::from_millis(250);

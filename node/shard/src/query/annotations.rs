@@ -1,17 +1,16 @@
 //! Queries for reactions, pins and read positions.
 
+use carillon_api::limits::PAGE_BYTES_MAX;
+use carillon_api::pages::{PageRequest, RECEIPTS};
 use carillon_core::annotations::Reaction;
-use carillon_core::read;
 use carillon_core::view::ReadView;
-use carillon_core::{CommandError, ConversationId, Seq, UserId};
+use carillon_core::{CommandError, ConversationId, Seq, UserId, read};
 use carillon_proto::v1;
 use carillon_routing::query::{self, ClientRead};
 use prost::Message as _;
 
 use crate::query::viewer::Viewer;
 use crate::query::{Answerable, QueryError, check_may_list_members, member, visible_message};
-use carillon_base::limits::PAGE_BYTES_MAX;
-use carillon_base::pages::{PageRequest, RECEIPTS};
 
 /// Number of members that are in memory at a time.
 const MEMBERS_PAGE: usize = 1_000;

@@ -1,6 +1,6 @@
 //! The earlier contents of an edited message.
 
-use carillon_base::convert;
+use carillon_api::convert;
 use carillon_core::view::ReadView;
 use carillon_core::{ConversationId, Seq, read};
 use carillon_proto::v1;

@@ -1,6 +1,7 @@
 //! Queries for a user's contacts.
 
-use carillon_base::pages::PageRequest;
+use carillon_api::convert::contact;
+use carillon_api::pages::PageRequest;
 use carillon_core::contacts::ContactState;
 use carillon_core::read::{self, ContactFilter};
 use carillon_core::view::ReadView;
@@ -8,7 +9,6 @@ use carillon_proto::v1;
 use carillon_routing::query::ClientRead;
 
 use crate::query::{Answerable, QueryError};
-use carillon_base::convert::contact;
 
 impl Answerable for ClientRead<v1::ListContactsRequest> {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {

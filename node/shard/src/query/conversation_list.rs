@@ -1,6 +1,6 @@
 //! A user's conversations: pages of their list, and their ids.
 
-use carillon_base::convert::conversation_state;
+use carillon_api::convert::conversation_state;
 use carillon_core::read::{self, RowsQuery};
 use carillon_core::view::ReadView;
 use carillon_routing::query::{self, ConversationListAnswer, ListedRow};

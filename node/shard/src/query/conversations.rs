@@ -1,6 +1,6 @@
 //! One conversation, as a member or an invited user sees it.
 
-use carillon_base::convert::{conversation, support};
+use carillon_api::convert::{conversation, support};
 use carillon_core::records::ConversationKind;
 use carillon_core::view::ReadView;
 use carillon_core::{CommandError, read};

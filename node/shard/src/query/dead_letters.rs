@@ -1,5 +1,7 @@
 //! Queries for dead letters: webhook events that the application backend rejected.
 
+use carillon_api::convert::message;
+use carillon_api::reports;
 use carillon_core::records::InboxEntry;
 use carillon_core::view::ReadView;
 use carillon_core::webhooks::{DeadLetter, TimelineId};
@@ -10,8 +12,6 @@ use carillon_routing::query;
 use prost::Message as _;
 
 use crate::query::{Answerable, QueryError};
-use carillon_base::convert::message;
-use carillon_base::reports;
 
 /// Maximum size of the events in an answer, in bytes.
 const EVENTS_BYTES_MAX: usize = 1 << 20;

@@ -1,6 +1,6 @@
 //! Queries for the devices of users.
 
-use carillon_base::convert;
+use carillon_api::convert;
 use carillon_core::read;
 use carillon_core::users::Account;
 use carillon_core::view::ReadView;

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use carillon_base::clock::now;
+use carillon_clock::now;
 use carillon_core::Page;
 use carillon_core::read::{self, FeedQuery};
 use carillon_core::view::ReadView;

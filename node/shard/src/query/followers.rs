@@ -1,6 +1,6 @@
 //! A user as an author, and the lists of followers and of followed users.
 
-use carillon_base::pages::PageRequest;
+use carillon_api::pages::PageRequest;
 use carillon_core::records::FollowState;
 use carillon_core::settings::JoinRule;
 use carillon_core::view::ReadView;

@@ -1,12 +1,11 @@
 //! Queries that inspect users, conversations and deliveries. No answer has content.
 
-use carillon_base::convert;
-use carillon_base::pages::INSPECTED_MEMBERS;
-use carillon_core::CommandError;
-use carillon_core::explain;
+use carillon_api::convert;
+use carillon_api::pages::INSPECTED_MEMBERS;
 use carillon_core::keys::ConversationKeys;
 use carillon_core::read::{self, BadgeRow};
 use carillon_core::view::ReadView;
+use carillon_core::{CommandError, explain};
 use carillon_proto::v1;
 use carillon_routing::query;
 

@@ -1,6 +1,6 @@
 //! The pending invitations of a group, and the members who let a user in.
 
-use carillon_base::pages::PageRequest;
+use carillon_api::pages::PageRequest;
 use carillon_core::view::ReadView;
 use carillon_core::{ConversationId, read};
 use carillon_proto::v1;

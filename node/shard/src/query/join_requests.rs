@@ -1,6 +1,6 @@
 //! The requests to join a group.
 
-use carillon_base::pages::PageRequest;
+use carillon_api::pages::PageRequest;
 use carillon_core::view::ReadView;
 use carillon_core::{ConversationId, read};
 use carillon_proto::v1;

@@ -1,14 +1,13 @@
 //! Queries for large groups, whose messages are in no inbox: the groups of a user, and their unread
 //! counts for the user.
 
-use carillon_core::UserId;
-use carillon_core::read;
+use carillon_api::convert::conversation_state;
 use carillon_core::view::ReadView;
+use carillon_core::{UserId, read};
 use carillon_proto::v1;
 use carillon_routing::query;
 
 use crate::query::{Answerable, QueryError};
-use carillon_base::convert::conversation_state;
 
 /// Maximum number of large groups in an answer.
 pub(super) const LARGE_GROUPS_MAX: usize = 1_000;

@@ -1,7 +1,7 @@
 //! The members of a conversation.
 
-use carillon_base::convert;
-use carillon_base::pages::PageRequest;
+use carillon_api::convert;
+use carillon_api::pages::PageRequest;
 use carillon_core::view::ReadView;
 use carillon_core::{ConversationId, read};
 use carillon_proto::v1;

@@ -1,7 +1,7 @@
 //! Queries for pages of messages, for their changes, and for the previews of conversation lists.
 
-use carillon_base::convert;
-use carillon_base::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_MAX};
+use carillon_api::convert;
+use carillon_api::limits::{PAGE_BYTES_MAX, PAGE_ENTRIES_MAX};
 use carillon_core::annotations::Revision;
 use carillon_core::read::{self, Membership, PageLimit, PageQuery, PageStart, VisibleTimeline};
 use carillon_core::records::Side;

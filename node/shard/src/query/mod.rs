@@ -40,17 +40,17 @@ mod sync;
 mod users;
 mod viewer;
 
-use carillon_base::clock::now;
+use carillon_clock::now;
 use carillon_core::read::{self, Membership};
 use carillon_core::records::{MemberRecord, MessageRecord};
 use carillon_core::view::ReadView;
 use carillon_core::{CommandError, ConversationId, Seq, UserId};
 use carillon_routing::query::{self, Answer, AnswerKind, Query, QueryError, TypedQuery};
 use carillon_routing::with_query;
+use carillon_worker::CountingView;
 
 use crate::conversation_list_cache::ConversationListCache;
 pub use crate::query::resolve::lacks_messages;
-use carillon_worker::CountingView;
 
 /// A query that a shard answers from its state.
 trait Answerable: TypedQuery {

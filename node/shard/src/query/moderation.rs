@@ -1,7 +1,7 @@
 //! Queries for reports, and for the messages that moderators read and delete.
 
-use carillon_base::limits::PAGE_BYTES_MAX;
-use carillon_base::{convert, reports};
+use carillon_api::limits::PAGE_BYTES_MAX;
+use carillon_api::{convert, reports};
 use carillon_core::apply::received;
 use carillon_core::read::{self, PageLimit, PageQuery};
 use carillon_core::reports::{ReportId, ReportState};

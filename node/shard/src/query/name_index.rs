@@ -1,8 +1,8 @@
 //! The queries that find users, members and public groups by name.
 
 use bytes::Bytes;
-use carillon_base::convert;
-use carillon_base::limits::PAGE_BYTES_MAX;
+use carillon_api::convert;
+use carillon_api::limits::PAGE_BYTES_MAX;
 use carillon_core::names::{NameQuery, UserList};
 use carillon_core::read::{self, NameMatches, NameSearch, Searcher};
 use carillon_core::records::UserRecord;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use carillon_base::convert;
+use carillon_api::convert;
 use carillon_core::keys::UserKeys;
 use carillon_core::notifications::{NotificationKind, SourceQuery};
 use carillon_core::read::{self, NotificationSource, prefetch};
@@ -16,9 +16,9 @@ use carillon_proto::v1::text_style::Style;
 use carillon_proto::v1::{attachment, message::Body};
 use carillon_proto::{twin, v1};
 use carillon_routing::query;
+use carillon_worker::MemoizingView;
 
 use crate::query::{Answerable, QueryError};
-use carillon_worker::MemoizingView;
 
 /// The maximum length of a notification's text, in bytes. A lock screen shows less.
 const TEXT_BYTES_MAX: usize = 1_000;

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use carillon_base::convert;
+use carillon_api::convert;
 use carillon_core::view::ReadView;
 use carillon_core::{ConversationId, Seq, UserId, read};
 use carillon_routing::query::{self, Answer, AnswerKind, MessagesByRefAnswer, Query};

@@ -1,13 +1,13 @@
 //! Queries for a user's scheduled messages.
 
-use carillon_base::pages::PageRequest;
+use carillon_api::convert;
+use carillon_api::pages::PageRequest;
 use carillon_core::keys::UserKeys;
 use carillon_core::view::ReadView;
 use carillon_proto::v1;
 use carillon_routing::query::ClientRead;
 
 use crate::query::{Answerable, QueryError};
-use carillon_base::convert;
 
 /// Maximum size of the message contents on a page, in bytes.
 const SCHEDULED_BYTES_MAX: usize = 256 << 10;

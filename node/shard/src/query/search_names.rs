@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use carillon_api::convert::{conversation, user};
 use carillon_core::names::NameQuery;
 use carillon_core::records::{ConversationKind, UserRecord};
 use carillon_core::settings::Attributes;
@@ -10,7 +11,6 @@ use carillon_core::{UserId, read};
 use carillon_routing::query;
 
 use crate::query::{Answerable, QueryError};
-use carillon_base::convert::{conversation, user};
 
 /// Number of conversations that are read at a time.
 const CONVERSATIONS_TOGETHER: usize = 256;

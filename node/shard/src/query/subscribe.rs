@@ -1,6 +1,8 @@
 //! Answers subscriptions with the state of their topics. Everything after it is pushed: the shard's
 //! leader registers the node before it reads the state.
 
+use carillon_api::convert;
+use carillon_clock::now;
 use carillon_core::read::{self, Membership};
 use carillon_core::view::ReadView;
 use carillon_core::{ConversationId, UserId};
@@ -8,8 +10,6 @@ use carillon_routing::query::{self, Topic, TopicRequest, TopicState};
 
 use crate::query::large::LARGE_GROUPS_MAX;
 use crate::query::{Answerable, QueryError};
-use carillon_base::clock::now;
-use carillon_base::convert;
 
 impl Answerable for query::Subscribe {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {

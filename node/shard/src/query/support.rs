@@ -1,15 +1,14 @@
 //! Queries for the support conversations of a team.
 
-use carillon_base::pages::PageRequest;
-use carillon_core::ConversationId;
-use carillon_core::read;
+use carillon_api::convert::support;
+use carillon_api::pages::PageRequest;
 use carillon_core::support::SupportState;
 use carillon_core::view::ReadView;
+use carillon_core::{ConversationId, read};
 use carillon_proto::{twin, v1};
 use carillon_routing::query::ClientRead;
 
 use crate::query::{Answerable, QueryError, member};
-use carillon_base::convert::support;
 
 impl Answerable for ClientRead<v1::ListSupportConversationsRequest> {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {

@@ -1,6 +1,6 @@
 //! A user's inbox, and the positions of the user's devices in it.
 
-use carillon_base::convert::{contact, conversation_state};
+use carillon_api::convert::{contact, conversation_state};
 use carillon_core::read;
 use carillon_core::records::InboxEntry;
 use carillon_core::view::ReadView;

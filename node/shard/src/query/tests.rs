@@ -1,6 +1,7 @@
 //! Tests queries on a small state that real commands created.
 
-use carillon_base::pages::PageRequest;
+use carillon_api::convert::{encode_message, message};
+use carillon_api::pages::PageRequest;
 use carillon_core::command::{
     ChangeAccount, ChangeMessage, Command, CreateGroup, Deliver, RemoveMembers, SendMessage,
 };
@@ -20,7 +21,6 @@ use carillon_routing::query::{ClientRead, Topic, TopicRequest, TopicState, Topic
 use prost::Message;
 
 use crate::query::*;
-use carillon_base::convert::{encode_message, message};
 
 fn user(id: &str) -> UserId {
     UserId::copied(id).expect("an id")

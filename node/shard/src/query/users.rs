@@ -1,11 +1,11 @@
 //! Queries for user accounts and profiles.
 
+use carillon_api::convert::user;
 use carillon_core::read;
 use carillon_core::view::ReadView;
 use carillon_routing::query;
 
 use crate::query::{Answerable, QueryError};
-use carillon_base::convert::user;
 
 impl Answerable for query::Users {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {

@@ -1,6 +1,8 @@
 //! Messages as one reader sees them: without the content of messages that the reader has hidden,
 //! without members whom the reader may not see, and with the reader's own reactions marked.
 
+use carillon_api::concealment::ConcealedEntry;
+use carillon_api::convert;
 use carillon_core::read::{self, HiddenMessages};
 use carillon_core::records::MessageRecord;
 use carillon_core::system_message::names_members;
@@ -9,8 +11,6 @@ use carillon_core::{ConversationId, Seq, UserId};
 use carillon_proto::v1;
 
 use crate::invitees;
-use carillon_base::concealment::ConcealedEntry;
-use carillon_base::convert;
 
 /// A reader of one conversation.
 pub(super) struct Viewer<'a, R> {

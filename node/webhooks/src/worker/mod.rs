@@ -21,8 +21,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use carillon_base::clock::now;
-use carillon_base::time_zones::is_quiet;
+use carillon_clock::now;
+use carillon_clock::time_zones::is_quiet;
 use carillon_config::{WebhookEventKind, WebhooksConfig};
 use carillon_core::command::{AdvanceWebhooks, ChangeDeadLetter, TypedCommand};
 use carillon_core::read::MissedMessage;

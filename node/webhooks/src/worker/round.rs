@@ -2,8 +2,8 @@
 //!
 //! Has no state.
 
-use carillon_base::clock::now;
-use carillon_base::reports;
+use carillon_api::reports;
+use carillon_clock::now;
 use carillon_core::read::{self, LargeGroupSummaries, MissedMessagesPage};
 use carillon_core::reports::ReportId;
 use carillon_core::webhooks::{EventId, REPORT_CREATED_SEQ, TimelineId, WebhookPosition};

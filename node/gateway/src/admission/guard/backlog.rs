@@ -168,7 +168,7 @@ mod tests {
     async fn unread_stream_fails_when_it_exceeds_budget() {
         let mut body = unread(vec![Bytes::from(vec![0; 16 << 10]); 100]).await;
         let status = body.frame().await.and_then(Result::err);
-        let reason = status.as_ref().map(carillon_base::error::reason);
+        let reason = status.as_ref().map(carillon_api::error::reason);
         assert_eq!(reason.as_deref(), Some("RATE_LIMITED"));
     }
 }

@@ -6,6 +6,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use carillon_api::error::{Failure, Reason};
 use carillon_proto::codec::GRPC_PREFIX_BYTES;
 use http_body::Frame;
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
@@ -14,7 +15,6 @@ use tonic::body::Body;
 
 use crate::admission::budget::Permit;
 use crate::admission::pacer::Pacer;
-use carillon_base::error::{Failure, Reason};
 
 /// The slowest upload that is accepted: a body gets one more second for this many bytes.
 const BODY_BYTES_PER_S_MIN: u32 = 4 << 10;
@@ -216,7 +216,7 @@ mod tests {
         let body = Body::new(StreamBody::new(parts));
         let body = LimitedBody::new(body, limit, permit.expect("a permit"));
         let status = body.collect().await.err()?;
-        Some(carillon_base::error::reason(&status))
+        Some(carillon_api::error::reason(&status))
     }
 
     #[tokio::test(start_paused = true)]

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::task::{Context, Poll};
 
 use axum::Router;
+use carillon_ports::listen::GuardedListener;
 use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -20,7 +21,6 @@ use tower_service::Service as _;
 
 use super::Guard;
 use crate::admission::socket::{LimitedSocket, ReadLimit};
-use carillon_base::listen::GuardedListener;
 
 /// Size of a connection's read buffer, in bytes. It is larger than any valid headers.
 const BUFFER_BYTES_MAX: usize = 32 << 10;

@@ -18,7 +18,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use carillon_api::error::Failure;
+use carillon_api::limits::REQUEST_BYTES_MAX;
 use carillon_auth::caller::Caller;
+use carillon_ports::connections::Client;
+use carillon_ports::listen::ConnectionInfo;
+use carillon_ports::security::Security;
 use carillon_proto::USER_METADATA_KEY;
 use carillon_proto::codec::GRPC_PREFIX_BYTES;
 use carillon_proto::methods::Method;
@@ -34,11 +39,6 @@ pub use crate::admission::guard::http1::serve_http1;
 use crate::admission::guard::response::{ResponseBody, count_error};
 use crate::admission::pacer::Pacer;
 use crate::rejections;
-use carillon_base::connections::Client;
-use carillon_base::error::Failure;
-use carillon_base::limits::REQUEST_BYTES_MAX;
-use carillon_base::listen::ConnectionInfo;
-use carillon_base::security::Security;
 
 /// Maximum size of a message to the health service or to server reflection, in bytes.
 pub const SMALL_REQUEST_BYTES_MAX: usize = 4 << 10;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use carillon_base::connections::Connection;
+use carillon_ports::connections::Connection;
 use carillon_proto::methods::Method;
 use http::{HeaderMap, HeaderValue, Response};
 use http_body::{Frame, SizeHint};

@@ -1,14 +1,13 @@
 //! The parts of a `Content` that clients may send, with their limits. They mirror chat.proto;
 //! `tests.rs` checks each of them against the generated types.
 
-use carillon_proto::v1::Emphasis;
-use prost::encoding::WireType;
-
-use carillon_base::limits::{
+use carillon_api::limits::{
     ATTACHMENTS_MAX, ATTRIBUTES_MAX, CONTENT_BYTES_MAX, CUSTOM_TYPE_BYTES_MAX,
     DESCRIPTION_BYTES_MAX, FORWARDS_MAX, LABEL_BYTES_MAX, MENTIONS_MAX, NUMBER_MAX, STYLES_MAX,
     THUMBNAIL_BYTES_MAX, TIME_MS_MAX, URL_BYTES_MAX,
 };
+use carillon_proto::v1::Emphasis;
+use prost::encoding::WireType;
 
 /// Maximum depth of forwarded messages that contain forwarded messages.
 pub const FORWARDS_DEPTH_MAX: u32 = 3;

@@ -1,6 +1,6 @@
 //! The rules of a `Content` that concern several fields.
 
-use carillon_base::error::Failure;
+use carillon_api::error::Failure;
 use carillon_proto::errors::Reason;
 use carillon_proto::v1::attachment::Kind;
 use carillon_proto::v1::text_style::Style;

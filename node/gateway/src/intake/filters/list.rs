@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::{FILTER_BYTES_MAX, FILTERS_BYTES_MAX, FILTERS_MAX};
+use carillon_api::error::{Failure, Reason};
+use carillon_api::limits::{FILTER_BYTES_MAX, FILTERS_BYTES_MAX, FILTERS_MAX};
 use carillon_proto::v1;
 use carillon_proto::v1::filter::{Action, Pattern};
 use prost::Message as _;

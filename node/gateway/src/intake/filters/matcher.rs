@@ -4,8 +4,8 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use aho_corasick::AhoCorasick;
-use carillon_base::error::Failure;
-use carillon_base::limits::FILTER_MATCHES_MAX;
+use carillon_api::error::Failure;
+use carillon_api::limits::FILTER_MATCHES_MAX;
 use carillon_proto::v1;
 use carillon_proto::v1::filter::{Action, Pattern};
 

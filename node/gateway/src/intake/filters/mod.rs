@@ -17,14 +17,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use carillon_base::clock::now;
-use carillon_base::error::{Failure, Reason};
-use carillon_base::limits::CONTENT_BYTES_MAX;
-use carillon_base::task;
+use carillon_api::error::{Failure, Reason};
+use carillon_api::limits::CONTENT_BYTES_MAX;
+use carillon_clock::now;
 use carillon_control::map::PublishFilters;
 use carillon_core::TimestampMs;
 use carillon_core::command::SaveFilters;
 use carillon_core::records::{FILTERS_SLOT, FiltersRecord};
+use carillon_process::task;
 use carillon_proto::v1;
 use carillon_routing::cluster::Cluster;
 use carillon_routing::query;

@@ -1,7 +1,7 @@
 //! Page tokens with all types of keys, for the targets of `tests/fuzz`.
 
-pub use carillon_base::pages::encode as page_token;
-use carillon_base::pages::{PageToken, RECEIPTS};
+pub use carillon_api::pages::encode as page_token;
+use carillon_api::pages::{PageToken, RECEIPTS};
 use carillon_codec::{Decode, Encode};
 use carillon_proto::v1;
 use carillon_routing::query::ClientRead;

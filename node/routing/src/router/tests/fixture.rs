@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
-use carillon_base::leader_epoch::LeaderEpoch;
 use carillon_control::map::{
     Merge, MergeReason, MergeStep, MetaState, ShardDescriptor, ShardMap, Split, SplitReason,
 };
@@ -18,6 +17,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::cluster::Cluster;
+use crate::leader_epoch::LeaderEpoch;
 use crate::operation::{
     AttemptError, AttemptResult, CommandSink, DeliverSink, OperationError, RequestContext,
     Response, Route,

@@ -19,11 +19,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
+use carillon_api::error::{Failure, Reason};
+use carillon_clock::grid;
 use carillon_metrics::{Counter, Family, Registry, metrics};
 use tokio::time::Instant;
-
-use crate::error::{Failure, Reason};
-use crate::grid;
 
 /// Interval at which the delay of a task is measured.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);

@@ -9,13 +9,13 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
+use carillon_clock::now;
 use carillon_proto::errors::Reason;
 pub use carillon_proto::v1::RecentError;
 use carillon_proto::v1::recent_error::Kind;
 use carillon_proto::v1::{ListRecentErrorsRequest, ListRecentErrorsResponse};
 use parking_lot::Mutex;
 
-use crate::clock::now;
 use crate::limits::PAGE_ENTRIES_DEFAULT;
 use crate::pages::page_entries;
 

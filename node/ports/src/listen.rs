@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use carillon_auth::identity::Identity;
 use carillon_auth::tls::{ClientCertPolicy, Tls, Transport};
+use carillon_telemetry::metrics::PortMetrics;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, Sleep};
@@ -23,7 +24,6 @@ use crate::connections::{CallInFlight, Client, Connection, Connections, OpenConn
 use crate::credit::{
     CALL_COST, FRAME_HEADER_BYTES, FrameCounter, PAUSE, PREFACE_BYTES, http1_cost,
 };
-use crate::metrics::PortMetrics;
 use crate::overload::OverloadMonitor;
 
 /// Delay before a retry after a failed accept, for example when no file descriptors are left.

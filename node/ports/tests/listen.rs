@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_auth::tls::{CertificateFiles, ClientCertPolicy, Tls, TlsFiles};
-use carillon_base::connections::{
+use carillon_ports::connections::{
     CONNECTIONS_PER_USER_MAX, Client, ConnectionLimits, Connections, OpenConnection,
 };
-use carillon_base::listen::{GuardedListener, GuardedStream, Protocol};
-use carillon_base::metrics::{ConnectionMetrics, MetricValues, registry};
-use carillon_base::overload::OverloadMonitor;
+use carillon_ports::listen::{GuardedListener, GuardedStream, Protocol};
+use carillon_ports::overload::OverloadMonitor;
+use carillon_telemetry::metrics::{ConnectionMetrics, MetricValues, registry};
 use futures_util::FutureExt as _;
 use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -418,7 +418,7 @@ fn all_addresses_are_those_of_ipv4_when_the_kernel_has_no_ipv6() {
         let runtime = runtime.enable_io().build().expect("a runtime");
         let bind = |address: &str| {
             let address = address.parse().expect("an address");
-            runtime.block_on(carillon_base::http::bind("clients", address))
+            runtime.block_on(carillon_ports::http::bind("clients", address))
         };
         let bound = bind("[::]:0").expect("the fallback").local_addr();
         assert_eq!(bound.expect("an address").ip().to_string(), "0.0.0.0");

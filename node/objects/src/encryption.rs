@@ -7,8 +7,8 @@ use anyhow::{Context as _, bail};
 use carillon_config::Config;
 use http::{HeaderMap, HeaderValue};
 
-use crate::objects::settings::{CONFIGURED, ENCRYPTION, KMS_KEY_ID, Settings, Sources};
-use crate::objects::{BACKUP_VARIABLES, COLD_VARIABLES, MEDIA_VARIABLES};
+use crate::settings::{CONFIGURED, ENCRYPTION, KMS_KEY_ID, Settings, Sources};
+use crate::{BACKUP_VARIABLES, COLD_VARIABLES, MEDIA_VARIABLES};
 
 /// Sets the encryption for all stores that this process opens later. Only the first call counts.
 pub fn set_encryption(config: &Config) {

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use carillon_base::clock::ClockState::{Disputed, Drifting, Skewed, Synchronized, Unknown};
-use carillon_base::clock::{Agreement, ClockAnswer, ClockState, Reading};
+use carillon_clock::ClockState::{Disputed, Drifting, Skewed, Synchronized, Unknown};
+use carillon_clock::{Agreement, ClockAnswer, ClockState, Reading};
 use carillon_config::ClockConfig;
 use carillon_core::NodeId;
 use rand::rngs::StdRng;

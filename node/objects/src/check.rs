@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
+use carillon_config::{Config, address};
 use futures_util::TryStreamExt as _;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _, RetryConfig};
 use tokio::time::{Instant, timeout_at};
 
-use crate::objects::settings::{CA_FILE, CREDENTIALS_DIR};
-use crate::objects::{BACKUP_VARIABLES, COLD_VARIABLES, MEDIA_VARIABLES, open_with_retry};
-use carillon_config::{Config, address};
+use crate::settings::{CA_FILE, CREDENTIALS_DIR};
+use crate::{BACKUP_VARIABLES, COLD_VARIABLES, MEDIA_VARIABLES, open_with_retry};
 
 /// Time limit for all requests to one store.
 const STORE_TIMEOUT: Duration = Duration::from_secs(15);

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use carillon_api::error::{Failure, Reason};
 use carillon_auth::caller::{Access, AuthenticationError, AuthorizationError, Caller, Credentials};
 use carillon_auth::console::{ConsoleSession, SessionError, SessionKeys};
 use carillon_auth::issuers::Issuer;
@@ -17,18 +18,17 @@ use carillon_auth::keys::random_token;
 use carillon_auth::tls::Tls;
 use carillon_auth::token_checks::TokenCheck;
 use carillon_auth::tokens::{Token, TokenError};
+use carillon_clock as clock;
+use carillon_clock::grid;
+use carillon_config::Config;
 use carillon_proto::methods::Method;
+use carillon_telemetry::failing::FailureStreak;
 use http::HeaderMap;
 use http::header::{AUTHORIZATION, COOKIE};
 use tokio::sync::watch;
 
-use crate::clock;
 use crate::console_links::ConsoleLinks;
-use crate::error::{Failure, Reason};
-use crate::failing::FailureStreak;
-use crate::grid;
 use crate::listen::ConnectionInfo;
-use carillon_config::Config;
 
 /// Interval between checks of the files, which have a few kilobytes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);

@@ -10,6 +10,7 @@
 mod agreement;
 mod machine;
 mod metrics;
+pub mod time_zones;
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, OnceLock, PoisonError};
@@ -18,6 +19,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use carillon_config::ClockConfig;
 use carillon_core::{NodeId, TimestampMs};
 use carillon_metrics::Registry;
+pub use carillon_raft::grid;
 use tokio::sync::watch;
 
 use self::agreement::millis;

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use super::Watcher;
-use crate::objects::settings::{Settings, Sources};
+use crate::settings::{Settings, Sources};
 
 const ID: &str = "AWS_ACCESS_KEY_ID";
 const SECRET: &str = "AWS_SECRET_ACCESS_KEY";

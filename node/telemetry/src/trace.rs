@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
+use carillon_config::Config;
 use carillon_core::ids::{MessageId, Seq, ShardId};
 use carillon_metrics::{Counter, Family, Registry, metrics};
 use opentelemetry::trace::{
@@ -27,8 +28,6 @@ use opentelemetry_sdk::trace::{
     SpanProcessor,
 };
 use xxhash_rust::xxh3::xxh3_64_with_seed;
-
-use carillon_config::Config;
 
 /// Maximum number of spans in the queue.
 const QUEUE_SPANS_MAX: usize = 8_192;

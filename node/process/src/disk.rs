@@ -22,10 +22,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use tokio::sync::watch;
-
-use crate::grid;
+use carillon_clock::grid;
 use carillon_config::reserve::Reserve;
+use tokio::sync::watch;
 
 /// The limit named in the error of a rejected command.
 pub const RESERVE_LIMIT: &str = "disk_reserve_bytes";

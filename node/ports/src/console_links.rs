@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use carillon_api::error::{Failure, Reason};
 use carillon_auth::caller::Caller;
 use carillon_auth::console::{ConsoleRole, ConsoleSession, Login, token_digest};
 use carillon_auth::identity::Role;
@@ -13,8 +14,6 @@ use carillon_auth::keys::random_token;
 use carillon_config::Config;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::error::{Failure, Reason};
 
 /// How long a link is valid.
 pub const LINK_TTL: Duration = Duration::from_secs(60);

@@ -15,6 +15,7 @@ mod settings;
 use std::sync::Arc;
 
 use anyhow::{bail, ensure};
+use carillon_config::address;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
@@ -23,11 +24,10 @@ use object_store::path::Path;
 use object_store::signer::Url;
 use object_store::{ObjectStore, ObjectStoreScheme, RetryConfig};
 
-pub use crate::objects::check::check_stores;
-pub use crate::objects::encryption::{encryption_headers, set_encryption};
-pub use crate::objects::reloading::Reloading;
-use crate::objects::settings::{Settings, Sources};
-use carillon_config::address;
+pub use crate::check::check_stores;
+pub use crate::encryption::{encryption_headers, set_encryption};
+pub use crate::reloading::Reloading;
+use crate::settings::{Settings, Sources};
 
 /// Maximum average rate at which a node uploads segments, and by default a backup, in bytes per
 /// second.

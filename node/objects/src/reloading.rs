@@ -17,7 +17,7 @@ use object_store::{
 };
 use parking_lot::RwLock;
 
-use crate::objects::settings::{Settings, Sources};
+use crate::settings::{Settings, Sources};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -1,0 +1,19 @@
+//! The ports of a node: who may connect, and how much they may send.
+//!
+//! - `http`: binds ports
+//! - [`listen`]: accepts connections
+//! - [`connections`]: limits their number
+//! - `credit`: limits floods on them
+//! - [`cork`]: batches their writes
+//! - [`overload`]: load shedding
+//! - [`security`]: certificates, tokens and API keys
+//! - [`console_links`]: links that sign in to the console
+
+pub mod connections;
+pub mod console_links;
+pub mod cork;
+mod credit;
+pub mod http;
+pub mod listen;
+pub mod overload;
+pub mod security;

@@ -1,0 +1,11 @@
+//! What a node reports about itself.
+//!
+//! - [`metrics`]: the metrics of replication, storage and ports
+//! - [`history`]: their recent values, for the console
+//! - [`trace`]: traces
+//! - [`failing`]: background work that keeps failing
+
+pub mod failing;
+pub mod history;
+pub mod metrics;
+pub mod trace;
