@@ -12,10 +12,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use carillon_core::UserId;
 use carillon_core::read::{UnreadRows, UserRows, prefetch};
 use carillon_core::view::ReadView;
+use carillon_store::MemoizingView;
 use quick_cache::sync::Cache;
 use quick_cache::{OptionsBuilder, Weighter};
-
-use carillon_worker::MemoizingView;
 
 /// Memory of one conversation in a list.
 const ROW_BYTES: usize = 300;

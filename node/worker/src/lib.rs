@@ -4,14 +4,10 @@
 //! not use `carillon-shard`. A worker reads a [`LocalReplica`], learns of changes as a
 //! [`ShardObserver`] or from [`ShardJobs`], and sends its commands through the router.
 
-mod counting;
 mod due;
-mod memoizing;
 mod observer;
 mod replica;
 
-pub use crate::counting::CountingView;
 pub use crate::due::{Claim, ShardJobs};
-pub use crate::memoizing::MemoizingView;
 pub use crate::observer::ShardObserver;
 pub use crate::replica::{LocalReplica, LocalReplicas};

@@ -10,7 +10,8 @@ use carillon_core::keys::UserKeys;
 use carillon_core::notifications::Subject;
 use carillon_core::read::prefetch;
 use carillon_core::{ReadView, TimestampMs, UserId, read};
-use carillon_worker::{Claim, LocalReplica, MemoizingView};
+use carillon_store::MemoizingView;
+use carillon_worker::{Claim, LocalReplica};
 
 use super::Notifications;
 

@@ -47,7 +47,7 @@ use carillon_core::view::ReadView;
 use carillon_core::{CommandError, ConversationId, Seq, UserId};
 use carillon_routing::query::{self, Answer, AnswerKind, Query, QueryError, TypedQuery};
 use carillon_routing::with_query;
-use carillon_worker::CountingView;
+use carillon_store::CountingView;
 
 use crate::conversation_list_cache::ConversationListCache;
 pub use crate::query::resolve::lacks_messages;

@@ -16,7 +16,7 @@ use carillon_proto::v1::text_style::Style;
 use carillon_proto::v1::{attachment, message::Body};
 use carillon_proto::{twin, v1};
 use carillon_routing::query;
-use carillon_worker::MemoizingView;
+use carillon_store::MemoizingView;
 
 use crate::query::{Answerable, QueryError};
 
