@@ -8,8 +8,8 @@ cd "$(dirname "$0")/../.."
 . scripts/environment.sh
 MODEL_RUNS=10
 # The tests outside of tests/cluster that draw their cases from a seed.
-RANDOM_TESTS='binary(placement) | binary(model) | binary(search) | binary(agreement) | binary(chunks)
-    | test(/^(chaos|mutations)::|random|accepted_content_can|leaves_prefix/) & !package(carillon-tests)'
+RANDOM_TESTS='binary(search) | binary(agreement) | binary(chunks)
+    | test(/^(cluster::chaos|model|mutations|placement)::|random|accepted_content_can|leaves_prefix/) & !package(carillon-tests)'
 # This many seeds together must reach each fault and each failpoint.
 COVERAGE_SEEDS=400
 minutes=${1:?usage: scripts/test/soak.sh MINUTES [TEST]}

@@ -16,9 +16,9 @@ use carillon_core::merge::MergeId;
 use carillon_core::{Epoch, LogPosition, NodeId, ReplicaId, SLOTS, ShardId, Slot, TimestampMs};
 use proptest::prelude::*;
 
-use crate::cases::create;
-use crate::invariants::state::{check_change, check_invariants};
-use crate::placement_cases::rule;
+use crate::controller::cases::create;
+use crate::controller::invariants::state::{check_change, check_invariants};
+use crate::controller::placement_cases::rule;
 
 fn node(id: u64, address: u64) -> NodeInfo {
     NodeInfo {

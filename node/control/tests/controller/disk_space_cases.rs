@@ -7,7 +7,7 @@ use carillon_control::map::{MetaCommand, MetaState, MoveReason, NodeState, Start
 use carillon_control::placement::Zone;
 use carillon_core::{NodeId, ShardId};
 
-use crate::cases::{cluster, healthy, make_unreachable, set};
+use crate::controller::cases::{cluster, healthy, make_unreachable, set};
 
 /// The maximum number of plans until moves start. The first plans replace the preferred leaders
 /// on the lost node.

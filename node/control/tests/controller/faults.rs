@@ -11,9 +11,9 @@ use carillon_control::map::{
 use carillon_control::placement::Zone;
 use carillon_core::{NodeId, ShardId, Slot};
 
-use crate::group::{Config, ReplicaKey};
-use crate::placement_cases::rule;
-use crate::world::{Host, World};
+use crate::controller::group::{Config, ReplicaKey};
+use crate::controller::placement_cases::rule;
+use crate::controller::world::{Host, World};
 
 const HOSTS_MAX: usize = 14;
 /// Operators start no splits from this number of shards on. Running splits may exceed it.

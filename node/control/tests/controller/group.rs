@@ -10,7 +10,7 @@ use carillon_core::ReplicaId;
 use carillon_core::merge::{MergeId, MergeState};
 use carillon_core::{LogPosition, NodeId, Replica};
 
-use crate::rng::Rng;
+use crate::controller::rng::Rng;
 
 /// The maximum number of log entries that a replica receives in one tick.
 const ENTRIES_PER_TICK: u64 = 400;

@@ -5,7 +5,7 @@ use carillon_control::map::{MetaState, NodeInfo};
 use carillon_control::placement::Zone;
 use carillon_core::NodeId;
 
-use crate::cases::{create, healthy, make_unreachable, node};
+use crate::controller::cases::{create, healthy, make_unreachable, node};
 
 /// Returns a cluster with a node for each letter, which names its zone.
 fn cluster_in(zones: &str) -> MetaState {

@@ -11,7 +11,7 @@ use carillon_control::map::{
 use carillon_core::merge::{MergeId, MergeState};
 use carillon_core::{NodeId, Replica, ShardId, Slot, TimestampMs};
 
-use crate::cases::{AT, cluster, healthy, make_unreachable, set};
+use crate::controller::cases::{AT, cluster, healthy, make_unreachable, set};
 
 const LEFT: ShardId = ShardId(1);
 const RIGHT: ShardId = ShardId(2);

@@ -6,9 +6,9 @@ use carillon_control::map::MergeStep;
 use carillon_core::merge::MergeId;
 use carillon_core::{NodeId, ReplicaId, ShardId};
 
-use crate::group::Group;
-use crate::invariants;
-use crate::world::World;
+use crate::controller::group::Group;
+use crate::controller::invariants;
+use crate::controller::world::World;
 
 /// The shard that absorbed another one, and the entry of its log that committed the merge.
 #[derive(Clone, Copy, Debug)]

@@ -13,8 +13,8 @@ use carillon_control::map::{
 use carillon_control::placement::Zone;
 use carillon_core::ids::{NodeId, ShardId, SlotRange, UserId};
 
-use crate::cases::{AT, cluster, create, healthy, make_unreachable, node, set};
-use crate::invariants::state::check_invariants;
+use crate::controller::cases::{AT, cluster, create, healthy, make_unreachable, node, set};
+use crate::controller::invariants::state::check_invariants;
 
 /// The maximum number of plans until a cluster has nothing to do.
 const PLANS_MAX: usize = 500;

@@ -9,8 +9,8 @@ use carillon_control::map::{
 };
 use carillon_core::{LogPosition, NodeId, Replica, ReplicaId, ShardId};
 
-use crate::cases::{AT, cluster, healthy, make_unreachable, set};
-use crate::invariants::state::check_invariants;
+use crate::controller::cases::{AT, cluster, healthy, make_unreachable, set};
+use crate::controller::invariants::state::check_invariants;
 
 const SHARD: ShardId = ShardId(1);
 /// The maximum number of plans until a move starts.

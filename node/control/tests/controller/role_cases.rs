@@ -10,8 +10,8 @@ use carillon_control::map::{
 use carillon_core::records::{FiltersRecord, RoleEpoch, SourcePosition};
 use carillon_core::{NodeId, ShardId, Slot, SlotRange, TimestampMs};
 
-use crate::cases::{AT, cluster, healthy, make_unreachable, set};
-use crate::placement_cases::rule;
+use crate::controller::cases::{AT, cluster, healthy, make_unreachable, set};
+use crate::controller::placement_cases::rule;
 
 const STAGING: StandbyStep = StandbyStep::Staging { merged: Vec::new() };
 const LOSSY: StandbyStep = StandbyStep::Promoting { is_lossless: false };

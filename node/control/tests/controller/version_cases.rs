@@ -6,7 +6,7 @@ use carillon_control::map::{
 };
 use carillon_core::NodeId;
 
-use crate::cases::{AT, cluster, healthy, make_unreachable};
+use crate::controller::cases::{AT, cluster, healthy, make_unreachable};
 
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
 

@@ -20,10 +20,10 @@ use carillon_control::placement::Zone;
 use carillon_core::merge::MergeId;
 use carillon_core::{NodeId, ReplicaId, ShardId, TimestampMs};
 
-use crate::group::{Group, ReplicaKey};
-use crate::invariants;
-use crate::merging::CommittedMerge;
-use crate::rng::Rng;
+use crate::controller::group::{Group, ReplicaKey};
+use crate::controller::invariants;
+use crate::controller::merging::CommittedMerge;
+use crate::controller::rng::Rng;
 
 pub const DOWN_AFTER_TICKS: u64 = 5;
 pub const REPLACEMENT_AFTER_TICKS: u64 = 20;

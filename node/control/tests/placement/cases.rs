@@ -10,10 +10,10 @@ use carillon_control::placement::{
 };
 use carillon_core::{NodeId, ShardId};
 
-use crate::cluster::{
+use crate::placement::cluster::{
     assignment, equal, first_placement, node, replica_counts, shard, solved, with_eligibility,
 };
-use crate::hard_constraints::check_hard;
+use crate::placement::hard_constraints::check_hard;
 
 #[test]
 fn rejects_invalid_placement_input() {

@@ -9,12 +9,12 @@ use carillon_control::placement::{
 use carillon_core::{NodeId, ShardId};
 use proptest::prelude::*;
 
-use crate::cluster::{
+use crate::placement::cluster::{
     assignment, difference, equal, first_placement, leader_counts, moved_leaders, moved_shards,
     node, replica_counts, shard, solved, with_eligibility,
 };
-use crate::hard_constraints::check_hard;
-use crate::properties::{any_assignment, any_node};
+use crate::placement::hard_constraints::check_hard;
+use crate::placement::properties::{any_assignment, any_node};
 
 prop_compose! {
     /// Generates a cluster of active nodes with different weights and shards with different sizes.

@@ -6,7 +6,7 @@ use carillon_control::placement::{Assignment, PlacementEligibility, Problem};
 use carillon_core::NodeId;
 use proptest::prelude::*;
 
-use crate::cluster::{
+use crate::placement::cluster::{
     difference, equal, first_placement, leader_counts, replica_counts, shard, solved,
     with_eligibility,
 };

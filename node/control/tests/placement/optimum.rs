@@ -10,8 +10,8 @@ use carillon_control::placement::{Assignment, Node, Problem, Shard};
 use carillon_core::NodeId;
 use proptest::prelude::*;
 
-use crate::cluster::{node, shard, solved};
-use crate::properties::any_assignment;
+use crate::placement::cluster::{node, shard, solved};
+use crate::placement::properties::any_assignment;
 
 /// The weights of bytes, load and number of replicas in the objective.
 const IMPORTANCE: [f64; 3] = [256.0, 16.0, 1.0];

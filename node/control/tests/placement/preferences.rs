@@ -4,8 +4,8 @@
 use carillon_control::placement::{Assignment, PlacementEligibility, Problem, Zone};
 use carillon_core::{NodeId, ShardId};
 
-use crate::cluster::{assignment, equal, first_placement, solved, with_eligibility};
-use crate::hard_constraints::check_hard;
+use crate::placement::cluster::{assignment, equal, first_placement, solved, with_eligibility};
+use crate::placement::hard_constraints::check_hard;
 
 const SHARD: ShardId = ShardId(1);
 

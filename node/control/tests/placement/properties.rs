@@ -8,8 +8,8 @@ use carillon_core::{NodeId, ShardId};
 use proptest::prelude::*;
 use proptest::sample::subsequence;
 
-use crate::cluster::solved;
-use crate::hard_constraints::check_hard;
+use crate::placement::cluster::solved;
+use crate::placement::hard_constraints::check_hard;
 
 const NODES: usize = 9;
 const SHARDS: usize = 12;

@@ -19,9 +19,9 @@ use carillon_core::ids::{Epoch, LogPosition, NodeId, ReplicaId, ShardId, Slot, T
 use carillon_core::merge::MergeId;
 use carillon_core::records::RoleEpoch;
 
-use crate::fixture::Forms;
-use crate::roles::source_checkpoint;
-use crate::state::{canary, filters, node, restored_from, rule, shard};
+use crate::stored_forms::fixture::Forms;
+use crate::stored_forms::roles::source_checkpoint;
+use crate::stored_forms::state::{canary, filters, node, restored_from, rule, shard};
 
 /// A position in the log of a shard.
 pub const POSITION: LogPosition = LogPosition {

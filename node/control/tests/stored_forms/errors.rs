@@ -7,7 +7,7 @@ use carillon_control::map::{
 use carillon_core::ids::{Epoch, NodeId, ReplicaId, ShardId, Slot, SlotRange};
 use carillon_core::merge::MergeId;
 
-use crate::fixture::Forms;
+use crate::stored_forms::fixture::Forms;
 
 const NODE: NodeId = NodeId(5);
 const SHARD: ShardId = ShardId(6);

@@ -7,7 +7,7 @@ use carillon_control::map::{
 use carillon_core::ids::{ShardId, Slot, SlotRange, TimestampMs};
 use carillon_core::records::{RoleEpoch, SourcePosition};
 
-use crate::fixture::Forms;
+use crate::stored_forms::fixture::Forms;
 
 pub fn source_checkpoint() -> SourceCheckpoint {
     let shard = SourcePosition {

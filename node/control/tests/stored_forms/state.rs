@@ -15,9 +15,9 @@ use carillon_core::ids::{
 use carillon_core::merge::MergeId;
 use carillon_core::records::{FiltersRecord, RoleEpoch};
 
-use crate::commands::POSITION;
-use crate::fixture::Forms;
-use crate::roles;
+use crate::stored_forms::commands::POSITION;
+use crate::stored_forms::fixture::Forms;
+use crate::stored_forms::roles;
 
 const NODE: NodeId = NodeId(5);
 const SHARD: ShardId = ShardId(6);

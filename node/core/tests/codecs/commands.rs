@@ -25,7 +25,7 @@ use carillon_core::{
 };
 use proptest::prelude::*;
 
-use crate::values::{
+use crate::codecs::values::{
     any_attributes, any_block, any_bytes, any_client_message_id, any_contact_status,
     any_conversation, any_device, any_draft, any_expiry, any_group_permission, any_history,
     any_joining, any_last_message, any_name, any_notifications, any_quiet_hours, any_rating,

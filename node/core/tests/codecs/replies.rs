@@ -9,7 +9,7 @@ use carillon_core::reply::{
 use carillon_core::{CommandError, MessageId, Reply, Seq, TimestampMs};
 use proptest::prelude::*;
 
-use crate::values::{
+use crate::codecs::values::{
     any_bytes, any_contact, any_contact_status, any_conversation, any_name, any_profile,
     any_row_state, any_rules, any_scheduled_record, any_support, any_text, any_user,
     any_user_record, any_user_settings, any_users,

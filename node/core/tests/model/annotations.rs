@@ -9,8 +9,8 @@ use carillon_core::{
     CommandError, ConversationId, Reply, Seq, SideEffect, TimestampMs, UserId, read,
 };
 
-use crate::driver::{Driver, user};
-use crate::oracle::Conversation;
+use crate::model::driver::{Driver, user};
+use crate::model::oracle::Conversation;
 
 fn reactions() -> [Reaction; 3] {
     ["👍", "<3", "🎉"].map(|text| Reaction::parse(text).expect("a valid reaction"))
@@ -173,7 +173,7 @@ impl Driver {
             }
             let expected = BTreeMap::from_iter(timeline.entry(seq).reactions.clone());
             assert_eq!(records, expected, "reactions to {seq} in {id}");
-            for reader in (0..crate::USERS).map(user) {
+            for reader in (0..crate::model::USERS).map(user) {
                 let own = read::own_reactions(&self.view, id, seq, &reader);
                 let has = expected.iter().filter(|(_, users)| users.contains(&reader));
                 let has: BTreeSet<_> = has.map(|(reaction, _)| reaction).collect();

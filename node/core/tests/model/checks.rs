@@ -8,8 +8,8 @@ use carillon_core::records::{InboxEntry, Record, ShardClock};
 use carillon_core::settings::Role;
 use carillon_core::{ApplyContext, BatchReader, InboxSeq, Seq, SlotRange, View as _, apply};
 
-use crate::driver::{Driver, SHARD, user};
-use crate::oracle::ExpectedEntry;
+use crate::model::driver::{Driver, SHARD, user};
+use crate::model::oracle::ExpectedEntry;
 
 impl Driver {
     /// Checks the state after a step.
@@ -20,7 +20,7 @@ impl Driver {
 
     /// Checks that inboxes, conversation lists and contact lists equal the model's.
     fn check_users(&mut self) {
-        for of in (0..crate::USERS).map(user) {
+        for of in (0..crate::model::USERS).map(user) {
             let inbox = self.chat.inbox(&of);
             let page = inbox_page(&self.view, &of, InboxSeq(0), usize::MAX);
             assert_eq!(page.head.0 as usize, inbox.entries.len());
@@ -65,7 +65,7 @@ impl Driver {
     pub fn check_end(&mut self, boundaries: &[usize]) {
         self.drain();
         self.check_step();
-        for of in (0..crate::USERS).map(user) {
+        for of in (0..crate::model::USERS).map(user) {
             self.check_final_list(&of);
         }
         self.check_final_readers();
@@ -137,7 +137,7 @@ impl Driver {
                 let is_muted = timeline.is_muted(&user, self.now);
                 assert_eq!(member.muted_at(self.now).is_some(), is_muted);
             }
-            for user in (0..crate::USERS).map(user) {
+            for user in (0..crate::model::USERS).map(user) {
                 let unread = self.chat.unread_messages(&user, id);
                 assert!(unread.iter().all(|(seq, _)| *seq > timeline.trimmed));
                 let membership = read::membership(&self.view, id, &user);
@@ -151,7 +151,7 @@ impl Driver {
     /// order, and no others.
     pub fn check_deliveries(&self) {
         for (id, timeline) in &self.chat.conversations {
-            for user in (0..crate::USERS).map(user) {
+            for user in (0..crate::model::USERS).map(user) {
                 let delivered = self.chat.delivered(&user, id);
                 assert_eq!(delivered, timeline.entries_for(&user), "{user} in {id}");
             }

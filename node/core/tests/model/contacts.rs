@@ -14,8 +14,8 @@ use carillon_core::{
     CommandError, ConversationId, InboxSeq, MessageId, Page, Reply, SideEffect, TimestampMs, UserId,
 };
 
-use crate::driver::Driver;
-use crate::oracle::{Conversation, ExpectedEntry};
+use crate::model::driver::Driver;
+use crate::model::oracle::{Conversation, ExpectedEntry};
 
 #[derive(Clone, Debug)]
 pub enum Relate {

@@ -15,8 +15,8 @@ use carillon_core::{
     CommandError, ConversationId, InboxSeq, Reply, Seq, SideEffect, TimestampMs, UserId,
 };
 
-use crate::driver::Driver;
-use crate::oracle::{Conversation, ExpectedEntry, Preferences};
+use crate::model::driver::Driver;
+use crate::model::oracle::{Conversation, ExpectedEntry, Preferences};
 
 /// A choice of notifications: a level, and its duration in milliseconds if it ends.
 pub type Choice = Option<(NotificationLevel, Option<i64>)>;
@@ -85,7 +85,7 @@ impl Driver {
         to: &ConversationId,
         change: ConversationStateChange,
         error: Option<CommandError>,
-        expected: impl FnOnce(&mut crate::oracle::Inbox),
+        expected: impl FnOnce(&mut crate::model::oracle::Inbox),
     ) {
         let effects = self.apply(UpdateConversationState {
             user: of.clone(),
@@ -343,7 +343,7 @@ impl Driver {
     /// Checks that users do not see exactly the messages that they have hidden, and that receipts
     /// equal the model's.
     pub fn check_hidden(&self, id: &ConversationId, timeline: &Conversation) {
-        for of in (0..crate::USERS).map(crate::driver::user) {
+        for of in (0..crate::model::USERS).map(crate::model::driver::user) {
             let mut hidden = HiddenMessages::of(&self.view, id, &of);
             for seq in (1..=timeline.end().0).map(Seq) {
                 assert_eq!(hidden.contains(seq), timeline.hides(&of, seq));

@@ -25,10 +25,10 @@ use carillon_core::{
 };
 
 pub use self::operations::{Op, SENDER};
-use crate::lists::DeviceList;
-use crate::offloading::ColdTier;
-use crate::oracle::{Chat, Conversation, DAY_MS, Entry, WEEK_MS, dedup_window_ms};
-use crate::pages::Readers;
+use crate::model::lists::DeviceList;
+use crate::model::offloading::ColdTier;
+use crate::model::oracle::{Chat, Conversation, DAY_MS, Entry, WEEK_MS, dedup_window_ms};
+use crate::model::pages::Readers;
 
 pub const SHARD: ShardId = ShardId(3);
 
@@ -386,7 +386,7 @@ impl Driver {
         let message = read::message(&self.view, to, seq).expect("the message is stored");
         let audience = read::LiveAudience::of(&self.view, to, seq, &message);
         let recipients = read::recipients(&self.view, to, seq);
-        for watcher in (0..crate::USERS).map(user) {
+        for watcher in (0..crate::model::USERS).map(user) {
             let is_live = audience
                 .as_ref()
                 .is_some_and(|audience| audience.includes(&self.view, &watcher));

@@ -7,7 +7,7 @@ use carillon_core::settings::{
 };
 use carillon_core::{CommandError, ConversationId, Effects, Reply, TimestampMs, UserId};
 
-use crate::driver::Driver;
+use crate::model::driver::Driver;
 
 impl Driver {
     /// Applies a change, and checks that the reply is `error` if there is one. `is_so` says that

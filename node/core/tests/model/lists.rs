@@ -8,9 +8,9 @@ use carillon_core::read::{
 };
 use carillon_core::{ConversationId, InboxSeq, Seq, UserId};
 
-use crate::conversation_state::as_preferences;
-use crate::driver::Driver;
-use crate::oracle::{ExpectedEntry, ListRow};
+use crate::model::conversation_state::as_preferences;
+use crate::model::driver::Driver;
+use crate::model::oracle::{ExpectedEntry, ListRow};
 
 /// The conversation list on a device.
 #[derive(Default)]

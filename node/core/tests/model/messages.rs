@@ -8,8 +8,8 @@ use carillon_core::reply::MessageChanged;
 use carillon_core::system_message::without_request_text;
 use carillon_core::{CommandError, ConversationId, Effects, Reply, Seq, UserId};
 
-use crate::driver::Driver;
-use crate::oracle::Conversation;
+use crate::model::driver::Driver;
+use crate::model::oracle::Conversation;
 
 /// The change window. Most steps of the clock are longer.
 const WINDOW_MS: i64 = 60_000;

@@ -8,7 +8,7 @@ use carillon_core::offloading::{
 use carillon_core::read::{self, OffloadCriteria, RehydratedRanges, TieredView};
 use carillon_core::{ConversationId, Reply, Seq, TimestampMs};
 
-use crate::driver::Driver;
+use crate::model::driver::Driver;
 
 /// The simulated cold tier.
 #[derive(Default)]

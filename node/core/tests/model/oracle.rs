@@ -19,7 +19,7 @@ use carillon_core::{
 
 pub use self::pages::{PageOptions, Shown, Start};
 pub use self::rows::ListRow;
-use crate::contacts::{ContactUpdates, Pair};
+use crate::model::contacts::{ContactUpdates, Pair};
 
 pub const DAY_MS: i64 = 24 * 3_600_000;
 pub const WEEK_MS: i64 = 7 * DAY_MS;

@@ -9,8 +9,8 @@ use carillon_core::read::{
 use carillon_core::records::{MemberRecord, MessageRecord};
 use carillon_core::{ConversationId, Seq, UserId};
 
-use crate::driver::{Driver, user};
-use crate::oracle::{PageOptions, Shown, Start};
+use crate::model::driver::{Driver, user};
+use crate::model::oracle::{PageOptions, Shown, Start};
 
 /// The messages of a conversation on a member's device.
 #[derive(Clone)]
@@ -53,7 +53,7 @@ impl Driver {
     }
 
     fn readers_of(&self, of: &ConversationId) -> Vec<UserId> {
-        let users = (0..crate::USERS).map(user);
+        let users = (0..crate::model::USERS).map(user);
         users.filter(|who| self.chat.reads(of, who)).collect()
     }
 

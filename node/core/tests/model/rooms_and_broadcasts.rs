@@ -19,8 +19,8 @@ use carillon_core::{
     Seq, TimestampMs, UserId,
 };
 
-use crate::driver::{Driver, user, words};
 use crate::due::due_timers;
+use crate::model::driver::{Driver, user, words};
 
 const DAY_MS: i64 = 24 * 3_600_000;
 /// The retention of broadcasts.
@@ -376,7 +376,7 @@ impl PublicDriver {
     /// Checks memberships and unread counts after a step.
     pub fn check(&self) {
         let view = &self.driver.view;
-        for who in (0..crate::USERS).map(user) {
+        for who in (0..crate::model::USERS).map(user) {
             for of in [0, 1, 2].map(place) {
                 let membership = read::membership(view, &of, &who);
                 let is_there = matches!(membership, Membership::Member(_));
@@ -428,7 +428,7 @@ impl PublicDriver {
     /// Checks the state after all deliveries. Conversation lists have the room for its members, and
     /// broadcasts for users who have read them. Users who have only read the room have no records.
     pub fn check_end(&self) {
-        for who in (0..crate::USERS).map(user) {
+        for who in (0..crate::model::USERS).map(user) {
             if !self.known.contains(&who) {
                 self.check_traces(&who);
             }

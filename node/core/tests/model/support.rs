@@ -7,7 +7,7 @@ use carillon_core::support::{Rating, SupportChange, SupportState};
 use carillon_core::text::Text;
 use carillon_core::{CommandError, ConversationId, Effects, Reply, Seq, SideEffect, UserId, read};
 
-use crate::driver::{Driver, Op, conversation, user};
+use crate::model::driver::{Driver, Op, conversation, user};
 
 /// The number of the team. [`CUSTOMERS`] are the numbers of its customers' conversations.
 pub const TEAM: u8 = 6;

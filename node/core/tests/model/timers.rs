@@ -9,9 +9,9 @@ use carillon_core::{
     CommandError, ConversationId, Effects, InboxSeq, Reply, Seq, TimestampMs, UserId, read,
 };
 
-use crate::driver::Driver;
 use crate::due::due_timers;
-use crate::oracle::DAY_MS;
+use crate::model::driver::Driver;
+use crate::model::oracle::DAY_MS;
 
 impl Driver {
     /// Runs timers until none is due.

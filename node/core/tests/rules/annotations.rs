@@ -6,7 +6,7 @@ use carillon_core::command::{AnnotateMessage, EraseMessage};
 use carillon_core::settings::SettingsChange;
 use carillon_core::*;
 
-use crate::chat::{Chat, changed, conversation, rejected, unchanged, user};
+use crate::rules::chat::{Chat, changed, conversation, rejected, unchanged, user};
 
 const DAY_MS: i64 = 24 * 3_600_000;
 /// A number of reactions that takes several timers to delete.

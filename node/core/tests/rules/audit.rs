@@ -7,8 +7,8 @@ use carillon_core::records::AuditRecord;
 use carillon_core::text::Text;
 use carillon_core::{Reply, SlotRange, TimestampMs};
 
-use crate::chat::{Chat, START};
 use crate::due::due_timers;
+use crate::rules::chat::{Chat, START};
 
 const RETENTION_S: u32 = 100;
 

@@ -6,7 +6,7 @@ use carillon_core::read::{self, Membership};
 use carillon_core::records::ConversationKind;
 use carillon_core::*;
 
-use crate::chat::{Chat, conversation, rejected, user, users};
+use crate::rules::chat::{Chat, conversation, rejected, user, users};
 
 const ALL: &str = "broadcast:everyone";
 

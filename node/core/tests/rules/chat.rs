@@ -24,7 +24,7 @@ use carillon_core::view::{ReadView, ScanCallback};
 use carillon_core::webhooks::WebhookPolicy;
 use carillon_core::*;
 
-use crate::counting::{Cost, CountingView};
+use crate::rules::counting::{Cost, CountingView};
 
 pub const START: TimestampMs = TimestampMs(MESSAGE_ID_EPOCH_MS + 1_000);
 

@@ -15,7 +15,7 @@ use carillon_core::settings::{JoinRule, SettingsChange};
 use carillon_core::users::AccountChange;
 use carillon_core::{CommandError, MessageId, Reply, SlotRange, TimestampMs, UserId, read};
 
-use crate::chat::{Chat, START, conversation, hello, rejected, user, users};
+use crate::rules::chat::{Chat, START, conversation, hello, rejected, user, users};
 
 const BOTH: &str = "direct:al,bo";
 const WEEK_MS: i64 = 7 * 24 * 60 * 60 * 1000;

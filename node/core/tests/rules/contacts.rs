@@ -11,7 +11,7 @@ use carillon_core::reply::{MessageChanged, RelationChanged};
 use carillon_core::text::Text;
 use carillon_core::{read, *};
 
-use crate::chat::{Chat, conversation, hello, rejected, user};
+use crate::rules::chat::{Chat, conversation, hello, rejected, user};
 
 const BOTH: &str = "direct:al,bo";
 

@@ -9,8 +9,8 @@ use carillon_core::webhooks::{
 };
 use carillon_core::*;
 
-use crate::chat::{Chat, conversation};
-use crate::webhooks::chat_with_webhooks;
+use crate::rules::chat::{Chat, conversation};
+use crate::rules::webhooks::chat_with_webhooks;
 
 const LIMIT: usize = 100;
 

@@ -5,7 +5,7 @@ use carillon_core::devices::{ConcurrentDevices, DEVICES_MAX, DeviceEvent};
 use carillon_core::text::Text;
 use carillon_core::{read, *};
 
-use crate::chat::{Chat, user};
+use crate::rules::chat::{Chat, user};
 
 fn device(id: &str) -> DeviceId {
     DeviceId::copied(id).expect("a valid id")

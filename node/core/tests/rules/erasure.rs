@@ -8,7 +8,7 @@ use carillon_core::support::{Rating, SupportChange};
 use carillon_core::text::Text;
 use carillon_core::*;
 
-use crate::chat::{Chat, conversation, user, users};
+use crate::rules::chat::{Chat, conversation, user, users};
 
 const CONVERSATIONS: [&str; 4] = [
     "desk",

@@ -6,8 +6,8 @@ use carillon_core::read::inbox_page;
 use carillon_core::webhooks::{TimelineId, WebhookPolicy, WebhookPosition};
 use carillon_core::*;
 
-use crate::chat::{Chat, user};
 use crate::due::due_timers;
+use crate::rules::chat::{Chat, user};
 
 const TTL_S: u32 = 3_600;
 const DIRECT: &str = "direct:al,bo";

@@ -14,8 +14,8 @@ use carillon_core::settings::GroupChange;
 use carillon_core::user_settings::NotificationLevel;
 use carillon_core::*;
 
-use crate::chat::{Chat, conversation, user, users};
-use crate::notifications::team;
+use crate::rules::chat::{Chat, conversation, user, users};
+use crate::rules::notifications::team;
 
 const BOTH: &str = "direct:al,bo";
 

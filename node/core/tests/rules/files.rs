@@ -22,8 +22,8 @@ use carillon_core::timers::{Expiry, ScheduleChange, ScheduledMessage, Timer};
 use carillon_core::users::{AccountChange, ProfileChange};
 use carillon_core::*;
 
-use crate::chat::{Chat, conversation, hello, rejected, user};
 use crate::due::due_timers;
+use crate::rules::chat::{Chat, conversation, hello, rejected, user};
 
 const PHOTO: MediaId = MediaId(1);
 const DIRECT: &str = "direct:al,bo";

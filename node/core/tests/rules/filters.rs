@@ -7,7 +7,7 @@ use carillon_core::records::FiltersRecord;
 use carillon_core::reply::ItemsAccepted;
 use carillon_core::reports::ReportSubject;
 
-use crate::chat::{Chat, user};
+use crate::rules::chat::{Chat, user};
 
 #[test]
 fn change_of_filters_never_overwrites_an_unread_one() {

@@ -9,7 +9,7 @@ use carillon_core::settings::{
 use carillon_core::text::Text;
 use carillon_core::*;
 
-use crate::chat::{Chat, conversation, rejected, user, users};
+use crate::rules::chat::{Chat, conversation, rejected, user, users};
 
 fn team() -> Chat {
     let mut chat = Chat::new();

@@ -11,7 +11,7 @@ use carillon_core::records::{EditRecord, Expires};
 use carillon_core::timers::Expiry;
 use carillon_core::*;
 
-use crate::chat::{Chat, START, changed, conversation, rejected, unchanged, user, users};
+use crate::rules::chat::{Chat, START, changed, conversation, rejected, unchanged, user, users};
 
 fn team() -> Chat {
     let mut chat = Chat::new();

@@ -9,7 +9,7 @@ use carillon_core::settings::{GroupChange, GroupPermission, JoinRule, SettingsCh
 use carillon_core::text::Text;
 use carillon_core::*;
 
-use crate::chat::{Chat, conversation, rejected, user, users};
+use crate::rules::chat::{Chat, conversation, rejected, user, users};
 
 impl Chat {
     fn join(&mut self, who: &str) -> Reply {

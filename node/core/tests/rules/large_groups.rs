@@ -7,7 +7,7 @@ use carillon_core::reply::GroupChanged;
 use carillon_core::settings::{GroupChange, LARGE_GROUP_THRESHOLD, Role, SettingsChange};
 use carillon_core::*;
 
-use crate::chat::{Chat, conversation, rejected, user, users};
+use crate::rules::chat::{Chat, conversation, rejected, user, users};
 
 /// Creates a group of four members with this threshold.
 fn team(large_group_threshold: u32) -> Chat {

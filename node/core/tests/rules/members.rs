@@ -7,7 +7,7 @@ use carillon_core::records::ConversationKind;
 use carillon_core::reply::GroupCreated;
 use carillon_core::*;
 
-use crate::chat::{ChangingView, Chat, conversation, rejected, user, users};
+use crate::rules::chat::{ChangingView, Chat, conversation, rejected, user, users};
 
 #[test]
 fn rejects_unknown_conversations_and_non_members() {

@@ -12,7 +12,7 @@ use carillon_core::records::{ConversationKind, InboxEntry, ShardClock};
 use carillon_core::reply::MessageSent;
 use carillon_core::*;
 
-use crate::chat::{START, conversation, hello, read_through, user, users};
+use crate::rules::chat::{START, conversation, hello, read_through, user, users};
 
 const LEFT: ShardId = ShardId(1);
 const RIGHT: ShardId = ShardId(2);

@@ -9,7 +9,7 @@ use carillon_core::records::EDITS_MAX;
 use carillon_core::settings::{GroupChange, HistoryVisibility, Role, SettingsChange};
 use carillon_core::*;
 
-use crate::chat::{Chat, changed, conversation, rejected, unchanged, user, users};
+use crate::rules::chat::{Chat, changed, conversation, rejected, unchanged, user, users};
 
 const WINDOW: Duration = Duration::from_secs(3_600);
 

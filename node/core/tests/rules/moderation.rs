@@ -11,7 +11,7 @@ use carillon_core::settings::{JoinRule, SettingsChange};
 use carillon_core::text::Text;
 use carillon_core::{Reply, Seq, SlotRange, read};
 
-use crate::chat::{Chat, conversation, user};
+use crate::rules::chat::{Chat, conversation, user};
 
 const NEWEST: Seq = Seq(u64::MAX);
 

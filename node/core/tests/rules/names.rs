@@ -16,8 +16,8 @@ use carillon_core::users::{AccountChange, ProfileChange};
 use carillon_core::{ConversationName, Reply, Seq, SlotRange, UserId};
 use proptest::prelude::*;
 
-use crate::chat::{Chat, conversation, user};
-use crate::counting::CountingView;
+use crate::rules::chat::{Chat, conversation, user};
+use crate::rules::counting::CountingView;
 
 fn rename(chat: &mut Chat, of: &str, name: &str) {
     let change = Box::new(ProfileChange {

@@ -7,7 +7,7 @@ use carillon_core::records::Expires;
 use carillon_core::timers::Expiry;
 use carillon_core::*;
 
-use crate::chat::{Chat, conversation, hello, rejected, user};
+use crate::rules::chat::{Chat, conversation, hello, rejected, user};
 
 const NOTES: &str = "direct:al,al";
 

@@ -13,8 +13,8 @@ use carillon_core::user_settings::{
 };
 use carillon_core::*;
 
-use crate::chat::{Chat, conversation, hello, user, users};
-use crate::webhooks::chat_with_webhooks;
+use crate::rules::chat::{Chat, conversation, hello, user, users};
+use crate::rules::webhooks::chat_with_webhooks;
 
 const ALL: Option<NotificationLevel> = Some(NotificationLevel::All);
 const MENTIONS: Option<NotificationLevel> = Some(NotificationLevel::Mentions);

@@ -16,10 +16,10 @@ use carillon_core::timers::{Expiry, Timer};
 use carillon_core::view::ReadView;
 use carillon_core::*;
 
-use crate::annotations::pin;
-use crate::chat::{Chat, changed, conversation, hello, rejected, user};
 use crate::due::due_timers;
-use crate::revisions::changes;
+use crate::rules::annotations::pin;
+use crate::rules::chat::{Chat, changed, conversation, hello, rejected, user};
+use crate::rules::revisions::changes;
 
 /// Slightly longer than the window in which a retried send is recognised.
 const WEEK_MS: i64 = 7 * 24 * 3_600_000 + 1;

@@ -3,7 +3,7 @@
 use carillon_core::read::{self, Direction, MessagesQuery, inbox_page, messages_page};
 use carillon_core::*;
 
-use crate::chat::{Chat, conversation, user};
+use crate::rules::chat::{Chat, conversation, user};
 
 #[test]
 fn message_pages_cover_the_timeline() {

@@ -6,8 +6,8 @@ use carillon_core::jobs::Priority;
 use carillon_core::records::ConversationKind;
 use carillon_core::{SLOTS, Seq, TimestampMs, read};
 
-use crate::chat::{Chat, conversation, read_through, user, users};
-use crate::notifications::team;
+use crate::rules::chat::{Chat, conversation, read_through, user, users};
+use crate::rules::notifications::team;
 
 #[test]
 fn users_without_push_targets_cost_no_read_and_no_write() {

@@ -10,9 +10,9 @@ use carillon_core::timers::Expiry;
 use carillon_core::user_settings::UserSettingsChange;
 use carillon_core::*;
 
-use crate::chat::{Chat, conversation, user};
-use crate::counting::CountingView;
-use crate::revisions::changes;
+use crate::rules::chat::{Chat, conversation, user};
+use crate::rules::counting::CountingView;
+use crate::rules::revisions::changes;
 
 const DIRECT: &str = "direct:al,bo";
 

@@ -20,8 +20,8 @@ use carillon_core::{
     CommandError, MessageId, Reply, RequestId, Seq, SlotRange, TimestampMs, keys, read,
 };
 
-use crate::chat::{Chat, conversation, rejected, user};
 use crate::due::due_timers;
+use crate::rules::chat::{Chat, conversation, rejected, user};
 
 const DIRECT: &str = "direct:bob,eve";
 

@@ -5,9 +5,9 @@ use carillon_core::read::{Membership, PageLimit, PageQuery, PageStart, VisibleTi
 use carillon_core::records::SEQ_BLOCK;
 use carillon_core::*;
 
-use crate::annotations::reaction;
-use crate::chat::{ChangingView, Chat, conversation, user};
-use crate::counting::CountingView;
+use crate::rules::annotations::reaction;
+use crate::rules::chat::{ChangingView, Chat, conversation, user};
+use crate::rules::counting::CountingView;
 
 const CHANGED: u64 = CHANGED_MESSAGES_MAX as u64;
 const LIMIT: PageLimit = PageLimit {

@@ -5,7 +5,7 @@ use carillon_core::delivery::{DeliveryInfo, Mentions};
 use carillon_core::records::InboxEntry;
 use carillon_core::*;
 
-use crate::chat::{Chat, conversation, user};
+use crate::rules::chat::{Chat, conversation, user};
 
 const TEAM: &str = "team";
 const KEPT: u64 = 100;

@@ -9,8 +9,8 @@ use carillon_core::settings::{GroupChange, GroupPermission, JoinRule, Role, Sett
 use carillon_core::text::Text;
 use carillon_core::*;
 
-use crate::chat::{Chat, conversation, rejected, user, users};
-use crate::consent::invite_as;
+use crate::rules::chat::{Chat, conversation, rejected, user, users};
+use crate::rules::consent::invite_as;
 
 const ROOM: &str = "stream";
 

@@ -6,8 +6,8 @@ use carillon_core::records::{Record, ShardClock};
 use carillon_core::reply::MessageSent;
 use carillon_core::*;
 
-use crate::chat::{Chat, START, conversation, hello, read_through, user, users};
-use crate::merges::halves;
+use crate::rules::chat::{Chat, START, conversation, hello, read_through, user, users};
+use crate::rules::merges::halves;
 
 /// The ids of a group and of a user in the first shard after a split, and in the second one.
 struct SplitIds {

@@ -13,8 +13,8 @@ use carillon_core::records::{Record as _, RoleEpoch, ShardClock, SourcePosition,
 use carillon_core::reply::RoleProgress;
 use carillon_core::*;
 
-use crate::chat::{Chat, START, hello};
-use crate::merges::halves;
+use crate::rules::chat::{Chat, START, hello};
+use crate::rules::merges::halves;
 
 /// Direct conversations in the first and in the second half of the slots.
 fn conversations() -> [String; 2] {

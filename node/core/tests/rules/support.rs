@@ -11,7 +11,7 @@ use carillon_core::support::{Rating, SupportChange, SupportState};
 use carillon_core::text::Text;
 use carillon_core::*;
 
-use crate::chat::{Chat, conversation, rejected, user, users};
+use crate::rules::chat::{Chat, conversation, rejected, user, users};
 
 const CY: &str = "support:desk,cy";
 

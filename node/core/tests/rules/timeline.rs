@@ -7,7 +7,7 @@ use carillon_core::reply::MessageSent;
 use carillon_core::settings::{GroupChange, SettingsChange};
 use carillon_core::*;
 
-use crate::chat::{Chat, START, conversation, hello, rejected, user};
+use crate::rules::chat::{Chat, START, conversation, hello, rejected, user};
 
 #[test]
 fn duplicate_sends_are_recognised_for_a_week_after_leaving() {

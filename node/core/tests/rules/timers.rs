@@ -11,8 +11,8 @@ use carillon_core::timers::{
 };
 use carillon_core::*;
 
-use crate::chat::{Chat, conversation, hello, rejected, user};
 use crate::due::{DueTimers, due_timers};
+use crate::rules::chat::{Chat, conversation, hello, rejected, user};
 
 const DAY_MS: i64 = 24 * 3_600_000;
 const DIRECT: &str = "direct:al,bo";

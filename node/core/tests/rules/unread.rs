@@ -3,7 +3,7 @@
 use carillon_core::command::Deliver;
 use carillon_core::*;
 
-use crate::chat::{Chat, conversation, read_through, user};
+use crate::rules::chat::{Chat, conversation, read_through, user};
 
 #[test]
 fn unread_count_is_exact_and_fast_in_a_long_inbox() {

@@ -5,7 +5,7 @@ use carillon_core::command::SpendBudget;
 use carillon_core::consent::BUDGET_PERIOD_MS;
 use carillon_core::{CommandError, Reply, TimestampMs};
 
-use crate::chat::{Chat, rejected, user};
+use crate::rules::chat::{Chat, rejected, user};
 
 const BUDGET_BYTES: u64 = 100;
 

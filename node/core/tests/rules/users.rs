@@ -13,8 +13,8 @@ use carillon_core::user_settings::{UserSettings, UserSettingsChange};
 use carillon_core::users::{Account, AccountChange, ProfileChange, ProfileField, Status};
 use carillon_core::{read, *};
 
-use crate::chat::{Chat, conversation, user};
 use crate::due::due_timers;
+use crate::rules::chat::{Chat, conversation, user};
 
 const PHONE: &str = "phone";
 

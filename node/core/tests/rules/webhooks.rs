@@ -8,7 +8,7 @@ use carillon_core::users::AccountChange;
 use carillon_core::webhooks::{TimelineId, WebhookPolicy, WebhookPosition};
 use carillon_core::*;
 
-use crate::chat::{Chat, conversation, user};
+use crate::rules::chat::{Chat, conversation, user};
 
 /// The maximum number of messages in a page. The tests use fewer.
 const LIMIT: usize = 100;

@@ -6,8 +6,8 @@ use carillon_core::ids::{NodeId, ShardId, Slot, TimestampMs};
 use carillon_core::records::AuditRecord;
 use carillon_core::timers::Timer;
 
-use crate::fixture::Forms;
-use crate::{id, text};
+use crate::stored_forms::fixture::Forms;
+use crate::stored_forms::{id, text};
 
 fn record() -> AuditRecord {
     AuditRecord {

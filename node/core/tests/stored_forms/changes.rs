@@ -20,8 +20,8 @@ use carillon_core::user_settings::{NotificationLevel, NotificationSetting};
 use carillon_core::users::{Account, AccountChange, ProfileField};
 use carillon_core::webhooks::{DeadLetterChange, TimelineId};
 
-use crate::fixture::Forms;
-use crate::{id, name, text};
+use crate::stored_forms::fixture::Forms;
+use crate::stored_forms::{id, name, text};
 
 /// The default rules. A form without rules means these.
 pub const RULES: GroupRules = GroupRules {
@@ -227,14 +227,14 @@ fn add_states(forms: &mut Forms) {
     forms.add_variants(&[
         TimelineId::Conversation(id("team")),
         TimelineId::Inbox(id("ann")),
-        TimelineId::Report(crate::reports::REPORT),
+        TimelineId::Report(crate::stored_forms::reports::REPORT),
     ]);
     forms.add_variants(&[
         Timer::Expire(id("team"), Seq(300)),
         Timer::Trim(id("team")),
-        Timer::DeleteReport(crate::reports::REPORT),
+        Timer::DeleteReport(crate::stored_forms::reports::REPORT),
         Timer::File(FileTimer::Delete(MediaId(300))),
-        crate::audit::timer(),
+        crate::stored_forms::audit::timer(),
         Timer::Send(id("ann"), id("m-1")),
         Timer::ExpireInbox(id("ann"), InboxSeq(300)),
         Timer::PurgeReactions(id("team"), Seq(300)),

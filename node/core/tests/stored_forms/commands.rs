@@ -23,22 +23,22 @@ use carillon_core::user_settings::{QuietHours, UserSettingsChange};
 use carillon_core::users::{AccountChange, ProfileChange, ProfileField, Status};
 use carillon_core::webhooks::{DeadLetterChange, EventId, TimelineId, WebhookPosition};
 
-use crate::changes::NOTIFICATIONS;
-use crate::fixture::Forms;
-use crate::records::location;
-use crate::{id, name, text};
+use crate::stored_forms::changes::NOTIFICATIONS;
+use crate::stored_forms::fixture::Forms;
+use crate::stored_forms::records::location;
+use crate::stored_forms::{id, name, text};
 
 pub fn add(forms: &mut Forms) {
     let commands = [
         message_commands(),
         group_commands(),
         user_commands(),
-        crate::reports::commands(),
-        crate::files::commands(),
-        crate::feeds::commands(),
+        crate::stored_forms::reports::commands(),
+        crate::stored_forms::files::commands(),
+        crate::stored_forms::feeds::commands(),
         shard_commands(),
-        crate::audit::commands(),
-        crate::push::commands(),
+        crate::stored_forms::audit::commands(),
+        crate::stored_forms::push::commands(),
     ];
     forms.add_variants(&commands.concat());
     let from = || "key".into();

@@ -10,8 +10,8 @@ use carillon_core::records::{
 };
 use carillon_core::user_settings::UserSettings;
 
-use crate::fixture::Forms;
-use crate::{id, text};
+use crate::stored_forms::fixture::Forms;
+use crate::stored_forms::{id, text};
 
 pub fn add(forms: &mut Forms) {
     forms.add_variants(&[Who::Everyone, Who::Contacts, Who::Nobody]);

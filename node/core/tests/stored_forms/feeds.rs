@@ -6,8 +6,8 @@ use carillon_core::ids::MessageId;
 use carillon_core::records::{FollowCounts, FollowRecord, FollowState};
 use carillon_core::settings::JoinRule;
 
-use crate::fixture::Forms;
-use crate::id;
+use crate::stored_forms::fixture::Forms;
+use crate::stored_forms::id;
 
 const RECORD: FollowRecord = FollowRecord {
     state: FollowState::Following,

@@ -5,8 +5,8 @@ use carillon_core::files::{FileChange, FileInfo, FileTimer, Holder, MediaId, Ref
 use carillon_core::ids::{MessageId, TimestampMs};
 use carillon_core::records::{FileRecord, FileState, ReferenceRecord};
 
-use crate::fixture::Forms;
-use crate::{id, text};
+use crate::stored_forms::fixture::Forms;
+use crate::stored_forms::{id, text};
 
 const FILE: MediaId = MediaId(7);
 const CHECK: MessageId = MessageId(300);

@@ -14,7 +14,7 @@ const HEAD: &str = "\
 # The binary forms of the values that nodes store and send to each other, in hexadecimal.
 #
 # Until 0.3.0 is released, the forms may change freely. After a change, write this file again:
-#   CARILLON_WRITE_FORMS=1 cargo test --workspace --test stored_forms
+#   CARILLON_WRITE_FORMS=1 make test TESTS=binary_form
 # After the release, no line may change. A changed value needs a new variant with a new tag, which
 # nodes write only in a new cluster version: see node/core/src/version.rs.
 

@@ -14,8 +14,8 @@ use carillon_core::records::{
 use carillon_core::timers::Timer;
 use carillon_core::user_settings::NotificationLevel;
 
-use crate::fixture::Forms;
-use crate::{id, text};
+use crate::stored_forms::fixture::Forms;
+use crate::stored_forms::{id, text};
 
 const DUE: Due = Due {
     priority: Priority::Group,

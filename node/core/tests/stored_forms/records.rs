@@ -13,9 +13,9 @@ use carillon_core::support::SupportState;
 use carillon_core::user_settings::{QuietHours, UserSettings};
 use carillon_core::users::{Account, ProfileField, Status};
 
-use crate::changes::{NOTIFICATIONS, RULES, rating, scheduled};
-use crate::fixture::{Forms, Value};
-use crate::{id, name, text};
+use crate::stored_forms::changes::{NOTIFICATIONS, RULES, rating, scheduled};
+use crate::stored_forms::fixture::{Forms, Value};
+use crate::stored_forms::{id, name, text};
 
 pub fn location() -> SegmentLocation {
     SegmentLocation {

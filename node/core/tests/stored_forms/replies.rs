@@ -14,10 +14,10 @@ use carillon_core::reply::{
 };
 use carillon_core::user_settings::UserSettings;
 
-use crate::changes::RULES;
-use crate::fixture::Forms;
-use crate::records::{draft, profile, scheduled_record, support_record};
-use crate::{id, name, text};
+use crate::stored_forms::changes::RULES;
+use crate::stored_forms::fixture::Forms;
+use crate::stored_forms::records::{draft, profile, scheduled_record, support_record};
+use crate::stored_forms::{id, name, text};
 
 pub fn add(forms: &mut Forms) {
     forms.add_variants(&replies());
@@ -94,7 +94,7 @@ fn replies() -> Vec<Reply> {
             blocked: Default::default(),
         }),
         Reply::UserSettings(UserSettings::default()),
-        Reply::Resolution(Box::new(crate::reports::resolution())),
+        Reply::Resolution(Box::new(crate::stored_forms::reports::resolution())),
         Reply::Done,
         Reply::Rejected(CommandError::NotAMember),
         Reply::Meta("hi".into()),
@@ -108,7 +108,7 @@ fn replies() -> Vec<Reply> {
         }),
         Reply::TokenClaimed(TokenClaimed {
             is_claimed: true,
-            earlier: vec![crate::push::owner()],
+            earlier: vec![crate::stored_forms::push::owner()],
         }),
         Reply::ItemsAccepted(ItemsAccepted {
             accepted: vec![true, false],

@@ -13,8 +13,8 @@ use carillon_core::reports::{
     Statement,
 };
 
-use crate::fixture::Forms;
-use crate::{id, text};
+use crate::stored_forms::fixture::Forms;
+use crate::stored_forms::{id, text};
 
 pub const REPORT: ReportId = ReportId {
     number: MessageId(300),

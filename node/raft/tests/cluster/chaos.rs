@@ -10,7 +10,7 @@ use carillon_raft::{ProposalOutcome, Retention};
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-use crate::harness::{Cluster, fast, until};
+use crate::cluster::harness::{Cluster, fast, until};
 
 /// Each round ends with the repair of all faults.
 const ROUNDS: u64 = 6;

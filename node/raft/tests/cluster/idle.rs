@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use carillon_raft::GroupOptions;
 
-use crate::harness::{Cluster, PATIENCE, fast};
-use crate::{payload, payloads};
+use crate::cluster::harness::{Cluster, PATIENCE, fast};
+use crate::cluster::{payload, payloads};
 
 /// Three replicas with ticks wake their thread 15 times in each heartbeat interval.
 const WAKE_UPS_PER_HEARTBEAT_MAX: u128 = 7;

@@ -3,8 +3,8 @@
 use carillon_core::ids::{LogPosition, NodeId, ReplicaId};
 use carillon_raft::{MembershipChange, MembershipError, ProposalOutcome, RaftReplica, Retention};
 
-use crate::harness::{Cluster, fast, until};
-use crate::{config, payload, payloads};
+use crate::cluster::harness::{Cluster, fast, until};
+use crate::cluster::{config, payload, payloads};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn learner_replaces_voter() {

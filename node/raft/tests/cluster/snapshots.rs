@@ -4,8 +4,8 @@ use carillon_raft::{
     AppliedRecord, GroupError, MembershipChange, ProposalOutcome, RaftReplica, ReadError, Retention,
 };
 
-use crate::harness::{Cluster, State, fast, propose, until};
-use crate::{config, payload, payloads};
+use crate::cluster::harness::{Cluster, State, fast, propose, until};
+use crate::cluster::{config, payload, payloads};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn follower_that_needs_purged_entries_gets_snapshot() {

@@ -6,8 +6,8 @@ use carillon_control::controller::{drain_status, drain_violations, plan};
 use carillon_control::map::{DrainPurpose, NodeState, ShardDescriptor};
 use carillon_core::NodeId;
 
-use crate::group::ReplicaKey;
-use crate::world::World;
+use crate::controller::group::ReplicaKey;
+use crate::controller::world::World;
 
 /// The maximum number of ticks until the cluster has converged.
 const TICKS_MAX: u64 = 3_000;

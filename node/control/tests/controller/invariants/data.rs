@@ -3,8 +3,8 @@
 
 use carillon_core::ShardId;
 
-use crate::group::ReplicaKey;
-use crate::world::World;
+use crate::controller::group::ReplicaKey;
+use crate::controller::world::World;
 
 pub fn may_delete(world: &World, shard: ShardId, replica: &ReplicaKey) {
     let Some(group) = world.groups.get(&shard) else {

@@ -3,7 +3,7 @@
 use carillon_control::map::MoveReason;
 use carillon_core::ShardId;
 
-use crate::world::{Host, World};
+use crate::controller::world::{Host, World};
 
 pub fn may_arrive(world: &World, host: &Host, shard_id: ShardId) {
     let running = world.state.moves.get(&shard_id);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use carillon_core::ReplicaId;
 
-use crate::world::World;
+use crate::controller::world::World;
 
 #[derive(Default)]
 pub struct Ids {

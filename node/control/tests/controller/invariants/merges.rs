@@ -4,8 +4,8 @@
 use carillon_core::ShardId;
 use carillon_core::merge::MergeId;
 
-use crate::group::ReplicaKey;
-use crate::world::World;
+use crate::controller::group::ReplicaKey;
+use crate::controller::world::World;
 
 /// Checks that the node of a replica that commits the merge has persisted the absorbed shard.
 pub fn may_commit(world: &World, member: &ReplicaKey, goes: ShardId, merge_id: MergeId) {

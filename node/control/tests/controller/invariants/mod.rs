@@ -9,7 +9,7 @@ pub mod quorum;
 pub mod replication;
 pub mod state;
 
-use crate::world::World;
+use crate::controller::world::World;
 
 pub fn check(world: &World) {
     state::check_invariants(&world.state);

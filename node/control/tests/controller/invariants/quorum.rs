@@ -3,7 +3,7 @@
 
 use carillon_control::map::META_SHARD;
 
-use crate::world::World;
+use crate::controller::world::World;
 
 pub fn check(world: &World) {
     for (shard, group) in &world.groups {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::world::World;
+use crate::controller::world::World;
 
 pub fn check(world: &World) {
     let wanted = world.state.replicas_reached as usize;

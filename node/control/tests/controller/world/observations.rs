@@ -10,8 +10,8 @@ use carillon_control::map::SupportedVersions;
 use carillon_core::{NodeId, Replica, SLOTS, ShardId};
 
 use super::{ALL_BYTES, Host, REPLACEMENT_AFTER_TICKS, World};
-use crate::group::{Group, ReplicaKey};
-use crate::rng::Rng;
+use crate::controller::group::{Group, ReplicaKey};
+use crate::controller::rng::Rng;
 
 /// The number of ticks for which a shard's load stays about the same.
 const LOAD_CHANGE_TICKS: u64 = 2_000;

@@ -5,7 +5,7 @@ use carillon_control::map::META_SHARD;
 use carillon_core::{NodeId, ReplicaId, ShardId};
 
 use super::{World, meta_member};
-use crate::group::{Group, ReplicaKey};
+use crate::controller::group::{Group, ReplicaKey};
 
 /// The maximum delay of a step, in ticks.
 const DELAY_TICKS_MAX: u64 = 30;

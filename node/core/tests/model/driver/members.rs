@@ -8,7 +8,7 @@ use carillon_core::{
 };
 
 use super::Driver;
-use crate::support;
+use crate::model::support;
 
 impl Driver {
     pub(super) fn create(

@@ -4,9 +4,9 @@ use carillon_core::settings::{GroupPermission, Role};
 use carillon_core::{ConversationId, InboxSeq, Seq, UserId, View as _};
 
 use super::{Driver, conversation, user, users, words};
-use crate::contacts::Relate;
-use crate::conversation_state::{Choice, PreferenceChange};
-use crate::oracle::WEEK_MS;
+use crate::model::contacts::Relate;
+use crate::model::conversation_state::{Choice, PreferenceChange};
+use crate::model::oracle::WEEK_MS;
 
 /// From this number on, the seq of an operation counts back from the end of the timeline.
 const FROM_END: u8 = 8;

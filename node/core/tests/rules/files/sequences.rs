@@ -13,7 +13,7 @@ use carillon_core::{Reply, Seq, SlotRange, TimestampMs, View as _, read};
 use proptest::prelude::*;
 
 use super::{DELAY_MS, DIRECT, NOTES, PHOTO, in_conversation, uploaded};
-use crate::chat::Chat;
+use crate::rules::chat::Chat;
 
 const FILES: [MediaId; 2] = [PHOTO, MediaId(2)];
 const CONVERSATIONS: [&str; 2] = [DIRECT, NOTES];

@@ -9,7 +9,6 @@ mod contacts;
 mod counting;
 mod dead_letters;
 mod devices;
-mod due;
 mod erasure;
 mod expiry;
 mod explanations;

@@ -12,8 +12,6 @@ mod consent;
 mod contacts;
 mod conversation_state;
 mod driver;
-#[path = "../rules/due.rs"]
-mod due;
 mod feeds;
 mod group_rules;
 mod groups;

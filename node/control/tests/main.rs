@@ -1,0 +1,8 @@
+//! The tests of this crate. They are one program, so that they share their generic code and one link step.
+
+mod codecs;
+mod controller;
+mod placement;
+mod stored_forms;
+mod streams;
+mod versions;
