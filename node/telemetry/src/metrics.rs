@@ -110,7 +110,7 @@ impl ScrubMetrics {
 metrics! {
     /// Counters of rejected, idle and failed connections, by port.
     pub struct ConnectionMetrics {
-        refused: Family<Counter> = ("connections_refused",
+        connections_refused: Family<Counter> = ("connections_refused",
             "Connections closed at once because the connection limit was reached", ["port"]);
         evicted: Family<Counter> = ("connections_evicted",
             "Anonymous and idle connections closed in favor of new ones", ["port"]);
@@ -127,7 +127,7 @@ metrics! {
 /// The connection counters of one port.
 #[derive(Clone)]
 pub struct PortMetrics {
-    refused: Counter,
+    connections_refused: Counter,
     evicted: Counter,
     idle_closed: Counter,
     paused: Counter,
@@ -138,7 +138,7 @@ impl ConnectionMetrics {
     /// Returns the counters of one port.
     pub fn of(&self, port: &'static str) -> PortMetrics {
         PortMetrics {
-            refused: self.refused.with([port]),
+            connections_refused: self.connections_refused.with([port]),
             evicted: self.evicted.with([port]),
             idle_closed: self.idle_closed.with([port]),
             paused: self.paused.with([port]),
@@ -150,7 +150,7 @@ impl ConnectionMetrics {
 impl PortMetrics {
     /// Counts a refused connection. Returns the new total.
     pub fn connection_refused(&self) -> u64 {
-        self.refused.inc() + 1
+        self.connections_refused.inc() + 1
     }
 
     /// Counts an evicted connection. Returns the new total.
