@@ -140,7 +140,10 @@ impl PeerService {
             }
             _ => {
                 if !matches!(method, "Status" | "Join") {
-                    self.caller(&request)?;
+                    let from = self.caller(&request)?;
+                    if method == "Restart" {
+                        tracing::info!(peer = from.0, "restart requested");
+                    }
                 }
                 let message = read_message(request.into_inner()).await?;
                 carillon_proto::peer_methods!(handlers)
@@ -408,7 +411,7 @@ impl PeerService {
     async fn restart(&self, request: RestartRequest) -> Result<RestartResponse, Status> {
         let RestartRequest { boot_id } = request;
         let accepted = self.node.request_restart(boot_id);
-        tracing::info!(accepted, "restart requested");
+        tracing::info!(accepted, "answering restart request");
         Ok(RestartResponse {})
     }
 

@@ -30,10 +30,6 @@ pub mod requests;
 mod twin;
 
 // The modules mirror the packages, because the generated code contains references between them.
-#[expect(
-    clippy::allow_attributes,
-    reason = "the generated code contains such attributes"
-)]
 mod carillon {
     pub mod v1 {
         tonic::include_proto!("carillon.v1");

@@ -180,8 +180,9 @@ impl Client {
     /// The future is boxed, or each crate that awaits it would compile the transport.
     fn call(&self, method: &'static str, request: Vec<u8>) -> BoxFuture<'_, Result<Bytes, Status>> {
         Box::pin(async move {
-            let mut grpc =
-                Grpc::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
+            let mut grpc = Grpc::new(self.channel.clone())
+                .max_encoding_message_size(MESSAGE_BYTES_MAX)
+                .max_decoding_message_size(MESSAGE_BYTES_MAX);
             let ready = grpc.ready().await;
             ready.map_err(|error| {
                 Status::unknown(format!("the connection is not ready: {error}"))

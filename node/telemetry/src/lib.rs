@@ -2,7 +2,7 @@
 //!
 //! - [`metrics`]: the metrics of replication, storage and ports
 //! - [`history`]: their recent values, for the console
-//! - [`trace`]: traces
+//! - [`trace`]: the traces of sends
 //! - [`failing`]: background work that keeps failing
 
 pub mod failing;
