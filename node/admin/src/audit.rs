@@ -47,7 +47,7 @@ impl AdminService {
         let slots = target
             .as_ref()
             .map_or(SlotRange::ALL, |target| target.slot().into());
-        let parts = self.jobs.router.ask_range(slots, deadline, ask).await?;
+        let parts = self.context.router.ask_range(slots, deadline, ask).await?;
         let (records, through) = merge(parts, page.limit);
         Ok(ListAuditRecordsResponse {
             records,

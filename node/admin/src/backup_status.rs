@@ -63,7 +63,7 @@ impl AdminService {
         {
             return checked.status.clone();
         }
-        let archive = self.jobs.archive.store();
+        let archive = self.context.archive.store();
         let mut status = GetBackupStatusResponse {
             log_archive_configured: archive.is_some(),
             checked_at_ms: now().0,
@@ -83,7 +83,7 @@ impl AdminService {
                     tracing::warn!(error, "cannot read the store of backups");
                     status.errors.push(format!(
                         "cannot read the store of the {what}; the log of node {} has the cause",
-                        self.jobs.cluster.me().0
+                        self.context.cluster.me().0
                     ));
                 }
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use carillon_api::error::{Failure, Reason};
 use carillon_backup::{
-    BackupContext, BackupCreation, BackupInfo, BackupRequest, BackupStore, DeletionResult, Outcome,
+    BackupCreation, BackupInfo, BackupRequest, BackupStore, DeletionResult, NodeContext, Outcome,
     Verification, make, repair,
 };
 use carillon_clock as clock;
@@ -98,7 +98,7 @@ impl AdminService {
     /// The cluster that a request names, or else this cluster.
     fn cluster_of(&self, cluster_id: String) -> Result<String, Status> {
         if cluster_id.is_empty() {
-            return Ok(self.jobs.cluster.meta().cluster_id.clone());
+            return Ok(self.context.cluster.meta().cluster_id.clone());
         }
         check_name(&cluster_id)?;
         Ok(cluster_id)
@@ -116,10 +116,10 @@ impl AdminService {
             request.name
         };
         check_name(&name)?;
-        check_cluster_exists(&self.jobs.cluster.meta())?;
+        check_cluster_exists(&self.context.cluster.meta())?;
         // The shards of a standby reach a checkpoint one after the other.
-        if self.jobs.cluster.meta().is_standby() {
-            check_primary(&self.jobs.cluster.meta())?;
+        if self.context.cluster.meta().is_standby() {
+            check_primary(&self.context.cluster.meta())?;
         }
         let cluster = self.cluster_of(String::new())?;
         let known = backup_store.is_name_used(&cluster, &name).await;
@@ -139,7 +139,7 @@ impl AdminService {
         };
         let (answers, receiver) = mpsc::channel(ANSWERS_AHEAD);
         task::spawn(created(
-            self.jobs.clone(),
+            self.context.clone(),
             self.node.clone(),
             backup_store,
             cluster,
@@ -229,7 +229,7 @@ impl AdminService {
         let cluster = self.cluster_of(String::new())?;
         let cold = self.cold_tier()?.clone();
         let deadline = Instant::now() + COUNT_LIMIT;
-        let needed = referred_to(&self.jobs.router, deadline).await?;
+        let needed = referred_to(&self.context.router, deadline).await?;
         let (answers, receiver) = mpsc::channel(ANSWERS_AHEAD);
         task::spawn(async move {
             let mut now = RepairSegmentsResponse {
@@ -281,7 +281,7 @@ impl AdminService {
 
 /// Creates a backup, and cancels it if the client disconnects.
 async fn created(
-    jobs: BackupContext,
+    context: NodeContext,
     node: Arc<dyn NodeControl>,
     backup_store: BackupStore,
     cluster: String,
@@ -298,7 +298,7 @@ async fn created(
         done: None,
     };
     let mut last = BackupCreation::default();
-    let mut progress = Box::pin(make(&jobs, &request, &report));
+    let mut progress = Box::pin(make(&context, &request, &report));
     let result = loop {
         tokio::select! {
             result = &mut progress => break Some(result),

@@ -89,17 +89,17 @@ impl AdminService {
         &self,
         request: EraseUserRequest,
     ) -> Result<Answers<EraseUserResponse>, Status> {
-        check_cluster_exists(&self.jobs.cluster.meta())?;
-        let is_standby = self.jobs.cluster.meta().is_standby();
+        check_cluster_exists(&self.context.cluster.meta())?;
+        let is_standby = self.context.cluster.meta().is_standby();
         if !is_standby {
-            check_primary(&self.jobs.cluster.meta())?;
+            check_primary(&self.context.cluster.meta())?;
         }
         let follows_source = is_standby && !request.dry_run;
         let erasure = Erasure {
             gateway: self.gateway.clone(),
-            router: self.jobs.router.clone(),
-            cluster: self.jobs.cluster.clone(),
-            calls: self.jobs.calls.clone(),
+            router: self.context.router.clone(),
+            cluster: self.context.cluster.clone(),
+            calls: self.context.calls.clone(),
             user: UserId::parse(request.user_id).map_err(Failure::from)?,
             is_dry: request.dry_run || is_standby,
             skips_compaction: request.skip_compaction,

@@ -29,9 +29,9 @@ impl AdminService {
         request: GetMetricHistoryRequest,
     ) -> Result<GetMetricHistoryResponse, Status> {
         let (since_ms, wanted) = (request.since_ms, NodeId(request.node_id));
-        let (me, is_all) = (self.jobs.cluster.me(), request.node_id == 0);
+        let (me, is_all) = (self.context.cluster.me(), request.node_id == 0);
         let through_ms = now().0 - SAMPLED_WITHIN_MS;
-        let mut others = self.jobs.calls.others();
+        let mut others = self.context.calls.others();
         others.retain(|node| is_all || *node == wanted);
         let mut samples = if is_all || wanted == me {
             self.node.metric_samples(since_ms)
@@ -40,7 +40,7 @@ impl AdminService {
         } else {
             Vec::new()
         };
-        let answers = self.jobs.calls.ask(others, move |client| async move {
+        let answers = self.context.calls.ask(others, move |client| async move {
             let request = GetMetricSamplesRequest { since_ms };
             client.get_metric_samples(request).await
         });
@@ -69,12 +69,12 @@ impl AdminService {
         if request.shard_id != 0 {
             self.descriptor(ShardId(request.shard_id)).await?;
         }
-        let others = self.jobs.calls.others();
-        let answers = self.jobs.calls.ask(others, move |client| async move {
+        let others = self.context.calls.others();
+        let answers = self.context.calls.ask(others, move |client| async move {
             client.get_load(request).await
         });
         let mut answers = answers.await;
-        answers.insert(self.jobs.cluster.me(), Some(self.node.load(request)));
+        answers.insert(self.context.cluster.me(), Some(self.node.load(request)));
 
         let (mut minutes, mut parts) = (LoadMinutes::default(), Vec::new());
         let mut unreachable_node_ids = Vec::new();
@@ -91,7 +91,7 @@ impl AdminService {
                 }
             }
         }
-        let (meta, mut shards) = (self.jobs.cluster.meta(), combine(parts));
+        let (meta, mut shards) = (self.context.cluster.meta(), combine(parts));
         for shard in &mut shards {
             let known = meta.map.shard(ShardId(shard.shard_id));
             shard.split_cannot_help = known.is_some_and(|of| is_one_conversation(shard, of.slots));

@@ -32,7 +32,7 @@ use carillon_api::error::{Failure, Reason};
 use carillon_api::handlers;
 use carillon_api::rpc::Running;
 use carillon_auth::caller::Caller;
-use carillon_backup::BackupContext;
+use carillon_backup::NodeContext;
 use carillon_clock::now;
 use carillon_config::{Mode, newest_version};
 use carillon_control::map::{
@@ -80,8 +80,8 @@ const META_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What the admin service works with.
 pub struct AdminContext {
-    /// The context of the node's background jobs, with its replicas and the calls to other nodes.
-    pub jobs: BackupContext,
+    /// The node's replicas, its router, and the calls to other nodes.
+    pub context: NodeContext,
     /// The gateway, which has the users' accounts and files.
     pub gateway: Arc<Gateway>,
     /// This node as a whole, for its status.
@@ -98,7 +98,7 @@ pub struct AdminService {
     caller: Caller,
     /// The name in the event log. An invalid one fails only the calls that write an event.
     actor: Result<Actor, Failure>,
-    jobs: BackupContext,
+    context: NodeContext,
     gateway: Arc<Gateway>,
     node: Arc<dyn NodeControl>,
     mode: Mode,
@@ -127,7 +127,7 @@ impl AdminService {
     /// Creates the admin service of a node.
     pub fn new(context: AdminContext) -> Self {
         let AdminContext {
-            jobs,
+            context,
             gateway,
             node,
             mode,
@@ -135,7 +135,7 @@ impl AdminService {
         Self {
             caller: Caller::Local,
             actor: Ok(Actor::unknown()),
-            jobs,
+            context,
             gateway,
             node,
             mode,
@@ -154,7 +154,7 @@ impl AdminService {
     }
 
     fn client(&self, node: NodeId) -> Result<Client, Status> {
-        let client = self.jobs.calls.client(node);
+        let client = self.context.calls.client(node);
         client.map_err(|error| match error {
             CallError::NoSuchNode(node) => no_such_node(&error, node),
             CallError::Superseded(node) | CallError::Address { node, .. } => status_with_reason(
@@ -166,7 +166,7 @@ impl AdminService {
     }
 
     async fn descriptor(&self, shard: ShardId) -> Result<ShardDescriptor, Status> {
-        let meta = match self.jobs.cluster.meta() {
+        let meta = match self.context.cluster.meta() {
             known if known.map.shard(shard).is_some() => known,
             // The shard may have been created a moment ago.
             _ => self.current().await,
@@ -198,11 +198,11 @@ impl AdminService {
         command: impl TypedMetaCommand<Reply = MetaStateUpdated>,
     ) -> Result<bool, Status> {
         let deadline = tokio::time::Instant::now() + META_TIMEOUT;
-        let reply = self.jobs.router.meta(command, deadline).await;
+        let reply = self.context.router.meta(command, deadline).await;
         let reply = reply.map_err(meta_error_to_status)?;
         let MetaStateUpdated { changed, epoch } =
             reply.map_err(|error| command_error_to_status(&error))?;
-        let mut known = self.jobs.cluster.watch_meta();
+        let mut known = self.context.cluster.watch_meta();
         let applied = known.wait_for(|meta| meta.map.epoch >= epoch);
         // The command is committed, even if this node applies it later.
         let _ = tokio::time::timeout_at(deadline, applied).await;
@@ -212,7 +212,7 @@ impl AdminService {
     /// Asks the meta group's leader for the state of a node's drain.
     async fn get_drain(&self, request: GetDrainRequest) -> Result<GetDrainResponse, Status> {
         let node = NodeId(request.node_id);
-        if self.jobs.cluster.meta().node_state(node).is_none() {
+        if self.context.cluster.meta().node_state(node).is_none() {
             return Err(no_such_node(&CallError::NoSuchNode(node), node));
         }
         let leader = self.leader(META_SHARD).await?;
@@ -221,7 +221,7 @@ impl AdminService {
     }
 
     async fn leader(&self, shard: ShardId) -> Result<NodeId, Status> {
-        if let Some(route) = self.jobs.cluster.leader(shard) {
+        if let Some(route) = self.context.cluster.leader(shard) {
             return Ok(route.node);
         }
         let has_leader = |status: &StatusResponse| {
@@ -282,7 +282,7 @@ impl AdminService {
         let changed = self.meta_as_caller(FinalizeUpgrade { to, at }).await?;
         Ok(FinalizeUpgradeResponse {
             changed,
-            cluster_version: self.jobs.cluster.meta().cluster_version.0,
+            cluster_version: self.context.cluster.meta().cluster_version.0,
         })
     }
 
@@ -303,7 +303,7 @@ impl AdminService {
 
     async fn demote(&self, _: DemoteRequest) -> Result<DemoteResponse, Status> {
         // The meta group rejects a standby with its own text.
-        if !self.jobs.archive.is_on() && !self.jobs.cluster.meta().is_standby() {
+        if !self.context.archive.is_on() && !self.context.cluster.meta().is_standby() {
             let text = "the cluster has no log archive, so no standby could take over; \
                         configure [log_archive] on all nodes";
             return Err(Failure::new(Reason::PreconditionFailed, text).into_status());
@@ -327,7 +327,7 @@ impl AdminService {
         };
         let changed = self.meta_as_caller(cancel(false)).await?;
         let mut claim_ignored = changed && standby_deleted;
-        if force && !roles::gets_claim(&self.jobs.cluster).await {
+        if force && !roles::gets_claim(&self.context.cluster).await {
             // The meta group rejects this if it knows of a standby's claim.
             claim_ignored |= self.meta_as_caller(cancel(true)).await?;
         }
@@ -362,7 +362,7 @@ impl AdminService {
         Ok(CreateConsoleLinkResponse {
             url,
             token,
-            node_id: self.jobs.cluster.me().0,
+            node_id: self.context.cluster.me().0,
             expires_at_ms: carillon_clock::after(LINK_TTL).0,
         })
     }

@@ -51,13 +51,13 @@ pub(super) enum Round {
 impl AdminService {
     /// The status of each node.
     pub(super) async fn all_statuses(&self, round: Round) -> Statuses {
-        let calls = &self.jobs.calls;
+        let calls = &self.context.calls;
         let mut statuses = match (round, &self.recent_statuses) {
             (Round::Shared, Some(recent)) => recent.get(calls.shared_statuses()).await,
             (Round::Shared, None) => calls.shared_statuses().await,
             (Round::Own, _) => calls.statuses().await,
         };
-        let (me, meta) = (self.jobs.cluster.me(), self.jobs.cluster.meta());
+        let (me, meta) = (self.context.cluster.me(), self.context.cluster.meta());
         if meta.map.node(me).is_some() {
             statuses.insert(me, Some(self.node.status()));
         }
@@ -71,7 +71,7 @@ impl AdminService {
 
     /// The same, from this kind of round.
     pub(super) async fn observed_in(&self, round: Round) -> (Arc<MetaState>, Statuses) {
-        let cluster = &self.jobs.cluster;
+        let cluster = &self.context.cluster;
         let mut statuses = self.all_statuses(round).await;
         if self.catch_up(&statuses).await {
             let meta = cluster.meta();
@@ -86,10 +86,10 @@ impl AdminService {
 
     /// The meta group's state as its leader has it. Other nodes may be unreachable.
     pub(super) async fn current(&self) -> Arc<MetaState> {
-        let cluster = &self.jobs.cluster;
+        let cluster = &self.context.cluster;
         match (
             cluster.leader(META_SHARD),
-            self.jobs.replicas.get(META_SHARD),
+            self.context.replicas.get(META_SHARD),
         ) {
             (Some(leader), Some(replica)) if leader.node == cluster.me() => {
                 let confirmed = replica.group().read_index();
@@ -97,7 +97,7 @@ impl AdminService {
                 let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, confirmed).await;
             }
             (Some(leader), _) => {
-                let status = self.jobs.calls.status_of(leader.node).await;
+                let status = self.context.calls.status_of(leader.node).await;
                 self.catch_up(&Statuses::from([(leader.node, status)]))
                     .await;
             }
@@ -110,14 +110,14 @@ impl AdminService {
 
     /// Whether the meta group's leader shows a quorum, and has applied no more than this node.
     pub(super) async fn is_current(&self) -> bool {
-        let cluster = &self.jobs.cluster;
+        let cluster = &self.context.cluster;
         let Some(leader) = cluster.leader(META_SHARD).map(|route| route.node) else {
             return false;
         };
         let status = if leader == cluster.me() {
             Some(self.node.status())
         } else {
-            self.jobs.calls.status_of(leader).await
+            self.context.calls.status_of(leader).await
         };
         let statuses = Statuses::from([(leader, status)]);
         quorums(&statuses).contains_key(&META_SHARD) && !self.catch_up(&statuses).await
@@ -132,7 +132,7 @@ impl AdminService {
             .flat_map(|status| &status.replicas);
         let meta = replicas.filter(|replica| replica.shard_id == META_SHARD.0);
         let newest = meta.filter_map(|replica| replica.status.as_ref()?.applied_index.into());
-        let (Some(newest), Some(replica)) = (newest.max(), self.jobs.replicas.get(META_SHARD))
+        let (Some(newest), Some(replica)) = (newest.max(), self.context.replicas.get(META_SHARD))
         else {
             return false;
         };

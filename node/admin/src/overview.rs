@@ -35,7 +35,7 @@ impl AdminService {
         &self,
         _: GetClusterRequest,
     ) -> Result<GetClusterResponse, Status> {
-        let cluster = &self.jobs.cluster;
+        let cluster = &self.context.cluster;
         let (meta, statuses) = self.observed().await;
         let quorums = quorums(&statuses);
         let shards = meta.map.shards.iter();
@@ -245,7 +245,7 @@ impl AdminService {
                 snapshot_bytes_per_s: snapshot.bytes_per_s,
             }
         });
-        let blockers = match self.jobs.cluster.leader(META_SHARD) {
+        let blockers = match self.context.cluster.leader(META_SHARD) {
             Some(route) => {
                 let status = statuses.get(&route.node).and_then(Option::as_ref);
                 status

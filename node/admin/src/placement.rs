@@ -69,7 +69,7 @@ impl AdminService {
                     .requested_move(shard_id, from, to, now()),
             };
             let deadline = tokio::time::Instant::now() + META_TIMEOUT;
-            let reply = self.jobs.router.meta(command, deadline).await;
+            let reply = self.context.router.meta(command, deadline).await;
             match reply.map_err(meta_error_to_status)? {
                 Ok(started) => {
                     return Ok(MoveReplicaResponse {

@@ -35,14 +35,18 @@ impl AdminService {
     pub async fn diagnose(&self) -> (ListProblemsResponse, usize) {
         let (meta, mut statuses) = self.observed().await;
         // Before the cluster exists, the map has no nodes.
-        let own = statuses.entry(self.jobs.cluster.me());
+        let own = statuses.entry(self.context.cluster.me());
         own.or_insert_with(|| Some(self.node.status()));
         // The meta group's first leader creates the cluster, so it knows what prevents that.
         if !meta.exists()
-            && let Some(leader) = self.jobs.cluster.leader(META_SHARD).map(|route| route.node)
-            && leader != self.jobs.cluster.me()
+            && let Some(leader) = self
+                .context
+                .cluster
+                .leader(META_SHARD)
+                .map(|route| route.node)
+            && leader != self.context.cluster.me()
         {
-            let status = self.jobs.calls.status_of(leader).await;
+            let status = self.context.calls.status_of(leader).await;
             statuses.insert(leader, status);
         }
         let answered = statuses.values().flatten().count();

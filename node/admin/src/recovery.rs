@@ -43,7 +43,7 @@ impl AdminService {
         shard_id: u32,
     ) -> Result<PlanShardRecoveryResponse, Status> {
         let shard = self.descriptor(ShardId(shard_id)).await?;
-        let meta = self.jobs.cluster.meta();
+        let meta = self.context.cluster.meta();
         let statuses = self.all_statuses(Round::Own).await;
         let replicas = meta.replicas_of(&shard).into_iter().map(async |replica| {
             let status = replica_status(&statuses, shard_id, replica);
@@ -132,7 +132,7 @@ impl AdminService {
 
     /// The replica that is created from a survivor, if the recovery has started.
     fn recovering(&self, shard: ShardId, survivor: ReplicaId) -> Option<RecoverShardResponse> {
-        let meta = self.jobs.cluster.meta();
+        let meta = self.context.cluster.meta();
         let running = meta.recoveries.get(&shard);
         let running = running.filter(|running| running.from.replica_id == survivor)?;
         Some(RecoverShardResponse {

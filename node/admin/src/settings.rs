@@ -31,7 +31,7 @@ impl AdminService {
         // A manager repeats its call, which must not fill the log.
         let is_repeated = expected == Ok(false)
             && self.is_current().await
-            && self.jobs.cluster.meta().map.epoch == meta.map.epoch;
+            && self.context.cluster.meta().map.epoch == meta.map.epoch;
         let rises = change.replication_factor > Some(meta.settings.replication_factor);
         if rises && expected.is_ok() && !change.forced {
             self.check_space(request).await?;
@@ -42,7 +42,7 @@ impl AdminService {
         let changed = !is_repeated && self.meta_as_caller(command).await?;
         Ok(UpdateClusterSettingsResponse {
             changed,
-            settings: Some(cluster_settings_to_proto(&self.jobs.cluster.meta())),
+            settings: Some(cluster_settings_to_proto(&self.context.cluster.meta())),
             warnings,
         })
     }

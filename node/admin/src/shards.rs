@@ -40,7 +40,7 @@ impl AdminService {
     pub(super) async fn try_next_version(&self) -> Result<(), Failure> {
         if newest_version() > ClusterVersion::MAX {
             let deadline = tokio::time::Instant::now() + NEXT_VERSION_TIMEOUT;
-            let router = &self.jobs.router;
+            let router = &self.context.router;
             router.command_at(Slot(0), &NextVersion, deadline).await??;
         }
         Ok(())
@@ -63,7 +63,7 @@ impl AdminService {
         };
         let deadline = tokio::time::Instant::now() + ORDERED_TIMEOUT;
         let slot = descriptor.slots.first;
-        let ordered = self.jobs.router.command_at(slot, &command, deadline);
+        let ordered = self.context.router.command_at(slot, &command, deadline);
         // Shards do not reject this command.
         let _ = ordered.await.map_err(|error| {
             let metadata = [("shard_id", shard_id.to_string())];
@@ -120,7 +120,7 @@ impl AdminService {
                 return Err(status_with_reason(Reason::TargetNotReady, text, metadata));
             }
         }
-        let target = self.jobs.calls.status_of(NodeId(target_node_id)).await;
+        let target = self.context.calls.status_of(NodeId(target_node_id)).await;
         if target.as_ref().is_some_and(carillon_peer::is_clock_skewed) {
             let text = format!(
                 "node {target_node_id} cannot lead shard {shard_id}: its clock is skewed; \
@@ -147,7 +147,7 @@ impl AdminService {
         }
         let wait = async {
             while self
-                .jobs
+                .context
                 .cluster
                 .leader(shard)
                 .is_some_and(|route| route.node.0 != target_node_id)
@@ -237,7 +237,7 @@ impl AdminService {
             at: now(),
         };
         self.meta_as_caller(command).await?;
-        let meta = self.jobs.cluster.meta();
+        let meta = self.context.cluster.meta();
         let running = meta.splits.get(&shard.shard_id);
         let new_shard_id = running
             .map(|split| split.new_shard_id)
@@ -255,7 +255,7 @@ impl AdminService {
         request: MergeShardsRequest,
     ) -> Result<MergeShardsResponse, Status> {
         let shard_id = self.descriptor(ShardId(request.shard_id)).await?.shard_id;
-        let meta = self.jobs.cluster.meta();
+        let meta = self.context.cluster.meta();
         let Some(right) = meta.map.right_of(shard_id) else {
             let error = MergeError::NoNeighbour { shard_id };
             return Err(command_error_to_status(&error.into()));

@@ -45,9 +45,9 @@ impl AdminService {
             };
             shards.insert(shard.slot_first, tiers);
         }
-        check_cluster_exists(&self.jobs.cluster.meta())?;
+        check_cluster_exists(&self.context.cluster.meta())?;
         let deadline = Instant::now() + COUNT_LIMIT;
-        for (first_slot, cold) in worker::shards(&self.jobs.router, None, deadline).await? {
+        for (first_slot, cold) in worker::shards(&self.context.router, None, deadline).await? {
             // A shard that was just split or merged counts for the shard that has its slots here.
             let shard = shards.range_mut(..=u32::from(first_slot.0)).next_back();
             if let Some((_, shard)) = shard {
@@ -57,7 +57,7 @@ impl AdminService {
             }
         }
         Ok(GetTiersResponse {
-            configured: self.jobs.cold.is_some(),
+            configured: self.context.cold.is_some(),
             shards: shards.into_values().collect(),
         })
     }
@@ -65,7 +65,7 @@ impl AdminService {
     /// The cold tier, if there is one.
     pub(super) fn cold_tier(&self) -> Result<&Arc<ColdTier>, Failure> {
         let message = "no cold tier is configured: set cold.store on all nodes";
-        let cold = self.jobs.cold.as_ref();
+        let cold = self.context.cold.as_ref();
         cold.ok_or_else(|| Failure::new(Reason::ColdTierNotConfigured, message))
     }
 
@@ -77,9 +77,9 @@ impl AdminService {
         let conversation_id = request.conversation_id;
         let conversation = ConversationId::copied(&conversation_id).map_err(Failure::from)?;
         self.cold_tier()?;
-        check_cluster_exists(&self.jobs.cluster.meta())?;
-        check_primary(&self.jobs.cluster.meta())?;
-        let router = &self.jobs.router;
+        check_cluster_exists(&self.context.cluster.meta())?;
+        check_primary(&self.context.cluster.meta())?;
+        let router = &self.context.router;
         let deadline = Instant::now() + OFFLOAD_LIMIT;
         let answer = router
             .query(query::Offload { conversation }, deadline)
@@ -100,9 +100,9 @@ impl AdminService {
             Failure::new(Reason::InvalidName, text)
         })?;
         self.cold_tier()?;
-        check_cluster_exists(&self.jobs.cluster.meta())?;
-        check_primary(&self.jobs.cluster.meta())?;
-        let router = &self.jobs.router;
+        check_cluster_exists(&self.context.cluster.meta())?;
+        check_primary(&self.context.cluster.meta())?;
+        let router = &self.context.router;
         let shards = worker::shards(router, Some(segment), Instant::now() + COUNT_LIMIT).await?;
         let ranges: Vec<_> = shards
             .into_iter()

@@ -29,7 +29,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::log_archiver::checkpoint_directory;
-use crate::{BackupContext, BackupStore, LOG, SEGMENTS};
+use crate::{BackupStore, LOG, NodeContext, SEGMENTS};
 
 /// Maximum number of files that wait to be copied, each of a few megabytes.
 const FILES_AHEAD: usize = 1;
@@ -188,7 +188,7 @@ impl LogRetention for Archive {
 /// # Errors
 /// The reason, for the node that runs the log archiver. The next checkpoint includes everything.
 pub async fn archive_logs(
-    context: &BackupContext,
+    context: &NodeContext,
     mut checkpoints: Vec<ReplicaCheckpoint>,
     request: TakeCheckpoint,
 ) -> anyhow::Result<BackupArchived> {
@@ -256,7 +256,7 @@ impl LogCopier {
     }
 
     /// Copies a segment that the log refers to, unless the archive has it.
-    async fn segment(&self, context: &BackupContext, segment: SegmentId) -> anyhow::Result<()> {
+    async fn segment(&self, context: &NodeContext, segment: SegmentId) -> anyhow::Result<()> {
         let name = segment.to_string();
         let path = self
             .backup_store

@@ -12,11 +12,11 @@ use carillon_core::records::ShardClock;
 use carillon_log::failpoint;
 
 use crate::role_steps::{propose, run_in_all};
-use crate::{BackupContext, BackupStore};
+use crate::{BackupStore, NodeContext};
 
 /// Executes the current step, and advances the demotion if the step is done.
 pub(super) async fn advance(
-    context: &BackupContext,
+    context: &NodeContext,
     meta: &MetaState,
     demotion: &Demotion,
 ) -> anyhow::Result<()> {
@@ -56,7 +56,7 @@ pub(super) async fn advance(
     propose(router, UpdateDemotion { epoch, step, at }).await
 }
 
-fn archive_store(context: &BackupContext) -> anyhow::Result<BackupStore> {
+fn archive_store(context: &NodeContext) -> anyhow::Result<BackupStore> {
     let store = context.archive.store.as_deref();
     let store = store.context("the leader of the meta group has no [log_archive]: configure it")?;
     context.archive.backup_store(store)

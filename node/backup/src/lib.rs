@@ -87,9 +87,9 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5 * 60);
 /// A backup counts as abandoned if its marker file is older than this.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
-/// What backups, the log archive and standbys work with.
+/// The parts of a node that backups, the log archive, standbys and the admin API work with.
 #[derive(Clone)]
-pub struct BackupContext {
+pub struct NodeContext {
     /// The cluster as this node knows it.
     pub cluster: Arc<Cluster>,
     /// The router for operations of this node.

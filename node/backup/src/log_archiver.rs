@@ -28,7 +28,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::maker::{REPORT_TIMEOUT, STEP_MAX, pause_all, send_all};
-use crate::{BackupContext, BackupRequest, BackupStore, LOG, Verification, make};
+use crate::{BackupRequest, BackupStore, LOG, NodeContext, Verification, make};
 
 /// The file that completes a checkpoint's directory.
 const CHECKPOINT: &str = "checkpoint.json";
@@ -59,7 +59,7 @@ pub struct RecoveryWindow {
 }
 
 /// Runs the log archive whenever this node leads the meta group, until the node stops.
-pub async fn run_log_archiver(context: BackupContext, config: LogArchiveConfig) {
+pub async fn run_log_archiver(context: NodeContext, config: LogArchiveConfig) {
     let mut tick = interval(config.interval);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut archiver = None;
@@ -110,7 +110,7 @@ pub async fn run_log_archiver(context: BackupContext, config: LogArchiveConfig) 
 }
 
 struct LogArchiver {
-    context: BackupContext,
+    context: NodeContext,
     config: LogArchiveConfig,
     cluster: String,
     /// The last checkpoint; `None` until it was read.
@@ -129,7 +129,7 @@ impl Drop for LogArchiver {
 }
 
 impl LogArchiver {
-    fn new(context: BackupContext, config: LogArchiveConfig) -> Self {
+    fn new(context: NodeContext, config: LogArchiveConfig) -> Self {
         Self {
             cluster: context.cluster.meta().cluster_id.clone(),
             context,
@@ -319,7 +319,7 @@ fn next_checkpoint(
 
 /// Creates a base backup, and deletes those that no retained point in time needs.
 async fn create_base_backup(
-    context: &BackupContext,
+    context: &NodeContext,
     config: &LogArchiveConfig,
     backup_store: &BackupStore,
     cluster: &str,

@@ -30,7 +30,7 @@ use tokio::time::{Instant, interval, sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use crate::{BackupContext, BackupStore, HEARTBEAT_INTERVAL, IN_PROGRESS, MANIFEST};
+use crate::{BackupStore, HEARTBEAT_INTERVAL, IN_PROGRESS, MANIFEST, NodeContext};
 
 /// Timeout for reaching a node. Other nodes lead the shards of an unreachable one, or will soon.
 const REACH_MAX: Duration = Duration::from_secs(2);
@@ -77,7 +77,7 @@ pub(super) struct Participant {
 }
 
 impl Participant {
-    async fn open(context: &BackupContext, id: NodeId) -> anyhow::Result<Self> {
+    async fn open(context: &NodeContext, id: NodeId) -> anyhow::Result<Self> {
         let mut client = context.calls.client(id)?.streams();
         let (commands, receiver) = mpsc::channel(1);
         let events = client.backup(ReceiverStream::new(receiver));
@@ -120,7 +120,7 @@ impl Participant {
 /// # Errors
 /// The cause. Another call with the same name continues from there.
 pub async fn make(
-    context: &BackupContext,
+    context: &NodeContext,
     request: &BackupRequest,
     reporter: &mpsc::Sender<BackupCreation>,
 ) -> anyhow::Result<Manifest> {
@@ -229,7 +229,7 @@ struct ClusterSnapshot {
 }
 
 /// Takes snapshots of all shards at the same point in time.
-async fn snapshot_all(context: &BackupContext) -> anyhow::Result<ClusterSnapshot> {
+async fn snapshot_all(context: &NodeContext) -> anyhow::Result<ClusterSnapshot> {
     let mut tries = 0;
     loop {
         tries += 1;
@@ -251,7 +251,7 @@ pub(super) async fn send_all(parts: &[Participant], command: &Command) -> anyhow
 }
 
 /// Pauses all shards. They continue when they are told to, or when the result is dropped.
-pub(super) async fn pause_all(context: &BackupContext) -> anyhow::Result<Vec<Participant>> {
+pub(super) async fn pause_all(context: &NodeContext) -> anyhow::Result<Vec<Participant>> {
     let meta = context.cluster.meta();
     let present = meta.map.nodes.iter().map(|node| node.node_id);
     let present = present.filter(|node| meta.node_state(*node) != Some(NodeState::Lost));
@@ -269,7 +269,7 @@ pub(super) async fn pause_all(context: &BackupContext) -> anyhow::Result<Vec<Par
     Ok(parts)
 }
 
-async fn try_snapshot_all(context: &BackupContext) -> anyhow::Result<ClusterSnapshot> {
+async fn try_snapshot_all(context: &NodeContext) -> anyhow::Result<ClusterSnapshot> {
     let began = Instant::now();
     let mut parts = pause_all(context).await?;
     // All shards are paused now.

@@ -24,8 +24,8 @@ use tokio::sync::mpsc;
 use tokio::time::{interval, timeout};
 use tonic::{Status, Streaming};
 
-use crate::BackupContext;
 use crate::BackupStore;
+use crate::NodeContext;
 use crate::archive::archive_logs;
 use crate::copier::{Copier, SegmentSource, Source};
 
@@ -44,7 +44,7 @@ pub type EventSender = mpsc::Sender<Result<BackupEvent, Status>>;
 /// # Errors
 /// The reason, for the node that makes the backup.
 pub async fn take_part(
-    context: BackupContext,
+    context: NodeContext,
     mut commands: Streaming<BackupCommand>,
     events: EventSender,
 ) -> anyhow::Result<()> {
@@ -131,7 +131,7 @@ async fn send_event(events: &EventSender, event: Event) -> anyhow::Result<()> {
 }
 
 /// Pauses the proposals of all shards that this node leads.
-async fn pause_proposals(context: &BackupContext) -> anyhow::Result<Vec<ProposalPause>> {
+async fn pause_proposals(context: &NodeContext) -> anyhow::Result<Vec<ProposalPause>> {
     let replicas = context.replicas.all();
     let shards = replicas
         .iter()

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::resolver::configured_backup;
 use crate::standby::{FailoverTimer, Follower};
-use crate::{BackupContext, BackupStore, demotion};
+use crate::{BackupStore, NodeContext, demotion};
 
 /// Interval between checks of the archive and of the leadership, and between the first retries.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -25,7 +25,7 @@ const ERROR_CHARS_MAX: usize = 1_024;
 /// Waits until the configured archive has a base backup. Returns it with the slots of its shards,
 /// with which the standby is created.
 pub async fn wait_for_source(
-    context: &BackupContext,
+    context: &NodeContext,
     config: &RestoreConfig,
 ) -> (RestoredFrom, Vec<SlotRange>) {
     loop {
@@ -63,7 +63,7 @@ async fn find_source(config: &RestoreConfig) -> anyhow::Result<(RestoredFrom, Ve
 }
 
 /// Records the result of an attempt, and returns the delay before the next one.
-fn record<T>(context: &BackupContext, result: &anyhow::Result<T>) -> Duration {
+fn record<T>(context: &NodeContext, result: &anyhow::Result<T>) -> Duration {
     let streak = &context.archive.role_steps;
     // A problem shows the later errors.
     if let Err(error) = result
@@ -80,11 +80,11 @@ fn record<T>(context: &BackupContext, result: &anyhow::Result<T>) -> Duration {
 }
 
 /// Runs standbys and demotions, and exports the lag of a standby, until the node stops.
-pub async fn run_roles(context: BackupContext) {
+pub async fn run_roles(context: NodeContext) {
     tokio::join!(run_steps(&context), export_lag(&context));
 }
 
-async fn run_steps(context: &BackupContext) {
+async fn run_steps(context: &NodeContext) {
     let mut changes = context.cluster.watch_meta();
     let mut timer = FailoverTimer::default();
     loop {
@@ -116,7 +116,7 @@ async fn run_steps(context: &BackupContext) {
 }
 
 async fn run_step(
-    context: &BackupContext,
+    context: &NodeContext,
     meta: &MetaState,
     timer: &FailoverTimer,
 ) -> anyhow::Result<()> {
@@ -127,14 +127,14 @@ async fn run_step(
     }
 }
 
-async fn until_next_step(context: &BackupContext, meta: &MetaState) {
+async fn until_next_step(context: &NodeContext, meta: &MetaState) {
     let mut changes = context.cluster.watch_meta();
     let next = changes.wait_for(|now| now.role_epoch != meta.role_epoch);
     // This fails only without a sender, and the cluster has it.
     let _ = next.await;
 }
 
-async fn export_lag(context: &BackupContext) {
+async fn export_lag(context: &NodeContext) {
     loop {
         let meta = context.cluster.meta();
         let standby = meta.standby.as_ref();

@@ -20,7 +20,7 @@ use carillon_routing::cluster::Routing;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::sleep;
 
-use crate::BackupContext;
+use crate::NodeContext;
 use crate::STATE;
 use crate::log_archiver::checkpoint_directory;
 use crate::role_steps::{NeedsBackup, run_in_shard};
@@ -40,7 +40,7 @@ const NODE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// # Errors
 /// [`NeedsBackup`] if the file is missing or damaged.
 pub(super) async fn copy_on_next_node(
-    context: &BackupContext,
+    context: &NodeContext,
     turns: &AtomicUsize,
     request: CopySourceFileRequest,
 ) -> anyhow::Result<Vec<String>> {
@@ -61,7 +61,7 @@ pub(super) async fn copy_on_next_node(
 }
 
 async fn copy_on(
-    context: &BackupContext,
+    context: &NodeContext,
     node: NodeId,
     request: CopySourceFileRequest,
 ) -> anyhow::Result<CopySourceFileResponse> {
@@ -85,7 +85,7 @@ async fn copy_on(
 /// # Errors
 /// When a store or a shard does not answer, or the standby is at a later step.
 pub async fn copy_source_file(
-    context: &BackupContext,
+    context: &NodeContext,
     request: CopySourceFileRequest,
 ) -> anyhow::Result<CopySourceFileResponse> {
     let meta = context.cluster.meta();

@@ -35,7 +35,7 @@ use crate::log_archiver::name_of;
 use crate::resolver::check;
 use crate::role_steps::{COMMAND_TIMEOUT, NeedsBackup, propose, run_in_all, run_in_shard};
 use crate::source_files::copy_on_next_node;
-use crate::{BackupContext, BackupStore};
+use crate::{BackupStore, NodeContext};
 
 /// Maximum number of checkpoints in a round.
 const ROUND_CHECKPOINTS_MAX: usize = 64;
@@ -85,7 +85,7 @@ const STAGING: Next = Next::Step(StandbyStep::Staging { merged: Vec::new() });
 
 /// Executes one step of a standby.
 pub(super) struct Follower<'a> {
-    context: &'a BackupContext,
+    context: &'a NodeContext,
     meta: &'a MetaState,
     standby: &'a Standby,
     source: &'a str,
@@ -95,7 +95,7 @@ pub(super) struct Follower<'a> {
 
 impl<'a> Follower<'a> {
     pub fn new(
-        context: &'a BackupContext,
+        context: &'a NodeContext,
         meta: &'a MetaState,
         standby: &'a Standby,
         timer: &'a FailoverTimer,

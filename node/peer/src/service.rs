@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use carillon_api::rpc::{self, Answer};
 use carillon_api::{handlers, recent_errors};
-use carillon_backup::{BackupContext, copy_source_file, take_part};
+use carillon_backup::{NodeContext, copy_source_file, take_part};
 use carillon_clock as clock;
 use carillon_control::map::{
     JoinNode, JoinToken, Merge, MergeStep, MetaCommandError, NodeInfo, NodeJoined,
@@ -97,7 +97,7 @@ pub struct PeerService {
     /// The node, for calls that concern the whole node.
     pub node: Arc<dyn NodeControl>,
     /// What this node's part in a backup works with.
-    pub jobs: BackupContext,
+    pub context: NodeContext,
     /// The links to other nodes.
     pub peers: Arc<Peers>,
     /// Receives snapshots.
@@ -269,9 +269,9 @@ impl PeerService {
 
     fn backup(&self, from: NodeId, commands: Streaming<BackupCommand>) -> Answer {
         let (events, receiver) = mpsc::channel(1);
-        let jobs = self.jobs.clone();
+        let context = self.context.clone();
         task::spawn(async move {
-            if let Err(error) = take_part(jobs, commands, events.clone()).await {
+            if let Err(error) = take_part(context, commands, events.clone()).await {
                 let text = format!("{error:#}");
                 tracing::info!(peer = from.0, error = text, "cannot take part in backup");
                 // The node that makes the backup may have disconnected.
@@ -285,7 +285,7 @@ impl PeerService {
         &self,
         request: CopySourceFileRequest,
     ) -> Result<CopySourceFileResponse, Status> {
-        let copied = copy_source_file(&self.jobs, request).await;
+        let copied = copy_source_file(&self.context, request).await;
         copied.map_err(|error| Status::unavailable(format!("{error:#}")))
     }
 
@@ -433,7 +433,7 @@ impl PeerService {
             return Err(Status::failed_precondition(why));
         }
         let token = if !request.damage.is_empty() {
-            let mut statuses = self.jobs.calls.statuses().await;
+            let mut statuses = self.context.calls.statuses().await;
             statuses.insert(self.peers.cluster.me(), Some(self.node.status()));
             replacement::check(&request, &meta, &statuses)?;
             meta.join_token.clone()

@@ -46,7 +46,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use carillon_backup::{Archive, BackupContext, run_log_archiver, run_roles};
+use carillon_backup::{Archive, NodeContext, run_log_archiver, run_roles};
 use carillon_clock as clock;
 use carillon_cold::ColdTier;
 use carillon_config::reserve::Reserve;
@@ -356,9 +356,9 @@ async fn run_until(
     task::spawn(node.clone().record_rewinds());
     task::spawn(node.clone().exit_when_revoked());
     node.spawn_cold_tier();
-    task::spawn(run_roles(node.job_context()));
+    task::spawn(run_roles(node.node_context()));
     if let Some(archive) = node.config.log_archive.clone() {
-        task::spawn(run_log_archiver(node.job_context(), archive));
+        task::spawn(run_log_archiver(node.node_context(), archive));
     }
     let local_listener = Socket::Admin.bind(&node.config.data_dir)?;
     task::spawn(serve_local(node.clone(), local_listener));
@@ -608,9 +608,9 @@ impl Node {
         &self.services.replicas
     }
 
-    /// What the background jobs of this node work with.
-    fn job_context(&self) -> BackupContext {
-        BackupContext {
+    /// The parts of this node that backups and the admin API work with.
+    fn node_context(&self) -> NodeContext {
+        NodeContext {
             cluster: self.services.cluster.clone(),
             router: self.services.router.clone(),
             replicas: self.services.replicas.clone(),

@@ -118,7 +118,7 @@ impl Node {
         let (source, slots) = match &self.config.restore {
             Some(restore) if restore.standby => {
                 let (source, slots) =
-                    carillon_backup::wait_for_source(&self.job_context(), restore).await;
+                    carillon_backup::wait_for_source(&self.node_context(), restore).await;
                 (Some(source), slots)
             }
             _ => (None, Vec::new()),

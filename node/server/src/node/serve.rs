@@ -80,7 +80,7 @@ pub(super) async fn serve_peers(node: Arc<Node>, peers: Arc<Peers>, listener: Tc
     )
     .encrypted(node.security.tls(), ClientCertPolicy::Nodes);
     let service = Arc::new(PeerService {
-        jobs: node.job_context(),
+        context: node.node_context(),
         node,
         peers,
         inbox,
@@ -226,7 +226,7 @@ pub(super) async fn serve_local(node: Arc<Node>, listener: UnixListener) {
 impl Node {
     pub(super) fn admin_service(self: &Arc<Self>) -> AdminService {
         AdminService::new(AdminContext {
-            jobs: self.job_context(),
+            context: self.node_context(),
             gateway: self.gateway.clone(),
             node: self.clone(),
             mode: self.mode(),
