@@ -2255,6 +2255,26 @@ spec:
                 description: Webhook events for your backend. If unset, the nodes send none.
                 nullable: true
                 properties:
+                  ca:
+                    description: |-
+                      Certificates of private CAs (PEM) that the nodes trust for events and reviews, besides the
+                      public ones. The nodes read them when they start.
+                    nullable: true
+                    properties:
+                      key:
+                        description: Key within the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - key
+                    - name
+                    type: object
                   events:
                     default:
                     - MessageCreated
