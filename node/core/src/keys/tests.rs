@@ -191,9 +191,9 @@ fn shard_keys_keep_their_stored_bytes() {
         assert_eq!(keys.jobs(priority).parse(&key), Ok((at, job)));
     }
     check(&keys.audit_records().key((at, 7_u64)), 90, "#\x09#\x07");
-    let timer = Timer::ExpireAuditRecord(Slot(5), (TimestampMs(8), 7));
+    let timer = Timer::ExpireAuditRecord(Slot(300), (TimestampMs(8), 7));
     let key = timer.clone().key(at);
-    check(&key, 55, "\x04#\x09\x05\x10\0\0\0\x05#\x08#\x07");
+    check(&key, 55, "\x04#\x09\x05\x10\0\0\x01\x2c#\x08#\x07");
     assert_eq!(
         keys.jobs(Priority::Timer).parse(&key),
         Ok((at, Job::Timer(timer)))
