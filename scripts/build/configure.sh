@@ -23,6 +23,7 @@ rustc-wrapper = "scripts/build/rustc-for-tests.sh"
 [env]
 $variable
 # Seed random numbers from the kernel. Measuring the jitter of the CPU would delay each start of a process.
+# The builds of releases and of the SDK library for Linux override this.
 AWS_LC_SYS_NO_JITTER_ENTROPY = "1"
 END
 )
