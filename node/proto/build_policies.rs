@@ -41,6 +41,7 @@ fn fields(method: &MethodDescriptor, source: &str) -> Option<String> {
             "content" => format!("content: Content::{value},"),
             "quota" => format!("quota: Quota::{value},"),
             "exempt" => format!("exempt: Exempt::{value},"),
+            "rights" => format!("rights: Rights::{value},"),
             "console" | "subjects" => format!("{key}: &{list:?},"),
             _ => return None,
         })

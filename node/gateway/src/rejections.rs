@@ -90,7 +90,7 @@ pub(crate) fn record(mut entry: RecentError, user: Option<&UserId>, ids: &Reques
 
 /// Records a call that has run and failed.
 pub(crate) fn record_failed_call(
-    method: &str,
+    method: &Method,
     error: &RequestError,
     user: Option<&UserId>,
     ids: &RequestIds,
@@ -98,13 +98,13 @@ pub(crate) fn record_failed_call(
     let Some(reason) = Reason::parse(Code::from_i32(error.code), &error.reason) else {
         return;
     };
-    let kind = match method {
+    let kind = match method.quota() {
         _ if reason.code() == Code::Unauthenticated => Kind::Credential,
-        "SendMessage" | "ScheduleMessage" => Kind::Send,
-        _ => Kind::Call,
+        Quota::Sends => Kind::Send,
+        Quota::Calls | Quota::None => Kind::Call,
     };
     let limit = error.metadata.get("limit").map(String::as_str);
-    let entry = recent_errors::rejection(kind, method, reason, limit);
+    let entry = recent_errors::rejection(kind, method.name(), reason, limit);
     record(entry, user, ids);
 }
 

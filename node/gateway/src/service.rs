@@ -24,7 +24,7 @@ use carillon_ports::overload::CallClass;
 use carillon_ports::security::{access, denied};
 use carillon_proto::USER_METADATA_KEY;
 use carillon_proto::methods::{ADMIN, BACKEND, CHAT, MODERATION, Method};
-use carillon_proto::policy::Quota;
+use carillon_proto::policy::{Quota, Rights};
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Request};
 use tokio::time::Instant;
@@ -146,7 +146,7 @@ impl Dispatcher {
                 let error = error::stream_error(status);
                 metrics.call_error(method.name(), &error, timeout);
                 let ids = RequestIds::of(method, &start);
-                rejections::record_failed_call(method.name(), &error, user.as_ref(), &ids);
+                rejections::record_failed_call(method, &error, user.as_ref(), &ids);
             }
         }
         answer
@@ -216,8 +216,7 @@ impl Dispatcher {
     fn admit_operator(&self, method: Option<&Method>, request: &Request<()>) -> Admitted {
         let caller = guard::caller(&self.gateway.admission.security, request)?;
         let access = match method {
-            // The link has only the rights of its caller.
-            Some(method) if method.name() == "CreateConsoleLink" => Access::Read,
+            Some(method) if method.policy().rights == Rights::Viewer => Access::Read,
             method => access(method),
         };
         if let Err(why) = caller.may_administer(access) {

@@ -34,6 +34,8 @@ pub struct Policy {
     /// `conversation_id` names a conversation, and all other fields name users. A dot leads into a
     /// nested message. A field that ends with `?` may be empty.
     pub subjects: &'static [&'static str],
+    /// The rights that a caller needs.
+    pub rights: Rights,
 }
 
 /// The values of omitted keys.
@@ -44,6 +46,7 @@ const DEFAULTS: Policy = Policy {
     quota: Quota::Calls,
     exempt: Exempt::Nobody,
     subjects: &[],
+    rights: Rights::OfService,
 };
 
 /// The path and the policy of each public method.
@@ -98,6 +101,19 @@ pub enum Exempt {
     BoundKeys,
     /// Agents in the console. They look at their team with the call, which returns no messages.
     Agents,
+}
+
+/// The rights that a caller needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rights {
+    /// Those of the method's service.
+    OfService,
+    /// For `Admin`: those of a viewer, although the method is not a read.
+    Viewer,
+    /// For `Backend`: also the right to read chats.
+    ReadChats,
+    /// For `Backend`: also the right to write as the users of the request.
+    WriteChats,
 }
 
 #[cfg(test)]

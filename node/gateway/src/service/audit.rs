@@ -4,11 +4,11 @@ use std::task::{Poll, ready};
 
 use carillon_api::error::{self, Failure};
 use carillon_api::rpc::Answer;
-use carillon_auth::caller::{Access, Caller};
+use carillon_auth::caller::{Access, AuthorizationError, Caller};
 use carillon_ports::security::denied;
 use carillon_proto::errors::code_name;
 use carillon_proto::methods::{CHAT, Method};
-use carillon_proto::policy::AuditClass;
+use carillon_proto::policy::{AuditClass, Rights};
 use carillon_proto::v1;
 use futures_util::{StreamExt as _, stream};
 use http::HeaderMap;
@@ -69,29 +69,38 @@ pub(super) async fn begin(
 
 /// Checks the access to chats that some calls of `Backend` need beside the scope of the service.
 fn check_chat_scope(caller: &Caller, method: &Method, encoded: &[u8]) -> Result<(), Failure> {
-    let allowed = match method.name() {
-        "ListDeadLetters" | "SearchGroups" | "SearchMessages" => caller.may_read_messages(),
-        "ExplainDelivery" | "InspectConversation" => caller.may_read_messages(),
-        // Such a key may write as all users, or as none.
-        name if name.starts_with("Import") && caller.bound_key().is_none() => {
-            caller.may_chat_as("", None, Access::Write)
-        }
-        "ImportMessages" => {
+    let allowed = match method.policy().rights {
+        Rights::OfService | Rights::Viewer => Ok(()),
+        Rights::ReadChats => caller.may_read_messages(),
+        Rights::WriteChats => may_write_chats(caller, method, encoded),
+    };
+    allowed.map_err(|why| denied(&why))
+}
+
+/// Checks that a caller may write as each user of a request.
+fn may_write_chats(
+    caller: &Caller,
+    method: &Method,
+    encoded: &[u8],
+) -> Result<(), AuthorizationError> {
+    let is_bound = caller.bound_key().is_some();
+    match method.name() {
+        "ImportMessages" if is_bound => {
             // The service rejects a request that does not decode, and a missing sender.
             let request = <v1::ImportMessagesRequest as prost::Message>::decode(encoded);
             let messages = request.unwrap_or_default().messages;
             let mut messages = messages.iter().filter(|one| !one.sender_id.is_empty());
             messages.try_for_each(|one| caller.may_chat_as(&one.sender_id, None, Access::Write))
         }
-        "ImportAnnotations" => {
+        "ImportAnnotations" if is_bound => {
             let request = <v1::ImportAnnotationsRequest as prost::Message>::decode(encoded);
             let annotations = request.unwrap_or_default().annotations;
             let mut annotations = annotations.iter().filter(|one| !one.user_id.is_empty());
             annotations.try_for_each(|one| caller.may_chat_as(&one.user_id, None, Access::Write))
         }
-        _ => Ok(()),
-    };
-    allowed.map_err(|why| denied(&why))
+        // Only a caller that may write as all users may write as the empty one.
+        _ => caller.may_chat_as("", None, Access::Write),
+    }
 }
 
 /// What a request is about. `None` for a call of `Chat` without a user: it is rejected, or is

@@ -15,13 +15,14 @@ fn policies_of_existing_methods_are_unchanged() {
         let method = Method::all().find(|one| format!("{}.{}", one.service(), one.name()) == name);
         let policy = method.expect(name).policy();
         let actual = format!(
-            "{:?} {} {:?} {:?} {:?} {}",
+            "{:?} {} {:?} {:?} {:?} {} {:?}",
             policy.audit,
             list(policy.console),
             policy.content,
             policy.quota,
             policy.exempt,
-            list(policy.subjects)
+            list(policy.subjects),
+            policy.rights
         );
         assert_eq!(actual, expected, "{name}");
     }
