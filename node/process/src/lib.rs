@@ -1,6 +1,5 @@
-//! The process of a node: its threads, its disk and its exit.
+//! The process of a node: its tasks, its disk and its exit.
 //!
-//! - [`background`]: threads with a low priority
 //! - [`task`]: spawns tasks
 //! - `shareable`: declares `Send` and `Sync` once
 //! - [`disk`]: disk space
@@ -8,7 +7,6 @@
 //! - [`stderr`]: the output of log lines
 //! - [`exit`]: ends the process after a fatal error
 
-pub mod background;
 pub mod damage;
 pub mod disk;
 pub mod exit;

@@ -43,8 +43,6 @@ const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay after an error of the disk or the cold tier.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
-/// Nice value of the indexer's thread and its child threads. 19 is the lowest priority.
-const NICENESS: i32 = 15;
 /// Entries stored this shortly before the last indexed one may not have been recorded. After a
 /// start they are read again.
 const REREAD_MS: i64 = 10_000;
@@ -108,7 +106,7 @@ pub(super) struct Indexer {
 }
 
 /// Opens the index, stores it in `opened`, and updates it until the changes end. All of this runs
-/// in a separate low-priority thread. After a crash, opening first checks the whole index.
+/// in a separate thread. After a crash, opening first checks the whole index.
 pub(super) fn start(
     directory: PathBuf,
     options: Options,
@@ -118,7 +116,6 @@ pub(super) fn start(
 ) -> std::io::Result<()> {
     let runtime = Handle::current();
     let run = move || {
-        carillon_process::background::lower_priority(NICENESS);
         match Indexer::open(&directory, &options, sources) {
             Ok((indexer, index)) => {
                 opened.get_or_init(|| index);

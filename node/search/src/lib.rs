@@ -1,6 +1,6 @@
 //! Full-text search: an index of the messages of all replicas on this node.
 //!
-//! The index is derived from the shards' state. A low-priority thread ([`indexer`]) reads new
+//! The index is derived from the shards' state. A separate thread ([`indexer`]) reads new
 //! messages shortly after they are applied. A shard's leader searches the index for a caller and
 //! then reads each message that it found. So a search never returns messages that were deleted,
 //! hidden or never visible to the caller, even if the index is old.

@@ -42,7 +42,7 @@ const SEARCHES: usize = 20;
 const STEP_INTERVAL: Duration = Duration::from_millis(100);
 /// Time limit until a search finds a message, while it reports no lag.
 const SEARCH_LIMIT: Duration = Duration::from_secs(30);
-/// The same with lag. The indexers have a low priority, and a busy machine leaves them little time.
+/// The same with lag. A busy machine leaves the indexers little time.
 const INDEX_LAG_LIMIT: Duration = Duration::from_secs(600);
 /// Time limit for a call with its retries, and until a change is pushed.
 pub const CALL_LIMIT: Duration = Duration::from_secs(150);

@@ -210,9 +210,4 @@ replace! {
             _ => None,
         }
     }
-
-    // All threads would wait while one with a low priority has the turn on a busy machine.
-    fn setpriority(_, kind: c_int, id: libc::id_t, priority: c_int) -> c_int {
-        Some(0)
-    }
 }
