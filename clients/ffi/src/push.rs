@@ -1,5 +1,6 @@
 //! Push targets and notifications.
 
+use carillon_proto::twin;
 use carillon_sdk::proto::notification::Kind;
 use carillon_sdk::{self as sdk, PushTarget, PushTransport, proto};
 
@@ -112,15 +113,9 @@ pub fn decrypt_payload(directory: String, payload: Vec<u8>) -> Result<Option<Pus
 
 fn notification(all: proto::Notification) -> Option<PushNotification> {
     Some(PushNotification {
-        kind: match all.kind() {
-            Kind::Unspecified => return None,
-            Kind::Message => NotificationKind::Message,
-            Kind::Mention => NotificationKind::Mention,
-            Kind::Request => NotificationKind::Request,
-            Kind::Support => NotificationKind::Support,
-            Kind::Custom => NotificationKind::Custom,
-            Kind::Clear => NotificationKind::Clear,
-        },
+        kind: twin!(all.kind(), Kind => NotificationKind {
+            Message, Mention, Request, Support, Custom, Clear; Unspecified => return None
+        }),
         is_direct: all.conversation_kind() == proto::ConversationKind::Direct,
         user_id: all.user_id,
         conversation_id: all.conversation_id,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use carillon_proto::twin;
 use carillon_sdk::{self as sdk, proto};
 
 use crate::error::{HandleError, Result};
@@ -59,15 +60,9 @@ impl TryFrom<NewReport> for sdk::NewReport {
             messages.insert(unsigned::<u64>("seq", message.seq)?, message.text);
         }
         Ok(Self {
-            reason: match report.reason {
-                ReportReason::Spam => proto::ReportReason::Spam,
-                ReportReason::Harassment => proto::ReportReason::Harassment,
-                ReportReason::Hate => proto::ReportReason::Hate,
-                ReportReason::SexualContent => proto::ReportReason::SexualContent,
-                ReportReason::Violence => proto::ReportReason::Violence,
-                ReportReason::ChildSafety => proto::ReportReason::ChildSafety,
-                ReportReason::Other => proto::ReportReason::Other,
-            },
+            reason: twin!(report.reason, ReportReason => proto::ReportReason {
+                Spam, Harassment, Hate, SexualContent, Violence, ChildSafety, Other
+            }),
             user_id: report.user_id,
             conversation_id: report.conversation_id,
             messages,

@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use carillon_config::Config;
-use carillon_proto::admin::admin_client::AdminClient;
 use carillon_proto::admin::{
     GetClusterRequest, GetDrainRequest, ListNodesRequest, NodeState, SetNodeStateRequest,
 };
+use carillon_proto::client::{self, AdminRequest};
 use hyper_util::rt::TokioIo;
 use tokio::net::UnixStream;
 use tokio::time::Instant;
@@ -48,8 +48,8 @@ enum Progress {
 /// When the node may not stop in time (the error lists the blockers), or does not answer.
 pub async fn drain(config: &Config, timeout: Duration) -> anyhow::Result<()> {
     let deadline = Instant::now() + timeout;
-    let mut admin = connect(config.data_dir.clone()).await?;
-    let cluster = admin.get_cluster(GetClusterRequest {}).await?.into_inner();
+    let admin = connect(config.data_dir.clone()).await?;
+    let cluster = call(&admin, GetClusterRequest {}).await?;
     if cluster.nodes <= 1 {
         println!("the cluster has a single node: nothing to drain");
         return Ok(());
@@ -59,7 +59,7 @@ pub async fn drain(config: &Config, timeout: Duration) -> anyhow::Result<()> {
     let mut peers_seen = Instant::now();
     loop {
         // The node that must answer may be unavailable for a moment: retry.
-        let progress = step(&mut admin, node_id).await;
+        let progress = step(&admin, node_id).await;
         let progress =
             progress.unwrap_or_else(|status| Progress::WithoutPeers(status.message().to_owned()));
         let blockers = match progress {
@@ -90,8 +90,8 @@ pub async fn drain(config: &Config, timeout: Duration) -> anyhow::Result<()> {
 }
 
 /// Requests the drain unless it was requested before.
-async fn step(admin: &mut AdminClient<Channel>, node_id: u64) -> Result<Progress, tonic::Status> {
-    let nodes = admin.list_nodes(ListNodesRequest {}).await?.into_inner();
+async fn step(admin: &Channel, node_id: u64) -> Result<Progress, tonic::Status> {
+    let nodes = call(admin, ListNodesRequest {}).await?;
     let own = nodes.nodes.iter().find(|node| node.node_id == node_id);
     let state = own.map_or(NodeState::Unspecified, |own| own.state());
     let is_drained = matches!(
@@ -104,7 +104,7 @@ async fn step(admin: &mut AdminClient<Channel>, node_id: u64) -> Result<Progress
             state: NodeState::Draining.into(),
             force: false,
         };
-        match admin.set_node_state(request).await {
+        match call(admin, request).await {
             Ok(_) => {}
             Err(status) if status.code() == Code::FailedPrecondition => {
                 let why = status.message().to_owned();
@@ -127,7 +127,7 @@ async fn step(admin: &mut AdminClient<Channel>, node_id: u64) -> Result<Progress
         node_id,
         target_state: NodeState::Draining.into(),
     };
-    let drain = admin.get_drain(request).await?.into_inner();
+    let drain = call(admin, request).await?;
     // A decommissioning node may also restart once it leads nothing and has no clients.
     let may_stop = drain.done || (drain.leaders_remaining == 0 && drain.sessions_remaining == 0);
     Ok(match (may_stop, drain.blockers.is_empty()) {
@@ -139,15 +139,18 @@ async fn step(admin: &mut AdminClient<Channel>, node_id: u64) -> Result<Progress
     })
 }
 
-async fn connect(data_dir: PathBuf) -> anyhow::Result<AdminClient<Channel>> {
+async fn call<R: AdminRequest>(admin: &Channel, request: R) -> Result<R::Response, tonic::Status> {
+    let request = tonic::Request::new(request.encoded());
+    client::decode::<R>(client::unary(admin.clone(), R::PATH, request).await?)
+}
+
+async fn connect(data_dir: PathBuf) -> anyhow::Result<Channel> {
     // The address is not used: the connector opens the socket.
     let endpoint = Endpoint::from_static("http://local").timeout(ANSWER_TIMEOUT);
     let shown = Socket::Admin.path(&data_dir).display().to_string();
     let channel = endpoint.connect_with_connector(Connector(data_dir)).await;
-    let channel = channel.with_context(|| {
-        format!("no node answers at {shown}; is it running, with this data_dir?")
-    })?;
-    Ok(AdminClient::new(channel))
+    channel
+        .with_context(|| format!("no node answers at {shown}; is it running, with this data_dir?"))
 }
 
 /// A connector that opens the socket in a data directory for every address.

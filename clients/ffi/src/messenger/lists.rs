@@ -1,5 +1,6 @@
 //! The plain data of the lists that the cluster has.
 
+use carillon_proto::twin;
 use carillon_sdk::{self as sdk, proto};
 
 use crate::model::{ConversationRow, TimelineItem, User};
@@ -79,21 +80,13 @@ pub struct UserDevice {
 
 impl From<MemberRole> for proto::MemberRole {
     fn from(role: MemberRole) -> Self {
-        match role {
-            MemberRole::Member => Self::Member,
-            MemberRole::Admin => Self::Admin,
-            MemberRole::Owner => Self::Owner,
-        }
+        twin!(role, MemberRole => Self { Member, Admin, Owner })
     }
 }
 
 impl From<proto::MemberRole> for MemberRole {
     fn from(role: proto::MemberRole) -> Self {
-        match role {
-            proto::MemberRole::Member | proto::MemberRole::Unspecified => Self::Member,
-            proto::MemberRole::Admin => Self::Admin,
-            proto::MemberRole::Owner => Self::Owner,
-        }
+        twin!(role, proto::MemberRole => Self { Member, Admin, Owner; Unspecified => Self::Member })
     }
 }
 

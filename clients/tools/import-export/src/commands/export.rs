@@ -17,6 +17,7 @@ use carillon_import_export::{
     is_upload, posts_id, visit_files, write,
 };
 use carillon_proto::limits::{PAGE_ENTRIES_MAX, USERS_MAX};
+use carillon_proto::twin;
 use clap::{Args, ValueEnum};
 use futures_util::TryStreamExt as _;
 use indicatif::ProgressBar;
@@ -499,16 +500,10 @@ impl Export<'_> {
 }
 
 fn described(conversation: v1::Conversation, mut members: Vec<v1::Member>) -> Conversation {
-    let kind = match conversation.kind() {
-        v1::ConversationKind::Direct => Kind::Direct,
-        v1::ConversationKind::Group | v1::ConversationKind::Unspecified => Kind::Group,
-        v1::ConversationKind::Channel => Kind::Channel,
-        v1::ConversationKind::Posts => Kind::Posts,
-        v1::ConversationKind::Room => Kind::Room,
-        v1::ConversationKind::SupportTeam => Kind::SupportTeam,
-        v1::ConversationKind::Support => Kind::Support,
-        v1::ConversationKind::Broadcast => Kind::Broadcast,
-    };
+    let kind = twin!(conversation.kind(), v1::ConversationKind => Kind {
+        Direct, Group, Channel, Posts, Room, SupportTeam, Support, Broadcast;
+        Unspecified => Kind::Group
+    });
     let settings = v1::ConversationUpdate {
         name: None,
         avatar_url: Some(conversation.avatar_url).filter(|url| !url.is_empty()),

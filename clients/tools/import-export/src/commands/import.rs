@@ -19,6 +19,7 @@ use carillon_client::{BackendClient, ClientError};
 use carillon_import_export::{
     ExportSorter, Format, Omission, Omissions, ReadError, SortedExport, UserMap, read,
 };
+use carillon_proto::twin;
 use clap::{Args, ValueEnum};
 use futures_util::stream::{self, StreamExt as _};
 use serde_json::json;
@@ -83,12 +84,8 @@ pub async fn import(
     cluster: &Cluster,
     output: Output,
 ) -> anyhow::Result<ExitCode> {
-    let format = match arguments.from {
-        SourceFormat::Jsonl => Format::Jsonl,
-        SourceFormat::Telegram => Format::Telegram,
-        SourceFormat::Slack => Format::Slack,
-        SourceFormat::Mattermost => Format::Mattermost,
-    };
+    let format =
+        twin!(arguments.from, SourceFormat => Format { Jsonl, Telegram, Slack, Mattermost });
     let omissions = &arguments.report.omissions()?;
     let mut export = sorted(&arguments, format, omissions)?;
     if arguments.invite_only {
