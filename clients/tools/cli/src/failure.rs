@@ -131,8 +131,8 @@ fn advice_on(error: &anyhow::Error) -> Option<String> {
              the cluster's health"
         }
         ClientError::ConversationNotFound(_) => {
-            "check the ID with `carillon conversation list`; if you are not a member, ask a member \
-             to run: carillon group add --as MEMBER GROUP YOU"
+            "check the ID with `carillon conversation list --as MEMBER`; a user who is not a member \
+             must be added: carillon group add --as MEMBER GROUP USER"
         }
         ClientError::ConversationExists(_) => "choose another --id, or omit it",
         ClientError::Unauthenticated(_) => {

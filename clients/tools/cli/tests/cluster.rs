@@ -276,7 +276,7 @@ fn commands_work(place: &Place) {
     assert_eq!(list["unread_total"], 1);
     assert_eq!(list["conversations"][0]["state"]["unread"], 1);
     let error = place.rejected(&["history", "--as", "cleo", "-c", "weekend-trip"]);
-    assert!(error.contains("if you are not a member"), "{error}");
+    assert!(error.contains("who is not a member"), "{error}");
     place.ask(&["group", "add", "--as", "bob", "weekend-trip", "cleo"]);
     let members = place.call(
         "cleo",

@@ -131,8 +131,10 @@ fn call_errors_list_the_valid_names() {
         ),
         (
             &["--as", "al", "PinMessage", r#"{"seq": true}"#],
-            ["cannot call PinMessage", "request is invalid"],
+            ["the field seq of PinMessageRequest", "invalid type"],
         ),
+        (&["listpin"], ["no unary method", "use ListPins"]),
+        (&["Chat.ListPins"], ["needs a user", "add --as"]),
         (&["ListPins"], ["needs a user", "add --as"]),
         (&["--as", "al", "GetUsers"], ["backend", "remove --as"]),
         (

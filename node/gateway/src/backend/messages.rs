@@ -49,7 +49,7 @@ impl Call {
         let conversation = ConversationId::parse(request.conversation_id)?;
         if reason(request.reason)?.as_str().trim().is_empty() {
             return Err(invalid(
-                "the reason is empty; say why you read these messages",
+                "the request's field reason is empty; say why you read these messages",
             ));
         }
         let is_forward = matches!(request.start, Some(Start::AfterSeq(_)));

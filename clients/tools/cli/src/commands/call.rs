@@ -13,6 +13,11 @@ use crate::commands::api;
 use crate::failure::{advised, because};
 use crate::output;
 
+/// With more valid names than this, an error lists only the similar ones, if there are any.
+const NAMES_LISTED_MAX: usize = 20;
+/// Maximum edit distance of a similar name.
+const TYPOS_MAX: usize = 2;
+
 #[derive(Debug, Args)]
 pub struct CallArguments {
     /// User who acts; not for methods of `Backend` and `Moderation`
@@ -38,7 +43,7 @@ pub async fn run(arguments: CallArguments, cluster: &Cluster) -> anyhow::Result<
         let advice = r#"give an object in single quotes, such as '{"conversation_id": "@bob"}'"#;
         because(error, "the request is not JSON", advice)
     })?;
-    check_names(&Kind::Message(method.input()), &request)?;
+    check_fields(&Kind::Message(method.input()), &request)?;
 
     let doing = || format!("cannot call {name}");
     let request = DynamicMessage::deserialize(method.input(), request)
@@ -67,7 +72,7 @@ pub async fn run(arguments: CallArguments, cluster: &Cluster) -> anyhow::Result<
     Ok(output::json(&response)?)
 }
 
-/// Returns the unary method with this name. The error lists all of them.
+/// Returns the unary method with this name, which may begin with its service.
 fn find_method(name: &str) -> anyhow::Result<MethodDescriptor> {
     let mut names = Vec::new();
     for service in CONTRACT.services() {
@@ -78,7 +83,7 @@ fn find_method(name: &str) -> anyhow::Result<MethodDescriptor> {
             if method.is_server_streaming() {
                 continue;
             }
-            if method.name() == name {
+            if name == method.name() || name == format!("{}.{}", service.name(), method.name()) {
                 return Ok(method);
             }
             names.push(method.name().to_owned());
@@ -88,11 +93,11 @@ fn find_method(name: &str) -> anyhow::Result<MethodDescriptor> {
     Err(unknown("carillon.v1", "unary method", name, &names))
 }
 
-/// Checks the names of the fields and enum values in `value`. The error lists the valid names,
-/// which the JSON parser's error does not.
-fn check_names(kind: &Kind, value: &Value) -> anyhow::Result<()> {
+/// Checks the fields in `value`. Unlike that of the JSON parser, the error names the field, or the
+/// valid names.
+fn check_fields(kind: &Kind, value: &Value) -> anyhow::Result<()> {
     match (kind, value) {
-        (_, Value::Array(items)) => items.iter().try_for_each(|item| check_names(kind, item)),
+        (_, Value::Array(items)) => items.iter().try_for_each(|item| check_fields(kind, item)),
         (Kind::Message(message), Value::Object(fields)) if !message.is_map_entry() => {
             for (name, value) in fields {
                 let field = message.get_field_by_name(name);
@@ -101,7 +106,11 @@ fn check_names(kind: &Kind, value: &Value) -> anyhow::Result<()> {
                     let names: Vec<String> = names.collect();
                     return Err(unknown(message.name(), "field", name, &names));
                 };
-                check_names(&field.kind(), value)?;
+                check_fields(&field.kind(), value)?;
+                DynamicMessage::deserialize(message.clone(), serde_json::json!({ name: value }))
+                    .with_context(|| {
+                        format!("the field {name} of {} is invalid", message.name())
+                    })?;
             }
             Ok(())
         }
@@ -116,8 +125,18 @@ fn check_names(kind: &Kind, value: &Value) -> anyhow::Result<()> {
 
 /// Creates the error for a name that `owner` does not have.
 fn unknown(owner: &str, what: &str, name: &str, known: &[String]) -> anyhow::Error {
+    let is_similar = |one: &&String| {
+        strsim::osa_distance(&one.to_lowercase(), &name.to_lowercase()) <= TYPOS_MAX
+    };
+    let similar: Vec<&str> = known
+        .iter()
+        .filter(is_similar)
+        .map(String::as_str)
+        .collect();
     let advice = if known.is_empty() {
         "remove it".to_owned()
+    } else if known.len() > NAMES_LISTED_MAX && !similar.is_empty() {
+        format!("use {}", similar.join(" or "))
     } else {
         format!("use one of these: {}", known.join(", "))
     };

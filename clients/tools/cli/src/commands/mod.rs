@@ -59,7 +59,10 @@ pub enum Command {
     /// Manage users as the application backend
     ///
     /// Outside of development mode this needs an API key with the scope `users` (--token-file).
-    #[command(subcommand)]
+    #[command(
+        subcommand,
+        after_help = "For other tasks use `carillon call`, such as: carillon call DeleteUser"
+    )]
     User(user::UserCommand),
     /// Explain why a user did not get a message
     ///
@@ -90,12 +93,15 @@ pub enum Command {
     #[command(subcommand)]
     Push(push::PushCommand),
     /// Create groups and add members
-    #[command(subcommand)]
+    #[command(
+        subcommand,
+        after_help = "For other tasks use `carillon call`, such as: carillon call RemoveMembers"
+    )]
     Group(group::GroupCommand),
     /// Call any method of the API, with JSON
     ///
     /// Takes the unary methods of the services `Chat`, `Backend` and `Moderation`, and prints the
-    /// response in JSON. The error for an unknown method or field lists the valid ones.
+    /// response in JSON. The error for an unknown method or field suggests valid ones.
     ///
     /// Example: carillon call --as alice ListPins '{"conversation_id": "@bob"}'
     Call(call::CallArguments),

@@ -215,7 +215,7 @@ fn spawn(binary: &Path, plan: &NodePlan) -> anyhow::Result<RunningNode> {
     })
 }
 
-/// Returns the last error that a node has written to its log after `start`.
+/// Returns the last error that a node has written to its log after `start`, with its causes.
 fn last_error(log: &Path, start: u64) -> Option<String> {
     let mut log = File::open(log).ok()?;
     let size = log.metadata().ok()?.len();
@@ -224,11 +224,24 @@ fn last_error(log: &Path, start: u64) -> Option<String> {
     let mut end = Vec::new();
     log.take(LOG_END_BYTES).read_to_end(&mut end).ok()?;
     let end = String::from_utf8_lossy(&end);
-    let error = end.lines().rev().find_map(|line| {
-        let mut prefixes = ERROR_PREFIXES.iter();
-        prefixes.find_map(|prefix| line.strip_prefix(*prefix))
-    });
-    error.map(printable)
+    let lines: Vec<&str> = end.lines().collect();
+    let (index, error) = lines.iter().enumerate().rev().find_map(|(index, line)| {
+        let error = ERROR_PREFIXES
+            .iter()
+            .find_map(|prefix| line.strip_prefix(*prefix))?;
+        Some((index, error))
+    })?;
+    // anyhow indents the causes, and numbers them if there are several.
+    let causes = lines[index + 1..]
+        .iter()
+        .skip_while(|line| matches!(**line, "" | "Caused by:"))
+        .map_while(|line| line.strip_prefix("    "))
+        .map(|line| match line.split_once(": ") {
+            Some((number, cause)) if number.parse::<u8>().is_ok() => cause,
+            _ => line.trim(),
+        });
+    let parts: Vec<&str> = std::iter::once(error).chain(causes).collect();
+    Some(printable(&parts.join(": ")))
 }
 
 /// Makes the kernel stop the node when this process dies.
@@ -282,10 +295,14 @@ mod tests {
         let random: u64 = rand::random();
         let path = std::env::temp_dir().join(format!("carillon-log-{random:x}"));
         let earlier = "Error: from an earlier run\n";
-        let text = format!("{earlier}INFO starting\nError: no such disk\nCaused by:\n");
+        let causes = "Caused by:\n    0: no state\n    1: no disk: sdb";
+        let text = format!("{earlier}INFO starting\nError: cannot start\n\n{causes}\nINFO end\n");
         std::fs::write(&path, text).expect("written");
         let error = last_error(&path, earlier.len() as u64);
-        assert_eq!(error.as_deref(), Some("no such disk"));
+        assert_eq!(
+            error.as_deref(),
+            Some("cannot start: no state: no disk: sdb")
+        );
         std::fs::write(&path, earlier).expect("written");
         assert_eq!(last_error(&path, earlier.len() as u64), None);
         std::fs::remove_file(&path).expect("removed");
