@@ -5,7 +5,7 @@ use carillon_config::{Config, ReviewKind};
 use carillon_core::version::ClusterVersion;
 
 /// The release of this node, which also says if the build is not optimized.
-pub(crate) fn version() -> String {
+pub fn version() -> String {
     let release = env!("CARGO_PKG_VERSION");
     match env!("OPT_LEVEL") {
         "0" => format!("{release}{}", carillon_proto::UNOPTIMIZED_SUFFIX),

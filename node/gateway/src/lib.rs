@@ -81,7 +81,7 @@ pub use crate::admission::{Admission, guard, limits};
 pub use crate::audit::Audit;
 use crate::connect::Streams;
 use crate::connect::cursors::Cursors;
-pub use crate::features::Features;
+pub use crate::features::{Features, version};
 pub use crate::intake::Intake;
 use crate::intake::filter_reports::FilterReports;
 use crate::intake::filters::Filters;

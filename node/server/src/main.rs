@@ -237,7 +237,7 @@ fn run(
         .build()
         .context("cannot start the async runtime")?;
     tracing::info!(
-        version = env!("CARGO_PKG_VERSION"),
+        version = carillon_gateway::version(),
         node = config.node_id,
         cluster = config.cluster_name,
         clients = %config.listen.client,
