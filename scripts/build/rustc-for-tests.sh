@@ -1,11 +1,10 @@
 #!/usr/bin/env bash
-# Runs rustc, without optimization for unit tests and for the tests of the protocol. Optimizing them takes much
-# longer than running them, and a profile of cargo can only select whole packages.
-# scripts/build/configure.sh makes it cargo's wrapper.
+# Runs rustc, without optimization for most test programs. Optimizing them takes much longer than running them,
+# and a profile of cargo can only select whole packages. scripts/build/configure.sh makes it cargo's wrapper.
+shopt -s extglob
 case "$*" in
     *" opt-level=3 "*) ;; # Measurements with the release profile.
-    */src/lib.rs*" --test "* | */src/main.rs*" --test "* | *" tests/protocol/main.rs "* | *" tests/sessions.rs "*)
-        exec "$@" -C opt-level=0
-        ;;
+    *" --crate-name "@(core_tests|control_tests|plan)" "*) ;; # Their models need the optimizer.
+    *" --test "*) exec "$@" -C opt-level=0 ;;
 esac
 exec "$@"

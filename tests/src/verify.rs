@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use carillon_proto::v1;
+use futures_util::future::LocalBoxFuture;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
@@ -89,7 +90,15 @@ fn clean(history: &History) -> Result<Report> {
     Ok(report)
 }
 
-async fn verified(nodes: Vec<(String, Chat)>, mut load: Load) -> Result<(Report, History)> {
+/// Boxed, so that this crate compiles the scans: the test programs are not optimized.
+fn verified(
+    nodes: Vec<(String, Chat)>,
+    load: Load,
+) -> LocalBoxFuture<'static, Result<(Report, History)>> {
+    Box::pin(scan_and_check(nodes, load))
+}
+
+async fn scan_and_check(nodes: Vec<(String, Chat)>, mut load: Load) -> Result<(Report, History)> {
     load.drain(DRAIN_LIMIT).await?;
     let started = Instant::now();
     let conversations = load.conversations().clone();

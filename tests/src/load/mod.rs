@@ -163,7 +163,11 @@ impl Load {
             .collect::<Result<Vec<_>>>()?;
         let nodes: Vec<Chat> = targets.iter().map(Target::chat).collect();
         create_groups(&plan, &nodes).await?;
+        Ok(Self::spawn(plan, targets, nodes, options))
+    }
 
+    /// Not `async`, so that this crate compiles the tasks: the test programs are not optimized.
+    fn spawn(plan: Plan, targets: Vec<Target>, nodes: Vec<Chat>, options: LoadOptions) -> Self {
         let nodes: Arc<[Chat]> = nodes.into();
         let options = Arc::new(options);
         let clock = Clock::start();
@@ -201,7 +205,7 @@ impl Load {
             watchers.push(tokio::spawn(watching));
         }
         let moderation = tokio::spawn(ModerationLoad::new(targets, &options).run(phase_receiver));
-        Ok(Self {
+        Self {
             plan,
             phase,
             progress,
@@ -211,7 +215,7 @@ impl Load {
             positions,
             clock,
             reset_at: AtomicU64::new(0),
-        })
+        }
     }
 
     /// Returns the progress of the load.
