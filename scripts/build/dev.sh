@@ -7,7 +7,7 @@ cd "$(dirname "$0")/../.."
 . scripts/environment.sh
 
 declare -A SELECTION=(
-    [run]="--package carillon-node --package carillon-cli --bins"
+    [run]="--package carillon-node --package carillon-cli --package carillon-bench --bins"
     [kubernetes]="--package carillon-node --package carillon-cli --package carillon-operator --package carillon-kubectl --bins"
     [all]="$CARILLON_TESTED --all-targets"
     # An example, so that its dependencies have the same features as those of the tests.
@@ -22,7 +22,9 @@ if [[ ${OPTIMIZE:-0} != [01] ]]; then
 fi
 case $what-${OPTIMIZE:-0} in
     all-* | run-1 | kubernetes-1) profile=test ;;
-    *) profile=dev ;;
+    fuzz-*) profile=dev ;;
+    # Most demos are built once, so the records for an incremental build would only cost time and disk space.
+    *) profile=dev && export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} ;;
 esac
 
 echo "[1/2] tools and libraries"

@@ -16,7 +16,7 @@ from pathlib import Path
 
 MANIFEST = Path("workspace-hack/Cargo.toml")
 # As in scripts/build/dev.sh.
-RUN = ["--package", "carillon-node", "--package", "carillon-cli"]
+RUN = ["--package", "carillon-node", "--package", "carillon-cli", "--package", "carillon-bench"]
 ALL = ["--workspace"]
 # Build scripts and macros have their own copies of dependencies, which can hide a difference in those of
 # the programs. So each section of the manifest compares its own kinds of dependencies.
