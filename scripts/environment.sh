@@ -9,6 +9,10 @@ export CARILLON_BIN_DIR=${CARILLON_BIN_DIR:-$CARGO_TARGET_DIR/debug}
 # it is selected, and then compiles all its users again.
 export CARILLON_TESTED="--workspace --exclude carillon-codec-derive"
 
+# Prints the name of the variable with which AWS-LC seeds random numbers only from the kernel. It applies to the
+# target of this machine, and so not to a library for phones.
+no_jitter_variable() { echo "AWS_LC_SYS_NO_JITTER_ENTROPY_$(rustc --print host-tuple | tr - _)"; }
+
 # Runs cargo. If Python is available, scripts/build/cargo.py avoids rebuilds in a new clone.
 run_cargo() {
     if python3 -c '' 2>/dev/null && git rev-parse >/dev/null 2>&1; then

@@ -31,7 +31,7 @@ install_ffi_tools() (
 select_library() {
     case ${1:-} in
     "")
-        AWS_LC_SYS_NO_JITTER_ENTROPY=0 cargo build --profile sdk --locked --package carillon-ffi >&2
+        env "$(no_jitter_variable)=0" cargo build --profile sdk --locked --package carillon-ffi >&2
         LIBRARY=$CARGO_TARGET_DIR/sdk/$LIBRARY_NAME
         ;;
     --debug)

@@ -4,5 +4,5 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . scripts/environment.sh
-AWS_LC_SYS_NO_JITTER_ENTROPY=0 cargo build --locked --profile sdk --package carillon-sdk --package carillon-ffi --example sdk-benchmark
+env "$(no_jitter_variable)=0" cargo build --locked --profile sdk --package carillon-sdk --package carillon-ffi --example sdk-benchmark
 clients/with-cluster.py "$CARGO_TARGET_DIR/sdk/examples/sdk-benchmark" "$@"

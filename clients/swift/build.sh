@@ -48,7 +48,8 @@ command -v xcodebuild >/dev/null || {
 rustup target add "${TARGETS[@]}"
 slices=()
 for target in "${TARGETS[@]}"; do
-    cargo rustc --profile sdk --locked --package carillon-ffi --target "$target" --crate-type staticlib
+    env "$(no_jitter_variable)=0" \
+        cargo rustc --profile sdk --locked --package carillon-ffi --target "$target" --crate-type staticlib
     LIBRARY=$CARGO_TARGET_DIR/$target/sdk/libcarillon_ffi.a
     slices+=(-library "$LIBRARY" -headers "$out/headers")
 done

@@ -23,8 +23,8 @@ rustc-wrapper = "scripts/build/rustc-for-tests.sh"
 [env]
 $variable
 # Seed random numbers from the kernel. Measuring the jitter of the CPU would delay each start of a process.
-# The builds of releases and of the SDK library for Linux override this.
-AWS_LC_SYS_NO_JITTER_ENTROPY = "1"
+# The builds of releases and of the SDK library override this.
+$(no_jitter_variable) = "1"
 END
 )
 # Write the file only if it changes: editors rebuild after each write.

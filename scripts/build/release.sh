@@ -8,7 +8,7 @@ cd "$(dirname "$0")/../.."
 
 scripts/build/install-tools.sh rocksdb-source
 # Compile RocksDB, too, and keep all sources of entropy. This overrides .cargo/local.toml.
-export ROCKSDB_COMPILE=1 CXX=clang++ AWS_LC_SYS_NO_JITTER_ENTROPY=0
+export ROCKSDB_COMPILE=1 CXX=clang++ "$(no_jitter_variable)=0"
 # Allow SSE4.2, which speeds up RocksDB's checksums. All x86-64 servers since 2009 have it.
 if [ "$(uname -m)" = x86_64 ]; then
     export RUSTFLAGS="${RUSTFLAGS:-} -C target-cpu=x86-64-v2"
