@@ -13,6 +13,10 @@ use crate::fixtures::{Cast, body};
 const DONE_LIMIT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+fn now_ms() -> Result<i64> {
+    Ok(std::time::UNIX_EPOCH.elapsed()?.as_millis().try_into()?)
+}
+
 impl Cast {
     async fn say_for(&self, user: &str, to: &str, id: &str, expiry: v1::Expiry) -> Result<u64> {
         let request = v1::SendMessageRequest {
@@ -53,13 +57,16 @@ impl Cast {
     }
 
     async fn schedule(&self, user: &str, to: &str, id: &str, in_ms: i64) -> Result<()> {
-        let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?;
+        self.schedule_at(user, to, id, now_ms()? + in_ms).await
+    }
+
+    async fn schedule_at(&self, user: &str, to: &str, id: &str, send_at_ms: i64) -> Result<()> {
         let request = v1::ScheduleMessageRequest {
             conversation_id: to.to_owned(),
             client_message_id: id.to_owned(),
             content: Some(rpc::text(id)),
             expiry: None,
-            send_at_ms: i64::try_from(now.as_millis())? + in_ms,
+            send_at_ms,
         };
         let mut chat = self.chat(2)?;
         chat.schedule_message(rpc::as_user(user, request)).await?;
@@ -159,4 +166,24 @@ async fn scheduled_message_is_sent_unless_cancelled() -> Result<()> {
         );
         sleep(POLL_INTERVAL).await;
     }
+}
+
+#[tokio::test]
+async fn messages_that_are_due_together_keep_the_order_of_their_times() -> Result<()> {
+    let cast = Cast::new().await?;
+    let (alice, bob, direct) = cast.pair();
+    // The order of the ids is not that of the times.
+    let ids: Vec<String> = (10..40).rev().map(|number| format!("m{number}")).collect();
+    for (at_ms, id) in (now_ms()? + 2_000..).zip(&ids) {
+        cast.schedule_at(&alice, &direct, id, at_ms).await?;
+    }
+    let deadline = Instant::now() + DONE_LIMIT;
+    while !cast.scheduled(&alice).await?.is_empty() {
+        ensure!(Instant::now() < deadline, "the messages were not sent");
+        sleep(POLL_INTERVAL).await;
+    }
+    let mut history = cast.history(&bob, &direct).await?;
+    history.sort_by_key(|message| message.seq);
+    assert_eq!(Vec::from_iter(history.iter().map(body)), ids);
+    Ok(())
 }

@@ -5,6 +5,8 @@
 //!
 //! Owner of the state: one task for each active replica and priority of timers.
 
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,10 +16,11 @@ use carillon_core::command::{ChangeFile, ChangeSchedule, RoutedCommand, RunTimer
 use carillon_core::consent::Who;
 use carillon_core::files::{CONTENT_FILES_MAX, FileChange, Holder, named_files};
 use carillon_core::jobs::{DueJob, Job, Priority};
+use carillon_core::keys::UserKeys;
 use carillon_core::records::ScheduledRecord;
 use carillon_core::timers::{ScheduleChange, Timer};
 use carillon_core::users::Account;
-use carillon_core::{ClientMessageId, TimestampMs, UserId, read};
+use carillon_core::{ClientMessageId, ConversationId, TimestampMs, UserId, read};
 use carillon_media::Files;
 use carillon_routing::first_message::FirstMessageRules;
 use carillon_routing::operation::{CommandResult, OperationError};
@@ -25,6 +28,7 @@ use carillon_routing::router::Router;
 use carillon_store::ShardReader;
 use carillon_worker::{Claim, ShardJobs};
 use futures_util::{StreamExt as _, stream};
+use parking_lot::Mutex;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::Instant;
 
@@ -39,6 +43,19 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// Timeout for a command of a timer. After that it is retried.
 const SHARD_LIMIT: Duration = Duration::from_secs(10);
+
+/// The due messages that wait for a running one, by sender and conversation. They do not count
+/// against [`CONCURRENT_MAX`]; the limit of a user's scheduled messages bounds them.
+type SendQueues = Mutex<HashMap<(UserId, ConversationId), VecDeque<Claim>>>;
+
+/// `None` unless the job sends a scheduled message that still exists.
+fn sender_and_conversation(reader: &ShardReader, job: &DueJob) -> Option<(UserId, ConversationId)> {
+    let Job::Timer(Timer::Send(user, id)) = &job.job else {
+        return None;
+    };
+    let record = UserKeys::new(user).scheduled().key(id).get(reader)?;
+    Some((user.clone(), record.scheduled.conversation))
+}
 
 /// The time through which timers are due; `None` while this node must not run timers.
 fn timer_time() -> Option<TimestampMs> {
@@ -89,18 +106,47 @@ impl Timers {
 
     async fn run(self, jobs: Arc<ShardJobs>, reader: ShardReader, priority: Priority) {
         let batches = stream::repeat(()).then(|()| claim_due(&jobs, &reader, priority));
+        let queues = SendQueues::default();
         // One task polls all timers, so that scheduled messages start in the order of their times.
         batches
             .flat_map(stream::iter)
-            .for_each_concurrent(CONCURRENT_MAX, |claim| self.run_claim(&reader, claim))
+            .for_each_concurrent(CONCURRENT_MAX, |claim| {
+                self.run_in_order(&reader, &queues, claim)
+            })
             .await;
     }
 
-    async fn run_claim(&self, reader: &ShardReader, claim: Claim) {
-        if let Err(error) = self.run_timer(reader, &claim.job).await {
-            tracing::debug!(slot = claim.job.slot.0, %error, "cannot run due timer; will retry");
-            tokio::time::sleep(RETRY_INTERVAL).await;
+    /// Runs a timer. Scheduled messages of one sender to one conversation run one after another,
+    /// because one with files, or a first message, takes more steps than the next.
+    async fn run_in_order(&self, reader: &ShardReader, queues: &SendQueues, claim: Claim) {
+        let Some(key) = sender_and_conversation(reader, &claim.job) else {
+            self.run_claim(reader, &claim).await;
+            return;
+        };
+        match queues.lock().entry(key.clone()) {
+            Entry::Occupied(queue) => return queue.into_mut().push_back(claim),
+            Entry::Vacant(queue) => queue.insert(VecDeque::new()),
+        };
+        let mut running = claim;
+        while self.run_claim(reader, &running).await {
+            match queues.lock().get_mut(&key).and_then(VecDeque::pop_front) {
+                Some(next) => running = next,
+                None => break,
+            }
         }
+        // After a failure, a later scan finds the rest again. The failed one must be found first.
+        drop(running);
+        queues.lock().remove(&key);
+    }
+
+    /// Returns whether the timer has succeeded.
+    async fn run_claim(&self, reader: &ShardReader, claim: &Claim) -> bool {
+        let Err(error) = self.run_timer(reader, &claim.job).await else {
+            return true;
+        };
+        tracing::debug!(slot = claim.job.slot.0, %error, "cannot run due timer; will retry");
+        tokio::time::sleep(RETRY_INTERVAL).await;
+        false
     }
 
     /// Runs one timer.
