@@ -208,6 +208,11 @@ impl Config {
             if url.is_some() && !matches!(scheme, Some("http" | "https")) {
                 return invalid(field, "must be https://HOST/PATH".to_owned());
             }
+            let authority = uri.as_ref().and_then(http::Uri::authority);
+            if authority.is_some_and(|authority| authority.as_str().contains('@')) {
+                let problem = "has a user, which is not sent: remove it, and verify the signature";
+                return invalid(field, problem.into());
+            }
         }
         let timeouts = [
             ("webhooks.timeout", Some(webhooks.timeout)),

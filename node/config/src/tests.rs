@@ -252,6 +252,10 @@ fn errors_do_not_repeat_secrets() {
         ("[join]\ntoken = s3cret", "at line 15"),
         ("[join]\ntoken = \"s3cret", "at line 15"),
         ("[clients]\nsessions_max = \"s3cret\"", "sessions_max"),
+        (
+            "[webhooks]\nurl = \"https://me:s3cret@host\"\nsecret_file = \"/s\"",
+            "webhooks.url",
+        ),
         ("[cold]\nstore = \"https://me:s3cret@host\"", "cold.store"),
         ("[logging]\nformat = \"s3cret\"", "logging.format"),
         ("[clients]\nlimits = [\"s3cret\"]", "limits"),

@@ -18,7 +18,7 @@ use http::{Request, StatusCode, header, request};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustls::ClientConfig;
 pub use rustls::RootCertStore;
 use rustls::crypto::aws_lc_rs::default_provider;
@@ -32,6 +32,9 @@ pub const USER_AGENT: &str = concat!("carillon/", env!("CARGO_PKG_VERSION"));
 const BODY_BYTES_MAX: usize = 256 << 10;
 /// Maximum duration of [`HttpClient::fetch`], with its connection and its body.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time after which an idle connection is not used again. A request fails if the server has just
+/// closed its connection, which Gunicorn does after 2 s, and Node.js and Uvicorn after 5 s.
+const IDLE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Maximum length of an OAuth error code that an error repeats, in bytes.
 const ERROR_CODE_BYTES_MAX: usize = 64;
 
@@ -92,7 +95,11 @@ impl HttpClient {
             .https_or_http()
             .enable_http1()
             .build();
-        Self(Client::builder(TokioExecutor::new()).build(connector))
+        let client = Client::builder(TokioExecutor::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .build(connector);
+        Self(client)
     }
 
     /// Sends a request. Returns the status, and the body unless it is too long or incomplete. The

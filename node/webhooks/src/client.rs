@@ -294,6 +294,25 @@ mod tests {
         assert_eq!(signed, "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=");
     }
 
+    /// Otherwise a review fails when the backend closes the connection at the same time.
+    #[tokio::test]
+    async fn node_closes_an_idle_connection_itself() -> anyhow::Result<()> {
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        let url = format!("http://{}", listener.local_addr()?);
+        let limit = Duration::from_secs(30);
+        let closed = tokio::task::spawn_blocking(move || {
+            let (mut connection, _) = listener.accept()?;
+            connection.set_read_timeout(Some(limit))?;
+            connection.read_exact(&mut [0])?;
+            connection.write_all(b"HTTP/1.1 204 No Content\r\n\r\n")?;
+            connection.read_to_end(&mut Vec::new())
+        });
+        let client = WebhookClient::new(&url, Path::new("Cargo.toml"), None, limit)?;
+        client.request("id", &Bytes::new()).await?;
+        closed.await??;
+        Ok(())
+    }
+
     #[tokio::test]
     async fn events_without_json_form_are_rejected() {
         // Any file with enough bytes can be the secret.
