@@ -1171,7 +1171,7 @@ var w4=Object.create;var eI=Object.defineProperty;var I4=Object.getOwnPropertyDe
 <ol>
 <li>Look for <code>cannot update search index</code> or <code>cannot open search index</code> in the node&#39;s log. The line names the error.</li>
 <li>Look for <code>adding shard to search index</code>. The node reads a new shard completely, also from the cold tier. <code>carillon_search_messages_indexed_total</code> rises meanwhile.</li>
-<li>Look at the CPU usage of the machine. The indexer has a low priority, and gets little time if none is idle.</li>
+<li>Look at the CPU usage of the machine. The indexer shares the cores with all other work.</li>
 </ol>
 <h2>Mitigation</h2>
 <ul>
@@ -1283,7 +1283,7 @@ var w4=Object.create;var eI=Object.defineProperty;var I4=Object.getOwnPropertyDe
 <ul>
 <li>The object store does not respond, or rejects requests: check the standby&#39;s credentials, network and quota.</li>
 <li>The standby loads a base backup: wait.</li>
-<li>The archive has a gap: wait for the source&#39;s next base backup, or create one with <code>carillon admin backup create</code>.</li>
+<li>The archive has a gap: wait for the source&#39;s next base backup, or create one on the source with <code>carillon admin backup create --store URL</code>, in the store of its log archive.</li>
 <li>The standby merges shards as its source has: <code>carillon admin moves</code> shows what that waits for. If a node is down, restart it, or mark it as lost and add a node.</li>
 <li>The source has a later cluster version: upgrade the standby, and finalize the upgrade.</li>
 <li>The standby never catches up: give it more nodes or faster disks.</li>
