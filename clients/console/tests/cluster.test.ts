@@ -89,7 +89,7 @@ test("an action shows a command that works, and records its reason", async () =>
     .toContainEqual(expect.objectContaining({ reason: "Ann's new disk" }));
 
   await click(page, "button", "Return to service");
-  cluster.command(...(await page.getByRole("dialog").locator("code").innerText()).split(" ").slice(1));
+  cluster.paste(await page.getByRole("dialog").locator("code").innerText());
   await page.getByText("cordoned", { exact: true }).waitFor({ state: "detached" });
 });
 

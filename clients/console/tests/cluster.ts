@@ -111,6 +111,12 @@ export class Cluster {
     return response.json();
   }
 
+  /** Runs a command that the console shows. A shell splits it into words, as for a user who pastes it. */
+  paste(line: string) {
+    const words = execFileSync("sh", ["-c", `printf '%s\\0' ${line}`], { encoding: "utf8" }).split("\0");
+    return this.command(...words.slice(1, -1));
+  }
+
   /** Runs `carillon` as the admin olga, and returns its output. */
   command(...words: string[]) {
     const env = { ...process.env, CARILLON_ENDPOINTS: this.url("client") };

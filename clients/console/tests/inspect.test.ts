@@ -137,7 +137,7 @@ test("five causes get five different explanations", async () => {
   await explain("late", /joined/);
   await explain("offline", /offline.*offline/);
   const shown = await page.locator(".command code").first().innerText();
-  expect(cluster.command(...shown.split(" ").slice(1))).toContain(await page.locator(".answer").innerText());
+  expect(cluster.paste(shown)).toContain(await page.locator(".answer").innerText());
 
   await Promise.all([cluster.kill(2), cluster.kill(3)]);
   await explain("offline", /Shard \d.* (no leader|does not answer)/);

@@ -123,7 +123,7 @@ test("a moderator slows a group down, mutes a member, and deletes a user's messa
   await button(page, "Set slow mode").click();
   const command = await confirm(page);
   await see(page, "10 s");
-  expect(cluster.command(...command.split(" ").slice(1))).toContain("10 s");
+  expect(cluster.paste(command)).toContain('"slow_mode_s": 10');
   await send("bob", "lobby", "one");
   await expect(send("bob", "lobby", "two")).rejects.toThrow("SLOW_MODE");
   await page.getByRole("row", { name: "tom" }).getByRole("button", { name: "Mute" }).click();
