@@ -13,8 +13,8 @@ declare -A SELECTION=(
     # An example, so that its dependencies have the same features as those of the tests.
     [fuzz]="$CARILLON_TESTED --example fuzzer"
 )
-# Duration without any build output, on two cores; docs/internals/build-times.md has the measurements.
-declare -A MINUTES=([run-dev]="7 to 12" [kubernetes-dev]="8 to 14" [all-test]="20 to 35")
+# Duration of a first build on two cores; docs/internals/build-times.md has the measurements.
+declare -A MINUTES=([run-dev]="6 to 10" [kubernetes-dev]="7 to 14" [all-test]="11 to 28")
 what=${1:?usage: scripts/build/dev.sh run|kubernetes|all|fuzz}
 if [[ ${OPTIMIZE:-0} != [01] ]]; then
     echo "error: OPTIMIZE is '$OPTIMIZE'; set it to 1 or 0" >&2
