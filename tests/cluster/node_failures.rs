@@ -425,8 +425,8 @@ async fn device_catches_up_after_inbox_entries_expired() -> Result<()> {
     let page = eventually(EXPIRED_LIMIT, async || {
         let request = rpc::as_user("bob", request.clone());
         let page = chat.sync(request).await?.into_inner();
-        // Entries expire in ranges of 256. The last range is not full, and stays.
-        let has_expired = page.expired_through + 1 >= MESSAGES / 256 * 256;
+        // Entries expire in ranges of 256. The last range is not full, and stays for an hour.
+        let has_expired = page.expired_through >= MESSAGES / 256 * 256;
         ensure!(has_expired, "expired through {}", page.expired_through);
         Ok(page)
     });

@@ -23,7 +23,7 @@ from .proxy import Tls
 from .scenario import calls
 
 SHARDS = 3
-# An inbox expires in ranges of 256 entries, so the short TTL affects only scenarios with more.
+# Fewer than 256 inbox entries expire an hour late, so the short TTL affects only longer scenarios.
 # The long election timeouts keep the leaders in place on a busy machine.
 SETTINGS = """[raft]
 heartbeat_interval = "400ms"

@@ -136,11 +136,17 @@ static IS_CACHED: [Option<bool>; 256] = {
     table
 };
 
-/// Whether the store caches records of this key's kind. Messages, inbox entries and deduplication
-/// records are written once and not cached.
+/// Whether the store caches records of this key's kind. Messages and deduplication records are
+/// written once and not cached.
 #[inline]
 pub fn is_cached(key: &[u8]) -> bool {
     kind_of(key).is_some_and(|kind| IS_CACHED[usize::from(kind)] == Some(true))
+}
+
+/// Whether values of this key's kind grow by [`crate::View::append`].
+#[inline]
+pub fn is_appended(key: &[u8]) -> bool {
+    kind_of(key) == Some(INBOX)
 }
 
 /// The keys of one conversation or user. Hashes the id only once.

@@ -43,6 +43,7 @@
 //! - [`reports`]: what users report to moderators.
 //! - [`files`]: uploaded files, and what keeps them.
 //! - [`offloading`]: messages in the cold tier.
+//! - [`inbox`]: the pages in which an inbox is stored.
 //! - [`jobs`]: the index of due work.
 //! - [`timers`]: expiry, retention and scheduled messages.
 //! - [`permissions`]: what each role may do in a group.
@@ -78,6 +79,7 @@ pub mod explanation;
 pub mod feeds;
 pub mod files;
 pub mod ids;
+pub mod inbox;
 pub mod jobs;
 pub mod joining;
 pub mod keys;

@@ -1,7 +1,6 @@
 //! An in-memory state: a sorted map that implements [`View`], for tests and the simulator.
 //!
-//! There are no transactions: each write takes effect at once. Cached values are not part of the
-//! state, so two views with the same entries are equal.
+//! There are no transactions: each write takes effect at once.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -11,19 +10,10 @@ use bytes::Bytes;
 use crate::view::{ReadView, ScanCallback, View};
 
 /// A sorted map of keys and values. Two views are equal when all their entries are.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemoryView {
     entries: BTreeMap<Vec<u8>, Bytes>,
-    cached: BTreeMap<Vec<u8>, u64>,
 }
-
-impl PartialEq for MemoryView {
-    fn eq(&self, other: &Self) -> bool {
-        self.entries == other.entries
-    }
-}
-
-impl Eq for MemoryView {}
 
 impl MemoryView {
     /// An empty state.
@@ -80,15 +70,8 @@ impl View for MemoryView {
         self.entries.remove(key);
     }
 
-    fn cache_value(&mut self, key: &[u8], value: u64) {
-        self.cached.insert(key.to_vec(), value);
-    }
-
-    fn cached_value(&self, key: &[u8]) -> Option<u64> {
-        self.cached.get(key).copied()
-    }
-
-    fn clear_cache(&mut self) {
-        self.cached.clear();
+    fn append(&mut self, key: &[u8], bytes: &[u8]) {
+        let value = self.entries.entry(key.to_vec()).or_default();
+        *value = [&value[..], bytes].concat().into();
     }
 }

@@ -103,6 +103,7 @@ pub use self::webhooks::{
     MissedMessage, MissedMessagesPage, missed, pending_webhook_entries, pending_webhook_timelines,
 };
 use crate::ids::{ConversationId, DeviceId, InboxSeq, Seq, SlotRange, UserId};
+use crate::inbox::{self, InboxReader};
 use crate::keys::{ConversationKeys, UserKeys};
 use crate::page::Page;
 use crate::records::{
@@ -251,29 +252,33 @@ pub struct InboxPage {
 /// Reads at most `limit` inbox entries after `after`.
 pub fn inbox_page(view: &impl ReadView, user: &UserId, after: InboxSeq, limit: usize) -> InboxPage {
     let keys = UserKeys::new(user);
+    let (head, mut reader) = (inbox::head(view, &keys), InboxReader::new(&keys));
     let mut page = InboxPage {
         entries: Vec::new(),
-        head: inbox_head(view, user),
-        expired_through: expired_through(view, user),
+        head: head.last,
+        expired_through: head.expired_through,
     };
-    if after < page.head {
-        let after = after.max(page.expired_through);
-        page.entries = keys.inbox().after(Some(&after)).records(view, limit);
+    let before = after.max(head.expired_through).0..head.last.0;
+    for at in before.take(limit).map(|before| InboxSeq(before + 1)) {
+        match reader.entry(view, at) {
+            Some(entry) => page.entries.push((at, entry)),
+            // The entry has expired during this query.
+            None if page.entries.is_empty() => page.expired_through = at,
+            None => break,
+        }
     }
     page
 }
 
-/// The last entry of a user's inbox; 0 when it is empty.
+/// The last entry that a user's inbox has got; 0: none.
 pub fn inbox_head(view: &impl ReadView, user: &UserId) -> InboxSeq {
-    let inbox = UserKeys::new(user).inbox().all().reversed(true);
-    let last = inbox.find(view, |entry| Some(entry.id()));
-    last.unwrap_or_default()
+    inbox::head(view, &UserKeys::new(user)).last
 }
 
 /// The last expired entry of a user's inbox; 0: none.
 pub fn expired_through(view: &impl ReadView, user: &UserId) -> InboxSeq {
-    let record = UserKeys::new(user).expired().get(view);
-    record.map_or(InboxSeq(0), |record| record.through)
+    let head = UserKeys::new(user).inbox_head().get(view);
+    head.unwrap_or_default().expired_through
 }
 
 /// The last inbox entry that a device has acknowledged; 0: none.

@@ -47,7 +47,7 @@ pub use self::files::{FileRecord, FileState, ReferenceRecord};
 pub use self::filters::{FILTERS_SLOT, FiltersRecord};
 pub use self::inbox::{
     ALL_TIMELINE_ONLY, ConversationPreferences, ConversationRow, CursorRecord, DRAFT_BYTES_MAX,
-    Draft, DraftRecord, ExpiredRecord, InboxEntry, InboxRecord, SEQ_BLOCK, SKIP_STRIDES, SeqBlock,
+    Draft, DraftRecord, InboxEntry, InboxHead, InboxRecord, SEQ_BLOCK, SKIP_STRIDES, SeqBlock,
     Skips,
 };
 pub use self::invitations::{
@@ -103,12 +103,12 @@ records! {
     DeviceRecord: "device";
     DraftRecord: "draft";
     EditRecord: "edit record";
-    ExpiredRecord: "inbox expiry position";
     FileRecord: "file";
     FiltersRecord: "filters";
     FollowCounts: "follow counts", plain: true;
     FollowRecord: "follow", plain: true;
     InboxEntry: "inbox entry";
+    InboxHead: "inbox head", plain: true;
     InboxRecord: "inbox entry";
     IndexedGroupCount: "count of indexed groups", plain: true;
     InvitationRecord: "invitation";

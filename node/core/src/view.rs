@@ -27,6 +27,12 @@ pub trait ReadView {
         self.get(key).iter().for_each(|value| visit(value));
     }
 
+    /// The last byte of the value under an [appended](crate::keys::is_appended) key. A store caches
+    /// this byte, but not the value.
+    fn last_byte(&self, key: &[u8]) -> Option<u8> {
+        self.get(key)?.last().copied()
+    }
+
     /// Passes the keys and values within `[from, to)` to `f` until it returns `Break`. The order is
     /// ascending, or descending with `reverse`.
     fn scan(&self, from: &[u8], to: &[u8], reverse: bool, f: ScanCallback<'_>);
@@ -55,16 +61,9 @@ pub trait View: ReadView {
     /// Removes `key` if it exists.
     fn delete(&mut self, key: &[u8]);
 
-    /// Caches a value that was computed from the state. The cache is not part of the state, and the
-    /// store may evict the value at any time. Callers must keep a cached value current, and must
-    /// not use a `key` of the state.
-    fn cache_value(&mut self, key: &[u8], value: u64);
-
-    /// The cached value under `key`.
-    fn cached_value(&self, key: &[u8]) -> Option<u64>;
-
-    /// Evicts all cached values, as a store may do at any time.
-    fn clear_cache(&mut self);
+    /// Adds at least one byte to the end of the value under an [appended](crate::keys::is_appended)
+    /// key, or creates the value. A store does not read the value for this.
+    fn append(&mut self, key: &[u8], bytes: &[u8]);
 }
 
 /// The decoded record or id. Panics when decoding failed.

@@ -163,7 +163,7 @@ mod tests {
     use carillon_core::keys::UserKeys;
     use carillon_core::memory::MemoryView;
     use carillon_core::read::{RowFilter, RowsQuery, page_of};
-    use carillon_core::records::{ConversationRow, InboxEntry, Record as _};
+    use carillon_core::records::{ConversationRow, InboxEntry, InboxHead, Record as _};
     use carillon_core::view::View as _;
     use carillon_core::{ConversationId, InboxSeq, TimestampMs};
 
@@ -221,10 +221,15 @@ mod tests {
         let count = |view: &MemoryView| count_in(&lists, view);
         assert_eq!(count(&view), 0);
         view.put(&keys.rows().key(group(3)), &unread(1).encoded());
-        view.put(
-            &keys.inbox().key(InboxSeq(1)),
-            &InboxEntry::ConversationState(group(3)).encoded(),
-        );
+        let head = InboxHead {
+            last: InboxSeq(1),
+            ..InboxHead::default()
+        };
+        let mut page = bytes::BytesMut::new();
+        let entry = InboxEntry::ConversationState(group(3));
+        carillon_core::inbox::encode(&mut page, head.last, &entry);
+        view.put(&keys.inbox().key(0), &page);
+        view.put(&keys.inbox_head(), &head.encoded());
         assert_eq!(count(&view), 1, "the inbox has the change");
         view.put(&keys.rows().key(group(4)), &unread(1).encoded());
         assert_eq!(count(&view), 1, "the inbox does not have the change");

@@ -17,6 +17,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::claims::Claims;
 use crate::error::StoreError;
+use crate::overlay::Change;
 use crate::record::{self, ShardRecord};
 use crate::scan::{self, ScanRange};
 use crate::shared::{AtomicChange, PendingWrites, Shared};
@@ -214,6 +215,18 @@ impl<'a> ShardBatch<'a> {
         self.pending.overlay.put(hash, key, value);
     }
 
+    /// The whole value of a key whose last pending change is an append.
+    fn joined(&self, hash: u64, key: &[u8]) -> Vec<u8> {
+        self.shared.write_sealed_change(&self.pending, hash, key);
+        let start = self.shared.engine.get(key).unwrap_or_default();
+        let end = self
+            .pending
+            .overlay
+            .get(hash, key)
+            .and_then(|end| end.value);
+        [&start[..], end.unwrap_or_default()].concat()
+    }
+
     fn hash(&self, key: &[u8]) -> u64 {
         xxh3_64_with_seed(key, self.shared.hash_seed)
     }
@@ -241,7 +254,10 @@ impl ReadView for ShardBatch<'_> {
     fn peek(&self, key: &[u8], visit: &mut dyn FnMut(&[u8])) {
         let hash = self.hash(key);
         if let Some(changed) = self.pending.get(hash, key) {
-            return changed.into_iter().for_each(visit);
+            if changed.is_append {
+                return visit(&self.joined(hash, key));
+            }
+            return changed.value.into_iter().for_each(visit);
         }
         if !keys::is_cached(key) {
             return self
@@ -260,6 +276,19 @@ impl ReadView for ShardBatch<'_> {
         value.iter().for_each(|value| visit(value));
     }
 
+    fn last_byte(&self, key: &[u8]) -> Option<u8> {
+        debug_assert!(keys::is_appended(key));
+        let hash = self.hash(key);
+        self.pending.last_byte(hash, key).unwrap_or_else(|| {
+            let value = self.shared.engine.get(key);
+            self.pending
+                .cache
+                .borrow_mut()
+                .put(hash, key, value.as_deref());
+            value?.last().copied()
+        })
+    }
+
     fn scan(
         &self,
         from: &[u8],
@@ -267,9 +296,13 @@ impl ReadView for ShardBatch<'_> {
         reverse: bool,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>,
     ) {
+        let changes = self.pending.changes(from, to);
+        let join = |one: &Change<'_>| one.is_append.then(|| self.joined(one.hash, one.key));
+        let joined = Vec::from_iter(changes.iter().map(join));
+        let changes = changes.iter().zip(&joined);
         scan::overlaid(
             &self.shared.engine,
-            self.pending.changes(from, to),
+            Vec::from_iter(changes.map(|(one, whole)| (one.key, whole.as_deref().or(one.value)))),
             ScanRange { from, to, reverse },
             visit,
         );
@@ -285,18 +318,10 @@ impl View for ShardBatch<'_> {
         self.change(key, None);
     }
 
-    fn cache_value(&mut self, key: &[u8], value: u64) {
+    fn append(&mut self, key: &[u8], bytes: &[u8]) {
+        debug_assert!(self.shared.owns(key) && keys::is_appended(key) && !bytes.is_empty());
         let hash = self.hash(key);
-        // There is no rollback. The store is unusable anyway if the batch is not committed.
         self.open = true;
-        self.pending.derived_cache.put(hash, key, value);
-    }
-
-    fn cached_value(&self, key: &[u8]) -> Option<u64> {
-        self.pending.derived_cache.get(self.hash(key), key)
-    }
-
-    fn clear_cache(&mut self) {
-        self.pending.derived_cache.clear();
+        self.pending.overlay.append(hash, key, bytes);
     }
 }

@@ -10,6 +10,7 @@
 
 use std::num::NonZeroU32;
 
+use carillon_core::keys;
 use hashbrown::HashTable;
 
 use crate::cache_budget::CacheBudget;
@@ -132,7 +133,9 @@ impl RecordCache {
         let record = &mut self.records[at];
         let before = record.value.capacity();
         record.value.clear();
-        record.value.extend_from_slice(value.unwrap_or_default());
+        record
+            .value
+            .extend_from_slice(cached_part(&record.key, value));
         (record.present, record.lease) = (value.is_some(), None);
         self.bytes = self.bytes - before + record.value.capacity();
         // Only a larger value can exceed the memory limit.
@@ -145,7 +148,7 @@ impl RecordCache {
         let record = Record {
             hash,
             key: key.into(),
-            value: value.unwrap_or_default().to_vec(),
+            value: cached_part(key, value).to_vec(),
             lease,
             present: value.is_some(),
             // A new record is evicted first unless it is used again.
@@ -246,6 +249,14 @@ impl RecordCache {
     }
 }
 
+/// A value that grows by appends is large, and its writer reads only the last byte.
+fn cached_part<'a>(key: &[u8], value: Option<&'a [u8]>) -> &'a [u8] {
+    match value.unwrap_or_default() {
+        [.., last] if keys::is_appended(key) => std::slice::from_ref(last),
+        whole => whole,
+    }
+}
+
 fn cost(record: &Record) -> usize {
     RECORD_OVERHEAD_BYTES + record.key.len() + record.value.capacity()
 }
@@ -255,7 +266,7 @@ mod tests {
     use super::*;
 
     fn with_limit(bytes: usize) -> RecordCache {
-        let budget = CacheBudget::new(bytes / 2 * 3);
+        let budget = CacheBudget::new(bytes);
         assert_eq!(budget.record_bytes_max(), bytes);
         RecordCache::new(budget)
     }
@@ -304,7 +315,7 @@ mod tests {
     #[test]
     fn record_cache_releases_slots_when_its_limit_falls() {
         let mut cache = with_limit(1 << 20);
-        let keys = || (0..5_000_u32).map(u32::to_be_bytes);
+        let keys = || (0..4_000_u32).map(u32::to_be_bytes);
         keys().for_each(|key| cache.put(u64::from(key[3]), &key, Some(&key)));
         cache.budget.divide(64);
         cache.evict();

@@ -4,9 +4,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// The derived cache gets this part of a shard's memory, and the record cache the rest.
-const DERIVED_PARTS: usize = 3;
-
 /// The memory of the caches of all shards. Clones refer to the same budget.
 #[derive(Clone)]
 pub(crate) struct CacheBudget {
@@ -29,12 +26,6 @@ impl CacheBudget {
 
     /// The current limit of one shard's record cache.
     pub(crate) fn record_bytes_max(&self) -> usize {
-        let bytes = self.shard_bytes.load(Relaxed);
-        bytes - bytes / DERIVED_PARTS
-    }
-
-    /// The current limit of one shard's derived cache.
-    pub(crate) fn derived_bytes_max(&self) -> usize {
-        self.shard_bytes.load(Relaxed) / DERIVED_PARTS
+        self.shard_bytes.load(Relaxed)
     }
 }

@@ -46,6 +46,11 @@ impl<V: ReadView> ReadView for CountingView<'_, V> {
         self.view.peek(key, visit);
     }
 
+    fn last_byte(&self, key: &[u8]) -> Option<u8> {
+        self.count();
+        self.view.last_byte(key)
+    }
+
     fn scan(&self, from: &[u8], to: &[u8], reverse: bool, f: ScanCallback<'_>) {
         self.count();
         self.view.scan(from, to, reverse, &mut |key, value| {

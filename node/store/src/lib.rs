@@ -19,6 +19,7 @@
 //! - A shard has one writer ([`ShardStore`], exclusive for its slots); readers see only
 //!   committed batches.
 //! - The record cache of a shard equals the engine's content, except for keys with a pending write.
+//!   Of a value that grows by appends, it has only the last byte.
 //! - A split is one write: after a crash there are both shards, or only the original one.
 //! - A merge is one write, too: after a crash the left shard has all slots, or the right shard
 //!   still exists and is prepared for the merge. An open writer of the right shard writes nothing
@@ -35,7 +36,6 @@ mod cache;
 mod cache_budget;
 mod claims;
 mod counting;
-mod derived_cache;
 mod engine;
 mod error;
 mod install;

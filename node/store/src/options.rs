@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, CompactionPri, DBCompressionType, DBPath,
-    LogLevel, Options,
+    LogLevel, MergeOperands, Options,
 };
 
 use crate::error::StoreError;
@@ -200,6 +200,7 @@ impl StoreOptions {
         let hinted = Options::default().get_options_from_string(INSERT_HINTS)?;
         let cache = Cache::new_lru_cache(self.block_cache_bytes);
         let mut options = with_tables(hinted, Some(&cache));
+        options.set_merge_operator_associative("carillon.append", concatenate);
         let less_at_most = self.memtable_bytes as u64 / 4;
         let less = RandomState::new().hash_one(0_u8) % less_at_most.max(1);
         let flushed_bytes = self.memtable_bytes - less as usize;
@@ -250,6 +251,12 @@ impl fmt::Debug for StoreOptions {
             )
             .finish_non_exhaustive()
     }
+}
+
+/// The merge operator for [`carillon_core::View::append`]. It is associative, so a value does not
+/// depend on when a replica flushes or compacts.
+fn concatenate(_key: &[u8], start: Option<&[u8]>, appended: &MergeOperands) -> Option<Vec<u8>> {
+    Some(Vec::from_iter(start.into_iter().chain(appended)).concat())
 }
 
 /// Adds the options of the table files. They are the same everywhere, because a snapshot's files

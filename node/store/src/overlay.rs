@@ -1,14 +1,16 @@
 //! The committed changes of a shard that are not in the engine yet.
 //!
 //! Keys and values are in one reused buffer, so `put` allocates nothing once the buffers have
-//! grown. If a key is changed several times, only its last value remains. Owned by the shard's
-//! `PendingWrites`.
+//! grown. If a key is changed several times, only its last value remains, and its appends are
+//! joined. Owned by the shard's `PendingWrites`.
 
 use hashbrown::HashTable;
 
 /// Buffers above these limits are freed after use.
 const KEEP_BYTES_MAX: usize = 1024 * 1024;
 const KEEP_ENTRIES_MAX: usize = 32 * 1024;
+/// The length of the slot and the kind, with which each key begins.
+const CHAIN_BYTES: usize = 3;
 
 #[derive(Clone, Copy)]
 struct Span {
@@ -20,7 +22,12 @@ struct PendingChange {
     hash: u64,
     key: Span,
     value: Span,
+    /// The length to which `value` can grow in place.
+    capacity: u32,
+    /// The previous change in the same [`chain`].
+    previous: Option<u32>,
     deleted: bool,
+    is_append: bool,
 }
 
 /// The committed changes of a shard that are not in the engine yet.
@@ -29,6 +36,8 @@ pub(crate) struct Overlay {
     table: HashTable<u32>,
     entries: Vec<PendingChange>,
     buffer: Vec<u8>,
+    /// The last change of each [`chain`].
+    chains: Vec<Option<u32>>,
 }
 
 /// One changed key.
@@ -37,45 +46,67 @@ pub(crate) struct Change<'a> {
     pub(crate) key: &'a [u8],
     /// `None`: the key is deleted.
     pub(crate) value: Option<&'a [u8]>,
+    /// `value` is only the end of the value. It follows what the key had before these changes.
+    pub(crate) is_append: bool,
 }
 
 impl Overlay {
-    /// Returns the changed value of a key, or `Some(None)` if the key is deleted.
-    pub(crate) fn get(&self, hash: u64, key: &[u8]) -> Option<Option<&[u8]>> {
-        let pending = &self.entries[self.position(hash, key)?];
-        Some((!pending.deleted).then(|| self.bytes(pending.value)))
+    /// Returns the change of a key.
+    pub(crate) fn get(&self, hash: u64, key: &[u8]) -> Option<Change<'_>> {
+        Some(self.change(&self.entries[self.position(hash, key)?]))
     }
 
     /// Sets the value of a key, or deletes the key.
     pub(crate) fn put(&mut self, hash: u64, key: &[u8], value: Option<&[u8]>) {
-        let bytes = value.unwrap_or_default();
-        if let Some(at) = self.position(hash, key) {
-            let old = self.entries[at].value;
-            let value_span = if bytes.len() <= old.len as usize {
-                let start = old.at as usize;
-                self.buffer[start..start + bytes.len()].copy_from_slice(bytes);
-                Span {
-                    at: old.at,
-                    len: length(bytes.len()),
-                }
-            } else {
-                self.append(bytes)
-            };
-            self.entries[at].value = value_span;
-            self.entries[at].deleted = value.is_none();
-            return;
+        let at = self.position_or_insert(hash, key);
+        let pending = &mut self.entries[at];
+        (pending.value.len, pending.deleted, pending.is_append) = (0, value.is_none(), false);
+        self.extend(at, value.unwrap_or_default());
+    }
+
+    /// Adds bytes to the end of a key's value.
+    pub(crate) fn append(&mut self, hash: u64, key: &[u8], bytes: &[u8]) {
+        let at = self.position_or_insert(hash, key);
+        self.entries[at].deleted = false;
+        self.extend(at, bytes);
+    }
+
+    fn extend(&mut self, at: usize, bytes: &[u8]) {
+        let pending = &mut self.entries[at];
+        let (start, len) = (pending.value.at as usize, pending.value.len as usize);
+        pending.value.len += length(bytes.len());
+        if pending.value.len <= pending.capacity {
+            return self.buffer[start + len..][..bytes.len()].copy_from_slice(bytes);
         }
+        // The capacity doubles, so that many appends leave few copies in the buffer.
+        pending.capacity = pending.value.len + length(len);
+        pending.value.at = length(self.buffer.len());
+        self.buffer.extend_from_within(start..start + len);
+        self.buffer.extend_from_slice(bytes);
+        self.buffer.resize(self.buffer.len() + len, 0);
+    }
+
+    /// A new change appends nothing.
+    fn position_or_insert(&mut self, hash: u64, key: &[u8]) -> usize {
+        if let Some(at) = self.position(hash, key) {
+            return at;
+        }
+        let at = length(self.entries.len());
+        self.chains.resize(1 << u8::BITS, None);
         let pending = PendingChange {
             hash,
-            key: self.append(key),
-            value: self.append(bytes),
-            deleted: value.is_none(),
+            key: self.push(key),
+            value: Span { at: 0, len: 0 },
+            capacity: 0,
+            previous: self.chains[chain(key)].replace(at),
+            deleted: false,
+            is_append: true,
         };
-        let at = length(self.entries.len());
         self.entries.push(pending);
         let entries = &self.entries;
         self.table
             .insert_unique(hash, at, |&at| entries[at as usize].hash);
+        at as usize
     }
 
     /// Returns the changes, each key once, almost in key order: sorted by the first eight bytes.
@@ -100,6 +131,18 @@ impl Overlay {
         self.entries.iter().map(|pending| self.change(pending))
     }
 
+    /// Returns the changes in `[from, to)`. Passes few others if the range has one slot and kind.
+    pub(crate) fn changes_within(&self, from: &[u8], to: &[u8]) -> Vec<Change<'_>> {
+        let is_within = |change: &Change<'_>| from <= change.key && change.key < to;
+        if from.len() < CHAIN_BYTES || !to.starts_with(&from[..CHAIN_BYTES]) {
+            return self.changes().filter(is_within).collect();
+        }
+        let last = self.chains.get(chain(from)).copied().flatten();
+        let chained = std::iter::successors(last, |at| self.entries[*at as usize].previous);
+        let changes = chained.map(|at| self.change(&self.entries[at as usize]));
+        changes.filter(is_within).collect()
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.entries.len()
     }
@@ -113,6 +156,7 @@ impl Overlay {
         self.table.clear();
         self.entries.clear();
         self.buffer.clear();
+        self.chains.clear();
         if self.buffer.capacity() > KEEP_BYTES_MAX {
             self.buffer = Vec::new();
         }
@@ -127,6 +171,7 @@ impl Overlay {
             hash: pending.hash,
             key: self.bytes(pending.key),
             value: (!pending.deleted).then(|| self.bytes(pending.value)),
+            is_append: pending.is_append,
         }
     }
 
@@ -139,7 +184,7 @@ impl Overlay {
             .map(|&at| at as usize)
     }
 
-    fn append(&mut self, bytes: &[u8]) -> Span {
+    fn push(&mut self, bytes: &[u8]) -> Span {
         let at = length(self.buffer.len());
         self.buffer.extend_from_slice(bytes);
         Span {
@@ -151,6 +196,15 @@ impl Overlay {
     fn bytes(&self, span: Span) -> &[u8] {
         &self.buffer[span.at as usize..][..span.len as usize]
     }
+}
+
+/// The number of the list that links the changes of this key's slot and kind, among others.
+fn chain(key: &[u8]) -> usize {
+    usize::from(
+        key.iter()
+            .take(CHAIN_BYTES)
+            .fold(0_u8, |sum, byte| sum ^ byte),
+    )
 }
 
 /// Converts a length to 32 bits. The overlay has at most `pending_bytes_max` bytes and one batch, a

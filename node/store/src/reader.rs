@@ -59,6 +59,15 @@ impl ReadView for ShardReader {
         }
     }
 
+    fn last_byte(&self, key: &[u8]) -> Option<u8> {
+        if self.snapshot.is_none()
+            && let Some(known) = self.shared.last_byte_from_memory(key)
+        {
+            return known;
+        }
+        self.get_many(&[key]).pop()??.last().copied()
+    }
+
     fn get_many(&self, keys: &[&[u8]]) -> Vec<Option<Bytes>> {
         if self.snapshot.is_none()
             && let Some(values) = self.shared.get_many(keys)

@@ -4,7 +4,8 @@
 //! memory and writes them to the engine together. So a record that changes with every message (a
 //! row, a head, a marker) is written once for many messages. This does not reduce durability: state
 //! is durable only after a flush, and the Raft log has everything that a crash loses. A scan, a flush
-//! and a snapshot write the pending changes first. A point read looks into them instead.
+//! and a snapshot write the pending changes first. A point read looks into them instead, unless they
+//! have only the appended end of its value.
 //!
 //! A write first seals the changes, as RocksDB does with a memtable. A reader then writes them
 //! without the shard's lock, so the next batch does not wait for it.
@@ -26,12 +27,11 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::cache::RecordCache;
 use crate::cache_budget::CacheBudget;
-use crate::derived_cache::DerivedCache;
 use crate::engine::{self, Engine};
 use crate::error::StoreError;
 use crate::overlay::{Change, Overlay};
 use crate::record::{self, AppliedKey};
-use crate::scan::{self, KeyChange};
+use crate::scan;
 
 /// Bytes that the engine adds to each key and value in a write batch.
 const ENGINE_BYTES_PER_CHANGE: usize = 8;
@@ -67,8 +67,6 @@ pub(crate) struct PendingWrites {
     /// The empty buffers of the last write, for the next `overlay`.
     spare: Overlay,
     pub(crate) cache: RefCell<RecordCache>,
-    /// Values derived from the committed state, including pending writes.
-    pub(crate) derived_cache: DerivedCache,
     /// The encoded applied record of the last commit; empty if that commit is sealed or written.
     pub(crate) record: BytesMut,
 }
@@ -92,31 +90,36 @@ pub(crate) enum AtomicChange<'a> {
 }
 
 impl PendingWrites {
-    /// Returns the changed value of a key, or `Some(None)` if the key is deleted.
-    pub(crate) fn get(&self, hash: u64, key: &[u8]) -> Option<Option<&[u8]>> {
+    /// Returns the last change of a key.
+    pub(crate) fn get(&self, hash: u64, key: &[u8]) -> Option<Change<'_>> {
         let sealed = || self.sealed.as_ref()?.overlay.get(hash, key);
         self.overlay.get(hash, key).or_else(sealed)
     }
 
-    /// Returns the last change of each key in `[from, to)`.
-    pub(crate) fn changes(&self, from: &[u8], to: &[u8]) -> Vec<KeyChange<'_>> {
-        let is_within = |change: &Change<'_>| from <= change.key && change.key < to;
-        let is_last = |change: &Change<'_>| self.overlay.get(change.hash, change.key).is_none();
-        let older = self.sealed.iter().flat_map(|older| older.overlay.changes());
-        let newer = self.overlay.changes().filter(is_within);
-        let all = older.filter(is_within).filter(is_last).chain(newer);
-        all.map(|change| (change.key, change.value)).collect()
+    /// Returns the last byte of a key's value; `None` if only the engine knows it.
+    pub(crate) fn last_byte(&self, hash: u64, key: &[u8]) -> Option<Option<u8>> {
+        let last = |value: Option<&[u8]>| value?.last().copied();
+        let changed = self.get(hash, key).map(|change| last(change.value));
+        changed.or_else(|| self.cache.borrow_mut().get(hash, key).map(last))
     }
 
-    /// Clears both caches. Must be called after the state was replaced.
+    /// Returns the last change of each key in `[from, to)`.
+    pub(crate) fn changes(&self, from: &[u8], to: &[u8]) -> Vec<Change<'_>> {
+        let mut changes = self.overlay.changes_within(from, to);
+        if let Some(sealed) = &self.sealed {
+            let older = sealed.overlay.changes_within(from, to).into_iter();
+            changes.extend(older.filter(|old| self.overlay.get(old.hash, old.key).is_none()));
+        }
+        changes
+    }
+
+    /// Clears the record cache. Must be called after the state was replaced.
     pub(crate) fn clear_caches(&mut self) {
         self.cache.get_mut().clear();
-        self.derived_cache.clear();
     }
 
     fn fit_caches(&mut self) {
         self.cache.get_mut().evict();
-        self.derived_cache.evict();
     }
 }
 
@@ -141,7 +144,6 @@ impl Shared {
                 sealed: None,
                 spare: Overlay::default(),
                 cache: RefCell::new(RecordCache::new(budget.clone())),
-                derived_cache: DerivedCache::new(budget.clone()),
                 record: BytesMut::new(),
             }),
             write_options: engine::state_write_options(),
@@ -195,7 +197,22 @@ impl Shared {
             return None;
         };
         let hash = xxh3_64_with_seed(key, self.hash_seed);
+        if pending
+            .get(hash, key)
+            .is_some_and(|change| change.is_append)
+        {
+            drop(pending);
+            self.write_pending_or_abort();
+            return None;
+        }
         self.get_locked(&mut pending, hash, key)
+    }
+
+    /// The last byte of a committed value, if the pending writes or the record cache know it.
+    pub(crate) fn last_byte_from_memory(&self, key: &[u8]) -> Option<Option<u8>> {
+        let pending = self.pending.lock();
+        let known = pending.last_byte(xxh3_64_with_seed(key, self.hash_seed), key);
+        known.filter(|_| self.caches(key) && self.engine.check().is_ok())
     }
 
     fn get_locked(
@@ -205,9 +222,10 @@ impl Shared {
         key: &[u8],
     ) -> Option<Option<Bytes>> {
         if let Some(changed) = pending.get(hash, key) {
-            return (!self.is_merged()).then(|| changed.map(Bytes::copy_from_slice));
+            let is_known = !self.is_merged() && !changed.is_append;
+            return is_known.then(|| changed.value.map(Bytes::copy_from_slice));
         }
-        if !self.caches(key) {
+        if !self.caches(key) || keys::is_appended(key) {
             return None;
         }
         let cached = pending.cache.get_mut().get(hash, key)?;
@@ -217,7 +235,7 @@ impl Shared {
     /// Whether readers may use the record cache for a key. Another shard changes the keys that this
     /// one does not own.
     fn caches(&self, key: &[u8]) -> bool {
-        keys::is_cached(key) && self.owns(key) && !self.is_merged()
+        (keys::is_cached(key) || keys::is_appended(key)) && self.owns(key) && !self.is_merged()
     }
 
     /// The committed values of keys. Those from the engine enter the record cache. `None` if the
@@ -226,11 +244,13 @@ impl Shared {
         let (mut values, mut misses) = (vec![None; keys.len()], Vec::with_capacity(keys.len()));
         let mut pending = self.pending.lock();
         self.engine.check().ok()?;
+        let mut has_appends = false;
         for (at, key) in keys.iter().enumerate() {
             let hash = xxh3_64_with_seed(key, self.hash_seed);
             if let Some(value) = self.get_locked(&mut pending, hash, key) {
                 values[at] = value;
             } else {
+                has_appends |= pending.get(hash, key).is_some();
                 let cache = self.caches(key).then(|| pending.cache.get_mut());
                 misses.push((at, hash, cache.and_then(|cache| cache.lease(hash, key))));
             }
@@ -238,6 +258,9 @@ impl Shared {
         drop(pending);
         if misses.is_empty() {
             return Some(values);
+        }
+        if has_appends {
+            self.write_pending().ok()?;
         }
         let missed = Vec::from_iter(misses.iter().map(|(at, ..)| keys[*at]));
         let found = scan::committed_values(&self.engine, &missed);
@@ -304,6 +327,17 @@ impl Shared {
         Ok(())
     }
 
+    /// Ensures that the engine has the sealed change of a key, if there is one. Until then, a read
+    /// cannot tell whether the engine's value includes it.
+    pub(crate) fn write_sealed_change(&self, pending: &PendingWrites, hash: u64, key: &[u8]) {
+        if let Some(sealed) = &pending.sealed
+            && sealed.overlay.get(hash, key).is_some()
+            && let Err(error) = self.write_sealed(sealed, AtomicChange::None)
+        {
+            self.engine.die("a write before a read", error);
+        }
+    }
+
     /// Like [`Shared::write_pending`], for callers that hold the lock.
     pub(crate) fn write_pending_locked(
         &self,
@@ -356,7 +390,7 @@ impl Shared {
         } else if !pending.record.is_empty() {
             let cache = pending.cache.get_mut();
             for change in pending.overlay.changes() {
-                if keys::is_cached(change.key) {
+                if keys::is_cached(change.key) || keys::is_appended(change.key) {
                     cache.put(change.hash, change.key, change.value);
                 }
             }
@@ -402,6 +436,7 @@ impl Shared {
         let mut writes = WriteBatch::with_capacity_bytes(bytes);
         for change in overlay.changes_near_key_order() {
             match change.value {
+                Some(value) if change.is_append => writes.merge(change.key, value),
                 Some(value) => writes.put(change.key, value),
                 None => writes.delete(change.key),
             }

@@ -35,7 +35,7 @@ const VALUES: &[(&str, Parser)] = round_trips! {
     Command Reply MetaCommand MetaReply MetaState ShardMap NodeReport AuditRecord
     AnnotationRecord BlockedUsers BlockerRecord BudgetRecord ContactRecord ConversationHead
     ConversationInfo ConversationRow CursorRecord DeadLetterRecord DedupRecord DepartureRecord
-    DeviceRecord DraftRecord EditRecord ExpiredRecord InboxEntry InboxRecord InvitationRecord
+    DeviceRecord DraftRecord EditRecord InboxEntry InboxHead InboxRecord InvitationRecord
     FiltersRecord
     JoinRecord MemberRecord MessageAnnotations MessageRecord OffloadedRangeRecord OutboxRecord
     InviteCodeRecord OwnerRecord

@@ -293,13 +293,7 @@ impl Apply for UpdateContact {
         if record.shown() == before.shown() {
             return Ok(Box::new(record));
         }
-        let inbox_seq = append_state_entry(
-            view,
-            cx,
-            &keys,
-            &user,
-            &InboxEntry::Contact(contact.clone()),
-        );
+        let inbox_seq = append_state_entry(view, cx, &keys, &InboxEntry::Contact(contact.clone()));
         let record = Box::new(record);
         if cx.with_deliveries {
             cx.side_effect = Some(SideEffect::ContactChanged {

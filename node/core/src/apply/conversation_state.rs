@@ -111,7 +111,7 @@ impl Apply for UpdateConversationState {
             view.put(&keys.large().key(&conversation), b"");
         }
         let entry = InboxEntry::ConversationState(conversation.clone());
-        let inbox_seq = append_state_entry(view, cx, &keys, &user, &entry);
+        let inbox_seq = append_state_entry(view, cx, &keys, &entry);
         row.changed = inbox_seq;
         cx.save(view, &keys.rows().key(&conversation), &row);
         if row.read_seq > before.read_seq {
@@ -185,7 +185,7 @@ impl Apply for NotifyHidden {
         for seq in seqs {
             discount(view, cx, &keys, &conversation, &mut row, seq);
             let entry = InboxEntry::Hidden(conversation.clone(), seq);
-            let inbox_seq = append_state_entry(view, cx, &keys, &user, &entry);
+            let inbox_seq = append_state_entry(view, cx, &keys, &entry);
             row.changed = inbox_seq;
             entries.push((inbox_seq, seq));
         }

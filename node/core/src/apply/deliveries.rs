@@ -5,7 +5,7 @@
 //! user's own messages are in their inbox for their other devices. They neither count as unread nor
 //! move the read position.
 
-use super::inbox::{CachedInbox, plan_expiry};
+use super::inbox::append_entry;
 use super::notifications::{self, Delivered};
 use super::rewind::rewind;
 use super::unread::{add, clear_read_timeline_only, discount, leave, read_through};
@@ -15,6 +15,7 @@ use crate::consent::InvitationChange;
 use crate::error::CommandError;
 use crate::feeds::FeedDelivery;
 use crate::ids::{InboxSeq, Seq};
+use crate::inbox;
 use crate::keys::{BlockKind, UserKeys};
 use crate::records::{ALL_TIMELINE_ONLY, InboxRecord, SKIP_STRIDES, Skips};
 use crate::settings::GroupSize;
@@ -69,10 +70,8 @@ impl Apply for Deliver {
                 continue;
             }
             row.is_invited = invitation == Some(InvitationChange::Begin);
-            let head_key = keys.inbox_head();
-            let mut inbox = CachedInbox::read(view, &head_key, &user);
-            let inbox_seq = inbox.head.next();
-            inbox.head = inbox_seq;
+            let head = inbox::head(view, &keys);
+            let inbox_seq = head.last.next();
             record.sender_is_self = user == self.sender;
             let counts = self.countable && !record.sender_is_self;
             record.previous = row.last_inbox_seq;
@@ -132,12 +131,12 @@ impl Apply for Deliver {
                     row.unread += 1;
                     if self.delivery_info.mentions.include(&user) {
                         let (kind, conversation) = (BlockKind::Mentioned, &record.conversation);
-                        add(view, cx, &keys, kind, conversation, &row, self.seq);
+                        add(view, cx, &keys, kind, conversation, &[self.seq]);
                         row.mentions += 1;
                     }
                 }
             }
-            cx.save(view, &keys.inbox_messages().key(inbox_seq), &record);
+            append_entry(view, cx, &keys, head, &record);
             if let Some(contact_link) = self.delivery_info.contact_link {
                 let both = (&user, &self.sender);
                 contacts::on_system_message(
@@ -158,7 +157,7 @@ impl Apply for Deliver {
                 clear_read_timeline_only(view, &keys, &record.conversation, &mut row);
             }
             cx.save(view, &row_key, &row);
-            if cx.batch.push_delay_ms.is_some() && !inbox.lacks_push_targets {
+            if cx.batch.push_delay_ms.is_some() && head.has_push_targets {
                 let delivered = Delivered {
                     entry: &record,
                     sender: &self.sender,
@@ -166,10 +165,8 @@ impl Apply for Deliver {
                     row: &row,
                     was_outside,
                 };
-                inbox.lacks_push_targets = !notifications::delivered(view, cx, &user, &delivered);
+                notifications::delivered(view, cx, &user, &delivered);
             }
-            inbox.cache(view, &head_key);
-            plan_expiry(view, cx, &keys, inbox_seq);
             if counts && cx.batch.webhooks.missed {
                 webhooks::mark_pending(view, cx, &keys.webhook(), inbox_seq.0 - 1);
             }

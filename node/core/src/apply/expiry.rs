@@ -2,27 +2,29 @@
 //! and the user's conversation rows stay current. A device that was offline for longer than the
 //! retention reads those instead.
 //!
-//! A timer is set once every [`EXPIRED_TOGETHER`] entries, for all entries before it. Other entries
-//! need no extra write.
+//! A timer is set once every [`EXPIRED_TOGETHER`] entries, for whole pages. An inbox that grows
+//! slowly has one timer, which sets the next one for all entries that remain. So an entry stays for
+//! about two TTLs at most, and a quiet inbox is empty about one TTL after its last entry.
 //!
-//! Invariants: entries expire in order, and the last entry never expires, because it marks the end
-//! of the inbox. Unread messages among the expired entries stay marked in
+//! Invariants: entries expire in order. Unread messages among the expired entries stay marked in
 //! [`BlockKind::ExpiredUnread`], so the unread counts stay exact.
 
+use std::collections::BTreeMap;
+
 use super::ApplyContext;
-use super::inbox::{EXPIRED_TOGETHER, inbox_head};
+use super::inbox::{EXPIRED_TOGETHER, ensure_timer, rewrite_page};
 use super::unread::add;
 use crate::ids::{InboxSeq, TimestampMs, UserId};
+use crate::inbox::{self, InboxReader, page_of};
 use crate::keys::{BlockKind, UserKeys};
-use crate::read;
-use crate::records::{ExpiredRecord, InboxEntry};
+use crate::records::InboxRecord;
 use crate::view::View;
 
 /// The delay before the next attempt to expire entries whose webhook events are unsent, in
 /// milliseconds.
 const WEBHOOK_RETRY_MS: i64 = 60 * 60 * 1000;
 
-/// Deletes the entries before `before`.
+/// Deletes the entries before `before`, or all entries if the last one is old enough.
 pub(super) fn expire(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -32,34 +34,59 @@ pub(super) fn expire(
 ) {
     let keys = UserKeys::new(user);
     view.delete(&keys.expiring(at, before));
-    let end = before.min(inbox_head(view, &keys, user));
-    let unsent = keys.webhook().get(view);
-    let unsent = unsent.filter(|_| cx.batch.webhooks.missed);
-    let sent_end = unsent.map_or(end, |known| end.min(InboxSeq(known.sent_through).next()));
-    let mut through = read::expired_through(view, user);
-    let range = keys.inbox().range(through.next(), sent_end);
-    for (inbox_seq, entry) in range.records(view, EXPIRED_TOGETHER as usize) {
-        view.delete(&keys.inbox().key(inbox_seq));
-        through = inbox_seq;
-        let InboxEntry::Message(message) = entry else {
-            continue;
+    let mut head = inbox::head(view, &keys);
+    let end = match head.expires_at {
+        Some(all_at) if all_at <= cx.at => head.last.0,
+        _ => head.last.0.min(before.0.saturating_sub(1)),
+    };
+    let unsent = cx.batch.webhooks.missed.then(|| keys.webhook().get(view));
+    let sent_end = unsent
+        .flatten()
+        .map_or(end, |known| end.min(known.sent_through));
+    let first = head.expired_through.next();
+    let last = InboxSeq(sent_end.min(first.0.next_multiple_of(EXPIRED_TOGETHER)));
+    if first <= last {
+        mark_unread(view, cx, &keys, first, last);
+        for page in page_of(first)..=page_of(last) {
+            if last < head.last && page == page_of(last.next()) {
+                let rest = |at, entry| (at > last).then_some(entry);
+                rewrite_page(view, cx, &keys, page, rest);
+            } else {
+                view.delete(&keys.inbox().key(page));
+            }
+        }
+        head.expired_through = last;
+        ensure_timer(view, cx, &keys, &mut head);
+        cx.save(view, &keys.inbox_head(), &head);
+    }
+    // Later entries have their own timer.
+    if head.expired_through.next() < before.min(head.last.next()) {
+        let wait_ms = if last.0 < sent_end {
+            0
+        } else {
+            WEBHOOK_RETRY_MS
         };
-        if !message.counts() {
-            continue;
-        }
-        let row = keys.rows().get(view, &message.conversation);
-        if let Some(row) = row.filter(|row| message.seq > row.read_seq) {
-            let (kind, conversation) = (BlockKind::ExpiredUnread, &message.conversation);
-            add(view, cx, &keys, kind, conversation, &row, message.seq);
-        }
+        cx.set_job(view, &keys.expiring(cx.at.later(wait_ms), before));
     }
-    if through != InboxSeq(0) {
-        cx.save(view, &keys.expired(), &ExpiredRecord { through });
+}
+
+/// Marks the unread messages among these entries. Reads each row and writes each bitmap once.
+fn mark_unread(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &UserKeys<'_>,
+    first: InboxSeq,
+    last: InboxSeq,
+) {
+    let (mut reader, mut counted) = (InboxReader::new(keys), BTreeMap::<_, Vec<_>>::new());
+    let messages = (first.0..=last.0).filter_map(|at| reader.message(view, InboxSeq(at)));
+    for one in messages.filter(InboxRecord::counts) {
+        counted.entry(one.conversation).or_default().push(one.seq);
     }
-    let next = through.next();
-    if next < end {
-        let wait_ms = if next < sent_end { 0 } else { WEBHOOK_RETRY_MS };
-        let again = TimestampMs(cx.at.0 + wait_ms);
-        cx.set_job(view, &keys.expiring(again, before));
+    for (of, mut seqs) in counted {
+        if let Some(row) = keys.rows().get(view, &of) {
+            seqs.retain(|seq| *seq > row.read_seq);
+            add(view, cx, keys, BlockKind::ExpiredUnread, &of, &seqs);
+        }
     }
 }

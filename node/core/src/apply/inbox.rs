@@ -5,104 +5,118 @@
 use super::{Apply, ApplyContext};
 use crate::command::AckCursor;
 use crate::error::CommandError;
-use crate::ids::{InboxSeq, UserId};
-use crate::keys::{Key, UserKeys};
-use crate::read;
-use crate::records::{CursorRecord, InboxEntry};
+use crate::ids::InboxSeq;
+use crate::inbox::{self, InboxReader, PAGE_ENTRIES, page_of};
+use crate::keys::UserKeys;
+use crate::records::{CursorRecord, InboxEntry, InboxHead, Record};
 use crate::view::View;
 
 /// The maximum number of entries that one command expires.
-pub const EXPIRED_TOGETHER: u64 = 256;
-
-/// The bit of [`CachedInbox::lacks_push_targets`] in the cached value.
-const LACKS_PUSH_TARGETS: u64 = 1 << 63;
-
-/// What each delivery must know of a user. It is one cached value, so it costs one look-up.
-pub(super) struct CachedInbox {
-    /// The last entry of the inbox.
-    pub head: InboxSeq,
-    /// The user is known to have no push target. Replicas differ in this, so it may only save reads:
-    /// code that skips a write because of it must also skip that write after reading the state.
-    pub lacks_push_targets: bool,
-}
-
-impl CachedInbox {
-    /// Reads it from the cache, or else from the state.
-    #[inline]
-    pub fn read(view: &impl View, key: &Key<InboxSeq>, user: &UserId) -> CachedInbox {
-        let value = view.cached_value(key);
-        let value = value.unwrap_or_else(|| read::inbox_head(view, user).0);
-        CachedInbox {
-            head: InboxSeq(value & !LACKS_PUSH_TARGETS),
-            lacks_push_targets: value & LACKS_PUSH_TARGETS != 0,
-        }
-    }
-
-    /// Stores it in the cache.
-    #[inline]
-    pub fn cache(&self, view: &mut impl View, key: &Key<InboxSeq>) {
-        let bit = u64::from(self.lacks_push_targets) * LACKS_PUSH_TARGETS;
-        view.cache_value(key, self.head.0 | bit);
-    }
-
-    /// Whether the cache knows that a user has no push target.
-    pub fn lacks_push_targets(view: &impl View, keys: &UserKeys<'_>) -> bool {
-        let value = view.cached_value(&keys.inbox_head());
-        value.is_some_and(|value| value & LACKS_PUSH_TARGETS != 0)
-    }
-
-    /// Keeps the cache current when a user gets a push target.
-    pub fn add_push_target(view: &mut impl View, keys: &UserKeys<'_>) {
-        let key = keys.inbox_head();
-        if let Some(value) = view.cached_value(&key) {
-            view.cache_value(&key, value & !LACKS_PUSH_TARGETS);
-        }
-    }
-}
-
-/// The last entry of the inbox, from the cache or else from the state.
-pub(super) fn inbox_head(view: &impl View, keys: &UserKeys<'_>, user: &UserId) -> InboxSeq {
-    CachedInbox::read(view, &keys.inbox_head(), user).head
-}
+pub const EXPIRED_TOGETHER: u64 = 4 * PAGE_ENTRIES;
+/// [`InboxHead::expires_at`] is late by up to one part in this many of the TTL, so it rarely changes.
+const TTL_PARTS: i64 = 32;
+/// The minimum of that part, in milliseconds. A short TTL would otherwise cost a timer for each entry.
+const TTL_PART_MIN_MS: i64 = 60 * 60 * 1000;
 
 /// Appends an inbox entry about a change of the user's own state.
 pub(super) fn append_state_entry(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
     keys: &UserKeys<'_>,
-    user: &UserId,
     entry: &InboxEntry,
 ) -> InboxSeq {
-    let head_key = keys.inbox_head();
-    let mut inbox = CachedInbox::read(view, &head_key, user);
-    let inbox_seq = inbox.head.next();
-    inbox.head = inbox_seq;
-    cx.save(view, &keys.inbox().key(inbox_seq), entry);
-    inbox.cache(view, &head_key);
-    plan_expiry(view, cx, keys, inbox_seq);
-    inbox_seq
+    let head = inbox::head(view, keys);
+    append_entry(view, cx, keys, head, entry);
+    head.last.next()
 }
 
-/// Sets a timer if the new entry completes a group of [`EXPIRED_TOGETHER`] entries.
+/// Appends an entry after `head.last`, and ensures that it will [expire](super::expiry).
 #[inline]
-pub(super) fn plan_expiry(
+pub(super) fn append_entry(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
     keys: &UserKeys<'_>,
-    new: InboxSeq,
+    mut head: InboxHead,
+    entry: &impl Record,
 ) {
-    if new.0.is_multiple_of(EXPIRED_TOGETHER)
-        && let Some(at) = cx.batch.expires(cx.at)
-    {
-        cx.set_job(view, &keys.expiring(at, new));
+    let opens_page = head.last.0.is_multiple_of(PAGE_ENTRIES) || head.last == head.expired_through;
+    head.last = head.last.next();
+    let (key, before) = (keys.inbox().key(page_of(head.last)), head);
+    cx.scratch.clear();
+    inbox::encode(&mut cx.scratch, head.last, entry);
+    if opens_page {
+        // A read of the page stops at a put, and searches no older files.
+        view.put(&key, &cx.scratch);
+    } else {
+        view.append(&key, &cx.scratch);
     }
+    let due = cx.batch.expires(cx.at);
+    head.expires_at = due.map(|due| {
+        let latest = due.later(TTL_PART_MIN_MS.max((due.0 - cx.at.0) / TTL_PARTS));
+        let known = head.expires_at.filter(|at| (due..=latest).contains(at));
+        known.unwrap_or(latest)
+    });
+    if let Some(due) = due.filter(|_| head.last.0.is_multiple_of(EXPIRED_TOGETHER)) {
+        head.timed_through = head.last;
+        cx.set_job(view, &keys.expiring(due, head.last.next()));
+    }
+    ensure_timer(view, cx, keys, &mut head);
+    if opens_page || head != before {
+        cx.save(view, &keys.inbox_head(), &head);
+    }
+}
+
+/// Sets a timer for all entries of an inbox that has no timer. The caller saves `head`.
+#[inline]
+pub(super) fn ensure_timer(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &UserKeys<'_>,
+    head: &mut InboxHead,
+) {
+    if (head.timed_through..head.last).contains(&head.expired_through)
+        && let Some(at) = head.expires_at
+    {
+        head.timed_through = head.last;
+        cx.set_job(view, &keys.expiring(at, head.last.next()));
+    }
+}
+
+/// Writes a page again with the entries that `change` returns. It may drop only the first ones.
+pub(super) fn rewrite_page(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &UserKeys<'_>,
+    page: u64,
+    change: impl Fn(InboxSeq, InboxEntry) -> Option<InboxEntry>,
+) {
+    let mut reader = InboxReader::new(keys);
+    cx.scratch.clear();
+    for at in (1..=PAGE_ENTRIES).map(|place| InboxSeq(page * PAGE_ENTRIES + place)) {
+        if let Some(entry) = reader.entry(view, at).and_then(|entry| change(at, entry)) {
+            inbox::encode(&mut cx.scratch, at, &entry);
+        }
+    }
+    view.put(&keys.inbox().key(page), &cx.scratch);
+}
+
+/// Keeps [`InboxHead::has_push_targets`] current.
+pub(super) fn set_has_push_targets(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &UserKeys<'_>,
+    has_push_targets: bool,
+) {
+    let mut head = inbox::head(view, keys);
+    head.has_push_targets = has_push_targets;
+    cx.save(view, &keys.inbox_head(), &head);
 }
 
 impl Apply for AckCursor {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         let keys = UserKeys::new(&self.user);
         let moved = CursorRecord {
-            inbox_seq: self.inbox_seq.min(inbox_head(view, &keys, &self.user)),
+            inbox_seq: self.inbox_seq.min(inbox::head(view, &keys).last),
         };
         let key = keys.cursors().key(&self.device);
         let stored = key.get(view);

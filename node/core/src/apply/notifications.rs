@@ -1,9 +1,8 @@
 //! Pending notifications: the news that begin them, and the changes that make the leader decide
 //! again. [`super::attempts`] stores its decisions.
 //!
-//! Invariant: a user without push targets causes no write, and after the first delivery no read.
+//! Invariant: a user without push targets causes no write, and a delivery to that user no read.
 
-use super::inbox::CachedInbox;
 use super::{Apply, ApplyContext};
 use crate::command::{NotifyMembers, SendNotification};
 use crate::delivery::DeliveryInfo;
@@ -122,18 +121,17 @@ pub(super) fn changed(
     change: Change,
 ) {
     let keys = UserKeys::new(user);
-    if cx.batch.push_delay_ms.is_none() || CachedInbox::lacks_push_targets(view, &keys) {
+    let head = cx
+        .batch
+        .push_delay_ms
+        .and_then(|_| keys.inbox_head().get(view));
+    if !head.is_some_and(|head| head.has_push_targets) {
         return;
     }
     let subject = Subject::Conversation(conversation.clone());
     let Some(mut record) = keys.notifications().get(view, &subject) else {
         return;
     };
-    // A record outlives its targets. Replicas whose cache knows that have returned above, so the
-    // others must not change it either.
-    if view.get(&keys.push_devices()).is_none() {
-        return;
-    }
     match change {
         Change::Removed(first, last) => {
             let overlaps = |span: MessageSpan| first <= span.last && span.first <= last;
@@ -193,16 +191,16 @@ pub(super) struct Delivered<'a> {
     pub was_outside: bool,
 }
 
-/// Handles a delivery to a user. Returns whether the user has push targets.
+/// Handles a delivery to a user.
 #[inline(never)]
 pub(super) fn delivered(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
     user: &UserId,
     delivered: &Delivered<'_>,
-) -> bool {
+) {
     let Some(listed) = UserKeys::new(user).push_devices().get(view) else {
-        return false;
+        return;
     };
     let (entry, info, row) = (delivered.entry, delivered.delivery_info, delivered.row);
     let (conversation, seq) = (&entry.conversation, entry.seq);
@@ -219,7 +217,7 @@ pub(super) fn delivered(
     };
     let request = |kind| (News::Request(Request { kind, seq }), true);
     let (news, is_personal) = if entry.sender_is_self {
-        return true;
+        return;
     } else if row.is_invited {
         request(RequestKind::Invitation)
     } else if info.contact_link.is_some_and(|link| !link.is_mutual) {
@@ -232,7 +230,7 @@ pub(super) fn delivered(
         };
         (News::Messages(span), info.mentions.include(user))
     } else {
-        return true;
+        return;
     };
     if recipient.wants(view, NotificationLevel::All, is_personal, cx.at)
         && !is_blocked(view, user, delivered.sender)
@@ -248,7 +246,6 @@ pub(super) fn delivered(
         );
         add(view, cx, (user, &listed), &subject, news, when);
     }
-    true
 }
 
 impl Apply for NotifyMembers {
@@ -276,9 +273,6 @@ fn notify_member(
     user: &UserId,
 ) {
     let keys = UserKeys::new(user);
-    if CachedInbox::lacks_push_targets(view, &keys) {
-        return;
-    }
     let Some(listed) = keys.push_devices().get(view) else {
         return;
     };

@@ -3,7 +3,7 @@
 //! Invariant: [`crate::records::PushDevices`] names exactly the devices with a target, and each of
 //! them has a device record.
 
-use super::inbox::CachedInbox;
+use super::inbox::set_has_push_targets;
 use super::push_deletion::delete_target;
 use super::{Apply, ApplyContext, devices};
 use crate::command::{ChangePushTarget, ClaimPushToken, ReleasePushToken, SetPushTarget};
@@ -81,7 +81,7 @@ fn add_device(view: &mut impl View, cx: &mut ApplyContext<'_>, user: &UserId, de
     listed.devices.push(device.clone());
     listed.devices.sort_unstable();
     cx.save(view, &keys.push_devices(), &listed);
-    CachedInbox::add_push_target(view, &keys);
+    set_has_push_targets(view, cx, &keys, true);
 }
 
 /// Stores the result of a send with its target, or deletes a target that the provider no longer

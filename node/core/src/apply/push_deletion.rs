@@ -3,6 +3,7 @@
 //! Invariant: each deleted target leaves a job that releases its token.
 
 use super::ApplyContext;
+use super::inbox::set_has_push_targets;
 use crate::ids::{DeviceId, UserId};
 use crate::jobs::{Due, Job, Priority};
 use crate::keys::UserKeys;
@@ -28,6 +29,7 @@ pub(super) fn delete_target(
     listed.devices.retain(|other| other != device);
     if listed.devices.is_empty() {
         view.delete(&keys.push_devices());
+        set_has_push_targets(view, cx, &keys, false);
     } else {
         cx.save(view, &keys.push_devices(), &listed);
     }

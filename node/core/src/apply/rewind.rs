@@ -7,13 +7,14 @@
 //! Invariant: the inbox stays dense, and the row's counts match its entries. The effects of lost
 //! deletions and departures stay, because no entry records them.
 
-use super::inbox::append_state_entry;
+use super::inbox::{append_state_entry, rewrite_page};
 use super::notifications::{self, Change};
 use super::unread::{leave, read_through};
 use super::{Apply, ApplyContext, names};
 use crate::command::RewindInbox;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, InboxSeq, Seq, UserId};
+use crate::inbox::{InboxReader, page_of};
 use crate::keys::{BlockKind, UserKeys};
 use crate::records::{ConversationRow, InboxEntry, SKIP_STRIDES, SeqBlock};
 use crate::view::View;
@@ -44,11 +45,11 @@ pub(super) fn rewind(
 ) {
     let keys = UserKeys::new(user);
     let state_entry = InboxEntry::ConversationState(conversation.clone());
-    let mut first_lost = None;
-    while let Some(lost) = keys.inbox_messages().get(view, row.last_inbox_seq)
+    let (mut first_lost, version) = (None, row.version());
+    let mut inbox = InboxReader::new(&keys);
+    while let Some(lost) = inbox.message(view, row.last_inbox_seq)
         && lost.seq > end
     {
-        cx.save(view, &keys.inbox().key(row.last_inbox_seq), &state_entry);
         for (level, stride) in SKIP_STRIDES.into_iter().enumerate() {
             if row.delivered.is_multiple_of(stride) {
                 row.skips[level] = lost.skips[level];
@@ -58,21 +59,20 @@ pub(super) fn rewind(
         row.counted -= u64::from(lost.counts());
         first_lost = Some(std::mem::replace(&mut row.last_inbox_seq, lost.previous));
     }
-    if let Some(first_lost) = first_lost.filter(|first| *first < row.changed) {
-        let range = keys.inbox().range(first_lost, row.changed.next());
-        let hidden = range.select(view, usize::MAX, |entry| match entry.record() {
-            InboxEntry::Hidden(of, seq) if of == *conversation && seq > end => Some(entry.id()),
-            _ => None,
-        });
-        for inbox_seq in hidden {
-            cx.save(view, &keys.inbox().key(inbox_seq), &state_entry);
+    if let Some(first_lost) = first_lost {
+        let replace = |_, entry| {
+            let is_lost = match &entry {
+                InboxEntry::Message(one) => one.conversation == *conversation && one.seq > end,
+                InboxEntry::Hidden(of, seq) => of == conversation && *seq > end,
+                _ => false,
+            };
+            Some(if is_lost { state_entry.clone() } else { entry })
+        };
+        for page in page_of(first_lost)..=page_of(version) {
+            rewrite_page(view, cx, &keys, page, replace);
         }
     }
-    for kind in [
-        BlockKind::Discounted,
-        BlockKind::Mentioned,
-        BlockKind::ExpiredUnread,
-    ] {
+    for kind in BlockKind::ALL {
         truncate_blocks(view, cx, &keys, kind, conversation, end);
     }
     row.last_delivered = row.last_delivered.min(end);
@@ -89,7 +89,7 @@ pub(super) fn rewind(
         names::remove_member(view, cx, conversation, user);
     }
     notifications::changed(view, cx, user, (conversation, &*row), Change::Rewound(end));
-    row.changed = append_state_entry(view, cx, &keys, user, &state_entry);
+    row.changed = append_state_entry(view, cx, &keys, &state_entry);
 }
 
 /// Removes the messages after `end` from the blocks of a kind.

@@ -76,9 +76,6 @@ impl Apply for RunRoleStep {
             RoleStep::Put { pairs } => put(view, slots, &pairs),
             RoleStep::Replay { targets } => {
                 let is_loaded = known.role == ShardRole::Loading;
-                if is_loaded {
-                    view.clear_cache();
-                }
                 let mut stored = StoredEntries::new();
                 let unfinished = replay(view, cx, &targets, &mut stored);
                 cx.side_effect = Some(SideEffect::Replayed { stored, is_loaded });

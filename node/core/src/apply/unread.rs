@@ -2,14 +2,21 @@
 //!
 //! Invariant: `row.unread` and `row.mentions` are exact (see [`ConversationRow`]).
 
+use std::ops::Range;
+
 use super::ApplyContext;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, InboxSeq, Seq, UserId};
+use crate::inbox::InboxReader;
 use crate::keys::{BlockKind, UserKeys};
+use crate::read;
 use crate::records::{
     ConversationPreferences, ConversationRow, InboxRecord, SKIP_STRIDES, SeqBlock,
 };
 use crate::view::{ReadView, View};
+
+/// The maximum number of consecutive blocks that are looked up. A scan finds more of them.
+const BLOCK_LOOKUPS_MAX: u64 = 8;
 
 /// Records that all unread messages of the conversation are in the inbox.
 fn clear_timeline_only(
@@ -44,6 +51,8 @@ pub(super) fn leave(
     conversation: &ConversationId,
     row: &mut ConversationRow,
 ) {
+    let all = SeqBlock::of(row.read_seq.next())..SeqBlock::of(row.last_delivered) + 1;
+    delete_blocks(view, keys, conversation, row, all);
     row.read_seq = row.read_seq.max(row.last_delivered);
     row.unread = 0;
     row.mentions = 0;
@@ -83,15 +92,7 @@ pub(super) fn discount(
         return;
     }
     // Discount a message only once: the reader may hide it, and the sender may delete it later.
-    if !add(
-        view,
-        cx,
-        keys,
-        BlockKind::Discounted,
-        conversation,
-        row,
-        seq,
-    ) {
+    if !add(view, cx, keys, BlockKind::Discounted, conversation, &[seq]) {
         return;
     }
     row.unread -= 1;
@@ -108,78 +109,96 @@ pub(super) fn discount(
     }
 }
 
-/// Adds an unread message to the blocks of a kind; false when it is already there. Also deletes
-/// blocks whose messages are all read.
+/// Adds ascending unread messages to the blocks of a kind; false when all are already there.
 pub(super) fn add(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
     keys: &UserKeys<'_>,
     kind: BlockKind,
     conversation: &ConversationId,
-    row: &ConversationRow,
-    seq: Seq,
+    seqs: &[Seq],
 ) -> bool {
-    let first_unread = SeqBlock::of(row.read_seq.next());
-    let read = keys.blocks(kind, conversation).range(0, first_unread);
-    for block in read.ids(view, usize::MAX) {
-        view.delete(&keys.blocks(kind, conversation).key(block));
-    }
-    let key = keys.blocks(kind, conversation).key(SeqBlock::of(seq));
-    let mut block = key.get(view).unwrap_or_default();
-    let is_new = block.add(seq);
-    if is_new {
+    let mut has_new = false;
+    for seqs in seqs.chunk_by(|a, b| SeqBlock::of(*a) == SeqBlock::of(*b)) {
+        let key = keys.blocks(kind, conversation).key(SeqBlock::of(seqs[0]));
+        let mut block = key.get(view).unwrap_or_default();
+        seqs.iter().for_each(|seq| has_new |= block.add(*seq));
         cx.save(view, &key, &block);
     }
-    is_new
+    has_new
 }
 
-/// The number of messages after `seq` in the blocks of a kind.
-fn count_after(
+/// The stored blocks of a kind with these numbers.
+fn blocks(
     view: &impl View,
     keys: &UserKeys<'_>,
     kind: BlockKind,
     conversation: &ConversationId,
-    seq: Seq,
-) -> u32 {
-    let first = seq.next();
-    let first_block = SeqBlock::of(first);
-    let blocks = keys.blocks(kind, conversation).starting_at(first_block);
-    let mut count = 0;
-    blocks.for_each(view, |entry| {
-        let is_first = entry.id() == first_block;
-        let from = if is_first { first } else { Seq(0) };
-        count += entry.record().count_from(from);
-    });
-    count
+    numbers: Range<u64>,
+) -> Vec<(u64, SeqBlock)> {
+    let table = || keys.blocks(kind, conversation);
+    if numbers.end > numbers.start + BLOCK_LOOKUPS_MAX {
+        let range = table().range(numbers.start, numbers.end);
+        return range.records(view, usize::MAX);
+    }
+    Vec::from_iter(numbers.filter_map(|number| Some((number, table().get(view, number)?))))
+}
+
+/// Deletes the blocks of all kinds with these numbers.
+fn delete_blocks(
+    view: &mut impl View,
+    keys: &UserKeys<'_>,
+    conversation: &ConversationId,
+    row: &ConversationRow,
+    numbers: Range<u64>,
+) {
+    // Only counted messages are in blocks.
+    for kind in BlockKind::ALL.into_iter().filter(|_| row.counted > 0) {
+        for (number, _) in blocks(view, keys, kind, conversation, numbers.clone()) {
+            view.delete(&keys.blocks(kind, conversation).key(number));
+        }
+    }
 }
 
 /// Sets the read position to `seq`, and recounts the unread messages. Their number must not grow.
+/// Deletes the blocks that the position has passed.
 pub(super) fn read_through(
-    view: &impl View,
+    view: &mut impl View,
     keys: &UserKeys<'_>,
     conversation: &ConversationId,
     row: &mut ConversationRow,
     seq: Seq,
 ) {
+    let (first, end) = (
+        SeqBlock::of(seq.next()),
+        SeqBlock::of(row.last_delivered) + 1,
+    );
+    let passed = SeqBlock::of(row.read_seq.next())..first.min(end);
+    delete_blocks(view, keys, conversation, row, passed);
     row.read_seq = seq;
     if seq >= row.last_delivered || row.unread == 0 {
         (row.unread, row.mentions) = (0, 0);
         return;
     }
+    let count_after = |kind| -> u32 {
+        let from = |number| if number == first { seq.next() } else { Seq(0) };
+        let unread = blocks(view, keys, kind, conversation, first..end).into_iter();
+        unread.map(|(at, block)| block.count_from(from(at))).sum()
+    };
     // All counted messages, minus those counted at the last entry through `seq`, minus those that
     // were discounted since.
     let counted_before = match last_through(view, keys, row, seq) {
         Position::At(_, entry) => entry.counted,
         Position::BeforeAll { counted } => {
-            let expired = count_after(view, keys, BlockKind::ExpiredUnread, conversation, seq);
+            let expired = count_after(BlockKind::ExpiredUnread);
             counted - u64::from(expired)
         }
     };
-    let discounted = count_after(view, keys, BlockKind::Discounted, conversation, seq);
+    let discounted = count_after(BlockKind::Discounted);
     let after = row.counted - counted_before - u64::from(discounted);
     row.unread = u32::try_from(after).unwrap_or(u32::MAX);
     if row.mentions > 0 {
-        row.mentions = count_after(view, keys, BlockKind::Mentioned, conversation, seq);
+        row.mentions = count_after(BlockKind::Mentioned);
     }
 }
 
@@ -236,7 +255,7 @@ pub(crate) fn inbox_place(
     match last_through(view, &keys, row, seq) {
         Position::At(at, entry) if entry.seq == seq => InboxPlace::At(at),
         Position::BeforeAll { .. }
-            if seq <= row.last_delivered && keys.expired().get(view).is_some() =>
+            if seq <= row.last_delivered && read::expired_through(view, user).0 > 0 =>
         {
             InboxPlace::Expired
         }
@@ -262,10 +281,8 @@ fn last_through(
     row: &ConversationRow,
     seq: Seq,
 ) -> Position {
-    let entry = |at: InboxSeq| match at {
-        InboxSeq(0) => None,
-        at => keys.inbox_messages().get(view, at),
-    };
+    let mut inbox = InboxReader::new(keys);
+    let mut entry = |at| inbox.message(view, at);
     let Some(mut after) = entry(row.last_inbox_seq) else {
         let counted = row.counted;
         return Position::BeforeAll { counted };

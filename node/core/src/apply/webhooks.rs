@@ -3,9 +3,10 @@
 //! Invariant: while a timeline has unsent events, it has a [`WebhookRecord`] with a position before
 //! them.
 
-use super::{Apply, ApplyContext, inbox};
+use super::{Apply, ApplyContext};
 use crate::command::AdvanceWebhooks;
 use crate::error::CommandError;
+use crate::inbox;
 use crate::keys::{ConversationKeys, Key, SlotKeys, UserKeys};
 use crate::records::WebhookRecord;
 use crate::view::View;
@@ -38,7 +39,7 @@ impl Apply for AdvanceWebhooks {
                 }
                 TimelineId::Inbox(user) => {
                     let keys = UserKeys::new(user);
-                    (keys.webhook(), inbox::inbox_head(view, &keys, user).0)
+                    (keys.webhook(), inbox::head(view, &keys).last.0)
                 }
                 TimelineId::Report(report) => {
                     let markers = SlotKeys(report.slot).report_webhooks();

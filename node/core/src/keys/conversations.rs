@@ -60,9 +60,9 @@ crate::kinds! {
     /// messages are offloaded.
     FEED_MESSAGE = 101: feed_messages() -> Table<(MessageId, Seq), ()>, erase: WithMessages;
     /// The relation between the users of a direct conversation.
-    RELATION = 15: relation() -> Key<Relation>, erase: Keep;
+    RELATION = 15: relation() -> Key<Relation>, cached: true, erase: Keep;
     /// The marker that exists while the conversation has unsent webhook events.
-    WEBHOOK = 26: webhook() -> Key<WebhookRecord>, erase: Keep;
+    WEBHOOK = 26: webhook() -> Key<WebhookRecord>, cached: true, erase: Keep;
     /// The requests to join the group.
     JOIN_REQUEST = 29: join_requests() -> Table<UserId, JoinRecord>, erase: WithConsent;
     /// The messages whose expiry starts when they are read.

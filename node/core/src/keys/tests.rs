@@ -111,7 +111,7 @@ fn user_keys_keep_their_stored_bytes() {
     let check = |key: &[u8], kind, rest| assert_layout(key, al.slot(), kind, rest);
     let block = |kind| keys.blocks(kind, &team).key(2);
     check(&keys.inbox_head(), 16, "al\0");
-    check(&keys.inbox().key(InboxSeq(7)), 17, "al\0#\x07");
+    check(&keys.inbox().key(7), 17, "al\0#\x07");
     check(&keys.rows().key(&team), 18, "al\0team");
     check(&keys.cursors().key(&device), 19, "al\0d1");
     check(&block(BlockKind::Discounted), 20, "al\0team\0#\x02");
@@ -148,7 +148,6 @@ fn user_keys_keep_their_stored_bytes() {
         55,
         "\x04#\x09\x05\x04al\0#\x07",
     );
-    check(&keys.expired(), 35, "al\0");
     check(&block(BlockKind::ExpiredUnread), 36, "al\0team\0#\x02");
     let event = EventId::parse("message_missed/al/7").expect("an event");
     check(
@@ -320,8 +319,8 @@ fn key_ranges_contain_exactly_their_keys() {
     assert!(!within(&range, &other));
 
     let user_keys = UserKeys::new(&al);
-    let range = user_keys.inbox().after(Some(&InboxSeq(2)));
-    let inside = [1, 2, 3].map(|seq| within(&range, &user_keys.inbox().key(InboxSeq(seq))));
+    let range = user_keys.inbox().after(Some(&2));
+    let inside = [1, 2, 3].map(|page: u64| within(&range, &user_keys.inbox().key(page)));
     assert_eq!(inside, [false, false, true]);
 
     let markers = || ConversationKeys::in_slot(team.slot(), ConversationKeys::outbox);
@@ -353,9 +352,14 @@ fn only_small_and_often_read_kinds_are_cached() {
         MEMBER,
         OUTBOX,
         READER,
+        RELATION,
+        INBOX_HEAD,
         CONVERSATION_ROW,
         CURSOR,
         DISCOUNTED,
+        MENTIONED,
+        WEBHOOK,
+        WEBHOOK_INBOX,
         USER,
         USER_SETTINGS,
         BLOCKED,
@@ -417,10 +421,7 @@ fn key_parsers_invert_key_builders() {
         keys.members().parse(&keys.members().key(&al)),
         Ok(al.clone())
     );
-    assert_eq!(
-        user_keys.inbox().parse(&user_keys.inbox().key(InboxSeq(5))),
-        Ok(InboxSeq(5))
-    );
+    assert_eq!(user_keys.inbox().parse(&user_keys.inbox().key(5)), Ok(5));
     assert_eq!(user_keys.rows().parse(&row), Ok(team.clone()));
     assert!(user_keys.inbox().parse(&row).is_err());
     let (at, id) = (

@@ -1,5 +1,7 @@
 //! The keys of a user.
 
+use bytes::Bytes;
+
 use super::{Key, KeyRange, Keys, ParsePart, Part, RawKey, Table};
 use crate::ids::{
     ClientMessageId, ConversationId, DeviceId, InboxSeq, MessageId, TimestampMs, UserId,
@@ -7,9 +9,9 @@ use crate::ids::{
 use crate::notifications::Subject;
 use crate::records::{
     BlockedUsers, BlockerRecord, BudgetRecord, ContactRecord, ContactedRecord, ConversationRow,
-    CursorRecord, DeviceRecord, DraftRecord, ExpiredRecord, FollowCounts, FollowRecord, InboxEntry,
-    InboxRecord, IndexedGroupCount, NotificationRecord, PushDevices, PushTargetRecord,
-    ScheduledRecord, SeqBlock, UserRecord, WebhookRecord,
+    CursorRecord, DeviceRecord, DraftRecord, FollowCounts, FollowRecord, InboxHead,
+    IndexedGroupCount, NotificationRecord, PushDevices, PushTargetRecord, ScheduledRecord,
+    SeqBlock, UserRecord, WebhookRecord,
 };
 use crate::timers::Timer;
 use crate::user_settings::UserSettings;
@@ -40,10 +42,10 @@ pub enum UserErasure {
 crate::kinds! {
     UserKeys<'_>, erase: UserErasure;
 
-    /// The end of the inbox. Only cached ([`crate::View::cache_value`]), never stored.
-    INBOX_HEAD = 16: inbox_head() -> Key<InboxSeq>, erase: Keep;
-    /// The entries of the inbox.
-    INBOX = 17: inbox() -> Table<InboxSeq, InboxEntry>, erase: Keep;
+    /// The open page and the expiry of the inbox.
+    INBOX_HEAD = 16: inbox_head() -> Key<InboxHead>, cached: true, erase: Keep;
+    /// The [pages](crate::inbox) of the inbox, by their number.
+    INBOX = 17: inbox() -> Table<u64, Bytes>, erase: Keep;
     /// The rows of the conversation list.
     CONVERSATION_ROW = 18: rows() -> Table<ConversationId, ConversationRow>,
         cached: true, erase: Keep;
@@ -53,7 +55,8 @@ crate::kinds! {
     DISCOUNTED = 20: discounted(conversation: &ConversationId) -> Table<u64, SeqBlock>,
         cached: true, erase: Keep;
     /// The unread messages that mention the user, by block.
-    MENTIONED = 21: mentioned(conversation: &ConversationId) -> Table<u64, SeqBlock>, erase: Keep;
+    MENTIONED = 21: mentioned(conversation: &ConversationId) -> Table<u64, SeqBlock>,
+        cached: true, erase: Keep;
     /// The drafts.
     DRAFT = 22: drafts() -> Table<ConversationId, DraftRecord>, erase: DeleteDrafts;
     /// The conversations with messages that are in the timeline only.
@@ -77,13 +80,11 @@ crate::kinds! {
     /// The devices.
     DEVICE = 25: devices() -> Table<DeviceId, DeviceRecord>, erase: Delete;
     /// The marker that exists while the inbox has unsent webhook events.
-    WEBHOOK_INBOX = 27: webhook() -> Key<WebhookRecord>, erase: Keep;
+    WEBHOOK_INBOX = 27: webhook() -> Key<WebhookRecord>, cached: true, erase: Keep;
     /// The profile and the account.
     USER = 28: user() -> Key<UserRecord>, cached: true, erase: ClearProfile;
     /// The scheduled messages.
     SCHEDULED = 31: scheduled() -> Table<ClientMessageId, ScheduledRecord>, erase: DeleteScheduled;
-    /// The position through which the inbox has expired.
-    EXPIRED = 35: expired() -> Key<ExpiredRecord>, erase: Keep;
     /// The messages that were unread when their inbox entries expired, by block.
     EXPIRED_UNREAD = 36: expired_unread(conversation: &ConversationId) -> Table<u64, SeqBlock>,
         erase: Keep;
@@ -118,17 +119,16 @@ pub enum BlockKind {
     ExpiredUnread,
 }
 
+impl BlockKind {
+    /// All kinds.
+    pub const ALL: [Self; 3] = [Self::Discounted, Self::Mentioned, Self::ExpiredUnread];
+}
+
 impl<'a> UserKeys<'a> {
     /// The keys of `user`.
     #[inline]
     pub fn new(user: &'a UserId) -> Self {
         Keys::of(user.slot(), user.as_bytes())
-    }
-
-    /// [`Self::inbox`], for entries that are known to be messages.
-    #[inline]
-    pub fn inbox_messages(&self) -> Table<InboxSeq, InboxRecord> {
-        self.prefix(INBOX).into()
     }
 
     /// The message blocks of a kind.

@@ -9,6 +9,7 @@ use carillon_codec::{Decode, Encode};
 use super::{LargeGroupSummaries, UserRows, devices_have, row, user_settings};
 use crate::conversation_state::ConversationState;
 use crate::ids::{ConversationId, InboxSeq, Seq, TimestampMs, UserId};
+use crate::inbox::InboxReader;
 use crate::keys::UserKeys;
 use crate::records::{ConversationRow, SeqBlock};
 use crate::user_settings::NotificationLevel;
@@ -289,7 +290,8 @@ pub fn delivered_through(
 ) -> Seq {
     let (keys, cursor) = (UserKeys::new(user), devices_have(view, user));
     let row = row(view, user, conversation).unwrap_or_default();
-    let entry = |at: InboxSeq| keys.inbox_messages().get(view, at);
+    let mut inbox = InboxReader::new(&keys);
+    let mut entry = |at| inbox.message(view, at);
     // Find the oldest entry after the cursor: along the skip links, then entry by entry.
     let (mut at, mut skips) = (row.last_inbox_seq, row.skips);
     for level in (0..skips.len()).rev() {

@@ -530,6 +530,10 @@ impl<V: ReadView> ReadView for TieredView<'_, V> {
             .collect()
     }
 
+    fn last_byte(&self, key: &[u8]) -> Option<u8> {
+        self.hot.last_byte(key)
+    }
+
     fn peek(&self, key: &[u8], visit: &mut dyn FnMut(&[u8])) {
         let mut is_hot = false;
         self.hot.peek(key, &mut |value| {

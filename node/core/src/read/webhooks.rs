@@ -116,7 +116,10 @@ pub fn missed(
     let page = inbox_page(view, user, after, entries_max);
     let mut missed = MissedMessagesPage {
         messages: Vec::new(),
-        through: page.entries.last().map_or(after, |(seq, _)| *seq),
+        through: page
+            .entries
+            .last()
+            .map_or(after.max(page.expired_through), |(seq, _)| *seq),
         is_end: false,
         settings: user_settings(view, user),
     };

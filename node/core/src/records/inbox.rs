@@ -355,11 +355,20 @@ impl Decode for SeqBlock {
     }
 }
 
-/// The position through which an inbox has expired.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
-pub struct ExpiredRecord {
+/// What each delivery must know of a user. Most deliveries do not write it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
+pub struct InboxHead {
+    /// The last entry when this record was written. All later entries are in the same page. It equals
+    /// `expired_through` exactly if the inbox is empty.
+    pub last: InboxSeq,
     /// Entries through this one are deleted.
-    pub through: InboxSeq,
+    pub expired_through: InboxSeq,
+    /// Entries through this one have an expiry timer, or have expired.
+    pub timed_through: InboxSeq,
+    /// When all entries may expire; none: never.
+    pub expires_at: Option<TimestampMs>,
+    /// The user has [`super::PushDevices`]. This saves the deliveries to other users a look-up.
+    pub has_push_targets: bool,
 }
 
 /// The cursor of a device: its position in the user's inbox.

@@ -249,7 +249,11 @@ proptest! {
             last_message,
         })?;
         round_trip(&CursorRecord { inbox_seq: InboxSeq(numbers[0]) })?;
-        round_trip(&ExpiredRecord { through: InboxSeq(numbers[0]) })?;
+        round_trip(&InboxHead {
+            last: InboxSeq(numbers[0]),
+            expired_through: InboxSeq(numbers[1]),
+            ..InboxHead::default()
+        })?;
         round_trip(&WebhookRecord { sent_through: numbers[0] })?;
         round_trip(&DeadLetterRecord { status: (numbers[0] % 1_000) as u16 })?;
         round_trip(&OffloadedRangeRecord {
@@ -350,7 +354,7 @@ proptest! {
             let _ = InboxRecord::decode(&versioned);
             let _ = ConversationRow::decode(&versioned);
             let _ = CursorRecord::decode(&versioned);
-            let _ = ExpiredRecord::decode(&versioned);
+            let _ = InboxHead::decode(&versioned);
             let _ = WebhookRecord::decode(&versioned);
             let _ = DeadLetterRecord::decode(&versioned);
             let _ = OffloadedRangeRecord::decode(&versioned);

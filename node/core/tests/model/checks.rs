@@ -6,7 +6,7 @@ use carillon_core::memory::MemoryView;
 use carillon_core::read::{self, Direction, Membership, MessagesQuery, inbox_page, messages_page};
 use carillon_core::records::{InboxEntry, Record, ShardClock};
 use carillon_core::settings::Role;
-use carillon_core::{ApplyContext, BatchReader, InboxSeq, Seq, SlotRange, View as _, apply};
+use carillon_core::{ApplyContext, BatchReader, InboxSeq, Seq, SlotRange, apply};
 
 use crate::model::driver::{Driver, SHARD, user};
 use crate::model::oracle::ExpectedEntry;
@@ -158,8 +158,7 @@ impl Driver {
         }
     }
 
-    /// Checks that a replica with the same commands in other batches has the same bytes, although
-    /// it clears its cache after each batch.
+    /// Checks that a replica with the same commands in other batches has the same bytes.
     pub fn check_replay(&self, boundaries: &[usize]) {
         let mut view = MemoryView::new();
         let mut clock = ShardClock::default();
@@ -180,7 +179,6 @@ impl Driver {
                 assert_eq!(apply(&mut view, &mut cx, command), *effects);
             }
             clock = ShardClock::decode(&clock.encoded()).expect("a valid clock");
-            view.clear_cache();
         }
         assert_eq!(view, self.view);
         assert_eq!(clock, self.clock);

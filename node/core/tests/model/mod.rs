@@ -123,7 +123,7 @@ fn any_op(conversation: Range<u8>) -> impl Strategy<Value = Op> {
         1 => (conversation.clone(), 0u8..20)
             .prop_map(|(conversation, seq)| Op::Moderate { conversation, seq }),
         2 => (user.clone(), 0u8..60).prop_map(|(user, before)| Op::ExpireInbox { user, before }),
-        1 => Just(Op::ClearCache),
+        1 => Just(Op::RunTimers),
         4 => (conversation.clone(), prop_oneof![Just(0), 0i64..(60 * 3_600_000)], any::<bool>())
             .prop_map(|(conversation, age_ms, after_a_week)| {
                 Op::Offload { conversation, age_ms, after_a_week }

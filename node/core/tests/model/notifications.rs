@@ -20,7 +20,7 @@ use carillon_core::jobs::Job;
 use carillon_core::notifications::{RETENTION_MS, Subject};
 use carillon_core::records::ConversationKind;
 use carillon_core::user_settings::NotificationLevel;
-use carillon_core::{DeviceId, Reply, Seq, TimestampMs, UserId, View as _, keys, read};
+use carillon_core::{DeviceId, Reply, Seq, TimestampMs, UserId, keys, read};
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
@@ -55,7 +55,6 @@ enum Op {
     Repeat(Index),
     /// A healthy leader works for this time.
     Work(i64),
-    ClearCache,
 }
 
 /// The rest of a job that a leader has started.
@@ -211,7 +210,6 @@ impl Model {
             Op::Continue(..) | Op::Repeat(_) => {}
             Op::Die => self.die(),
             Op::Work(ms) => drop(self.world.pass(ms)),
-            Op::ClearCache => self.world.view.clear_cache(),
         }
     }
 
@@ -372,7 +370,6 @@ fn any_op() -> impl Strategy<Value = Op> {
         1 => Just(Op::Die),
         2 => any::<Index>().prop_map(Op::Repeat),
         1 => (0i64..70_000).prop_map(Op::Work),
-        1 => Just(Op::ClearCache),
     ]
 }
 

@@ -43,7 +43,7 @@ impl Driver {
         }
     }
 
-    /// Expires all inbox entries before `before`, except the last one. Unread counts do not change.
+    /// Expires all inbox entries before `before`. Unread counts do not change.
     pub fn expire_inbox(&mut self, of: UserId, before: InboxSeq) {
         let effects = self.apply(RunTimer {
             at: self.now,
@@ -52,7 +52,7 @@ impl Driver {
         let reply = Reply::Scheduled(None);
         assert_eq!((effects.reply, effects.side_effect), (reply, None));
         if let Some(inbox) = self.chat.inboxes.get_mut(&of) {
-            let gone = (before.0 as usize).min(inbox.entries.len());
+            let gone = (before.0 as usize).min(inbox.entries.len() + 1);
             inbox.expired = inbox.expired.max(gone.saturating_sub(1));
         }
     }

@@ -14,11 +14,14 @@ pub struct Cost {
     pub reads: usize,
     /// The keys that were set or deleted.
     pub writes: usize,
+    /// The scans, also those that found nothing.
+    pub scans: usize,
 }
 
 pub struct CountingView<'a> {
     view: &'a mut MemoryView,
     reads: Cell<usize>,
+    scans: Cell<usize>,
     writes: usize,
 }
 
@@ -27,6 +30,7 @@ impl<'a> CountingView<'a> {
         CountingView {
             view,
             reads: Cell::new(0),
+            scans: Cell::new(0),
             writes: 0,
         }
     }
@@ -35,6 +39,7 @@ impl<'a> CountingView<'a> {
         Cost {
             reads: self.reads.get(),
             writes: self.writes,
+            scans: self.scans.get(),
         }
     }
 }
@@ -46,6 +51,7 @@ impl ReadView for CountingView<'_> {
     }
 
     fn scan(&self, from: &[u8], to: &[u8], reverse: bool, f: ScanCallback<'_>) {
+        self.scans.set(self.scans.get() + 1);
         self.view.scan(from, to, reverse, &mut |key, value| {
             self.reads.set(self.reads.get() + 1);
             f(key, value)
@@ -64,15 +70,8 @@ impl View for CountingView<'_> {
         self.view.delete(key);
     }
 
-    fn cache_value(&mut self, key: &[u8], value: u64) {
-        self.view.cache_value(key, value);
-    }
-
-    fn cached_value(&self, key: &[u8]) -> Option<u64> {
-        self.view.cached_value(key)
-    }
-
-    fn clear_cache(&mut self) {
-        self.view.clear_cache();
+    fn append(&mut self, key: &[u8], bytes: &[u8]) {
+        self.writes += 1;
+        self.view.append(key, bytes);
     }
 }

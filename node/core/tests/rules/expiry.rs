@@ -1,17 +1,19 @@
 //! Expiry of old inbox entries, which changes nothing else.
 
 use carillon_core::apply::EXPIRED_TOGETHER;
-use carillon_core::command::{AdvanceWebhooks, RunTimer};
+use carillon_core::command::{AdvanceWebhooks, Deliver, RunTimer};
+use carillon_core::delivery::{DeliveryInfo, Mentions};
 use carillon_core::read::inbox_page;
 use carillon_core::webhooks::{TimelineId, WebhookPolicy, WebhookPosition};
 use carillon_core::*;
 
 use crate::due::due_timers;
-use crate::rules::chat::{Chat, user};
+use crate::rules::chat::{ChangingView, Chat, conversation, user};
 
 const TTL_S: u32 = 3_600;
 const DIRECT: &str = "direct:al,bo";
 const HOUR_MS: i64 = 3_600_000;
+const DAY_MS: i64 = 24 * HOUR_MS;
 
 impl Chat {
     /// Sends this number of messages from `al` to `bo`, and delivers them.
@@ -25,7 +27,10 @@ impl Chat {
     /// Returns the inbox entries of `bo` that have not expired.
     fn left(&self) -> Vec<u64> {
         let page = inbox_page(&self.view, &user("bo"), InboxSeq(0), usize::MAX);
-        assert_eq!(page.entries[0].0, page.expired_through.next());
+        assert_eq!(
+            page.entries.len() as u64,
+            page.head.0 - page.expired_through.0
+        );
         page.entries.iter().map(|(seq, _)| seq.0).collect()
     }
 
@@ -59,15 +64,15 @@ fn inbox_expiry_keeps_unread_counts_exact() {
     chat.expire(HOUR_MS - 1);
     assert_eq!(chat.left(), Vec::from_iter(1..=end));
     chat.expire(1);
-    assert_eq!(chat.left(), Vec::from_iter(2 * EXPIRED_TOGETHER..=end));
+    assert_eq!(chat.left(), Vec::from_iter(2 * EXPIRED_TOGETHER + 1..=end));
     let unread = |chat: &Chat| chat.list("bo", None, 10).unread_total;
     assert_eq!(unread(&chat), end);
     // Read positions before, at and after the first remaining entry.
     let reads = [
         5,
         300,
-        2 * EXPIRED_TOGETHER - 1,
         2 * EXPIRED_TOGETHER,
+        2 * EXPIRED_TOGETHER + 1,
         end - 1,
     ];
     for read in reads {
@@ -75,12 +80,11 @@ fn inbox_expiry_keeps_unread_counts_exact() {
         assert_eq!(read_through, Ok((read, (end - read) as u32)));
         assert_eq!(unread(&chat), end - read, "unread messages after {read}");
     }
-    // The last entry never expires, since it marks the end of the inbox. Each read position added
-    // an entry, too.
+    // Each read position added an entry, too.
     let more = EXPIRED_TOGETHER - 10 - reads.len() as u64;
     chat.talk(more);
     chat.expire(2 * HOUR_MS);
-    assert_eq!(chat.left(), [3 * EXPIRED_TOGETHER]);
+    assert_eq!(chat.left(), [0; 0]);
     assert_eq!(unread(&chat), more + 1);
     chat.talk(1);
     assert_eq!(chat.left().last(), Some(&(3 * EXPIRED_TOGETHER + 1)));
@@ -112,5 +116,91 @@ fn inbox_entries_with_pending_webhooks_do_not_expire() {
     assert_eq!(chat.left()[0], 101);
     advance_webhooks(&mut chat, EXPIRED_TOGETHER + 1);
     chat.expire(HOUR_MS);
-    assert_eq!(chat.left(), [EXPIRED_TOGETHER, EXPIRED_TOGETHER + 1]);
+    assert_eq!(chat.left(), [0; 0]);
+}
+
+#[test]
+fn slow_inbox_keeps_entries_for_one_to_two_ttls_and_ends_when_quiet() {
+    let mut chat = Chat {
+        inbox_ttl_s: 30 * 24 * TTL_S,
+        ..Chat::new()
+    };
+    for day in 1..=200 {
+        chat.expire(DAY_MS);
+        chat.talk(1);
+        let left = chat.left().len();
+        assert!((day.min(30)..=62).contains(&left), "{left} on day {day}");
+    }
+    chat.expire(30 * DAY_MS - 1);
+    assert_eq!(chat.left().last(), Some(&200));
+    chat.expire(DAY_MS);
+    assert_eq!(chat.keys_of(keys::INBOX), 0);
+    assert_eq!(due_timers(&chat.view, chat.now, 1).next, None);
+    // The inbox continues in the middle of a page.
+    chat.talk(100);
+    assert_eq!(chat.left(), Vec::from_iter(201..=300));
+    assert_eq!(chat.read(DIRECT, "bo", 150, None), Ok((150, 150)));
+    chat.expire(31 * DAY_MS);
+    assert_eq!(chat.keys_of(keys::INBOX), 0);
+}
+
+#[test]
+fn deliveries_scan_nothing_and_their_expiry_works_on_whole_pages() {
+    const ENTRIES: u64 = 9 * EXPIRED_TOGETHER;
+    let (mut chat, mut writes) = (chat(), 0);
+    for seq in 1..=ENTRIES {
+        let (_, cost) = chat.apply_counted(Deliver {
+            conversation: conversation("team"),
+            seq: Seq(seq),
+            at: chat.now,
+            sender: user("al"),
+            countable: true,
+            delivery_info: DeliveryInfo {
+                mentions: Mentions::Everyone,
+                ..DeliveryInfo::default()
+            },
+            users: vec![user("bo")],
+            leaving: Vec::new(),
+        });
+        assert_eq!(cost.scans, 0);
+        writes += cost.writes as u64;
+    }
+    // The entry, the row and the mention. The head and the timers are rarely written.
+    assert!(writes <= 3 * ENTRIES + ENTRIES / 32, "{writes} writes");
+    chat.now.0 += HOUR_MS;
+    for (at, timer) in due_timers(&chat.view, chat.now, 100).timers {
+        let (_, cost) = chat.apply_counted(RunTimer { at, timer });
+        // The timer, the head, four pages, and at most two bitmaps.
+        assert!(
+            cost.scans == 0 && cost.writes <= 8 && cost.reads <= 10,
+            "{cost:?}"
+        );
+    }
+    let kinds = [keys::INBOX, keys::EXPIRED_UNREAD, keys::MENTIONED];
+    assert_eq!(kinds.map(|kind| chat.keys_of(kind)), [0, 3, 3]);
+    assert_eq!(
+        chat.read("team", "bo", ENTRIES - 1, None),
+        Ok((ENTRIES - 1, 1))
+    );
+    assert_eq!(kinds.map(|kind| chat.keys_of(kind)), [1, 1, 1]);
+}
+
+#[test]
+fn query_during_an_expiry_sees_the_end_and_no_gap() {
+    let mut chat = chat();
+    chat.talk(150);
+    let before = chat.view.clone();
+    chat.expire(DAY_MS);
+    for reads in 0..6 {
+        let view = ChangingView {
+            before: &before,
+            after: &chat.view,
+            reads_left: reads.into(),
+        };
+        let page = inbox_page(&view, &user("bo"), InboxSeq(0), usize::MAX);
+        assert_eq!(page.head, InboxSeq(150));
+        assert_eq!(page.entries.is_empty(), page.expired_through == page.head);
+        let mut entries = (page.expired_through.0 + 1..).zip(&page.entries);
+        assert!(entries.all(|(expected, (at, _))| at.0 == expected));
+    }
 }

@@ -316,8 +316,12 @@ fn add_inbox_records(forms: &mut Forms) {
         is_invited: false,
     });
     forms.add(&draft());
-    forms.add(&ExpiredRecord {
-        through: InboxSeq(300),
+    forms.add(&InboxHead {
+        last: InboxSeq(300),
+        expired_through: InboxSeq(64),
+        timed_through: InboxSeq(256),
+        expires_at: Some(TimestampMs(400)),
+        has_push_targets: true,
     });
     forms.add(&CursorRecord {
         inbox_seq: InboxSeq(300),

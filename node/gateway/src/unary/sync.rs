@@ -110,7 +110,7 @@ impl Call {
         }
         self.gateway.metrics.call_took(SYNC_METHOD, began.elapsed());
         let is_stale = is_stale(&request, &page.history_generation);
-        if !page.entries.is_empty() || request.wait_ms == 0 || is_stale {
+        if page.inbox_cursor > request.inbox_cursor || request.wait_ms == 0 || is_stale {
             return Ok(page);
         }
         let wait_until = self.wait_until(Duration::from_millis(u64::from(request.wait_ms)));
@@ -234,7 +234,9 @@ impl Call {
             }
         }
         Ok(v1::SyncResponse {
-            inbox_cursor: entries.last().map_or(cursor, |entry| entry.inbox_seq),
+            inbox_cursor: entries
+                .last()
+                .map_or(cursor.max(inbox.expired_through), |entry| entry.inbox_seq),
             entries,
             inbox_head: inbox.inbox_head,
             large_groups: Vec::new(),

@@ -418,10 +418,7 @@ fn merge_is_atomic_when_killed_at_any_point() {
         state.extend(states::expected(RIGHT, right(), OLD));
         for n in OLD + 2..=applied(&shard) {
             for (key, value) in changes_of_both(n) {
-                match value {
-                    Some(value) => state.insert(key, value),
-                    None => state.remove(&key),
-                };
+                states::change(&mut state, key, value);
             }
         }
         assert!(

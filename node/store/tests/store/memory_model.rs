@@ -18,8 +18,8 @@ enum Step {
     Delete(Vec<u8>),
     Get(Vec<u8>),
     Scan(Vec<u8>, Vec<u8>, bool, usize),
-    Remember(Vec<u8>, u64),
-    Recall(Vec<u8>),
+    Append(Vec<u8>, Vec<u8>),
+    LastByte(Vec<u8>),
 }
 
 #[derive(Debug, Clone)]
@@ -35,20 +35,22 @@ fn a_key() -> impl Strategy<Value = Vec<u8>> {
     (10..14_u16, 0..KINDS.len(), 0..6_u64).prop_map(|(slot, kind, id)| key(slot, KINDS[kind], id))
 }
 
-/// Keys that the state never has.
-fn a_remembered_key() -> impl Strategy<Value = Vec<u8>> {
-    (10..14_u16, 0..6_u64).prop_map(|(slot, id)| key(slot, keys::INBOX_HEAD, id))
+fn a_page_key() -> impl Strategy<Value = Vec<u8>> {
+    (10..12_u16, 0..3_u64).prop_map(|(slot, id)| key(slot, keys::INBOX, id))
 }
 
 fn a_step() -> impl Strategy<Value = Step> {
     prop_oneof![
         4 => (a_key(), vec(any::<u8>(), 0..120)).prop_map(|(k, v)| Step::Put(k, v)),
         1 => a_key().prop_map(Step::Delete),
+        1 => a_page_key().prop_map(Step::Delete),
+        1 => a_page_key().prop_map(Step::Get),
+        1 => (a_page_key(), a_page_key()).prop_map(|(from, to)| Step::Scan(from, to, false, 9)),
         4 => a_key().prop_map(Step::Get),
         1 => (a_key(), a_key(), any::<bool>(), 1..20_usize)
             .prop_map(|(from, to, reverse, limit)| Step::Scan(from, to, reverse, limit)),
-        2 => (a_remembered_key(), any::<u64>()).prop_map(|(k, v)| Step::Remember(k, v)),
-        2 => a_remembered_key().prop_map(Step::Recall),
+        2 => (a_page_key(), vec(any::<u8>(), 1..40)).prop_map(|(k, v)| Step::Append(k, v)),
+        2 => a_page_key().prop_map(Step::LastByte),
     ]
 }
 
@@ -122,10 +124,8 @@ proptest! {
         let mut store = Store::open(&options).unwrap();
         let mut shard = store.shard(SHARD, range).unwrap();
         let mut committed = State::new();
-        let mut remembered = State::new();
         for (n, (steps, read, after)) in batches.into_iter().enumerate() {
             let mut state = committed.clone();
-            let mut remembering = remembered.clone();
             let mut batch = shard.begin();
             for step in steps {
                 match step {
@@ -141,15 +141,12 @@ proptest! {
                         let found = batch.get(&key).map(|value| value.to_vec());
                         prop_assert_eq!(found, state.get(&key).cloned());
                     }
-                    Step::Remember(key, value) => {
-                        batch.cache_value(&key, value);
-                        remembering.insert(key, value.to_le_bytes().to_vec());
+                    Step::Append(key, bytes) => {
+                        batch.append(&key, &bytes);
+                        state.entry(key).or_default().extend(bytes);
                     }
-                    Step::Recall(key) => {
-                        // The cache may have dropped the value, but never returns a different one.
-                        if let Some(value) = batch.cached_value(&key) {
-                            prop_assert_eq!(Some(&value.to_le_bytes().to_vec()), remembering.get(&key));
-                        }
+                    Step::LastByte(key) => {
+                        prop_assert_eq!(batch.last_byte(&key), state.get(&key).and_then(|value| value.last().copied()));
                     }
                     Step::Scan(from, to, reverse, limit) => {
                         prop_assert_eq!(scan(&batch, &from, &to, reverse, limit), model_scan(&state, &from, &to, reverse, limit));
@@ -158,7 +155,6 @@ proptest! {
             }
             batch.commit(&n.to_be_bytes(), clock(n as u64)).unwrap();
             committed = state;
-            remembered = remembering;
             let mut applied = Some(n);
             match after {
                 NextAction::Nothing => {}
@@ -186,6 +182,12 @@ proptest! {
             // Reading writes the pending changes to the engine, so the test reads only after some
             // batches.
             if read {
+                let reader = shard.reader();
+                for (key, value) in committed.iter().filter(|(key, _)| keys::is_appended(key)) {
+                    prop_assert_eq!(reader.last_byte(key), value.last().copied());
+                    let found = if n % 2 == 0 { reader.get(key) } else { reader.get_many(&[key]).remove(0) };
+                    prop_assert_eq!(found.as_deref(), Some(&value[..]));
+                }
                 prop_assert_eq!(contents(&shard.reader(), range), committed.clone());
                 let snapshot = shard.snapshot().unwrap();
                 prop_assert_eq!(snapshot.applied(), shard.applied());

@@ -168,3 +168,27 @@ fn concurrent_readers_miss_no_earlier_commit_and_change_no_value() {
         }
     });
 }
+
+#[test]
+fn each_append_is_read_once_while_readers_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_store, mut shard) = open(dir.path(), 2_048);
+    let (reader, page) = (shard.reader(), key(10, keys::INBOX, 0));
+    let all = Vec::from_iter((0..=u8::MAX).cycle().take(500));
+    let read = || {
+        for _ in &all {
+            assert!(all.starts_with(&reader.get(&page).unwrap_or_default()));
+        }
+    };
+    std::thread::scope(|scope| {
+        (0..2).for_each(|_| _ = scope.spawn(read));
+        for (n, byte) in all.iter().enumerate() {
+            let mut batch = shard.begin();
+            assert_eq!(batch.get(&page).unwrap_or_default(), all[..n]);
+            batch.append(&page, &[*byte]);
+            assert_eq!(batch.get(&page).unwrap(), all[..=n]);
+            batch.commit(&n.to_be_bytes(), clock(1)).unwrap();
+            assert_eq!(reader.last_byte(&page), Some(*byte));
+        }
+    });
+}

@@ -76,9 +76,24 @@ pub fn clock(n: u64) -> ShardClock {
     }
 }
 
+/// Whether [`write`] appends a value. A test of one even slot has no appends.
+fn is_append(key: &[u8], value: &[u8]) -> bool {
+    keys::is_appended(key) && key[1] % 2 == 1 && !value.len().is_multiple_of(4)
+}
+
+/// Changes a map as [`write`] changes a shard.
+pub fn change(state: &mut State, key: Vec<u8>, value: Option<Vec<u8>>) {
+    match value {
+        Some(value) if is_append(&key, &value) => state.entry(key).or_default().extend(value),
+        Some(value) => _ = state.insert(key, value),
+        None => _ = state.remove(&key),
+    }
+}
+
 pub fn write(batch: &mut ShardBatch<'_>, changes: &[(Vec<u8>, Option<Vec<u8>>)]) {
     for (key, value) in changes {
         match value {
+            Some(value) if is_append(key, value) => batch.append(key, value),
             Some(value) => batch.put(key, value),
             None => batch.delete(key),
         }
@@ -146,10 +161,7 @@ pub fn expected(shard: ShardId, range: SlotRange, n: u64) -> State {
     let mut state = State::new();
     for n in 1..=n {
         for (key, value) in changes(shard, range, n) {
-            match value {
-                Some(value) => state.insert(key, value),
-                None => state.remove(&key),
-            };
+            change(&mut state, key, value);
         }
     }
     state

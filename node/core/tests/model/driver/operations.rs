@@ -1,7 +1,7 @@
 //! The operations of a test, and their execution.
 
 use carillon_core::settings::{GroupPermission, Role};
-use carillon_core::{ConversationId, InboxSeq, Seq, UserId, View as _};
+use carillon_core::{ConversationId, InboxSeq, Seq, UserId};
 
 use super::{Driver, conversation, user, users, words};
 use crate::model::contacts::Relate;
@@ -95,8 +95,6 @@ pub enum Op {
         user: u8,
         before: u8,
     },
-    /// Clears the store's cache.
-    ClearCache,
     /// Offloads messages that are older than this to the cold tier, maybe after a week without
     /// changes.
     Offload {
@@ -298,7 +296,6 @@ impl Driver {
             Op::ExpireInbox { user: of, before } => {
                 self.expire_inbox(user(of), InboxSeq(before.into()));
             }
-            Op::ClearCache => self.view.clear_cache(),
             Op::Offload {
                 conversation: of,
                 age_ms,

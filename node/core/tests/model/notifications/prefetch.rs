@@ -46,13 +46,9 @@ impl View for CacheOnlyView {
         self.state.delete(key);
     }
 
-    fn cache_value(&mut self, _: &[u8], _: u64) {}
-
-    fn cached_value(&self, _: &[u8]) -> Option<u64> {
-        None
+    fn append(&mut self, key: &[u8], bytes: &[u8]) {
+        self.state.append(key, bytes);
     }
-
-    fn clear_cache(&mut self) {}
 }
 
 /// Applies a command to a copy of the state, whose cache has only the prefetched keys.

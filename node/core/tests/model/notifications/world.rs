@@ -21,7 +21,7 @@ use carillon_core::text::Text;
 use carillon_core::user_settings::{NotificationLevel, NotificationSetting};
 use carillon_core::{
     ApplyContext, ConversationId, ConversationName, DeviceId, MESSAGE_ID_EPOCH_MS, Reply, Seq,
-    ShardId, SlotRange, TimestampMs, UserId, View as _, apply, keys, read,
+    ShardId, SlotRange, TimestampMs, UserId, apply, keys, read,
 };
 
 pub const DELAYS: Delays = Delays {
@@ -67,7 +67,7 @@ pub struct World {
     pub now: TimestampMs,
     pub slots: SlotRange,
     clock: ShardClock,
-    /// The state and the clock of a replica whose cache is always empty.
+    /// The state and the clock of another replica.
     replica: (MemoryView, ShardClock),
     /// The leader finds jobs only through it, so a missing wakeup loses a notification.
     schedule: JobSchedule,
@@ -104,7 +104,6 @@ impl World {
         };
         let command: Command = command.into();
         let (view, clock) = &mut self.replica;
-        view.clear_cache();
         let mut cx =
             ApplyContext::new(ShardId(1), self.slots, self.now, clock).with_batch_context(batch);
         apply(view, &mut cx, command.clone());
