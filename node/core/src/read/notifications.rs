@@ -247,7 +247,8 @@ impl UnreadRows {
     ) -> Self {
         let may_count = |row: &ConversationRow| {
             let has_news = row.unread > 0 || row.mentions > 0 || row.preferences.marked_unread;
-            row.is_listed() && (has_news || row.timeline_only_through != Seq(0))
+            // A new message of a large group lists a hidden row again. Only the summary shows that.
+            (row.is_listed() && has_news) || (!row.left && row.timeline_only_through != Seq(0))
         };
         Self {
             settings: user_settings(view, user),
@@ -273,8 +274,8 @@ impl UnreadRows {
         let of_row = |(conversation, row): &(ConversationId, ConversationRow)| {
             let (row, default_level, _) = completed(conversation, row, summaries);
             let level = row.notification_level(&self.settings, default_level, now);
-            u64::from(badge_of(&row, level))
+            row.is_listed().then(|| u64::from(badge_of(&row, level)))
         };
-        self.rows.iter().map(of_row).sum()
+        self.rows.iter().filter_map(of_row).sum()
     }
 }

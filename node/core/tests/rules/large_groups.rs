@@ -1,10 +1,14 @@
 //! Large groups: their messages are in no inbox, but all members see them and count them exactly.
 
 use carillon_core::apply::MEMBERS_CHANGED_MAX;
-use carillon_core::command::{ChangeGroup, ChangeMessage, HideMessages, NotifyHidden};
+use carillon_core::command::{
+    ChangeGroup, ChangeMessage, HideMessages, NotifyHidden, UpdateConversationState,
+};
+use carillon_core::conversation_state::{ConversationStateChange, HideHistory};
 use carillon_core::read::{self, LargeGroupSummary, Membership, recipients};
 use carillon_core::reply::GroupChanged;
 use carillon_core::settings::{GroupChange, LARGE_GROUP_THRESHOLD, Role, SettingsChange};
+use carillon_core::user_settings::{NotificationLevel, NotificationSetting};
 use carillon_core::*;
 
 use crate::rules::chat::{Chat, conversation, rejected, user, users};
@@ -207,4 +211,34 @@ fn group_grows_over_several_calls() {
     assert_eq!(chat.delivered("team", "u2-7"), [4]);
     let membership = read::membership(&chat.view, &conversation("team"), &user("al"));
     assert!(matches!(membership, Membership::Member(member) if member.role == Role::Owner));
+}
+
+#[test]
+fn hidden_large_group_counts_in_the_badge_of_notifications_after_a_new_message() {
+    let (mut chat, bo) = (team(3), user("bo"));
+    let through = Seq(chat.sent("team", "al", "m1").0);
+    chat.apply(UpdateConversationState {
+        user: bo.clone(),
+        conversation: conversation("team"),
+        change: ConversationStateChange {
+            hidden: Some(HideHistory {
+                through,
+                hides_conversation: true,
+            }),
+            marked_unread: Some(true),
+            notifications: Some(Some(NotificationSetting {
+                level: NotificationLevel::All,
+                until: None,
+            })),
+            ..ConversationStateChange::default()
+        },
+    });
+    let badges = |chat: &Chat| {
+        let rows = read::UnreadRows::read(&chat.view, &bo, 10).expect("few rows");
+        let notified = rows.badge(&chat.large_group_summaries(&bo), chat.now);
+        (notified, chat.list("bo", None, 10).badge)
+    };
+    assert_eq!(badges(&chat), (0, 0));
+    chat.sent("team", "al", "m2");
+    assert_eq!(badges(&chat), (1, 1));
 }
