@@ -14,6 +14,7 @@ mod budget;
 mod contacts;
 mod conversation_state;
 mod dead_letters;
+mod dedup;
 mod deliveries;
 mod devices;
 mod erasure;
@@ -100,10 +101,7 @@ pub const DEDUP_WINDOW_MS: i64 = 7 * DAY_MS;
 /// The minimum of that time in all conversations. No entry is trimmed before.
 pub const DEDUP_WINDOW_MIN_MS: i64 = DAY_MS;
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
-/// How often old dedup records are pruned: after this many entries of a conversation.
-pub const DEDUP_PRUNE_EVERY: u64 = 64;
-/// The maximum number of entries that one pruning checks. It exceeds [`DEDUP_PRUNE_EVERY`], so
-/// pruning catches up.
+/// The maximum number of entries whose dedup records one command deletes.
 pub const DEDUP_PRUNE_ENTRIES_MAX: usize = 256;
 /// The maximum number of earlier membership periods with undelivered entries
 /// ([`MemberRecord::earlier`](crate::records::MemberRecord::earlier)).

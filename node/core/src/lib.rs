@@ -52,7 +52,7 @@
 //!
 //! Invariants of the state, for each conversation `c` and user `u`:
 //! - `delivered_through(c) ≤ last_seq(c)`, and an outbox marker exists iff it is `<`.
-//! - `dedup_pruned_seq(c) < last_seq(c)`.
+//! - `dedup_pruned_seq(c) ≤ last_seq(c)`.
 //! - A timeline has a webhook marker iff some of its entries were not yet sent to the webhook.
 //!   These entries are after the marker.
 //! - The entries `trimmed_through(c) + 1 ..= last_seq(c)` and `expired_through(u) + 1 ..=

@@ -60,6 +60,9 @@ pub enum Timer {
     /// Deletes the entries of a user's inbox before this one.
     #[codec(tag = Timer::EXPIRE_INBOX)]
     ExpireInbox(UserId, InboxSeq),
+    /// Deletes the old dedup records of a conversation. Was set for the entries through this one.
+    #[codec(tag = Timer::PRUNE_DEDUPS)]
+    PruneDedups(ConversationId, Seq),
     /// Deletes the reaction records of a deleted or trimmed message.
     #[codec(tag = Timer::PURGE_REACTIONS)]
     PurgeReactions(ConversationId, Seq),
@@ -75,6 +78,7 @@ impl Timer {
     pub(crate) const EXPIRE_AUDIT_RECORD: u8 = 16;
     pub(crate) const SEND: u8 = 3;
     pub(crate) const EXPIRE_INBOX: u8 = 4;
+    pub(crate) const PRUNE_DEDUPS: u8 = 8;
     pub(crate) const PURGE_REACTIONS: u8 = 5;
     pub(crate) const FILE: u8 = 64;
 
@@ -83,6 +87,7 @@ impl Timer {
         match self {
             Timer::ExpireAuditRecord(slot, _) => *slot,
             Timer::Expire(conversation, _)
+            | Timer::PruneDedups(conversation, _)
             | Timer::Trim(conversation)
             | Timer::PurgeReactions(conversation, _) => conversation.slot(),
             Timer::DeleteReport(report) => report.slot,

@@ -2,14 +2,9 @@
 //!
 //! Invariant: one command writes a message, its dedup record, the head and the outbox marker.
 
-use std::ops::ControlFlow;
-
 use super::contacts::RecipientPolicy;
 use super::timeline::{NewEntry, append, create_direct, current_member, may_write};
-use super::{
-    Apply, ApplyContext, DEDUP_PRUNE_ENTRIES_MAX, DEDUP_PRUNE_EVERY, contacts, followers,
-    group_rules, support,
-};
+use super::{Apply, ApplyContext, contacts, dedup, followers, group_rules, support};
 use crate::command::SendMessage;
 use crate::consent::Who;
 use crate::error::CommandError;
@@ -101,9 +96,7 @@ impl Apply for SendMessage {
             at: message.at,
         };
         cx.save(view, &dedup, &stored);
-        if stored.seq.0.is_multiple_of(DEDUP_PRUNE_EVERY) {
-            prune_dedup(view, &keys, &mut head);
-        }
+        dedup::plan(view, cx, &keys, &mut head);
         cx.save(view, &keys.head(), &head);
         cx.report_stored(conversation, stored.seq, message);
         Ok(MessageSent {
@@ -181,45 +174,4 @@ fn writable(
 fn is_past_window(head: &ConversationHead, first_attempt: TimestampMs, now: TimestampMs) -> bool {
     let age_ms = now.0.saturating_sub(first_attempt.0);
     age_ms >= head.rules.retention.dedup_window_ms() || first_attempt <= head.dedup_pruned_at
-}
-
-/// Deletes the dedup records of entries older than the deduplication window. Starts where the last
-/// pruning ended, and stops at the first younger entry or after [`DEDUP_PRUNE_ENTRIES_MAX`]
-/// entries.
-fn prune_dedup(view: &mut impl View, keys: &ConversationKeys<'_>, head: &mut ConversationHead) {
-    let window_ms = head.rules.retention.dedup_window_ms();
-    let retained_from = TimestampMs(head.last_at.0.saturating_sub(window_ms));
-    let first = head.dedup_pruned_seq.next();
-    // Mostly nothing is old enough, and a point read finds that out. A scan would search all
-    // pending writes, and read a block of each table file.
-    let oldest = keys.messages().get(view, first);
-    if oldest.is_some_and(|message| message.at >= retained_from) {
-        return;
-    }
-    let range = keys.messages().between(first, head.last_seq.previous());
-    let mut stale = Vec::new();
-    let (mut looked_at, mut pruned_seq) = (0, head.dedup_pruned_seq);
-    let mut pruned_at = head.dedup_pruned_at;
-    range.scan(view, |entry| {
-        let (seq, message) = (entry.id(), entry.record_without_contents());
-        if message.at >= retained_from {
-            return ControlFlow::Break(());
-        }
-        // Imported messages have no dedup record. A newer message may have one with the same id.
-        let has_dedup = seq > head.imported_through;
-        if let Some(id) = message.client_message_id.as_ref().filter(|_| has_dedup) {
-            stale.push(keys.dedups(&message.sender).key(id));
-        }
-        (pruned_seq, pruned_at) = (seq, message.at);
-        looked_at += 1;
-        if looked_at == DEDUP_PRUNE_ENTRIES_MAX {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        }
-    });
-    for key in &stale {
-        view.delete(key);
-    }
-    (head.dedup_pruned_seq, head.dedup_pruned_at) = (pruned_seq, pruned_at);
 }

@@ -1,7 +1,8 @@
 //! Due timers.
 
 use super::{
-    Apply, ApplyContext, annotations, audit, expiry, files, messages, reports, schedule, trimming,
+    Apply, ApplyContext, annotations, audit, dedup, expiry, files, messages, reports, schedule,
+    trimming,
 };
 use crate::command::RunTimer;
 use crate::error::CommandError;
@@ -27,6 +28,7 @@ impl Apply for RunTimer {
             Timer::PurgeReactions(conversation, seq) => {
                 annotations::continue_purge(view, cx, &conversation, seq, at)
             }
+            Timer::PruneDedups(of, through) => dedup::prune(view, cx, &of, through, at),
             Timer::DeleteReport(report) => reports::delete(view, cx, report, at),
             Timer::File(timer) => files::run_timer(view, cx, at, timer),
             Timer::Send(user, id) => return Ok(schedule::begin(view, cx, &user, &id, at)),

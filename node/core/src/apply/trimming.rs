@@ -90,8 +90,7 @@ pub(super) fn trim(
         delete(view, cx, &keys, &mut head, *seq, message);
     }
     head.trimmed_through = through;
-    let pruned = through.min(head.last_seq.previous());
-    head.dedup_pruned_seq = head.dedup_pruned_seq.max(pruned);
+    head.dedup_pruned_seq = head.dedup_pruned_seq.max(through);
     head.dedup_pruned_at = head.dedup_pruned_at.max(last_at);
     // Trimmed system messages need no announcement. After a group's deletion, no member is left to
     // get one.

@@ -127,6 +127,11 @@ impl<'a> ConversationKeys<'a> {
         self.timer(at, Timer::EXPIRE, &seq)
     }
 
+    /// The key of [`Timer::PruneDedups`].
+    pub fn pruning(&self, at: TimestampMs, through: Seq) -> Key<()> {
+        self.timer(at, Timer::PRUNE_DEDUPS, &through)
+    }
+
     /// The key of [`Timer::Trim`].
     pub fn trimming(&self, at: TimestampMs) -> Key<()> {
         self.timer(at, Timer::TRIM, &())

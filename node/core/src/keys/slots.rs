@@ -135,6 +135,7 @@ impl Part for Timer {
             }
             Timer::Send(user, id) => (Timer::SEND, (user, id)).write(key),
             Timer::ExpireInbox(user, before) => (Timer::EXPIRE_INBOX, (user, before)).write(key),
+            Timer::PruneDedups(of, seq) => (Timer::PRUNE_DEDUPS, (of, seq)).write(key),
             Timer::PurgeReactions(of, seq) => (Timer::PURGE_REACTIONS, (of, seq)).write(key),
             Timer::File(timer) => (Timer::FILE, timer).write(key),
         }
@@ -156,6 +157,9 @@ impl ParsePart for Timer {
             Timer::SEND => ParsePart::parse(rest).map(|(user, id)| Timer::Send(user, id)),
             Timer::EXPIRE_INBOX => {
                 ParsePart::parse(rest).map(|(user, before)| Timer::ExpireInbox(user, before))
+            }
+            Timer::PRUNE_DEDUPS => {
+                ParsePart::parse(rest).map(|(of, seq)| Timer::PruneDedups(of, seq))
             }
             Timer::PURGE_REACTIONS => {
                 ParsePart::parse(rest).map(|(of, seq)| Timer::PurgeReactions(of, seq))

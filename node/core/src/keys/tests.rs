@@ -445,6 +445,10 @@ fn key_parsers_invert_key_builders() {
             keys.purging(at, Seq(9)),
             Timer::PurgeReactions(team.clone(), Seq(9)),
         ),
+        (
+            keys.pruning(at, Seq(9)),
+            Timer::PruneDedups(team.clone(), Seq(9)),
+        ),
         (keys.trimming(at), Timer::Trim(team.clone())),
         (
             user_keys.sending(at, &id),

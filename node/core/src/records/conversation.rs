@@ -70,7 +70,7 @@ impl ConversationInfo {
 }
 
 /// The end of a conversation's timeline, and all that a send must know. Invariant:
-/// `dedup_pruned_seq < last_seq`.
+/// `dedup_pruned_seq ≤ last_seq`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Decode, Encode)]
 pub struct ConversationHead {
     /// The last entry.
@@ -121,6 +121,8 @@ pub struct ConversationHead {
     /// When the last entry whose dedup record is deleted was accepted; 0: there is none.
     #[codec(default)]
     pub dedup_pruned_at: TimestampMs,
+    /// The entry in the newest timer that prunes dedup records; 0: there is none.
+    pub dedup_timer: Seq,
     /// The last change of any message.
     #[codec(default)]
     pub revision: Revision,

@@ -102,6 +102,7 @@ fn any_timed_command() -> impl Strategy<Value = Command> {
             .prop_map(|(of, seq)| Timer::PurgeReactions(of, Seq(seq))),
         (any_user(), any_client_message_id()).prop_map(|(user, id)| Timer::Send(user, id)),
         (any_user(), any::<u64>()).prop_map(|(of, seq)| Timer::ExpireInbox(of, InboxSeq(seq))),
+        (any_conversation(), any::<u64>()).prop_map(|(of, seq)| Timer::PruneDedups(of, Seq(seq))),
     ];
     let support = prop_oneof![
         prop::option::of(any_user()).prop_map(SupportChange::Assign),

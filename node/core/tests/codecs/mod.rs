@@ -156,6 +156,7 @@ proptest! {
             retained_through: summary.trimmed_through,
             imported_through: Seq(numbers[2] % 2),
             dedup_pruned_at: TimestampMs(at % 4),
+            dedup_timer: Seq(numbers[1]),
             revision: Revision(numbers[4]),
             is_channel: at % 11 == 0,
             has_withheld: at % 13 == 0,

@@ -25,7 +25,7 @@ use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
 use self::world::{ACCEPTED, Answer, BROWSER, OVERLOADED, Registration, TIMED_OUT, World, id};
-use crate::due::due_timers;
+use crate::due::all_due_timers;
 
 /// The first one owns the groups.
 const USERS: [&str; 3] = ["al", "bo", "cy"];
@@ -340,7 +340,7 @@ impl Model {
         }
         assert_eq!(self.world.pass(RETENTION_MS), [""; 0]);
         let kinds = [keys::NOTIFICATION, keys::MEMBERS_MARKER, keys::JOB];
-        let timers = due_timers(&self.world.view, TimestampMs(i64::MAX), usize::MAX).timers;
+        let timers = all_due_timers(&self.world.view, TimestampMs(i64::MAX), usize::MAX).timers;
         assert_eq!(
             kinds.map(|kind| self.world.keys_of(kind)),
             [0, 0, timers.len()]

@@ -9,7 +9,7 @@ use carillon_core::{
     CommandError, ConversationId, Effects, InboxSeq, Reply, Seq, TimestampMs, UserId, read,
 };
 
-use crate::due::due_timers;
+use crate::due::all_due_timers;
 use crate::model::driver::Driver;
 use crate::model::oracle::DAY_MS;
 
@@ -17,7 +17,7 @@ impl Driver {
     /// Runs timers until none is due.
     pub fn run_timers(&mut self) {
         loop {
-            let due = due_timers(&self.view, self.now, 3);
+            let due = all_due_timers(&self.view, self.now, 3);
             for (at, timer) in &due.timers {
                 let command = RunTimer {
                     at: *at,
@@ -26,6 +26,7 @@ impl Driver {
                 match timer {
                     Timer::Expire(of, seq) => self.expire(command, of, *seq, *at),
                     Timer::Trim(of) => self.trim(command, of),
+                    Timer::PruneDedups(..) => assert_eq!(self.apply(command).side_effect, None),
                     Timer::ExpireAuditRecord(..) => panic!("the model has no audit log"),
                     Timer::DeleteReport(_)
                     | Timer::Send(..)

@@ -167,9 +167,10 @@ fn timers_purge_many_reactions_of_a_deleted_message() {
         (chat.counts(other), chat.keys_of(keys::REACTION)),
         (vec![1], RECORDS)
     );
+    // The one job prunes the dedup records.
     assert_eq!(
         [keys::PIN, keys::JOB].map(|kind| chat.keys_of(kind)),
-        [0, 0]
+        [0, 1]
     );
 }
 

@@ -7,7 +7,7 @@ use carillon_core::read::inbox_page;
 use carillon_core::webhooks::{TimelineId, WebhookPolicy, WebhookPosition};
 use carillon_core::*;
 
-use crate::due::due_timers;
+use crate::due::all_due_timers;
 use crate::rules::chat::{ChangingView, Chat, conversation, user};
 
 const TTL_S: u32 = 3_600;
@@ -38,7 +38,7 @@ impl Chat {
     pub fn expire(&mut self, later_ms: i64) {
         self.now.0 += later_ms;
         loop {
-            let due = due_timers(&self.view, self.now, 100).timers;
+            let due = all_due_timers(&self.view, self.now, 100).timers;
             if due.is_empty() {
                 return;
             }
@@ -135,7 +135,7 @@ fn slow_inbox_keeps_entries_for_one_to_two_ttls_and_ends_when_quiet() {
     assert_eq!(chat.left().last(), Some(&200));
     chat.expire(DAY_MS);
     assert_eq!(chat.keys_of(keys::INBOX), 0);
-    assert_eq!(due_timers(&chat.view, chat.now, 1).next, None);
+    assert_eq!(all_due_timers(&chat.view, chat.now, 1).next, None);
     // The inbox continues in the middle of a page.
     chat.talk(100);
     assert_eq!(chat.left(), Vec::from_iter(201..=300));
@@ -168,7 +168,7 @@ fn deliveries_scan_nothing_and_their_expiry_works_on_whole_pages() {
     // The entry, the row and the mention. The head and the timers are rarely written.
     assert!(writes <= 3 * ENTRIES + ENTRIES / 32, "{writes} writes");
     chat.now.0 += HOUR_MS;
-    for (at, timer) in due_timers(&chat.view, chat.now, 100).timers {
+    for (at, timer) in all_due_timers(&chat.view, chat.now, 100).timers {
         let (_, cost) = chat.apply_counted(RunTimer { at, timer });
         // The timer, the head, four pages, and at most two bitmaps.
         assert!(

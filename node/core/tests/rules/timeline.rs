@@ -1,13 +1,16 @@
 //! Timelines: retried sends, message times and ids, the outbox marker, and imports.
 
 use bytes::Bytes;
-use carillon_core::apply::{DEDUP_PRUNE_ENTRIES_MAX, DEDUP_WINDOW_MS};
+use carillon_core::apply::DEDUP_WINDOW_MS;
 use carillon_core::command::{AdvanceOutbox, ChangeGroup, Checksum, ImportMessage, SendMessage};
 use carillon_core::reply::MessageSent;
 use carillon_core::settings::{GroupChange, SettingsChange};
 use carillon_core::*;
 
+use crate::due::all_due_timers;
 use crate::rules::chat::{Chat, START, conversation, hello, rejected, user};
+
+const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 
 #[test]
 fn duplicate_sends_are_recognised_for_a_week_after_leaving() {
@@ -54,7 +57,7 @@ fn prunes_only_old_dedup_records() {
         let kinds = chat.view.iter().map(|(key, _)| keys::kind_of(key));
         kinds.filter(|kind| *kind == Some(keys::DEDUP)).count() as u64
     };
-    let old = 2_000;
+    let old = 1_025;
     for index in 0..old {
         chat.sent(to, "al", &format!("old{index}"));
     }
@@ -63,12 +66,13 @@ fn prunes_only_old_dedup_records() {
         old,
         "all records are within the window"
     );
-    chat.now.0 += DEDUP_WINDOW_MS + 10_000;
-    let prunes = old.div_ceil(DEDUP_PRUNE_ENTRIES_MAX as u64);
-    let young = (prunes + 1) * 64;
+    chat.expire(DEDUP_WINDOW_MS);
+    assert_eq!(dedup_records(&chat), old);
+    let young = 300;
     for index in 0..young {
         chat.sent(to, "bo", &format!("young{index}"));
     }
+    chat.expire(DAY_MS);
     assert_eq!(dedup_records(&chat), young);
     assert_eq!(chat.sent(to, "bo", "young0"), (old + 1, true));
     let (seq, duplicate) = chat.sent(to, "al", "old0");
@@ -77,6 +81,26 @@ fn prunes_only_old_dedup_records() {
         (old + young + 1, false),
         "the window has ended"
     );
+}
+
+#[test]
+fn dedup_records_end_without_further_sends() {
+    for (days, daily) in [(1, 1), (40, 1), (10, 100), (1, 700)] {
+        let mut chat = Chat::new();
+        for day in 1..=days {
+            for index in 0..daily {
+                let send = hello("direct:al,bo", "al", &format!("m{day}.{index}"));
+                assert_eq!(chat.apply_counted(send).1.scans, 0);
+            }
+            chat.expire(DAY_MS);
+            let records = chat.keys_of(keys::DEDUP);
+            assert!((day.min(7) * daily..=15 * daily).contains(&records));
+            assert!(chat.keys_of(keys::JOB) <= 2 + records / 100);
+        }
+        chat.expire(DEDUP_WINDOW_MS);
+        assert_eq!(chat.keys_of(keys::DEDUP), 0);
+        assert_eq!(all_due_timers(&chat.view, chat.now, 1).next, None);
+    }
 }
 
 #[test]

@@ -237,6 +237,7 @@ fn add_states(forms: &mut Forms) {
         crate::stored_forms::audit::timer(),
         Timer::Send(id("ann"), id("m-1")),
         Timer::ExpireInbox(id("ann"), InboxSeq(300)),
+        Timer::PruneDedups(id("team"), Seq(300)),
         Timer::PurgeReactions(id("team"), Seq(300)),
     ]);
     forms.add_variants(&[

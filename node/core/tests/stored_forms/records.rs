@@ -119,6 +119,7 @@ fn add_conversation_records(forms: &mut Forms) {
         retained_through: Seq(308),
         imported_through: Seq(309),
         dedup_pruned_at: TimestampMs(403),
+        dedup_timer: Seq(300),
         revision: Revision(310),
         is_channel: false,
         has_withheld: false,

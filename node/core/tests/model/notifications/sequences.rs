@@ -23,6 +23,7 @@ use carillon_core::{MessageId, NodeId, Reply, Seq, SlotRange, TimestampMs, UserI
 
 use super::USERS;
 use super::world::{ACCEPTED, BROWSER, OVERLOADED, Registration, World, id};
+use crate::due::all_due_timers;
 
 pub(super) const DIRECT: &str = "direct:al,bo";
 pub(super) const NOTHING: [&str; 0] = [];
@@ -81,7 +82,8 @@ impl World {
 
     fn keys_of_push(&self) -> usize {
         let kinds = keys::PUSH_DEVICES..=keys::TOKEN_OWNERS;
-        kinds.map(|kind| self.keys_of(kind)).sum()
+        let timers = all_due_timers(&self.view, TimestampMs(i64::MAX), usize::MAX).timers;
+        kinds.map(|kind| self.keys_of(kind)).sum::<usize>() - timers.len()
     }
 }
 
