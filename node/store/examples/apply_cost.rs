@@ -1,21 +1,36 @@
-//! Measures what a send to a group of ten costs one replica, from the encoded commands to the disk.
+//! Measures what a send to a group of ten costs one replica as its store ages.
 //!
-//! `cargo run --release -p carillon-store --example apply_cost -- [seconds] [memtable MiB] [pending KiB]`
+//! `cargo run --release -p carillon-store --example apply_cost -- [name=value]…`
 //!
-//! Models the standard workload on a node with six shards: 1,000 groups of ten members out of 4,096
-//! users, and 128-byte messages. Each round has 50 sends, their deliveries, and their outbox
-//! markers, each in one batch for each shard. Prints CPU time in µs per send once a second, and the
-//! mean at the end. `background` is the time of flushes and compactions.
+//! | name | default | meaning |
+//! |---|---|---|
+//! | `users` | 102,400 | users, and groups of ten |
+//! | `sends` | 256,000 | sends of a day, each with 100 bytes of text |
+//! | `scale` | 256 | divides these two, and the sizes of memtables, files, levels and caches |
+//! | `days` | 120 | length of the run; inbox entries expire after 30 days |
+//! | `window` | 30 | days of one line of the output |
+//! | `rocksdb` | | further options of RocksDB, as `name=value;…` |
+//!
+//! Each round applies some sends, their deliveries, their outbox markers and the due timers, in one
+//! batch for each of six shards. Compactions end before the next round, so the counts do not depend
+//! on the speed of the machine. Small files cost more CPU time for each byte: compare times only
+//! between runs of one scale. Needs Linux.
+//!
+//! Prints CSV. [`COLUMNS`] are for one send, and times are CPU time. Three columns follow them:
+//! - `expiry_ratio`: the time of expiry, divided by that of sends and deliveries. From the third
+//!   month on, as many entries expire as arrive.
+//! - `disk_bytes`: the mean size of the scaled store.
+//! - `temporary_bytes_max`: the most space that a compaction was seen to need beyond that store.
 
-use std::path::Path;
-use std::time::{Duration, Instant};
+use std::str::FromStr;
+use std::time::Duration;
 
 use bytes::Bytes;
 use carillon_core::apply::{ApplyContext, apply};
 use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{
-    AdvanceOutbox, BatchReader, CreateGroup, DeliverRef, SendMessageRef, TypedCommand as _,
-    encode_batch,
+    AdvanceOutbox, BatchReader, CreateGroup, DeliverRef, RunTimer, SendMessageRef,
+    TypedCommand as _, encode_batch,
 };
 use carillon_core::consent::Who;
 use carillon_core::delivery::DeliveryInfo;
@@ -23,21 +38,60 @@ use carillon_core::ids::{
     ClientMessageId, ConversationId, ConversationName, Seq, ShardId, Slot, SlotRange, TimestampMs,
     UserId,
 };
+use carillon_core::jobs::{Job, JobSchedule, Priority};
+use carillon_core::read;
 use carillon_core::records::ConversationKind;
 use carillon_core::reply::{MessageSent, Reply};
+use carillon_core::timers::Timer;
 use carillon_store::{ShardStore, Store, StoreOptions};
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 
-const USERS: usize = 4096;
-const GROUPS: usize = 1000;
 const MEMBERS: usize = 10;
 const SHARDS: usize = 6;
-const ROUND_SENDS: usize = 50;
+const ROUND_SENDS: usize = 10;
 const INBOX_TTL_S: u32 = 30 * 24 * 60 * 60;
-const CONTENT_BYTES: usize = 128;
+const CONTENT_BYTES: usize = 100;
+/// Number of different words in the messages.
+const WORDS: usize = 4096;
 const START_MS: i64 = 1_800_000_000_000;
-const DEFAULT_SECONDS: u64 = 10;
+const DAY_MS: usize = 24 * 60 * 60 * 1000;
+/// The sizes in RocksDB's options that `scale` divides.
+const SCALED_OPTIONS: [&str; 3] = [
+    "max_bytes_for_level_base",
+    "target_file_size_base",
+    "max_compaction_bytes",
+];
+const CHECK_INTERVAL: Duration = Duration::from_millis(3);
+/// Number of checks for which a pending compaction may fail to start. Some styles never start it.
+const IDLE_CHECKS_MAX: usize = 10;
+
+/// `puts` include appends. `background_us` is the time of flushes and compactions, `expiry_us` that
+/// of the timers of inboxes, and `timers_us` that of the other timers and of the search for both.
+const COLUMNS: [&str; 12] = [
+    "puts",
+    "deletes",
+    "gets",
+    "seeks",
+    "flushed_bytes",
+    "compacted_bytes",
+    "background_us",
+    "send_us",
+    "deliveries_us",
+    "outbox_us",
+    "expiry_us",
+    "timers_us",
+];
+
+/// The steps of a round, in the order of their columns.
+#[derive(Clone, Copy)]
+enum Step {
+    Send,
+    Deliveries,
+    Outbox,
+    Expiry,
+    Timers,
+}
 
 struct Group {
     id: ConversationId,
@@ -53,8 +107,14 @@ struct Bench {
     shards: Vec<ShardStore>,
     at: TimestampMs,
     entry: u64,
-    sends: u64,
+    store: Store,
+    schedule: JobSchedule,
     random: SmallRng,
+    words: Vec<Vec<u8>>,
+    /// The CPU time of each [`Step`] so far.
+    spent: [Duration; 5],
+    flushed_deletes: u64,
+    temporary_bytes_max: u64,
 }
 
 /// The number of slots of each shard but the last.
@@ -68,8 +128,8 @@ fn shard_of(slot: Slot) -> usize {
 
 impl Bench {
     /// Applies one batch to each shard as the Raft layer does: decode, apply, commit. Adds the time
-    /// to `spent`, and returns the replies in the order of the shards.
-    fn apply(&mut self, commands: &Commands, spent: &mut Duration) -> Vec<Reply> {
+    /// to `step`, and returns the replies in the order of the shards.
+    fn apply(&mut self, commands: &Commands, step: Step) -> Vec<Reply> {
         self.entry += 1;
         let batch_context = BatchContext {
             inbox_ttl_s: INBOX_TTL_S,
@@ -81,7 +141,7 @@ impl Bench {
                 continue;
             }
             let bytes = encode_batch(batch_context, self.at, commands);
-            let start = Instant::now();
+            let start = thread_time();
             let reader = BatchReader::new(bytes).expect("just encoded");
             let (id, slots, mut clock) = (shard.id(), shard.slots(), shard.clock());
             let mut batch = shard.begin();
@@ -96,32 +156,31 @@ impl Bench {
                 );
                 replies.push(reply);
             }
+            for wakeup in context.wakeups() {
+                self.schedule.note(*wakeup);
+            }
             batch
                 .commit(&self.entry.to_be_bytes(), clock)
                 .expect("the store accepts the batch");
-            *spent += start.elapsed();
+            self.spent[step as usize] += thread_time() - start;
         }
         replies
     }
 
-    /// Applies the sends of one round, their deliveries and their outbox markers. Adds the time of
-    /// each step to `spent`.
-    fn round(&mut self, groups: &[Group], spent: &mut [Duration; 3]) {
-        self.at.0 += 5;
+    /// Applies the sends of one round, their deliveries and their outbox markers.
+    fn round(&mut self, groups: &[Group]) {
         let mut sent: Vec<(&Group, &UserId)> = (0..ROUND_SENDS)
             .map(|_| {
-                let group = &groups[self.random.random_range(0..GROUPS)];
+                let group = &groups[self.random.random_range(0..groups.len())];
                 (group, &group.members[self.random.random_range(0..MEMBERS)])
             })
             .collect();
         sent.sort_by_key(|(group, _)| shard_of(group.id.slot()));
         let mut sends = Commands::default();
         for &(group, sender) in &sent {
-            self.sends += 1;
-            let id = ClientMessageId::parse(format!("message-{}", self.sends)).expect("valid");
-            // Letters compress a little, as text does.
-            let letters = (0..CONTENT_BYTES).map(|_| self.random.random_range(b'a'..=b'z'));
-            let content: Bytes = letters.collect();
+            let id = format!("{:032x}", self.random.random::<u128>());
+            let id = ClientMessageId::parse(id).expect("a valid id");
+            let content = self.text();
             let message = SendMessageRef {
                 conversation: &group.id,
                 sender,
@@ -133,7 +192,7 @@ impl Bench {
             };
             sends[shard_of(group.id.slot())].push(message.encoded());
         }
-        let replies = self.apply(&sends, &mut spent[0]);
+        let replies = self.apply(&sends, Step::Send);
 
         let mut deliveries = Commands::default();
         let mut markers: [Vec<(ConversationId, Seq)>; SHARDS] = Default::default();
@@ -158,7 +217,7 @@ impl Bench {
             }
             markers[shard_of(group.id.slot())].push((group.id.clone(), *seq));
         }
-        self.apply(&deliveries, &mut spent[1]);
+        self.apply(&deliveries, Step::Deliveries);
         let markers = markers.map(|items| {
             if items.is_empty() {
                 Vec::new()
@@ -166,16 +225,114 @@ impl Bench {
                 vec![AdvanceOutbox { items }.encoded()]
             }
         });
-        self.apply(&markers, &mut spent[2]);
+        self.apply(&markers, Step::Outbox);
+    }
+
+    /// Some words are far more frequent than others, so the result compresses as text does.
+    fn text(&mut self) -> Bytes {
+        let mut text = Vec::new();
+        while text.len() < CONTENT_BYTES {
+            let rank = (WORDS as f64).powf(self.random.random()) as usize;
+            text.extend(&self.words[rank - 1]);
+            text.push(b' ');
+        }
+        text.truncate(CONTENT_BYTES);
+        text.into()
+    }
+
+    /// Finds the due timers as a leader does, and runs them.
+    fn run_timers(&mut self) {
+        let (mut expiries, mut others) = (Commands::default(), Commands::default());
+        let start = thread_time();
+        while let Some(slot) = self.schedule.take(Priority::Timer, SlotRange::ALL, self.at) {
+            let reader = self.shards[shard_of(slot)].reader();
+            let due = read::due_jobs(
+                &reader,
+                (slot, Priority::Timer),
+                self.at,
+                usize::MAX,
+                |_| false,
+            );
+            if let Some(next) = due.next {
+                self.schedule.note(next);
+            }
+            for job in due.jobs {
+                let Job::Timer(timer) = job.job else { continue };
+                let commands = match timer {
+                    Timer::ExpireInbox(..) => &mut expiries,
+                    _ => &mut others,
+                };
+                let at = job.due.at;
+                commands[shard_of(slot)].push(RunTimer { at, timer }.encoded());
+            }
+        }
+        self.spent[Step::Timers as usize] += thread_time() - start;
+        self.apply(&expiries, Step::Expiry);
+        self.apply(&others, Step::Timers);
+    }
+
+    fn property(&self, name: &str) -> u64 {
+        let value = self.store.engine_property(&format!("rocksdb.{name}"));
+        value.parse().expect("a numeric property")
+    }
+
+    /// Flushes, and waits for the compactions that follow. RocksDB cannot flush automatically here,
+    /// because its smallest memtables are too large.
+    fn flush(&mut self) {
+        // This writes the pending changes to the memtable.
+        self.store.applied().expect("the store works");
+        self.flushed_deletes += self.property("num-deletes-active-mem-table");
+        self.store.flush().expect("the store works");
+        let mut idle_checks = 0;
+        while idle_checks < IDLE_CHECKS_MAX {
+            if self.property("num-running-compactions") > 0 {
+                let all_bytes: u64 = files(&self.store, ".sst")
+                    .filter_map(|file| Some(file.metadata().ok()?.len()))
+                    .sum();
+                let temporary = all_bytes.saturating_sub(self.property("live-sst-files-size"));
+                self.temporary_bytes_max = self.temporary_bytes_max.max(temporary);
+            } else if self.property("compaction-pending") > 0 {
+                idle_checks += 1;
+            } else {
+                break;
+            }
+            std::thread::sleep(CHECK_INTERVAL);
+        }
+    }
+
+    /// The sums of [`COLUMNS`] since the start.
+    fn totals(&self) -> Vec<u64> {
+        let statistics = self.store.engine_property("rocksdb.options-statistics");
+        let count = |name: &str| number_after(&statistics, &format!("rocksdb.{name} COUNT : "));
+        let deletes = self.flushed_deletes + self.property("num-deletes-active-mem-table");
+        let background = cpu_time(libc::CLOCK_PROCESS_CPUTIME_ID).saturating_sub(thread_time());
+        let mut totals = vec![
+            count("number.keys.written") - deletes,
+            deletes,
+            count("number.keys.read") + count("number.multiget.keys.read"),
+            count("number.db.seek"),
+            count("flush.write.bytes"),
+            count("compact.write.bytes"),
+            background.as_micros() as u64,
+        ];
+        totals.extend(self.spent.map(|time| time.as_micros() as u64));
+        totals
     }
 }
 
-fn create_group(bench: &mut Bench, number: usize) -> Group {
-    let user = |m: usize| format!("user-{}", (number * 37 + m * 409) % USERS);
+/// An id whose length does not depend on the scale.
+fn id(kind: &str, number: usize) -> String {
+    let hash = xxhash_rust::xxh3::xxh3_64(&number.to_be_bytes());
+    format!("{kind}-{:012x}", hash >> 16)
+}
+
+fn create_group(bench: &mut Bench, number: usize, users: usize) -> Group {
+    let members = rand::seq::index::sample(&mut bench.random, users, MEMBERS);
     let mut group = Group {
-        id: ConversationId::parse(format!("group-{number}")).expect("a valid id"),
-        members: (0..MEMBERS)
-            .map(|m| UserId::parse(user(m)).expect("a valid id"))
+        id: ConversationId::parse(id("group", number)).expect("a valid id"),
+        members: members
+            .iter()
+            .map(|user| UserId::parse(id("user", user)).expect("a valid id"))
             .collect(),
         recipients: Default::default(),
     };
@@ -194,82 +351,143 @@ fn create_group(bench: &mut Bench, number: usize) -> Group {
     };
     let mut commands = Commands::default();
     commands[shard_of(group.id.slot())].push(create.encoded());
-    bench.apply(&commands, &mut Duration::default());
+    bench.apply(&commands, Step::Send);
     group
 }
 
-fn argument(position: usize) -> Option<u64> {
-    let argument = std::env::args().nth(position)?;
-    Some(argument.parse().expect("a number"))
+fn argument<T: FromStr>(name: &str, default: T) -> T {
+    let prefix = format!("{name}=");
+    let value = std::env::args().find_map(|text| Some(text.strip_prefix(&prefix)?.parse()));
+    value
+        .unwrap_or(Ok(default))
+        .unwrap_or_else(|_| panic!("{name} must be a number"))
 }
 
-/// CPU time of a thread so far. Unlike wall-clock time, it does not depend on other processes.
-fn busy(thread: &Path) -> Duration {
-    let times = std::fs::read_to_string(thread.join("schedstat")).expect("a Linux machine");
-    let nanoseconds = times.split(' ').next().and_then(|first| first.parse().ok());
-    Duration::from_nanos(nanoseconds.expect("its first number is nanoseconds"))
+#[expect(unsafe_code, reason = "the standard library has no CPU clocks")]
+fn cpu_time(clock: libc::clockid_t) -> Duration {
+    let mut time = libc::timespec {
+        tv_sec: 0,
+        tv_nsec: 0,
+    };
+    // SAFETY: the pointer is valid for the call.
+    assert_eq!(unsafe { libc::clock_gettime(clock, &raw mut time) }, 0);
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
-/// CPU time so far of this thread, and of the engine's threads.
-fn busy_threads() -> (Duration, Duration) {
-    let own = busy(Path::new("/proc/thread-self"));
-    let threads = std::fs::read_dir("/proc/self/task").expect("a Linux machine");
-    let all: Duration = threads.flatten().map(|thread| busy(&thread.path())).sum();
-    (own, all.saturating_sub(own))
+/// CPU time of this thread so far. Unlike wall-clock time, it hardly depends on other processes.
+fn thread_time() -> Duration {
+    cpu_time(libc::CLOCK_THREAD_CPUTIME_ID)
 }
 
-/// Prints the seconds of sends, deliveries, markers and background work as µs per send.
-fn print_costs(label: &str, seconds: [f64; 4], sends: u64) {
-    let costs = seconds.map(|seconds| seconds * 1e6 / sends as f64);
-    let [send, deliveries, outbox, background] = costs;
-    let total: f64 = costs.iter().sum();
-    println!("{label:>6} {send:7.2} {deliveries:11.2} {outbox:7.2} {background:11.2} {total:8.2}");
+/// The number in the first line that begins with `prefix`.
+fn number_after(text: &str, prefix: &str) -> u64 {
+    let number = text
+        .lines()
+        .find_map(|line| line.trim().strip_prefix(prefix)?.parse().ok());
+    number.unwrap_or_else(|| panic!("RocksDB does not report {prefix}"))
+}
+
+/// The files of a store whose names contain `part`.
+fn files(store: &Store, part: &str) -> impl Iterator<Item = std::fs::DirEntry> {
+    let files = std::fs::read_dir(store.path()).expect("the store's directory");
+    files
+        .flatten()
+        .filter(move |file| file.file_name().to_string_lossy().contains(part))
+}
+
+/// Opens a store with a node's sizes divided by `scale`.
+fn open_scaled(mut options: StoreOptions, scale: usize) -> Store {
+    options.engine_overrides = argument("rocksdb", String::new());
+    let unscaled = Store::open(&options).expect("a new store");
+    let paths = files(&unscaled, "OPTIONS").map(|file| file.path());
+    let settings = std::fs::read_to_string(paths.max().expect("RocksDB stores its options"));
+    let settings = settings.expect("a readable file");
+    drop(unscaled);
+    let sizes = SCALED_OPTIONS.map(|name| {
+        let bytes = number_after(&settings, &format!("{name}="));
+        format!("{name}={};", bytes / scale as u64)
+    });
+    // The memtable never fills, and its filter has the usual size.
+    let mut overrides = format!(
+        "statistics=BasicStatistics;arena_block_size=4096;write_buffer_size={};\
+         memtable_prefix_bloom_size_ratio=0.01;{}",
+        4 * options.memtable_bytes / scale,
+        options.engine_overrides
+    );
+    overrides.truncate(overrides.trim_end_matches(';').len());
+    options.engine_overrides = format!("{overrides};{}", sizes.concat());
+    options.block_cache_bytes /= scale;
+    options.shard_cache_bytes /= scale;
+    options.pending_bytes_max /= scale;
+    options.compaction_rate_bytes_per_second *= 100;
+    Store::open(&options).expect("the same store")
 }
 
 fn main() {
-    let seconds = argument(1).unwrap_or(DEFAULT_SECONDS);
+    let scale: usize = argument("scale", 256);
+    let users = argument("users", 102_400) / scale;
+    let day_rounds = (argument("sends", 256_000) / scale).div_ceil(ROUND_SENDS);
+    let (days, window): (usize, usize) = (argument("days", 120), argument("window", 30));
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut options = StoreOptions::new(dir.path().join("state"));
-    if let Some(mebibytes) = argument(2) {
-        options.memtable_bytes = mebibytes as usize * 1024 * 1024;
-    }
-    if let Some(kibibytes) = argument(3) {
-        options.pending_bytes_max = kibibytes as usize * 1024;
-    }
-    let store = Store::open(&options).expect("a new store");
+    let options = StoreOptions::new(dir.path().join("state"));
+    // A store subtracts an eighth on average.
+    let memtable_bytes = (options.memtable_bytes * 7 / 8 / scale) as u64;
+    let store = open_scaled(options, scale);
     let slots: Vec<Slot> = SlotRange::ALL.slots().collect();
     let shards = (0..).zip(slots.chunks(shard_slots())).map(|(id, slots)| {
         let (first, last) = (slots[0], slots[slots.len() - 1]);
         let shard = store.shard(ShardId(id), SlotRange { first, last });
         shard.expect("a new shard")
     });
+    let mut random = SmallRng::seed_from_u64(1);
+    let word = |rank: usize| {
+        (0..2 + rank % 7)
+            .map(|_| random.random_range(b'a'..=b'z'))
+            .collect()
+    };
     let mut bench = Bench {
         shards: shards.collect(),
         at: TimestampMs(START_MS),
         entry: 0,
-        sends: 0,
-        random: SmallRng::seed_from_u64(1),
+        store,
+        schedule: JobSchedule::default(),
+        words: (0..WORDS).map(word).collect(),
+        random,
+        spent: Default::default(),
+        flushed_deletes: 0,
+        temporary_bytes_max: 0,
     };
-    let groups: Vec<Group> = (0..GROUPS).map(|n| create_group(&mut bench, n)).collect();
-    let mut totals = [0.0; 4];
-    println!("second    send  deliveries  outbox  background  µs/send");
-    for second in 0..seconds {
-        let mut spent = [Duration::ZERO; 3];
-        let (sends_before, before, start) = (bench.sends, busy_threads(), Instant::now());
-        while start.elapsed() < Duration::from_secs(1) {
-            bench.round(&groups, &mut spent);
+    let groups = Vec::from_iter((0..users).map(|n| create_group(&mut bench, n, users)));
+    bench.flush();
+    println!(
+        "day,{},expiry_ratio,disk_bytes,temporary_bytes_max",
+        COLUMNS.join(",")
+    );
+    for day in (window..=days).step_by(window) {
+        let (before, spent_before) = (bench.totals(), bench.spent);
+        let (rounds, mut disk_bytes) = (window * day_rounds, 0);
+        for _ in 0..rounds {
+            bench.at.0 += (DAY_MS / day_rounds) as i64;
+            bench.round(&groups);
+            bench.run_timers();
+            if bench.property("cur-size-active-mem-table") >= memtable_bytes {
+                bench.flush();
+            }
+            disk_bytes += bench.property("live-sst-files-size");
         }
-        let after = busy_threads();
-        // The fraction of the wall-clock time in which this thread had a CPU.
-        let share = (after.0 - before.0).as_secs_f64() / start.elapsed().as_secs_f64();
-        let [sends, deliveries, outbox] = spent.map(|time| time.as_secs_f64() * share);
-        let background = after.1.saturating_sub(before.1).as_secs_f64();
-        let costs = [sends, deliveries, outbox, background];
-        print_costs(&second.to_string(), costs, bench.sends - sends_before);
-        for (total, cost) in totals.iter_mut().zip(costs) {
-            *total += cost;
+        print!("{day}");
+        for (after, before) in bench.totals().into_iter().zip(before) {
+            print!(
+                ",{:.2}",
+                after.saturating_sub(before) as f64 / (rounds * ROUND_SENDS) as f64
+            );
         }
+        let spent = |step: Step| bench.spent[step as usize] - spent_before[step as usize];
+        println!(
+            ",{:.2},{},{}",
+            spent(Step::Expiry).div_duration_f64(spent(Step::Send) + spent(Step::Deliveries)),
+            disk_bytes / rounds as u64,
+            std::mem::take(&mut bench.temporary_bytes_max)
+        );
     }
-    print_costs("mean", totals, bench.sends);
-    println!("{} sends, {:?}", bench.sends, store.stats());
 }

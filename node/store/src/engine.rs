@@ -351,11 +351,16 @@ impl Engine {
 
     /// Returns a numeric property of the state from the engine, or 0 if it is unknown.
     pub(crate) fn property(&self, name: &str) -> u64 {
+        self.property_text(name).parse().unwrap_or(0)
+    }
+
+    /// See [`crate::Store::engine_property`].
+    pub(crate) fn property_text(&self, name: &str) -> String {
         match self.db.property_value(name) {
-            Ok(value) => value.and_then(|value| value.parse().ok()).unwrap_or(0),
+            Ok(value) => value.unwrap_or_default(),
             Err(error) => {
                 tracing::warn!(name, %error, "cannot read RocksDB property");
-                0
+                String::new()
             }
         }
     }

@@ -126,6 +126,9 @@ pub struct StoreOptions {
     /// A second disk for the files of the engine's last levels. Once set, the store always needs
     /// this directory. Default: none.
     pub warm: Option<WarmTier>,
+    /// RocksDB options that replace the store's own, as `name=value;…`. Tests and measurements
+    /// scale the files down with them. Default: none.
+    pub engine_overrides: String,
     /// Called at named points of the write path. Default: does nothing.
     pub failpoint: Failpoint,
     /// Called with the error that makes the store unusable. The default does nothing, because the
@@ -145,6 +148,7 @@ impl StoreOptions {
             pending_bytes_max: 512 * 1024,
             compaction_rate_bytes_per_second: 320_000_000,
             warm: None,
+            engine_overrides: String::new(),
             failpoint: |_| {},
             on_fatal: Arc::new(|_| {}),
         }
@@ -160,7 +164,7 @@ impl StoreOptions {
     /// Returns the options of the whole database.
     ///
     /// # Errors
-    /// If a path contains a zero byte.
+    /// If a path contains a zero byte, or RocksDB does not know an option.
     pub(crate) fn database(&self) -> Result<Options, rocksdb::Error> {
         let mut options = Options::default();
         if let Some(warm) = &self.warm {
@@ -189,7 +193,7 @@ impl StoreOptions {
         options.set_max_log_file_size(ENGINE_LOG_BYTES_MAX);
         options.set_log_level(LogLevel::Warn);
         options.set_stats_dump_period_sec(0);
-        Ok(options)
+        options.get_options_from_string(&self.engine_overrides)
     }
 
     /// Options of the column family for the shards' state.
@@ -222,7 +226,7 @@ impl StoreOptions {
         if let Some(warm) = &self.warm {
             options.set_periodic_compaction_seconds(warm.rewritten_after.as_secs());
         }
-        Ok(options)
+        options.get_options_from_string(&self.engine_overrides)
     }
 
     /// Options of the column family for the node's own records.

@@ -326,6 +326,12 @@ impl Store {
         }
     }
 
+    /// A property of RocksDB, for tests and measurements. Empty if it is unknown.
+    #[must_use]
+    pub fn engine_property(&self, name: &str) -> String {
+        self.engine.property_text(name)
+    }
+
     /// The directory of the database.
     #[must_use]
     pub fn path(&self) -> &std::path::Path {
