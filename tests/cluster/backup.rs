@@ -1,6 +1,8 @@
 //! A backup made under load is consistent across shards, and a cluster of another size can start
 //! from it. `store_crashes.rs` tests crashes during a backup and a restore.
 
+mod daily;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -86,7 +88,7 @@ pub(super) async fn verify(
     Ok((problems, files))
 }
 
-async fn delete(
+pub(super) async fn delete(
     admin: &AdminClient,
     store: &TempDir,
     of: &proto::Backup,

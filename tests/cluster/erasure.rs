@@ -8,18 +8,17 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use carillon_backup_format::{ChunkError, ChunkName, Content};
+use carillon_backup_format::{ChunkName, Content};
 use carillon_client::admin_proto as proto;
 use carillon_client::proto::attachment::Kind;
 use carillon_client::{AdminClient, BackendClient, Credentials, Range, attaching, text};
 use carillon_cold_format::Block;
-use carillon_core::SlotRange;
 use carillon_proto::v1;
 use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterOptions, is_simulated};
 use carillon_tests::push::FakeProviders;
 
-use super::backup::{address, files_in, try_backup};
+use super::backup::{address, delete, files_in, try_backup};
 use super::tiers::{
     self, GROUP, MESSAGES, OFFLOAD_LIMIT, ORPHAN_TTL, admin, api, reactions, wait_offloaded,
 };
@@ -73,16 +72,12 @@ fn has(file: &Path, said: &str) -> Result<bool> {
     }
     let name = file.file_name().and_then(|name| name.to_str());
     if let Some(name) = name.and_then(ChunkName::parse) {
-        let content = Content::read(&name, &bytes)?;
-        content.each::<ChunkError>(SlotRange::ALL, &mut |_, value| {
-            look(value);
-            Ok(())
-        })?;
+        look(Content::read(&name, &bytes)?.as_ref());
     }
     Ok(found)
 }
 
-fn is_in(store: &Path, said: &str) -> Result<bool> {
+pub(super) fn is_in(store: &Path, said: &str) -> Result<bool> {
     for file in files_in(store)? {
         // The file may just have been deleted.
         if has(&file, said).or_else(|error| if file.exists() { Err(error) } else { Ok(false) })? {
@@ -363,17 +358,19 @@ async fn erased_texts_leave_calls_disks_cold_tier_and_later_backups() -> Result<
     // The scan also fills the disk cache.
     let written = erase(&admin, "cy", true).await?;
     markers::check_calls(&cluster, true).await?;
+    let store = tempfile::tempdir()?;
+    let earlier = try_backup(&admin, &address(&store), "earlier").await?;
     let compressed = markers::check_disks_before(&cluster, &admin, media.path()).await?;
     let erased = erase(&admin, "cy", false).await?;
     let found = (erased.messages, erased.files, erased.segments_damaged);
     ensure!(found == (written.messages, 1, 0), "{erased:?}");
     markers::check_disks_after(&cluster, media.path(), &compressed)?;
     markers::check_calls(&cluster, false).await?;
-    let later = tempfile::tempdir()?;
-    try_backup(&admin, &address(&later), "later").await?;
-    ensure!(is_in(later.path(), BO_SAID)?, "the backup has no messages");
+    try_backup(&admin, &address(&store), "later").await?;
+    delete(&admin, &store, &earlier).await?;
+    ensure!(is_in(store.path(), BO_SAID)?, "the backup has no messages");
     ensure!(
-        !is_in(later.path(), CY_SAID)?,
+        !is_in(store.path(), CY_SAID)?,
         "the backup has the erased message"
     );
     eventually(OFFLOAD_LIMIT, async || {

@@ -16,9 +16,10 @@ use carillon_api::error::{Failure, Reason};
 use carillon_clock::now;
 use carillon_control::map::{MetaState, NodeState};
 use carillon_core::command::{
-    EraseConsentRecords, EraseFromReport, EraseMessage, EraseTexts, RoutedCommand,
+    EraseConsentRecords, EraseFromReport, EraseMessage, EraseTexts, RecordErasure, RoutedCommand,
 };
 use carillon_core::ids::NodeId;
+use carillon_core::records::ErasureRecord;
 use carillon_core::{SLOTS, Slot, SlotRange, UserId};
 use carillon_gateway::{ACCOUNT_CACHE_TTL, Gateway};
 use carillon_process::task;
@@ -175,7 +176,8 @@ impl Erasure {
                     let deleted = self.delete_uploads(&mut all, answers).await;
                     let rewritten = self.rewrite_segments(&mut all, answers).await;
                     let compacted = self.erase_from_disks(&mut all, answers).await;
-                    deleted.and(rewritten).and(compacted)?;
+                    let recorded = self.record_for_backups().await;
+                    deleted.and(rewritten).and(compacted).and(recorded)?;
                 }
                 all.done = true;
                 let (user, messages, files) = (&self.user, all.messages, all.files);
@@ -232,6 +234,13 @@ impl Erasure {
         all.done = false;
         self.erase_from_disks(&mut all, answers).await?;
         Ok(EraseUserResponse { done: true, ..all })
+    }
+
+    /// Tells the next backup that the files of earlier ones may have erased data.
+    async fn record_for_backups(&self) -> Result<(), Failure> {
+        let (erasure, deadline) = (ErasureRecord { at: now() }, Instant::now() + PAGE_LIMIT);
+        let command = RecordErasure { erasure };
+        self.gateway.execute(&command, deadline).await
     }
 
     /// Sends a query to each shard, for its own slots.

@@ -1,6 +1,6 @@
 //! Copies snapshots of shards, and the segments that they refer to, to a backup store. Files that
-//! the store already has are not copied again. A segment that is lost stops no backup: the backup
-//! names it.
+//! the store already has are not copied again, and of a changed chunk only a delta is. A segment
+//! that is lost stops no backup: the backup names it.
 //!
 //! Owner of the state: the progress, and the names of the existing files.
 
@@ -12,12 +12,14 @@ use std::time::Duration;
 use anyhow::Context as _;
 use bytes::Bytes;
 use carillon_backup_format::{
-    Chunk, ChunkLocation, Cutter, FORMAT, Part, Segment, ShardLogPosition,
+    Chunk, ChunkLocation, Delta, FORMAT, Part, Segment, ShardLogPosition, StateCutter,
 };
 use carillon_clock::ago;
 use carillon_cold::ColdTier;
+use carillon_core::keys::SlotKeys;
 use carillon_core::offloading::SegmentId;
 use carillon_core::read;
+use carillon_core::records::ERASURE_SLOT;
 use carillon_log::failpoint;
 use carillon_proto::internal::{BackupCopy, BackupProgress};
 use carillon_store::{ShardSnapshot, StoreError};
@@ -62,9 +64,11 @@ pub(super) struct Copier {
     at_ms: i64,
     source: SegmentSource,
     chunks: KnownFiles,
+    /// The previous backup's chunks that may get a delta, in key order.
+    previous: Vec<ChunkLocation>,
     segments: Mutex<KnownFiles>,
     bytes_per_s: u64,
-    /// When the next file may be uploaded.
+    /// When the next file may be transferred.
     leaves: Mutex<Instant>,
     slots: AtomicU64,
     bytes: AtomicU64,
@@ -96,6 +100,7 @@ impl Copier {
             "" => None,
             base => backup_store.manifest(&cluster, base).await?,
         };
+        let mut previous = Vec::new();
         if let Some(base) = base {
             let is_here = |&(first, last): &(u16, u16)| {
                 let mut ours = snapshots.iter().map(ShardSnapshot::slots);
@@ -111,6 +116,15 @@ impl Copier {
             let unusable = backup_store.unusable(&cluster, &files).await?;
             for file in files.difference(&unusable) {
                 know(file.kind, file.name.clone(), &file.owner, file.bytes);
+            }
+            // After an erasure, the file below a delta may have data of the erased users.
+            if base.erased_ms == command.erased_ms {
+                let lost = BTreeSet::from_iter(unusable.iter().map(|file| file.name.as_str()));
+                previous.extend(parts.into_iter().flat_map(|part| part.chunks));
+                previous.retain(|chunk| {
+                    base.allows_delta(chunk, command.taken_at_ms)
+                        && chunk.files().all(|(_, name, _)| !lost.contains(name))
+                });
             }
         }
         // Also use the files of an interrupted attempt, and those of the log archive.
@@ -130,6 +144,7 @@ impl Copier {
             at_ms: command.taken_at_ms,
             source,
             chunks,
+            previous,
             segments: Mutex::new(segments),
             bytes_per_s: command.bytes_per_s.max(1),
             leaves: Mutex::new(Instant::now()),
@@ -156,9 +171,10 @@ impl Copier {
     ) -> anyhow::Result<()> {
         let (slots, clock) = (snapshot.slots(), snapshot.clock());
         let (sender, cut) = mpsc::channel(CHUNKS_AHEAD);
-        let cutting = tokio::task::spawn_blocking(move || cut_up(&snapshot, &sender));
+        let cutter = StateCutter::new(&self.previous);
+        let cutting = tokio::task::spawn_blocking(move || cut_up(&snapshot, cutter, &sender));
         let chunks = ReceiverStream::new(cut)
-            .map(|chunk| self.chunk(chunk))
+            .map(|(chunk, previous)| self.chunk(chunk, previous))
             .buffered(COPIES_CONCURRENT_MAX)
             .try_collect();
         // An error here also ends the other task.
@@ -193,25 +209,74 @@ impl Copier {
         Ok(())
     }
 
-    async fn chunk(&self, chunk: Chunk) -> anyhow::Result<ChunkLocation> {
-        let (name, slots, keys) = (chunk.name.to_string(), chunk.slots, chunk.keys);
-        let (backup, bytes) = match self.chunks.get(&name) {
-            Some((backup, bytes)) => (backup.clone(), *bytes),
-            None => {
-                let stored = tokio::task::spawn_blocking(move || chunk.stored()).await?;
-                failpoint::hit("backup.chunk");
-                (self.name.clone(), self.copy(STATE, &name, stored).await?)
+    async fn chunk(
+        &self,
+        chunk: Chunk,
+        previous: Option<ChunkLocation>,
+    ) -> anyhow::Result<ChunkLocation> {
+        let mut location = ChunkLocation::default();
+        if !self.chunks.contains_key(&chunk.name.to_string())
+            && let Some(previous) = previous
+            && let Some(extended) = self.extend(previous, chunk.clone()).await?
+        {
+            location = extended;
+        } else {
+            location.name = chunk.name.to_string();
+            (location.backup, location.bytes) = self.file(chunk.clone()).await?;
+        }
+        self.bytes
+            .fetch_add(location.total_bytes(), Ordering::Relaxed);
+        Ok(ChunkLocation {
+            first_slot: chunk.slots.first.0,
+            last_slot: chunk.slots.last.0,
+            keys: chunk.keys,
+            first_key: chunk.first_key(),
+            ..location
+        })
+    }
+
+    /// Adds the delta that turns a previous chunk into `chunk`. Returns `None` if the previous chunk
+    /// is damaged, or differs too much.
+    async fn extend(
+        &self,
+        mut previous: ChunkLocation,
+        chunk: Chunk,
+    ) -> anyhow::Result<Option<ChunkLocation>> {
+        self.pace(previous.total_bytes()).await;
+        let paths = self
+            .backup_store
+            .chunks_of(&self.cluster, std::slice::from_ref(&previous));
+        let old = match self.backup_store.read_chunk(paths.concat()).await? {
+            Ok(old) if old.as_ref() == chunk.content() => return Ok(Some(previous)),
+            Ok(old) => old,
+            Err(error) => {
+                let error = format!("{error:#}");
+                tracing::warn!(error, "the previous backup is damaged; verify it");
+                return Ok(None);
             }
         };
-        self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        Ok(ChunkLocation {
+        let Some(delta) = tokio::task::spawn_blocking(move || chunk.delta_from(&old)).await? else {
+            return Ok(None);
+        };
+        let name = delta.name.to_string();
+        let (backup, bytes) = self.file(delta).await?;
+        previous.deltas.push(Delta {
             name,
             backup,
-            first_slot: slots.first.0,
-            last_slot: slots.last.0,
-            keys,
             bytes,
-        })
+        });
+        Ok(Some(previous))
+    }
+
+    /// Stores a chunk or a delta, unless it exists. Returns the backup that has it, and its size.
+    async fn file(&self, chunk: Chunk) -> anyhow::Result<(String, u64)> {
+        let name = chunk.name.to_string();
+        if let Some(known) = self.chunks.get(&name) {
+            return Ok(known.clone());
+        }
+        let stored = tokio::task::spawn_blocking(move || chunk.stored()).await?;
+        failpoint::hit("backup.chunk");
+        Ok((self.name.clone(), self.copy(STATE, &name, stored).await?))
     }
 
     /// Returns `None` if the segment is lost.
@@ -251,8 +316,8 @@ impl Copier {
         }))
     }
 
-    async fn copy(&self, kind: &str, name: &str, bytes: Bytes) -> anyhow::Result<u64> {
-        let length = bytes.len() as u64;
+    /// Waits until the rate limit allows a transfer of this many bytes.
+    async fn pace(&self, length: u64) {
         let leaves = {
             let mut next = self.leaves.lock();
             let duration = Duration::from_secs_f64(length as f64 / self.bytes_per_s as f64);
@@ -261,6 +326,11 @@ impl Copier {
             leaves
         };
         sleep_until(leaves).await;
+    }
+
+    async fn copy(&self, kind: &str, name: &str, bytes: Bytes) -> anyhow::Result<u64> {
+        let length = bytes.len() as u64;
+        self.pace(length).await;
         let path = self
             .backup_store
             .path(&[&self.cluster, &self.name, kind, name]);
@@ -270,17 +340,31 @@ impl Copier {
     }
 }
 
+/// When the last erasure of users ended, or 0 if no snapshot records one. Also returns the snapshots.
+pub(super) async fn last_erasure(
+    snapshots: Vec<ShardSnapshot>,
+) -> anyhow::Result<(i64, Vec<ShardSnapshot>)> {
+    let read = move || {
+        let owner = snapshots
+            .iter()
+            .find(|of| of.slots().contains(ERASURE_SLOT));
+        let last = owner.and_then(|of| SlotKeys(ERASURE_SLOT).last_erasure().get(of.reader()));
+        (last.unwrap_or_default().at.0, snapshots)
+    };
+    Ok(tokio::task::spawn_blocking(read).await?)
+}
+
 /// Splits a shard's state into chunks, and returns the segments that it refers to.
 fn cut_up(
     snapshot: &ShardSnapshot,
-    chunks: &mpsc::Sender<Chunk>,
+    mut cutter: StateCutter,
+    chunks: &mpsc::Sender<(Chunk, Option<ChunkLocation>)>,
 ) -> Result<BTreeSet<SegmentId>, StoreError> {
     let send = |chunk| {
         let sent = chunks.blocking_send(chunk);
         sent.map_err(|_| StoreError::Cancelled(snapshot.id()))
     };
-    let mut cutter = Cutter::default();
-    snapshot.each(&mut |key, value| cutter.push(key, value).map_or(Ok(()), send))?;
+    snapshot.each(&mut |key, value| cutter.push(key, value).into_iter().try_for_each(send))?;
     cutter.end().map_or(Ok(()), send)?;
     let mut segments = BTreeSet::new();
     read::each_offloaded(snapshot.reader(), snapshot.slots(), &mut |range, _| {

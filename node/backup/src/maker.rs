@@ -52,7 +52,7 @@ pub struct BackupRequest {
     pub store: String,
     /// The name of the backup.
     pub name: String,
-    /// Maximum average upload rate of each node, in bytes per second.
+    /// Maximum average transfer rate of each node, in bytes per second.
     pub bytes_per_s: u64,
     /// Whether the log archive creates the backup, and deletes it when it has expired.
     pub is_automatic: bool,
@@ -131,11 +131,12 @@ pub async fn make(
     let refresh = || backup_store.write_json(&in_progress, &record);
     // Do this before reading the existing files: from now on none of them is deleted.
     refresh().await?;
-    let base = backup_store.newest(cluster).await?;
+    let (base, previous) = backup_store.done(cluster).await?.pop().unzip();
     let ClusterSnapshot {
         mut parts,
         slots,
         at,
+        erased_ms,
         pause,
     } = snapshot_all(context).await?;
     tracing::info!(name, nodes = parts.len(), ?base, paused = ?pause, "backup started");
@@ -145,6 +146,7 @@ pub async fn make(
         base: base.unwrap_or_default(),
         bytes_per_s: request.bytes_per_s,
         taken_at_ms: at.0,
+        erased_ms,
     };
     send_all(&parts, &Command::Copy(copy)).await?;
     let progress = Mutex::new(vec![BackupProgress::default(); parts.len()]);
@@ -192,6 +194,8 @@ pub async fn make(
         is_archive_base: true,
         is_automatic: request.is_automatic,
         omits_uploads: context.has_uploads,
+        turn: previous.map_or(0, |previous| previous.turn_at(at.0)),
+        erased_ms,
         ..Manifest::default()
     };
     let manifest = backup_store.complete(manifest, name, &slots).await?;
@@ -224,6 +228,8 @@ struct ClusterSnapshot {
     /// The slots of each shard.
     slots: Vec<(u16, u16)>,
     at: TimestampMs,
+    /// See [`Manifest::erased_ms`].
+    erased_ms: i64,
     /// Maximum pause of the shards.
     pause: Duration,
 }
@@ -277,13 +283,15 @@ async fn try_snapshot_all(context: &NodeContext) -> anyhow::Result<ClusterSnapsh
     send_all(&parts, &Command::TakeSnapshot(TakeSnapshot {})).await?;
     let snapshots = parts.iter_mut().map(|part| {
         part.event(STEP_MAX, |event| match event {
-            Event::SnapshotTaken(snapshots) => Ok(snapshots.slots),
+            Event::SnapshotTaken(snapshots) => Ok(snapshots),
             other => Err(other),
         })
     });
-    let slots = try_join_all(snapshots).await?;
+    let taken = try_join_all(snapshots).await?;
     let pause = began.elapsed();
-    let slots = slots.iter().flatten().map(|slots| Part {
+    let erased_ms = taken.iter().map(|node| node.erased_ms).fold(0, i64::max);
+    let slots = taken.iter().flat_map(|node| &node.slots);
+    let slots = slots.map(|slots| Part {
         first_slot: slots.first as u16,
         last_slot: slots.last as u16,
         ..Part::default()
@@ -299,16 +307,12 @@ async fn try_snapshot_all(context: &NodeContext) -> anyhow::Result<ClusterSnapsh
         parts,
         slots: all.parts,
         at,
+        erased_ms,
         pause,
     })
 }
 
 impl BackupStore {
-    /// The newest completed backup of a cluster.
-    async fn newest(&self, cluster: &str) -> anyhow::Result<Option<String>> {
-        Ok(self.done(cluster).await?.pop().map(|(name, _)| name))
-    }
-
     /// Checks that all files of these slots exist, and writes the manifest.
     pub(super) async fn complete(
         &self,

@@ -27,7 +27,7 @@ use tonic::{Status, Streaming};
 use crate::BackupStore;
 use crate::NodeContext;
 use crate::archive::archive_logs;
-use crate::copier::{Copier, SegmentSource, Source};
+use crate::copier::{Copier, SegmentSource, Source, last_erasure};
 
 /// Maximum pause of the shards in each of two steps. Clients that send wait meanwhile.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
@@ -81,7 +81,9 @@ pub async fn take_part(
         }
     });
     let slots = slots.collect();
-    send_event(&events, Event::SnapshotTaken(SnapshotTaken { slots })).await?;
+    let (erased_ms, snapshots) = last_erasure(snapshots).await?;
+    let taken = SnapshotTaken { slots, erased_ms };
+    send_event(&events, Event::SnapshotTaken(taken)).await?;
     let Command::Copy(command) = next(&mut commands, NEXT_COMMAND_TIMEOUT).await? else {
         bail!("the command after a snapshot must be Copy");
     };

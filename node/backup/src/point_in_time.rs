@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use crate::BackupStore;
-use crate::copier::{Copier, SegmentSource, Source};
+use crate::copier::{Copier, SegmentSource, Source, last_erasure};
 use crate::log_archiver::{checkpoint_directory, name_of};
 use crate::replay::Replay;
 use crate::restorer::fetch_state;
@@ -186,7 +186,7 @@ impl LogReplay {
                 first: Slot(part.first_slot),
                 last: Slot(part.last_slot),
             };
-            let chunks = backup_store.chunks_of(&log_replay.cluster, &part.chunks)?;
+            let chunks = backup_store.chunks_of(&log_replay.cluster, &part.chunks);
             let directory = scratch.join(format!("slots-{}", range.0));
             let files = fetch_state(backup_store, chunks, slots, &directory, |_| true).await?;
             log_replay
@@ -257,12 +257,14 @@ async fn write_backup(
     name: &str,
     snapshots: Vec<ShardSnapshot>,
 ) -> anyhow::Result<Manifest> {
+    let (erased_ms, snapshots) = last_erasure(snapshots).await?;
     let order = BackupCopy {
         store: String::new(),
         name: name.to_owned(),
         base: base_name.to_owned(),
         bytes_per_s: u64::MAX,
         taken_at_ms: last.at_ms,
+        erased_ms,
     };
     let from = Source {
         backup_store: backup_store.clone(),
@@ -284,6 +286,8 @@ async fn write_backup(
         done_ms: now().0,
         is_archive_base: false,
         is_automatic: true,
+        turn: base.turn_at(last.at_ms),
+        erased_ms,
         ..base.clone()
     };
     let manifest = backup_store.complete(manifest, name, &slots).await?;

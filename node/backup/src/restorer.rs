@@ -8,7 +8,6 @@
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use bytes::Bytes;
 use carillon_backup_format::{ChunkError, ChunkLocation, ChunkName, Content, Manifest, Segment};
 use carillon_cold::ColdTier;
 use carillon_control::map::RestoredFrom;
@@ -17,8 +16,10 @@ use carillon_core::keys::{ROLE, kind_of};
 use carillon_core::offloading::SegmentId;
 use carillon_core::records::ShardClock;
 use carillon_store::{SnapshotFile, StateFiles, StoreError};
+use futures_util::future::try_join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::ObjectStoreExt as _;
+use object_store::path::Path as ObjectPath;
 use tokio::sync::mpsc;
 
 use crate::{BackupStore, LOG, SEGMENTS, STATE};
@@ -82,18 +83,12 @@ pub(super) async fn fetch_state(
     is_wanted: fn(&[u8]) -> bool,
 ) -> anyhow::Result<Vec<SnapshotFile>> {
     let fetched = stream::iter(chunks)
-        .map(async |(path, chunk)| {
-            let bytes = backup_store.read(&path).await?;
-            let bytes = bytes.with_context(|| format!("{path} is missing"))?;
-            anyhow::Ok((chunk, bytes))
-        })
+        .map(async |paths| backup_store.read_chunk(paths).await?)
         .buffered(FETCHES_CONCURRENT_MAX);
-    let (sender, mut chunks) = mpsc::channel::<(ChunkName, Bytes)>(1);
+    let (sender, mut chunks) = mpsc::channel::<Content>(1);
     let mut files = StateFiles::create(directory, FILE_BYTES_TARGET)?;
     let writing = tokio::task::spawn_blocking(move || {
-        while let Some((name, stored)) = chunks.blocking_recv() {
-            let content = Content::read(&name, &stored);
-            let content = content.with_context(|| format!("chunk {name} is damaged"))?;
+        while let Some(content) = chunks.blocking_recv() {
             content.each::<WriteChunkError>(slots, &mut |key, value| {
                 if is_wanted(key) {
                     files.put(key, value)?;
@@ -123,21 +118,38 @@ enum WriteChunkError {
     Store(#[from] StoreError),
 }
 
-/// The paths and names of chunks, in key order.
-pub(super) type Chunks = Vec<(object_store::path::Path, ChunkName)>;
+/// The paths of the files of each chunk, in key order.
+pub(super) type Chunks = Vec<Vec<ObjectPath>>;
 
 impl BackupStore {
-    pub(super) fn chunks_of(
+    pub(super) fn chunks_of(&self, cluster: &str, chunks: &[ChunkLocation]) -> Chunks {
+        let path = |(backup, name, _)| self.path(&[cluster, backup, STATE, name]);
+        let paths = chunks.iter().map(|chunk| chunk.files().map(path).collect());
+        paths.collect()
+    }
+
+    /// Reads a chunk from its file and its deltas.
+    ///
+    /// # Errors
+    /// The outer error: the store does not answer. The inner one: a file is missing or damaged.
+    pub(super) async fn read_chunk(
         &self,
-        cluster: &str,
-        chunks: &[ChunkLocation],
-    ) -> anyhow::Result<Chunks> {
-        let each = |chunk: &ChunkLocation| {
-            let path = self.path(&[cluster, &chunk.backup, STATE, &chunk.name]);
-            let named = ChunkName::parse(&chunk.name);
-            Ok((path, named.context("invalid chunk name in the backup")?))
+        paths: Vec<ObjectPath>,
+    ) -> anyhow::Result<anyhow::Result<Content>> {
+        // A chunk has at most one file for each stripe.
+        let files = try_join_all(paths.iter().map(|path| self.read(path))).await?;
+        let decode = move || {
+            let mut contents = Vec::new();
+            for (path, stored) in paths.iter().zip(files) {
+                let stored = stored.with_context(|| format!("{path} is missing"))?;
+                let name = path.filename().and_then(ChunkName::parse);
+                let content = Content::read(&name.context("invalid chunk name")?, &stored);
+                contents.push(content.with_context(|| format!("{path} is damaged"))?);
+            }
+            let content = contents.remove(0).with_deltas(&contents);
+            content.with_context(|| format!("the deltas of {} are damaged", paths[0]))
         };
-        chunks.iter().map(each).collect()
+        Ok(tokio::task::spawn_blocking(decode).await?)
     }
 
     /// The chunks with keys of some slots, in key order, and all segments of their parts.
@@ -157,7 +169,7 @@ impl BackupStore {
             let mut part = self.part(manifest, name, range).await?;
             part.chunks
                 .retain(|chunk| overlaps(chunk.first_slot, chunk.last_slot));
-            chunks.extend(self.chunks_of(cluster, &part.chunks)?);
+            chunks.extend(self.chunks_of(cluster, &part.chunks));
             segments.extend(part.segments);
         }
         Ok((chunks, segments))

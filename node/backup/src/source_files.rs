@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
 use bytes::Bytes;
-use carillon_backup_format::{ChunkName, Content, Segment, entry_of};
+use carillon_backup_format::{Content, Segment, entry_of};
 use carillon_core::command::{RoleStep, offloaded};
 use carillon_core::keys::{ROLE, SlotKeys, kind_of, slot_of};
 use carillon_core::offloading::SegmentId;
@@ -123,11 +123,16 @@ pub async fn copy_source_file(
         }
         SourceFileKind::Unspecified => bail!("the request names no kind of file"),
     };
-    let Some(stored) = backup_store.read(&path).await? else {
-        return Ok(lost(format!("{path} is missing")));
+    let mut paths = vec![path.clone()];
+    for delta in &request.deltas {
+        paths.push(backup_store.path(&[source, &delta.backup, STATE, &delta.name]));
+    }
+    let content = match backup_store.read_chunk(paths).await? {
+        Ok(content) => content,
+        Err(error) => return Ok(lost(format!("{error:#}"))),
     };
-    let (name, routing) = (request.name, context.cluster.routing());
-    let read = move || read_chunk(kind, &name, &stored, &routing);
+    let routing = context.cluster.routing();
+    let read = move || convert_chunk(kind, &content, &routing);
     let ChunkContents { puts, segments } = match tokio::task::spawn_blocking(read).await? {
         Ok(contents) => contents,
         Err(error) => return Ok(lost(format!("{path} is damaged: {error:#}"))),
@@ -159,14 +164,11 @@ struct ChunkContents {
 }
 
 /// Converts a chunk into the keys that the standby stores, grouped by its shards.
-fn read_chunk(
+fn convert_chunk(
     kind: SourceFileKind,
-    name: &str,
-    stored: &[u8],
+    content: &Content,
     routing: &Routing,
 ) -> anyhow::Result<ChunkContents> {
-    let name = ChunkName::parse(name).context("invalid name")?;
-    let content = Content::read(&name, stored)?;
     let mut contents = ChunkContents::default();
     content.each::<anyhow::Error>(SlotRange::ALL, &mut |key, value| {
         let slot = slot_of(key).context("invalid key")?;

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
-use carillon_backup_format::{Checkpoint, Manifest, Part, Segment};
+use carillon_backup_format::{Checkpoint, Delta, Manifest, Part, Segment};
 use carillon_clock::now;
 use carillon_control::map::{
     MetaState, PromotionMode, PublishFilters, SourceCheckpoint, Standby, StandbyStep, UpdateStandby,
@@ -25,7 +25,7 @@ use carillon_core::offloading::SegmentId;
 use carillon_core::records::{FILTERS_SLOT, Record as _, RoleEpoch, SourcePosition, SourceShard};
 use carillon_core::{ShardId, Slot, SlotRange, TimestampMs};
 use carillon_log::failpoint;
-use carillon_proto::internal::{CopySourceFileRequest, SourceFileKind};
+use carillon_proto::internal::{CopySourceFileRequest, SourceDelta, SourceFileKind};
 use carillon_routing::query;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
@@ -297,8 +297,10 @@ impl<'a> Follower<'a> {
         let shard = source_shard(&part)?;
         self.copy_segments(part.segments, COPIES_PER_NODE_MAX)
             .await?;
+        let file = |Delta { backup, name, .. }| SourceDelta { backup, name };
         let chunks = part.chunks.into_iter().map(|chunk| CopySourceFileRequest {
             backup: chunk.backup,
+            deltas: chunk.deltas.into_iter().map(file).collect(),
             ..self.request(SourceFileKind::State, chunk.name)
         });
         let chunks = Vec::from_iter(chunks);

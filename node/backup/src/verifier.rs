@@ -8,7 +8,9 @@ use std::collections::{BTreeSet, HashMap};
 
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
-use carillon_backup_format::{Checkpoint, ChunkError, ChunkName, Content, Manifest, Part};
+use carillon_backup_format::{
+    Checkpoint, ChunkError, ChunkLocation, ChunkName, Content, Manifest, Part,
+};
 use carillon_clock::now;
 use carillon_core::SlotRange;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -32,8 +34,6 @@ pub(super) struct BackupFile {
     pub kind: &'static str,
     pub name: String,
     pub bytes: u64,
-    /// The number of keys of a chunk.
-    keys: Option<u64>,
 }
 
 /// The results of [`BackupStore::usable_files`], by owner and kind.
@@ -42,12 +42,12 @@ type Listings = HashMap<(String, &'static str), HashMap<String, u64>>;
 /// The files of some parts, each once.
 pub(super) fn files_of(parts: &[Part]) -> BTreeSet<BackupFile> {
     let chunks = parts.iter().flat_map(|part| &part.chunks);
-    let chunks = chunks.map(|chunk| BackupFile {
-        owner: chunk.backup.clone(),
+    let chunks = chunks.flat_map(ChunkLocation::files);
+    let chunks = chunks.map(|(owner, name, bytes)| BackupFile {
+        owner: owner.to_owned(),
         kind: STATE,
-        name: chunk.name.clone(),
-        bytes: chunk.bytes,
-        keys: Some(chunk.keys),
+        name: name.to_owned(),
+        bytes,
     });
     let segments = parts.iter().flat_map(|part| &part.segments);
     let segments = segments.map(|segment| BackupFile {
@@ -55,7 +55,6 @@ pub(super) fn files_of(parts: &[Part]) -> BTreeSet<BackupFile> {
         kind: SEGMENTS,
         name: segment.name.clone(),
         bytes: segment.bytes,
-        keys: None,
     });
     chunks.chain(segments).collect()
 }
@@ -227,7 +226,7 @@ impl BackupStore {
         let read = stream::iter(files.clone())
             .map(async |file| {
                 let path = self.file_path(cluster, &file);
-                let problem = self.verify_file(&path, file.kind, file.keys).await?;
+                let problem = self.verify_file(&path, file.kind).await?;
                 if problem.is_some() {
                     self.note(
                         self.write(&self.damage_path(cluster, &file), Bytes::new())
@@ -286,7 +285,7 @@ impl BackupStore {
             paths.extend(files.map(|file| directory.clone().join(file.as_str())));
         }
         let read = stream::iter(paths)
-            .map(async |path| self.verify_file(&path, STATE, None).await)
+            .map(async |path| self.verify_file(&path, STATE).await)
             .buffer_unordered(READS_CONCURRENT_MAX);
         let read: Vec<Option<String>> = read.try_collect().await?;
         problems.extend(read.into_iter().flatten());
@@ -294,12 +293,7 @@ impl BackupStore {
     }
 
     /// What is wrong with a file, if anything.
-    async fn verify_file(
-        &self,
-        path: &Path,
-        kind: &'static str,
-        keys: Option<u64>,
-    ) -> anyhow::Result<Option<String>> {
+    async fn verify_file(&self, path: &Path, kind: &'static str) -> anyhow::Result<Option<String>> {
         let Some(bytes) = self.read(path).await? else {
             return Ok(Some(format!("{path}: the file is missing")));
         };
@@ -309,16 +303,8 @@ impl BackupStore {
                 return Ok(carillon_cold_format::check(&bytes).map(drop)?);
             }
             let name = name.context("the file name is not that of a chunk")?;
-            let mut found = 0;
-            let count = &mut |_: &[u8], _: &[u8]| {
-                found += 1;
-                Ok::<_, ChunkError>(())
-            };
-            Content::read(&name, &bytes)?.each(SlotRange::ALL, count)?;
-            match keys {
-                Some(keys) if keys != found => bail!("the file has {found} keys, not {keys}"),
-                _ => Ok(()),
-            }
+            let content = Content::read(&name, &bytes)?;
+            anyhow::Ok(content.each::<ChunkError>(SlotRange::ALL, &mut |_, _| Ok(()))?)
         };
         let problem = tokio::task::spawn_blocking(check).await?.err();
         Ok(problem.map(|problem| format!("{path}: {problem}")))

@@ -53,8 +53,8 @@ pub use self::shards::{
 };
 pub use self::users::{
     AckCursor, ChangeAccount, ChangeProfile, ChangeRelation, ChangeSchedule, ChangeUserSettings,
-    CountInvitations, DeleteDevice, EraseConsentRecords, MarkRead, NotifyHidden, RewindInbox,
-    SpendBudget, UpdateBlocker, UpdateContact, UpdateConversationState, UpdateDevice,
+    CountInvitations, DeleteDevice, EraseConsentRecords, MarkRead, NotifyHidden, RecordErasure,
+    RewindInbox, SpendBudget, UpdateBlocker, UpdateContact, UpdateConversationState, UpdateDevice,
 };
 use crate::conversation_state::ConversationState;
 use crate::devices::{ConcurrentDevices, DeviceEvent};
@@ -298,6 +298,7 @@ commands! {
         88 EndGrants(conversation) -> ();
         89 ModerateGroup(conversation) -> GroupChanged;
         55 EraseConsentRecords(owner) -> ();
+        120 RecordErasure(erasure) -> ();
         70 ChangeFile(file) -> ();
         57 RewindInbox(user) -> ();
         79 CreateReport(subject) -> ();

@@ -12,6 +12,7 @@ mod consent;
 mod contacts;
 mod conversation;
 mod devices;
+mod erasure;
 mod feeds;
 mod files;
 mod filters;
@@ -42,6 +43,7 @@ pub use self::conversation::{
     MembershipPeriod, MessageChanges, MessageRecord, OutboxRecord, OwnerRecord, ReaderRecord,
 };
 pub use self::devices::DeviceRecord;
+pub use self::erasure::{ERASURE_SLOT, ErasureRecord};
 pub use self::feeds::{FollowCounts, FollowRecord, FollowState};
 pub use self::files::{FileRecord, FileState, ReferenceRecord};
 pub use self::filters::{FILTERS_SLOT, FiltersRecord};
@@ -103,6 +105,7 @@ records! {
     DeviceRecord: "device";
     DraftRecord: "draft";
     EditRecord: "edit record";
+    ErasureRecord: "last erasure";
     FileRecord: "file";
     FiltersRecord: "filters";
     FollowCounts: "follow counts", plain: true;

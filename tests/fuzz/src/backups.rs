@@ -77,6 +77,9 @@ fn content(content: &[u8]) -> bool {
     let Ok(pairs) = pairs_of(&name_of(content), &stored(content)) else {
         return false;
     };
+    let read = |content| Content::read(&name_of(content), &stored(content)).expect("a chunk");
+    // As a delta, the content must not cause a panic.
+    _ = read(CONTENT).with_deltas(&[read(content)]);
     let mut cutter = Cutter::default();
     for (key, value) in &pairs {
         cutter.push(key, value);
@@ -120,6 +123,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
             last_slot: 7,
             keys: 2,
             bytes: 50,
+            ..ChunkLocation::default()
         }],
         segments: vec![Segment {
             name: "segment".to_owned(),

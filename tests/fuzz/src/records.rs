@@ -36,7 +36,7 @@ const VALUES: &[(&str, Parser)] = round_trips! {
     AnnotationRecord BlockedUsers BlockerRecord BudgetRecord ContactRecord ConversationHead
     ConversationInfo ConversationRow CursorRecord DeadLetterRecord DedupRecord DepartureRecord
     DeviceRecord DraftRecord EditRecord InboxEntry InboxHead InboxRecord InvitationRecord
-    FiltersRecord
+    ErasureRecord FiltersRecord
     JoinRecord MemberRecord MessageAnnotations MessageRecord OffloadedRangeRecord OutboxRecord
     InviteCodeRecord OwnerRecord
     OwnReactions ReaderRecord Relation RevisionRecord ScheduledRecord SeqBlock ShardClock

@@ -56,6 +56,12 @@ pub struct Manifest {
     /// Whether the cluster had uploaded files. No backup has them.
     #[serde(default)]
     pub omits_uploads: bool,
+    /// Modulo [`crate::STRIPES`], the last stripe that this backup has stored without deltas.
+    #[serde(default)]
+    pub turn: u64,
+    /// When the last erasure of users ended, in milliseconds since 1970; 0: never.
+    #[serde(default)]
+    pub erased_ms: i64,
 }
 
 /// The content of a slot range.
@@ -81,21 +87,52 @@ pub struct Part {
     pub lost_segments: Vec<String>,
 }
 
-/// The location of a chunk.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The location of a chunk: a file, and the deltas that later backups have added.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Chunk {
-    /// The chunk's name: the SHA-256 of its content, in hexadecimal.
+    /// The file's name: the SHA-256 of its content, in hexadecimal.
     pub name: String,
-    /// The backup of the same cluster that has the chunk.
+    /// The backup of the same cluster that has the file.
     pub backup: String,
     /// The slot of its first key.
     pub first_slot: u16,
     /// The slot of its last key.
     pub last_slot: u16,
-    /// The number of keys.
+    /// The number of keys, with all deltas applied.
     pub keys: u64,
+    /// The stored size of the file in bytes.
+    pub bytes: u64,
+    /// The first key in hexadecimal. The next backup begins a chunk there.
+    #[serde(default)]
+    pub first_key: String,
+    /// The deltas, oldest first.
+    #[serde(default)]
+    pub deltas: Vec<Delta>,
+}
+
+/// The location of a delta.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Delta {
+    /// The SHA-256 of its content, in hexadecimal.
+    pub name: String,
+    /// The backup of the same cluster that has the delta.
+    pub backup: String,
     /// The stored size in bytes.
     pub bytes: u64,
+}
+
+impl Chunk {
+    /// The backup, the name and the size of each file, oldest first.
+    pub fn files(&self) -> impl Iterator<Item = (&str, &str, u64)> {
+        let deltas = self.deltas.iter();
+        let deltas = deltas.map(|delta| (&*delta.backup, &*delta.name, delta.bytes));
+        std::iter::once((&*self.backup, &*self.name, self.bytes)).chain(deltas)
+    }
+
+    /// The size of all files in bytes.
+    pub fn total_bytes(&self) -> u64 {
+        self.files().map(|(.., bytes)| bytes).sum()
+    }
 }
 
 /// The location of a cold tier segment.
@@ -241,14 +278,15 @@ impl Manifest {
             .map(|segment| (segment.name.as_str(), segment))
             .collect();
         self.keys = chunks.clone().map(|chunk| chunk.keys).sum();
-        self.state_bytes = chunks.clone().map(|chunk| chunk.bytes).sum();
+        let files: BTreeSet<_> = chunks.flat_map(Chunk::files).collect();
+        self.state_bytes = files.iter().map(|(.., bytes)| bytes).sum();
         self.segments = segments.len() as u64;
         let lost = parts.iter().flat_map(|part| &part.lost_segments);
         self.lost_segments = lost.cloned().collect();
         self.segment_bytes = segments.values().map(|segment| segment.bytes).sum();
-        let new_chunks = chunks.filter(|chunk| chunk.backup == name);
+        let new_chunks = files.iter().filter(|(backup, ..)| *backup == name);
         let new_segments = segments.values().filter(|segment| segment.backup == name);
-        self.new_bytes = new_chunks.map(|chunk| chunk.bytes).sum::<u64>()
+        self.new_bytes = new_chunks.map(|(.., bytes)| bytes).sum::<u64>()
             + new_segments.map(|segment| segment.bytes).sum::<u64>();
     }
 

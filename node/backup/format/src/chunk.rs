@@ -22,17 +22,17 @@ const CONTENT_BYTES_MORE: u64 = 3 << 20;
 /// Content in bytes at which a chunk always ends.
 const CONTENT_BYTES_END: usize = 16 << 20;
 /// Maximum content of a chunk, in bytes. The last value may exceed [`CONTENT_BYTES_END`].
-const CONTENT_BYTES_MAX: usize = CONTENT_BYTES_END + (16 << 20);
+pub(crate) const CONTENT_BYTES_MAX: usize = CONTENT_BYTES_END + (16 << 20);
 /// zstd level: the fastest that still halves the size.
 const COMPRESSION_LEVEL: i32 = 3;
-const WHAT: &str = "chunk of a backup";
+pub(crate) const WHAT: &str = "chunk of a backup";
 
 /// The SHA-256 of a chunk's content.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct ChunkName([u8; 32]);
+pub struct ChunkName(pub(crate) [u8; 32]);
 
 impl ChunkName {
-    fn of(content: &[u8]) -> Self {
+    pub(crate) fn of(content: &[u8]) -> Self {
         let digest = digest::digest(&digest::SHA256, content);
         let bytes = digest.as_ref().try_into();
         Self(bytes.expect("SHA-256 has 32 bytes"))
@@ -40,15 +40,13 @@ impl ChunkName {
 
     /// Parses the output of [`fmt::Display`].
     pub fn parse(text: &str) -> Option<Self> {
-        let mut name = [0; 32];
-        if text.len() != 2 * name.len() || !text.is_ascii() {
-            return None;
-        }
-        for (index, byte) in name.iter_mut().enumerate() {
-            *byte = u8::from_str_radix(&text[2 * index..2 * index + 2], 16).ok()?;
-        }
-        Some(Self(name))
+        parse_hex(text)?.try_into().ok().map(Self)
     }
+}
+
+pub(crate) fn parse_hex(text: &str) -> Option<Vec<u8>> {
+    let byte = |at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
+    (0..text.len()).step_by(2).map(byte).collect()
 }
 
 impl fmt::Display for ChunkName {
@@ -75,6 +73,9 @@ pub enum ChunkError {
     /// The content does not match the chunk's name.
     #[error("the content of the chunk does not match its name")]
     Name,
+    /// A delta belongs to another chunk.
+    #[error("a delta does not match the chunk before it")]
+    Delta,
     /// The name is correct but the content is invalid.
     #[error(transparent)]
     Content(#[from] DecodeError),
@@ -89,13 +90,19 @@ pub struct Chunk {
     pub slots: SlotRange,
     /// The number of keys.
     pub keys: u64,
-    content: Bytes,
+    pub(crate) content: Bytes,
 }
 
 impl Chunk {
-    /// Length of the content in bytes.
-    pub fn content_bytes(&self) -> u64 {
-        self.content.len() as u64
+    /// The keys and values, not compressed.
+    pub fn content(&self) -> &[u8] {
+        &self.content
+    }
+
+    /// The first key, in hexadecimal.
+    pub fn first_key(&self) -> String {
+        let (key, _) = pairs(&self.content).next().unwrap_or_default();
+        key.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
     /// Returns the bytes to store.
@@ -119,6 +126,8 @@ pub struct Cutter {
     content: BytesMut,
     slots: Option<SlotRange>,
     keys: u64,
+    /// The caller ends the chunks, except those that grow too long.
+    pub(crate) has_given_ends: bool,
 }
 
 impl Cutter {
@@ -134,7 +143,7 @@ impl Cutter {
         let is_due = match self.content.len() {
             ..CONTENT_BYTES_MIN => false,
             CONTENT_BYTES_END.. => true,
-            _ => ends_chunk(key, value),
+            _ => !self.has_given_ends && ends_chunk(key, value),
         };
         is_due.then(|| self.end()).flatten()
     }
@@ -159,8 +168,19 @@ fn ends_chunk(key: &[u8], value: &[u8]) -> bool {
     xxh3_64(key) / bytes < u64::MAX / CONTENT_BYTES_MORE
 }
 
+/// Each key of a content, with the offsets of its pair, of its value, and of the next pair.
+pub(crate) fn pairs(content: &[u8]) -> impl Iterator<Item = (&[u8], [usize; 3])> {
+    let mut reader = Reader::borrowed(WHAT, content);
+    std::iter::from_fn(move || {
+        let start = content.len() - reader.remaining();
+        let (key, value) = (reader.slice().ok()?, reader.slice().ok()?);
+        let end = content.len() - reader.remaining();
+        Some((key, [start, end - value.len(), end]))
+    })
+}
+
 /// Returns the slot of a key: its first two bytes.
-fn slot_of(key: &[u8]) -> Slot {
+pub(crate) fn slot_of(key: &[u8]) -> Slot {
     let slot = key.first_chunk().copied().unwrap_or_default();
     Slot(u16::from_be_bytes(slot))
 }
@@ -170,7 +190,13 @@ pub type ScanCallback<'a, E> = dyn FnMut(&[u8], &[u8]) -> Result<(), E> + 'a;
 
 /// The decompressed content of a chunk.
 #[derive(Clone, Debug)]
-pub struct Content(Bytes);
+pub struct Content(pub(crate) Bytes);
+
+impl AsRef<[u8]> for Content {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
 
 impl Content {
     /// Decompresses a chunk and checks that its content matches `name`.

@@ -4,7 +4,7 @@
 //! CLUSTER/NAME/manifest.json        the content; written last, without it the backup is incomplete
 //! CLUSTER/NAME/making.json          marks a backup in progress, or an interrupted one
 //! CLUSTER/NAME/slots/AT/0-255.json  a Part: the chunks and segments of these slots
-//! CLUSTER/NAME/state/3f0a…          a chunk: keys and values of the state, in order
+//! CLUSTER/NAME/state/3f0a…          a chunk: keys and values of the state, in order; or a delta
 //! CLUSTER/NAME/segments/0191…       a copy of a cold tier segment
 //! ```
 //!
@@ -17,18 +17,22 @@
 //! CLUSTER/_demotions/ID.json            the cluster that continues after a final checkpoint
 //! ```
 //!
-//! A later backup refers to unchanged chunks and segments of earlier backups. The keys alone decide
-//! where a chunk ends, so most chunks are the same the next day.
+//! A later backup refers to unchanged chunks and segments of earlier backups. For a changed chunk
+//! it adds a delta. Each backup stores some stripes of slots without deltas, in turn, so a chunk
+//! has fewer than [`STRIPES`] deltas.
 //!
 //! Invariant: damaged bytes cause an error, never a wrong state.
 
 mod catalog;
 mod chunk;
+mod delta;
 mod entry;
+mod stripes;
 
 pub use self::catalog::{
-    Checkpoint, Chunk as ChunkLocation, Clock, FORMAT, Manifest, Part, Segment, ShardCheckpoint,
-    ShardLogPosition, cover_all_slots,
+    Checkpoint, Chunk as ChunkLocation, Clock, Delta, FORMAT, Manifest, Part, Segment,
+    ShardCheckpoint, ShardLogPosition, cover_all_slots,
 };
 pub use self::chunk::{Chunk, ChunkError, ChunkName, Content, Cutter, ScanCallback};
 pub use self::entry::{entry_key, entry_of};
+pub use self::stripes::{STRIPES, StateCutter};

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use carillon_backup_format::{Chunk, ChunkError, ChunkName, Content, Cutter, Manifest, Part};
+use carillon_backup_format::{
+    Chunk, ChunkError, ChunkLocation, ChunkName, Content, Cutter, Delta, Manifest, Part, STRIPES,
+    StateCutter,
+};
 use carillon_core::{Slot, SlotRange};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -149,4 +152,105 @@ fn backup_is_complete_when_each_slot_occurs_once() {
     ] {
         assert!(!whole(parts), "{parts:?}");
     }
+}
+
+const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
+
+fn content(chunk: &Chunk) -> Content {
+    Content::read(&chunk.name, &chunk.stored()).expect("a valid chunk")
+}
+
+/// Each day 1 % of the keys are new, some values grow or change, and some keys are deleted.
+#[test]
+fn deltas_stay_small_and_few_over_many_days() {
+    let (mut random, mut state) = (random(), State::new());
+    let (mut manifest, mut chunks) = (Manifest::default(), Vec::<ChunkLocation>::new());
+    let mut files: BTreeMap<String, Content> = BTreeMap::new();
+    let restore = |files: &BTreeMap<String, Content>, chunk: &ChunkLocation| {
+        let deltas = Vec::from_iter(chunk.deltas.iter().map(|delta| files[&delta.name].clone()));
+        files[&chunk.name]
+            .clone()
+            .with_deltas(&deltas)
+            .expect("its own deltas")
+    };
+    for day in 0..70 {
+        for _ in 0..(state.len() / 100).max(2_000_usize.saturating_sub(state.len())) {
+            let slot = random.random_range(0..4_096);
+            put(&mut state, &mut random, slot);
+        }
+        state.retain(|_, value| {
+            match random.random_range(0..200) {
+                0 => return false,
+                1 => value.reverse(),
+                2..10 => value.extend(random.random::<[u8; 12]>()),
+                _ => {}
+            }
+            true
+        });
+        chunks.retain(|chunk| manifest.allows_delta(chunk, day * DAY_MS));
+        (manifest.turn, manifest.at_ms) = (manifest.turn_at(day * DAY_MS), day * DAY_MS);
+        // Two shards, whose border moves now and then.
+        let border = (1_000 + day as u16 / 9 * 50).to_be_bytes().to_vec();
+        let mut pieces = Vec::new();
+        for shard in [state.range(..border.clone()), state.range(border..)] {
+            let mut cutter = StateCutter::new(&chunks);
+            pieces.extend(shard.flat_map(|(key, value)| cutter.push(key, value)));
+            pieces.extend(cutter.end());
+        }
+        chunks.clear();
+        let (mut uploaded, mut whole, mut keys) = (0, 0, 0);
+        for (chunk, previous) in pieces {
+            let extended = previous.and_then(|mut previous| {
+                let delta = chunk.delta_from(&restore(&files, &previous))?;
+                let (name, backup) = (delta.name.to_string(), String::new());
+                previous.deltas.push(Delta {
+                    name,
+                    backup,
+                    bytes: 0,
+                });
+                Some((delta, previous))
+            });
+            let alone = ChunkLocation {
+                name: chunk.name.to_string(),
+                ..ChunkLocation::default()
+            };
+            let (file, mut location) = extended.unwrap_or((chunk.clone(), alone));
+            (location.first_slot, location.first_key) = (chunk.slots.first.0, chunk.first_key());
+            files.insert(file.name.to_string(), content(&file));
+            assert!(restore(&files, &location).as_ref() == chunk.content());
+            assert!(location.deltas.len() < usize::from(STRIPES));
+            uploaded += file.content().len();
+            whole += chunk.content().len();
+            keys += chunk.keys;
+            chunks.push(location);
+        }
+        assert_eq!(keys, state.len() as u64);
+        assert!(
+            day == 0 || uploaded < whole / 10,
+            "day {day}: {uploaded} of {whole} bytes"
+        );
+    }
+    // Rare backups keep deleted data no longer than daily ones.
+    let late_ms = manifest.at_ms + i64::from(STRIPES) * DAY_MS;
+    assert!(
+        !chunks
+            .iter()
+            .any(|chunk| manifest.allows_delta(chunk, late_ms))
+    );
+}
+
+#[test]
+fn missing_or_misplaced_delta_is_rejected() {
+    let (mut random, mut state) = (random(), State::new());
+    let [first, second, third] = [100, 1, 1].map(|keys| {
+        (0..keys).for_each(|_| put(&mut state, &mut random, 7));
+        cut(&state).remove(0)
+    });
+    let delta = |old, new: &Chunk| content(&new.delta_from(&content(old)).expect("a small change"));
+    let mut deltas = [delta(&first, &second), delta(&second, &third)];
+    let apply = |deltas: &[Content]| content(&first).with_deltas(deltas).err();
+    assert_eq!(apply(&deltas), None);
+    assert_eq!(apply(&deltas[1..]), Some(ChunkError::Delta));
+    deltas.reverse();
+    assert_eq!(apply(&deltas), Some(ChunkError::Delta));
 }

@@ -6,11 +6,11 @@
 use super::members::remove_request;
 use super::open_group::{Author, OpenGroup};
 use super::{Apply, ApplyContext, followers, grants, invitations};
-use crate::command::EraseConsentRecords;
+use crate::command::{EraseConsentRecords, RecordErasure};
 use crate::consent::RecordOwner;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, UserId};
-use crate::keys::{ConversationKeys, UserKeys};
+use crate::keys::{ConversationKeys, SlotKeys, UserKeys};
 use crate::view::View;
 
 impl Apply for EraseConsentRecords {
@@ -26,6 +26,14 @@ impl Apply for EraseConsentRecords {
                 erase_in_group(view, cx, group, outsider, &self.user)
             }
         }
+    }
+}
+
+impl Apply for RecordErasure {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let key = SlotKeys(self.erasure.slot()).last_erasure();
+        cx.save(view, &key, &self.erasure);
+        Ok(())
     }
 }
 

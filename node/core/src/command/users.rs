@@ -1,5 +1,5 @@
 //! The commands about users. The user's shard executes them, except [`ChangeRelation`] and
-//! [`EraseConsentRecords`].
+//! [`EraseConsentRecords`] and [`RecordErasure`].
 
 use carillon_codec::{Decode, Encode};
 
@@ -9,7 +9,7 @@ use crate::contacts::{ContactChange, RelationChange};
 use crate::conversation_state::{ConversationStateChange, ReadMarker};
 use crate::devices::DeviceEvent;
 use crate::ids::{ClientMessageId, ConversationId, DeviceId, InboxSeq, Seq, UserId};
-use crate::records::BlockerRecord;
+use crate::records::{BlockerRecord, ErasureRecord};
 use crate::timers::ScheduleChange;
 use crate::user_settings::UserSettingsChange;
 use crate::users::{AccountChange, ProfileChange};
@@ -185,6 +185,13 @@ pub struct EraseConsentRecords {
     pub owner: RecordOwner,
     /// The user to erase.
     pub user: UserId,
+}
+
+/// Records that an erasure has ended.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct RecordErasure {
+    /// The new record.
+    pub erasure: ErasureRecord,
 }
 
 /// Records in the slot of a user whether another user blocks them.

@@ -11,9 +11,9 @@ use crate::jobs::{Due, Job, Priority};
 use crate::names::{Term, UserList};
 use crate::push::TokenHash;
 use crate::records::{
-    AuditRecord, DeadLetterRecord, FileRecord, FiltersRecord, ReferenceRecord, ReportRecord,
-    ReportedMessageRecord, ReporterRecord, RoleRecord, SourceShard, StatementRecord, TokenOwners,
-    WebhookRecord,
+    AuditRecord, DeadLetterRecord, ErasureRecord, FileRecord, FiltersRecord, ReferenceRecord,
+    ReportRecord, ReportedMessageRecord, ReporterRecord, RoleRecord, SourceShard, StatementRecord,
+    TokenOwners, WebhookRecord,
 };
 use crate::reports::{ReportId, ReportState};
 use crate::timers::Timer;
@@ -46,6 +46,8 @@ crate::kinds! {
     WEBHOOK_REPORT = 77: report_webhooks() -> Table<MessageId, WebhookRecord>, erase: Keep;
     /// The filters of the cluster, in [`FILTERS_SLOT`](crate::records::FILTERS_SLOT).
     FILTERS = 80: filters() -> Key<FiltersRecord>, erase: Keep;
+    /// The last erasure of users, in [`ERASURE_SLOT`](crate::records::ERASURE_SLOT).
+    LAST_ERASURE = 121: last_erasure() -> Key<ErasureRecord>, erase: Keep;
     /// The audit log, oldest first. It has no content, and must still show who has read or erased
     /// the data of an erased user.
     AUDIT = 90: audit_records() -> Table<AuditId, AuditRecord>, erase: Keep;

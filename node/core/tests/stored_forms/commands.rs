@@ -14,7 +14,8 @@ use carillon_core::ids::{
 use carillon_core::merge::MergeId;
 use carillon_core::offloading::MessageRangeValue;
 use carillon_core::records::{
-    BlockerRecord, ConversationKind, Draft, FiltersRecord, LastMessage, RoleEpoch, SourcePosition,
+    BlockerRecord, ConversationKind, Draft, ErasureRecord, FiltersRecord, LastMessage, RoleEpoch,
+    SourcePosition,
 };
 use carillon_core::settings::{GroupChange, GroupModeration, GroupSize};
 use carillon_core::support::SupportChange;
@@ -212,6 +213,11 @@ fn group_commands() -> Vec<Command> {
             conversation: id("team"),
             user: id("ann"),
             inviter: id("bob"),
+        }),
+        Command::from(RecordErasure {
+            erasure: ErasureRecord {
+                at: TimestampMs(400),
+            },
         }),
         Command::from(EraseConsentRecords {
             owner: RecordOwner::User(id("ann")),

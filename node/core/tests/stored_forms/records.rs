@@ -422,6 +422,9 @@ fn add_shard_records(forms: &mut Forms) {
         merges: MergeState::default(),
     });
     forms.add(&WebhookRecord { sent_through: 300 });
+    forms.add(&ErasureRecord {
+        at: TimestampMs(400),
+    });
     forms.add(&FiltersRecord {
         version: 300,
         list: "hi".into(),

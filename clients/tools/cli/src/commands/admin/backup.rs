@@ -73,7 +73,7 @@ struct CreateArguments {
     /// With the name of an interrupted backup the command continues it.
     #[arg(long)]
     name: Option<String>,
-    /// Maximum upload rate of each node, MB/s
+    /// Maximum transfer rate of each node, MB/s
     #[arg(long, value_name = "MB", default_value_t = 50, value_parser = clap::value_parser!(u64).range(1..))]
     rate: u64,
 }
