@@ -154,7 +154,7 @@ async fn calls_are_recorded_before_they_run_and_repairs_need_no_quorum() -> Resu
 
     cluster.kill9(2).await?;
     let erase = EraseUserRequest {
-        user_id: "alice".to_owned(),
+        user_ids: vec!["alice".to_owned()],
         dry_run: true,
         skip_compaction: false,
     };

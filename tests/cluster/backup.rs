@@ -583,7 +583,9 @@ async fn lost_segment_is_named_stops_nothing_else_and_can_be_abandoned() -> Resu
         "the last copy is deleted"
     );
     let erased = super::erasure::erase(&admin, "stranger", false).await?;
-    ensure!(erased.ranges_lost > 0, "{erased:?}");
+    ensure!((erased.entries, erased.ranges_lost) == (0, 0), "{erased:?}");
+    let counted = super::erasure::erase(&admin, "al", true).await?;
+    ensure!(counted.ranges_lost > 0, "{counted:?}");
     check_deletion_passes_lost_segment(&cluster).await?;
     // The nodes remember the loss: without the store they cannot find it again.
     tiers::make_unreachable(cold.path())?;

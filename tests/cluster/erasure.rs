@@ -87,13 +87,14 @@ pub(super) fn is_in(store: &Path, said: &str) -> Result<bool> {
     Ok(false)
 }
 
+/// Erases users, whose ids are joined by commas.
 pub(super) async fn erase(
     admin: &AdminClient,
-    user: &str,
+    users: &str,
     dry_run: bool,
 ) -> Result<proto::EraseUserResponse> {
     let request = proto::EraseUserRequest {
-        user_id: user.to_owned(),
+        user_ids: users.split(',').map(str::to_owned).collect(),
         dry_run,
         skip_compaction: false,
     };
@@ -198,7 +199,7 @@ async fn erase_user_deletes_all_messages() -> Result<()> {
     // The node that runs the erasure crashes halfway, and the erasure is repeated.
     let seeing_to_it = AdminClient::new(&[cluster.node(1).addresses().client.clone()])?;
     let request = proto::EraseUserRequest {
-        user_id: "al".to_owned(),
+        user_ids: vec!["al".to_owned()],
         dry_run: false,
         skip_compaction: false,
     };
@@ -255,6 +256,20 @@ async fn erase_user_deletes_their_reactions_and_invitations() -> Result<()> {
         let revision = bo.add_reaction(conversation, seq, "👍").await?.revision;
         messages.push((conversation, seq, revision));
     }
+    // One call erases Al and Cy.
+    let cy = api(&cluster, "cy")?;
+    bo.create_group(Some("both".into()), "both", &["al", "cy"])
+        .await?;
+    let seq = bo.send("both", text("lunch?")).await?.seq;
+    for (member, notes) in [(&al, "direct:al,al"), (&cy, "direct:cy,cy")] {
+        member.add_reaction("both", seq, "👍").await?;
+        member.send(notes, text("yes")).await?;
+    }
+    messages.push((
+        "both",
+        seq,
+        bo.add_reaction("both", seq, "👍").await?.revision,
+    ));
     al.remove_members("left", &["al"]).await?;
     assert_eq!(bo.add_members("left", &["al"]).await?.invited_ids, ["al"]);
     let admin = admin(&cluster)?;
@@ -263,7 +278,9 @@ async fn erase_user_deletes_their_reactions_and_invitations() -> Result<()> {
     assert_eq!(before, [("🎉".into(), 1), ("👍".into(), 2)], "a dry run");
 
     let started = Instant::now();
-    erase(&admin, "al", false).await?;
+    let erased = erase(&admin, "al,cy,al", false).await?;
+    assert_eq!((erased.messages, erased.pass_number), (2, 2));
+    ensure!(cy.send("both", text("I am back")).await.is_err());
     // All nodes have confirmed, so the erasure need not wait for their caches.
     let (took, is_virtual) = (started.elapsed(), is_simulated());
     ensure!(!is_virtual || took < ACCOUNT_CACHE_TTL, "it took {took:?}");
@@ -361,7 +378,7 @@ async fn erased_texts_leave_calls_disks_cold_tier_and_later_backups() -> Result<
     let store = tempfile::tempdir()?;
     let earlier = try_backup(&admin, &address(&store), "earlier").await?;
     let compressed = markers::check_disks_before(&cluster, &admin, media.path()).await?;
-    let erased = erase(&admin, "cy", false).await?;
+    let erased = erase(&admin, "absent,cy", false).await?;
     let found = (erased.messages, erased.files, erased.segments_damaged);
     ensure!(found == (written.messages, 1, 0), "{erased:?}");
     markers::check_disks_after(&cluster, media.path(), &compressed)?;

@@ -257,7 +257,7 @@ def test_erasure_deletes_files_and_segments_from_the_bucket(caller, channels, mi
     links = stub.ReadMedia(moderation.ReadMediaRequest(urls=[sent]), timeout=CALL_SECONDS_MAX).urls
     assert http("GET", links[0])[2] == ERASED_FILE
     assert kept(sent) in minio.keys_with(ERASED_FILE)
-    request = admin.EraseUserRequest(user_id=eve.user)
+    request = admin.EraseUserRequest(user_ids=[eve.user])
     *_, last = admin_pb2_grpc.AdminStub(channels[0]).EraseUser(request, timeout=2 * SLOW_SECONDS_MAX)
     assert (last.done, last.messages, last.files) == (True, ERASED_MESSAGES + 2, 1)
     # The claim has only a random name. It stays, so that the upload's URL cannot replace the file.

@@ -1,14 +1,15 @@
-//! Erases a user: their messages, uploads, profile, settings and scheduled messages, and the
-//! consent records that name them.
+//! Erases users: their messages, uploads, profiles, settings and scheduled messages, and the
+//! consent records that name them. The users of one call share all scans and rewrites.
 //!
-//! There is no index of messages by sender, so each pass scans all messages of the cluster. Passes
-//! repeat until one finds no message of the user, which proves that none is left. Then the nodes
-//! compact the segments of the cold tier that still contain the user's messages, so that later
-//! backups do not have them. At last each node rewrites its own files. Has no state: a repeated call
-//! continues with what is left.
+//! There is no index of messages by sender, so each pass scans the conversations in which the users
+//! may have written. Passes repeat until one finds no message of theirs. Then the nodes compact the
+//! segments of the cold tier that still contain these messages, so that later backups do not have
+//! them. At last each node rewrites its own files. Has no state: a repeated call continues with what
+//! is left.
 //!
 //! A standby replays the erasure of its source, so only the last step remains for it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,6 +43,8 @@ use crate::backups::Answers;
 use crate::errors::check_cluster_exists;
 use crate::roles::check_primary;
 
+/// Maximum number of users of one call. The audit log names no more targets.
+const ERASED_USERS_MAX: usize = 100;
 /// Timeout for one page, including reads from the cold tier.
 const PAGE_LIMIT: Duration = Duration::from_secs(30);
 /// Maximum number of slots that are scanned at the same time.
@@ -54,7 +57,7 @@ const REPLAY_LIMIT: Duration = Duration::from_secs(120);
 const REWRITE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of attempts to reach a node, one after each [`REWRITE_CHECK_INTERVAL`].
 const NODE_ATTEMPTS_MAX: u32 = 10;
-/// Maximum number of passes. Nodes reject new messages of the user, so more passes mean an error.
+/// Maximum number of passes. Nodes reject new messages of the users, so more passes mean an error.
 const PASSES_MAX: u32 = 8;
 /// Maximum number of answers queued for a slow client. Further progress reports are dropped.
 const ANSWERS_AHEAD: usize = 16;
@@ -64,7 +67,7 @@ struct Erasure {
     router: Arc<Router>,
     cluster: Arc<Cluster>,
     calls: Arc<PeerCalls>,
-    user: UserId,
+    users: Vec<UserId>,
     /// The passes only count.
     is_dry: bool,
     skips_compaction: bool,
@@ -96,12 +99,15 @@ impl AdminService {
             check_primary(&self.context.cluster.meta())?;
         }
         let follows_source = is_standby && !request.dry_run;
+        let ids = BTreeSet::from_iter(request.user_ids);
+        Failure::check_list("user_ids", ids.len(), "erased_users_max", ERASED_USERS_MAX)?;
+        let users: Result<_, _> = ids.into_iter().map(UserId::parse).collect();
         let erasure = Erasure {
             gateway: self.gateway.clone(),
             router: self.context.router.clone(),
             cluster: self.context.cluster.clone(),
             calls: self.context.calls.clone(),
-            user: UserId::parse(request.user_id).map_err(Failure::from)?,
+            users: users.map_err(Failure::from)?,
             is_dry: request.dry_run || is_standby,
             skips_compaction: request.skip_compaction,
         };
@@ -126,12 +132,9 @@ impl Erasure {
     ) -> Result<EraseUserResponse, Failure> {
         let mut all = EraseUserResponse::default();
         let mut quiet_from = Instant::now();
-        if !self.is_dry {
-            let (accounts, deadline) = (self.gateway.accounts(), Instant::now() + PAGE_LIMIT);
-            if !accounts.erase_account(&self.user, deadline).await? {
-                // Until this time a node that was unreachable may still accept the user's messages.
-                quiet_from = Instant::now() + ACCOUNT_CACHE_TTL;
-            }
+        if !self.is_dry && !self.erase_accounts().await? {
+            // Until this time a node that was unreachable may still accept the users' messages.
+            quiet_from = Instant::now() + ACCOUNT_CACHE_TTL;
         }
         while all.pass_number < PASSES_MAX {
             if all.pass_number > 0 {
@@ -162,17 +165,17 @@ impl Erasure {
             }
             if self.is_dry || (is_quiet && all.messages == before) {
                 if self.is_dry {
-                    let count = |slots| query::UploadCount {
-                        slots,
-                        user: self.user.clone(),
-                    };
-                    all.files = self.ask_all(count).await?.iter().sum();
+                    for user in &self.users {
+                        let count = |slots| query::UploadCount {
+                            slots,
+                            user: user.clone(),
+                        };
+                        all.files += self.ask_all(count).await?.iter().sum::<u64>();
+                    }
                 } else {
-                    // A node that was unreachable may have changed the user's own records.
-                    let (accounts, deadline) =
-                        (self.gateway.accounts(), Instant::now() + PAGE_LIMIT);
-                    accounts.erase_account(&self.user, deadline).await?;
-                    // A failure of one store must not keep the user's data in the others.
+                    // A node that was unreachable may have changed the users' own records.
+                    self.erase_accounts().await?;
+                    // A failure of one store must not keep the users' data in the others.
                     let deleted = self.delete_uploads(&mut all, answers).await;
                     let rewritten = self.rewrite_segments(&mut all, answers).await;
                     let compacted = self.erase_from_disks(&mut all, answers).await;
@@ -180,18 +183,29 @@ impl Erasure {
                     deleted.and(rewritten).and(compacted).and(recorded)?;
                 }
                 all.done = true;
-                let (user, messages, files) = (&self.user, all.messages, all.files);
+                let (users, messages, files) = (self.ids().join(","), all.messages, all.files);
                 if !self.is_dry {
-                    tracing::info!(%user, messages, files, "user erased");
+                    tracing::info!(users, messages, files, "users erased");
                 }
                 return Ok(all);
             }
         }
-        let message = format!(
-            "user {} still sends messages; erase the user again",
-            self.user
-        );
+        let message = "an erased user still sends messages; run the erasure again";
         Err(Failure::new(Reason::StillWrites, message))
+    }
+
+    fn ids(&self) -> Vec<String> {
+        self.users.iter().map(UserId::to_string).collect()
+    }
+
+    /// Erases the users' own records. Returns whether all nodes know that the accounts are deleted.
+    async fn erase_accounts(&self) -> Result<bool, Failure> {
+        let (accounts, mut is_everywhere) = (self.gateway.accounts(), true);
+        for user in &self.users {
+            let deadline = Instant::now() + PAGE_LIMIT;
+            is_everywhere &= accounts.erase_account(user, deadline).await?;
+        }
+        Ok(is_everywhere)
     }
 
     /// Checks that a standby has replayed the erasure, and then rewrites the files of its nodes.
@@ -200,8 +214,7 @@ impl Erasure {
         answers: &mpsc::Sender<Result<EraseUserResponse, Status>>,
     ) -> Result<EraseUserResponse, Failure> {
         let failed = |why: &str| {
-            let user = &self.user;
-            let message = format!("this standby has not replayed an erasure of user {user}: {why}");
+            let message = format!("this standby has not replayed the erasure: {why}");
             Failure::new(Reason::PreconditionFailed, message)
         };
         let (called_at, mut changes) = (now(), self.cluster.watch_meta());
@@ -217,14 +230,11 @@ impl Erasure {
                 "it lags behind its source; see `carillon admin status`",
             ));
         }
-        let (user, deadline) = (
-            std::slice::from_ref(&self.user),
-            Instant::now() + PAGE_LIMIT,
-        );
-        let account = self.gateway.accounts().users(user, deadline).await?.pop();
-        let restriction = account.and_then(|account| account.restriction);
-        let not_erased = || failed("erase the user in the primary cluster first");
-        if !matches!(restriction, Some(Restriction::DeletedAtMs(_))) {
+        let deadline = Instant::now() + PAGE_LIMIT;
+        let accounts = self.gateway.accounts().users(&self.users, deadline).await?;
+        let mut restrictions = accounts.into_iter().map(|account| account.restriction);
+        let not_erased = || failed("erase the users in the primary cluster first");
+        if !restrictions.all(|one| matches!(one, Some(Restriction::DeletedAtMs(_)))) {
             return Err(not_erased());
         }
         let mut all = self.run(answers).await?;
@@ -253,7 +263,7 @@ impl Erasure {
         self.router.ask_range(SlotRange::ALL, deadline, ask).await
     }
 
-    /// Rewrites the segments of the cold tier that have messages of the user, and waits until that
+    /// Rewrites the segments of the cold tier that have messages of the users, and waits until that
     /// is done. A shard holds each query until then, or for a second.
     async fn rewrite_segments(
         &self,
@@ -300,9 +310,7 @@ impl Erasure {
 
     async fn erase_from_disk(&self, node: NodeId) -> Result<(), Failure> {
         let failed = |reason: Reason, why: &str| {
-            let user = &self.user;
-            let message =
-                format!("the files of node {node} may still have data of user {user}: {why}");
+            let message = format!("the files of node {node} may still have erased data: {why}");
             Failure::new(reason, message)
         };
         let mut attempts = 0;
@@ -310,7 +318,7 @@ impl Erasure {
             let client = self.calls.client(node);
             let client = client.map_err(|error| failed(Reason::NodeLost, &error.to_string()))?;
             let request = EraseFromDiskRequest {
-                user_id: self.user.as_str().to_owned(),
+                user_ids: self.ids(),
                 skip_compaction: self.skips_compaction,
             };
             let status = match client.erase_from_disk(request).await {
@@ -331,35 +339,36 @@ impl Erasure {
         }
     }
 
-    /// Deletes all files that the user has uploaded, until the shards list none. They list a file
+    /// Deletes all files that the users have uploaded, until the shards list none. They list a file
     /// until its object is gone.
     async fn delete_uploads(
         &self,
         all: &mut EraseUserResponse,
         answers: &mpsc::Sender<Result<EraseUserResponse, Status>>,
     ) -> Result<(), Failure> {
-        loop {
+        for user in &self.users {
             let uploads = |slots| query::Uploads {
                 slots,
-                user: self.user.clone(),
+                user: user.clone(),
             };
-            let files = self.ask_all(uploads).await?.concat();
-            if files.is_empty() {
-                return Ok(());
+            while let files = self.ask_all(uploads).await?.concat()
+                && !files.is_empty()
+            {
+                self.gateway.files().delete(&files).await?.ensure_done()?;
+                all.files += files.len() as u64;
+                // If the client is slow, drop this progress report.
+                let _ = answers.try_send(Ok(*all));
             }
-            self.gateway.files().delete(&files).await?.ensure_done()?;
-            all.files += files.len() as u64;
-            // If the client is slow, drop this progress report.
-            let _ = answers.try_send(Ok(*all));
         }
+        Ok(())
     }
 
-    /// Erases the user's messages in all conversations of a slot, and the slot's consent records.
+    /// Erases the users' messages in all conversations of a slot, and the slot's consent records.
     async fn slot(&self, slot: Slot) -> Result<SlotResult, Failure> {
         let gateway = &self.gateway;
         let mut result = SlotResult::default();
         let mut request = query::MessagesBySender {
-            user: self.user.clone(),
+            users: self.users.clone(),
             slot,
             from: None,
         };
@@ -370,29 +379,31 @@ impl Erasure {
             result.ranges_lost += page.ranges_lost;
             result.messages += page.messages.len() as u64;
             if !self.is_dry {
-                let user = || self.user.clone();
                 let is_repeated = !page.reports.is_empty() || !page.record_owners.is_empty();
                 let messages = [page.messages, page.reacted].concat();
-                self.erase_each(messages, deadline, |(conversation, seq)| EraseMessage {
-                    conversation,
-                    sender: user(),
-                    seq,
+                self.erase_each(messages, deadline, |(sender, (conversation, seq))| {
+                    EraseMessage {
+                        conversation,
+                        sender,
+                        seq,
+                    }
                 })
                 .await?;
-                self.erase_each(page.texts, deadline, |(conversation, seq)| EraseTexts {
-                    conversation,
-                    user: user(),
-                    seq,
+                self.erase_each(page.texts, deadline, |(user, (conversation, seq))| {
+                    EraseTexts {
+                        conversation,
+                        user,
+                        seq,
+                    }
                 })
                 .await?;
-                self.erase_each(page.reports, deadline, |report| EraseFromReport {
+                self.erase_each(page.reports, deadline, |(user, report)| EraseFromReport {
                     report,
-                    user: user(),
+                    user,
                 })
                 .await?;
-                self.erase_each(page.record_owners, deadline, |owner| EraseConsentRecords {
-                    owner,
-                    user: user(),
+                self.erase_each(page.record_owners, deadline, |(user, owner)| {
+                    EraseConsentRecords { owner, user }
                 })
                 .await?;
                 if is_repeated {

@@ -7,6 +7,7 @@
 //! # Panics
 //! All functions panic when a record of the state does not decode, like `apply`.
 
+mod activity;
 mod annotations;
 mod audit;
 mod consent;
@@ -43,6 +44,7 @@ mod webhooks;
 
 use std::ops::ControlFlow;
 
+pub use self::activity::active_conversations;
 pub use self::annotations::{annotations, own_reactions, pins, reactions_page};
 pub use self::audit::{AUDIT_SCANNED_MAX, AuditQuery, audit_records};
 pub use self::consent::{admission, blockers, needs_consent};

@@ -449,10 +449,10 @@ queries! {
             slots: SlotRange,
         } -> Vec<Slot>;
 
-        /// What a user has sent in the conversations of a slot.
+        /// What some users have sent in the conversations of a slot.
         16 MessagesBySender(slot) {
             slot: Slot,
-            user: UserId,
+            users: Vec<UserId>,
             from: Option<MessageRef>,
         } -> MessagesBySenderAnswer;
 

@@ -7,16 +7,16 @@ use carillon_core::{ConversationId, Seq};
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::oneshot;
 
-/// Maximum number of recorded conversations. Beyond it, the indexer reads all conversations.
+/// Maximum number of recorded conversations. Beyond it, the indexer reads the activity index.
 const PENDING_MAX: usize = 100_000;
 
 /// Each conversation with its first new entry.
 pub(super) type Conversations = HashMap<ConversationId, Seq>;
 
-/// A request to remove all messages of a sender from the index.
+/// A request to remove all messages of some senders from the index.
 #[derive(Debug)]
 pub(super) struct SenderErasure {
-    pub sender: String,
+    pub senders: Vec<String>,
     /// Their words must also leave the files.
     pub compacts: bool,
     pub done: oneshot::Sender<anyhow::Result<()>>,

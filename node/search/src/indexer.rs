@@ -1,9 +1,10 @@
 //! Updates the search index from the shards' state, about a second after messages are stored.
 //!
 //! The code that applies entries records them once they are readable. After a start, and when too
-//! many changes were recorded, the indexer reads each conversation backward from its end to the
-//! watermark. It reads a new shard completely, including its messages in the cold tier. It skips
-//! lost segments, and reads their slots again once they are repaired or abandoned.
+//! many changes were recorded, the activity index names the changed conversations. The indexer reads
+//! each backward from its end to the watermark. It reads a new shard completely, including its
+//! messages in the cold tier. It skips lost segments, and reads their slots again once they are
+//! repaired or abandoned.
 //! After a change of the index's definition it also reads old messages again ([`reindex`]).
 //!
 //! Owner of the state: the index's writer and its watermark, which change together.
@@ -223,8 +224,8 @@ impl Indexer {
         if erasures.is_empty() {
             return Ok(());
         }
-        for erasure in &erasures {
-            self.writer.remove_sender(&erasure.sender);
+        for sender in erasures.iter().flat_map(|erasure| &erasure.senders) {
+            self.writer.remove_sender(sender);
         }
         let watermark = self.watermark.encode();
         let done = if erasures.iter().any(|erasure| erasure.compacts) {
@@ -405,8 +406,7 @@ impl Indexer {
         Ok(())
     }
 
-    /// Reads all conversations: entries not older than `since`, or without it all entries in the
-    /// state.
+    /// Reads the entries that are not older than `since`, or without it all entries in the state.
     fn conversations(
         &mut self,
         reader: &ShardReader,
@@ -414,15 +414,17 @@ impl Indexer {
         since: Option<TimestampMs>,
         runtime: &Handle,
     ) -> anyhow::Result<()> {
-        let mut after: Option<ConversationId> = None;
+        let (from, mut after) = (since.unwrap_or_default(), None);
         loop {
-            let page = read::conversations(reader, slots, after.as_ref(), CONVERSATIONS_TOGETHER);
-            let is_last = page.len() < CONVERSATIONS_TOGETHER;
-            for conversation in &page {
-                self.conversation(reader, conversation, since, runtime)?;
+            let limit = CONVERSATIONS_TOGETHER;
+            let page = read::active_conversations(reader, slots, from, after.as_ref(), limit);
+            for (conversation, head) in &page.items {
+                if head.last_message_id.at() >= from {
+                    self.conversation(reader, conversation, since, runtime)?;
+                }
             }
-            after = page.into_iter().next_back();
-            if is_last {
+            after = page.next;
+            if after.is_none() {
                 return Ok(());
             }
         }

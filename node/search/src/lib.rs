@@ -270,15 +270,15 @@ impl Search {
         result.unwrap_or_else(|error| Err(std::io::Error::other(error).into()))
     }
 
-    /// Removes all messages of an erased user from the index, and with `compacts` their words from
+    /// Removes all messages of erased users from the index, and with `compacts` their words from
     /// its files. New messages wait for the index meanwhile.
     ///
     /// # Errors
     /// If the index cannot be updated.
-    pub async fn erase_sender(&self, sender: &str, compacts: bool) -> anyhow::Result<()> {
+    pub async fn erase_senders(&self, senders: Vec<String>, compacts: bool) -> anyhow::Result<()> {
         let (done, result) = oneshot::channel();
         self.changes.request_erasure(SenderErasure {
-            sender: sender.to_owned(),
+            senders,
             compacts,
             done,
         });

@@ -95,6 +95,7 @@ impl Apply for AnnotateMessage {
         };
         let mut revision = annotations.revision;
         if is_changed {
+            head.add_writer(reactor);
             revision = revise(view, cx, &keys, &mut head, self.seq, annotations);
             cx.save(view, &keys.head(), &head);
             cx.side_effect = Some(SideEffect::Revised {
@@ -140,6 +141,7 @@ impl Apply for ImportAnnotation {
         };
         let mut revision = annotations.revision;
         if is_changed {
+            head.add_writer(&change.actor);
             revision = revise(view, cx, &keys, &mut head, seq, annotations);
             cx.save(view, &keys.head(), &head);
             cx.side_effect = Some(SideEffect::Revised {

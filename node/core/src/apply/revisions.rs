@@ -5,6 +5,7 @@
 //! changed messages, and no others. Further changes of these messages evict nothing.
 
 use super::ApplyContext;
+use super::timeline::mark_active;
 use crate::annotations::{CHANGED_MESSAGES_MAX, Revision};
 use crate::ids::Seq;
 use crate::keys::ConversationKeys;
@@ -28,6 +29,7 @@ pub(super) fn next_revision(
         evict_oldest(view, keys, head);
     }
     head.revision.0 += 1;
+    mark_active(view, keys, head, cx.at);
     let key = keys.revisions().key(head.revision);
     cx.save(view, &key, &RevisionRecord { seq });
     head.revision

@@ -8,7 +8,7 @@ use super::{Apply, ApplyContext, file_uses, large, offloading, retention, webhoo
 use crate::command::AdvanceOutbox;
 use crate::error::CommandError;
 use crate::ids::{ClientMessageId, ConversationId, Seq, TimestampMs, UserId};
-use crate::keys::{ConversationKeys, EntryClass};
+use crate::keys::{ConversationKeys, EntryClass, SlotKeys};
 use crate::permissions::{Action, allows};
 use crate::records::{
     ChangedMessage, ConversationHead, ConversationInfo, ConversationKind, Expires, LastMessage,
@@ -128,6 +128,8 @@ pub(super) fn append(
     head.last_seq = seq;
     head.last_at = head.last_at.max(at);
     head.last_message_id = message_id;
+    head.add_writer(&message.sender);
+    mark_active(view, keys, head, now.max(at));
     if countable && is_in_feeds(keys, head) {
         view.put(&keys.feed_messages().key((message_id, seq)), b"");
     }
@@ -139,6 +141,25 @@ pub(super) fn append(
         retention::plan(view, cx, keys, head, &message);
     }
     message
+}
+
+/// Moves a conversation in the activity index, at most once a day. The caller saves `head`.
+pub(super) fn mark_active(
+    view: &mut impl View,
+    keys: &ConversationKeys<'_>,
+    head: &mut ConversationHead,
+    now: TimestampMs,
+) {
+    let today = ConversationHead::day_of(now);
+    if today > head.active_day {
+        let id = keys.conversation();
+        let key = |day| SlotKeys(id.slot()).active().key((day, id.clone()));
+        if head.active_day > 0 {
+            view.delete(&key(head.active_day));
+        }
+        view.put(&key(today), b"");
+        head.active_day = today;
+    }
 }
 
 #[inline]

@@ -25,6 +25,8 @@ pub struct SlotKeys(pub Slot);
 crate::kinds! {
     SlotKeys, erase: SharedErasure;
 
+    /// Each conversation, by the day of its last entry or revision.
+    ACTIVE = 120: active() -> Table<(u32, ConversationId), ()>, erase: Keep;
     /// The dead letters, in the order of their rejection.
     DEAD_LETTER = 37: dead_letters() -> Table<(TimestampMs, EventId), DeadLetterRecord>,
         erase: Keep;
@@ -102,6 +104,13 @@ impl SlotKeys {
     /// The key of a job. It equals the key in [`Self::jobs`], but needs no copy of the job.
     pub fn job(&self, due: Due, job: &Job) -> Key<()> {
         self.prefix(JOB).with(&(due.priority, (due.at, job))).into()
+    }
+
+    /// The conversations that have changed on this day or later.
+    pub fn active_since(&self, day: u32) -> KeyRange<(u32, ConversationId), ()> {
+        let mut range = self.active().all();
+        range.from = range.from.with(&day);
+        range
     }
 
     /// The dead letters that were rejected at this time or later.

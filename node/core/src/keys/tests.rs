@@ -100,6 +100,9 @@ fn conversation_keys_keep_their_stored_bytes() {
     let post = keys.feed_messages().key((crate::MessageId(9), seq));
     check(&post, 101, "team\0#\x09#\x07");
     check(&keys.members_marker(), 54, "team\0");
+    let slot = SlotKeys(team.slot());
+    check(&slot.active().key((7, team.clone())), 120, "\0\0\0\x07team");
+    check(&slot.last_erasure(), 121, "");
 }
 
 #[test]

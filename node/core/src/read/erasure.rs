@@ -13,47 +13,52 @@ use crate::view::ReadView;
 /// The maximum number of an author's followers, and of requests, that one query reads.
 const FOLLOWERS_READ_MAX: usize = 16 * ERASED_FOLLOWERS_MAX;
 
-/// Finds the owners of at most `limit` consent records in a slot that name `user`. There is no
-/// index, so it reads all such records of the slot.
+/// Finds the owners of at most `limit` consent records in a slot, each with one of `users` whom the
+/// record names. There is no index, so it reads all such records of the slot.
 pub fn record_owners(
     view: &impl ReadView,
     slot: Slot,
-    user: &UserId,
+    users: &[UserId],
     limit: usize,
-) -> Vec<RecordOwner> {
-    let in_group = |(group, outsider): (ConversationId, UserId), is_inviter: bool| {
-        (is_inviter || outsider == *user).then_some(RecordOwner::Group { group, outsider })
+) -> Vec<(UserId, RecordOwner)> {
+    let in_group = |(group, outsider): (ConversationId, UserId),
+                    invites: &dyn Fn(&UserId) -> bool| {
+        let user = users
+            .iter()
+            .find(|user| **user == outsider || invites(user))?;
+        Some((user.clone(), RecordOwner::Group { group, outsider }))
     };
-    let of_user =
-        |(owner, other): (UserId, UserId)| (other == *user).then_some(RecordOwner::User(owner));
+    let of_user = |(owner, other): (UserId, UserId)| {
+        users
+            .contains(&other)
+            .then_some((other, RecordOwner::User(owner)))
+    };
 
     let requests = ConversationKeys::in_slot(slot, ConversationKeys::join_requests).all();
-    let mut owners = requests.select(view, limit, |entry| in_group(entry.id(), false));
+    let mut owners = requests.select(view, limit, |entry| in_group(entry.id(), &|_| false));
     let invitations = ConversationKeys::in_slot(slot, ConversationKeys::invitations).all();
     owners.extend(invitations.select(view, limit - owners.len(), |entry| {
-        in_group(entry.id(), entry.record().names(user))
+        let invitation = entry.record();
+        in_group(entry.id(), &|user| invitation.names(user))
     }));
     let departures = ConversationKeys::in_slot(slot, ConversationKeys::departures).all();
     owners.extend(departures.select(view, limit - owners.len(), |entry| {
         let inviters = entry.record().inviters;
-        let is_inviter = inviters.iter().any(|inviter| inviter.user == *user);
-        in_group(entry.id(), is_inviter)
+        in_group(entry.id(), &|user| {
+            inviters.iter().any(|by| by.user == *user)
+        })
     }));
     let heads = ConversationKeys::in_slot(slot, ConversationKeys::head).all();
     owners.extend(heads.select(view, limit - owners.len(), |entry| {
-        let (id, ()) = entry.id();
-        let is_follower = id.is_posts() && follow_state(view, &id, user) == FollowState::Following;
-        is_follower.then(|| RecordOwner::Group {
-            group: id,
-            outsider: user.clone(),
-        })
+        let group = Some(entry.id().0).filter(ConversationId::is_posts)?;
+        let follows = |user: &&UserId| follow_state(view, &group, user) == FollowState::Following;
+        let outsider = users.iter().find(follows)?.clone();
+        Some((outsider.clone(), RecordOwner::Group { group, outsider }))
     }));
-    if slot == user.slot() {
-        owners.extend(
-            follower_batches(view, user)
-                .into_iter()
-                .take(limit - owners.len()),
-        );
+    for user in users.iter().filter(|user| user.slot() == slot) {
+        let batches = follower_batches(view, user).into_iter();
+        let batches = batches.map(|batch| (user.clone(), batch));
+        owners.extend(batches.take(limit - owners.len()));
     }
     let contacted = UserKeys::in_slot(slot, UserKeys::contacted).all();
     owners.extend(contacted.select(view, limit - owners.len(), |entry| of_user(entry.id())));
@@ -129,14 +134,21 @@ pub(crate) fn commented_support(
     (customer == *user && has_comment).then_some(record)
 }
 
-/// Whether the info or the rating of a conversation has a text of `user`.
-pub(super) fn has_texts(
+/// Those of `users` who have a text in the info or the rating of a conversation.
+pub(super) fn authors_of_texts<'a>(
     view: &impl ReadView,
     conversation: &ConversationId,
-    user: &UserId,
-) -> bool {
+    users: &[&'a UserId],
+) -> impl Iterator<Item = &'a UserId> {
     let keys = ConversationKeys::new(conversation);
     let info = keys.info().get(view);
-    info.is_some_and(|info| removal_of_texts(view, &keys, &info, user).is_some())
-        || commented_support(view, conversation, user).is_some()
+    // One scan of the authors saves the reads for each user.
+    let authors = keys.authors().all();
+    let mut authors = authors.select(view, usize::MAX, |entry| Some(entry.record().user));
+    authors.extend(info.as_ref().and_then(|info| info.creator.clone()));
+    users.iter().copied().filter(move |user| {
+        let info = info.as_ref().filter(|_| authors.contains(user));
+        info.is_some_and(|info| removal_of_texts(view, &keys, info, user).is_some())
+            || commented_support(view, conversation, user).is_some()
+    })
 }

@@ -12,7 +12,8 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 
 use super::{
-    PageQuery, TimelinePage, VisibleTimeline, message, outbox_marker, own_reactions, slots,
+    PageQuery, TimelinePage, VisibleTimeline, active_conversations, message, outbox_marker,
+    own_reactions,
 };
 use crate::annotations::{Reaction, Revision};
 use crate::ids::{ConversationId, Seq, SlotRange, TimestampMs, UserId};
@@ -55,15 +56,9 @@ pub fn conversations_without_row(
     (user, since): (&UserId, TimestampMs),
     after: Option<&ConversationId>,
 ) -> Page<ConversationId, ConversationId> {
-    let heads = |slot| ConversationKeys::in_slot(slot, ConversationKeys::head);
-    let after = after.map(|after| (after.slot(), (after.clone(), ())));
-    let all = slots::select(view, range, heads, after, CONVERSATIONS_MAX, |entry| {
-        (entry.id().0, entry.record())
-    });
-    let last = all.last().filter(|_| all.len() == CONVERSATIONS_MAX);
-    let next = last.map(|(conversation, _)| conversation.clone());
+    let Page { items, next } = active_conversations(view, range, since, after, CONVERSATIONS_MAX);
     let mut conversations = Vec::new();
-    for (conversation, head) in all {
+    for (conversation, head) in items {
         let pair = conversation.direct_pair();
         let is_group = conversation.is_group();
         let may_write = pair.is_none_or(|(one, other)| one == *user || other == *user);

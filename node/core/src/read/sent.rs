@@ -1,14 +1,14 @@
-//! Finds all messages, reactions and texts of a user by reading every message, without an index.
+//! Finds all messages, reactions and texts of some users. There is no index, so it reads each
+//! timeline whose head says that one of them may have written there.
 
 use std::ops::ControlFlow;
 
-use super::erasure::has_texts;
+use super::erasure::authors_of_texts;
 use super::offloading::conversations;
 use super::{annotations, own_reactions};
 use crate::annotations::Revision;
 use crate::ids::{ConversationId, Seq, Slot, SlotRange, UserId};
 use crate::keys::ConversationKeys;
-use crate::records::MessageRecord;
 use crate::system_message::without_texts;
 use crate::view::ReadView;
 
@@ -18,28 +18,30 @@ const CONVERSATIONS_MAX: usize = 256;
 const ENTRIES_MAX: u64 = 1_024;
 /// The maximum size of these entries, in bytes, which limits the reads from the cold tier.
 const BYTES_MAX: usize = 512 << 10;
+/// The number of reactions at which a page ends. Each needs a command.
+const REACTED_MAX: usize = 1_024;
 
-/// A page of a sender's messages.
+/// A page of the messages of some senders. Each item names its sender.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MessagesBySenderPage {
-    /// The sender's messages that have content.
-    pub messages: Vec<(ConversationId, Seq, MessageRecord)>,
-    /// The other messages to which the sender has reacted.
-    pub reacted: Vec<(ConversationId, Seq)>,
-    /// The system messages with a text of the sender, and without a seq the conversations whose info
+    /// Their messages that have content.
+    pub messages: Vec<(UserId, (ConversationId, Seq))>,
+    /// The other messages to which a sender has reacted.
+    pub reacted: Vec<(UserId, (ConversationId, Seq))>,
+    /// The system messages with a text of a sender, and without a seq the conversations whose info
     /// or rating has one.
-    pub texts: Vec<(ConversationId, Option<Seq>)>,
+    pub texts: Vec<(UserId, (ConversationId, Option<Seq>))>,
     /// The number of entries that were read.
     pub entries: u64,
     /// The start of the next page; none at the end.
     pub next: Option<(ConversationId, Seq)>,
 }
 
-/// Finds the messages of `sender` in the conversations of a slot, starting at `from`.
+/// Finds the messages of `senders` in the conversations of a slot, starting at `from`.
 pub fn messages_by_sender(
     view: &impl ReadView,
     slot: Slot,
-    sender: &UserId,
+    senders: &[UserId],
     from: Option<&(ConversationId, Seq)>,
 ) -> MessagesBySenderPage {
     let slots = SlotRange {
@@ -57,17 +59,26 @@ pub fn messages_by_sender(
             _ => Seq(1),
         };
         let pair = conversation.direct_pair();
-        let may_have = pair.is_none_or(|(one, other)| one == *sender || other == *sender);
+        let may_write = |user: &&UserId| {
+            pair.as_ref()
+                .is_none_or(|(one, other)| one == *user || other == *user)
+        };
+        let mut senders: Vec<&UserId> = senders.iter().filter(may_write).collect();
         let keys = ConversationKeys::new(&conversation);
         let head = keys.head().get(view).unwrap_or_default();
-        if may_have && next == Seq(1) && has_texts(view, &conversation, sender) {
-            page.texts.push((conversation.clone(), None));
+        if next == Seq(1) && !senders.is_empty() {
+            let authors = authors_of_texts(view, &conversation, &senders);
+            page.texts
+                .extend(authors.map(|user| (user.clone(), (conversation.clone(), None))));
         }
-        if may_have && next <= head.last_seq {
+        senders.retain(|user| head.may_have_writer(user));
+        if !senders.is_empty() && next <= head.last_seq {
             let range = keys.messages().between(next, head.last_seq);
             let mut is_full = false;
             range.scan(view, |entry| {
-                is_full = page.entries >= ENTRIES_MAX || bytes >= BYTES_MAX;
+                is_full = page.entries >= ENTRIES_MAX
+                    || bytes >= BYTES_MAX
+                    || page.reacted.len() >= REACTED_MAX;
                 let seq = entry.id();
                 if is_full {
                     next = seq;
@@ -76,18 +87,23 @@ pub fn messages_by_sender(
                 page.entries += 1;
                 bytes += entry.value.len();
                 next = seq.next();
-                if entry.record_without_contents().sender == *sender {
-                    let message = entry.record();
+                let sender = entry.record_without_contents().sender;
+                if senders.contains(&&sender) {
+                    let (message, of) = (entry.record(), conversation.clone());
                     if message.countable && message.changes().deleted.is_none() {
-                        page.messages.push((conversation.clone(), seq, message));
+                        page.messages.push((sender, (of, seq)));
                     } else if !message.countable && without_texts(&message.content).is_some() {
-                        page.texts.push((conversation.clone(), Some(seq)));
+                        page.texts.push((sender, (of, Some(seq))));
                     }
                 } else if head.revision > Revision(0)
                     && annotations(view, &conversation, seq).is_some()
-                    && !own_reactions(view, &conversation, seq, sender).is_empty()
                 {
-                    page.reacted.push((conversation.clone(), seq));
+                    for &user in &senders {
+                        if !own_reactions(view, &conversation, seq, user).is_empty() {
+                            page.reacted
+                                .push((user.clone(), (conversation.clone(), seq)));
+                        }
+                    }
                 }
                 ControlFlow::Continue(())
             });

@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 use carillon_codec::{Decode, Encode};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::annotations::Revision;
 use crate::ids::{
@@ -139,6 +140,12 @@ pub struct ConversationHead {
     /// The last revision that this index has evicted. It has all changes after it.
     #[codec(default)]
     pub evicted_revision: Revision,
+    /// The day of the last entry or revision, as in its key of [`crate::keys::ACTIVE`]; 0: none.
+    #[codec(default)]
+    pub active_day: u32,
+    /// A Bloom filter of the users who have sent an entry or reacted: see [`Self::may_have_writer`].
+    #[codec(default)]
+    pub writers: u128,
 }
 
 /// The newest message of a user in a conversation; all 0: there is none.
@@ -152,8 +159,31 @@ pub struct LastMessage {
 
 /// The retention of broadcasts, in days.
 const BROADCAST_DAYS: u32 = 30;
+const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
+
+/// The bits of a user in [`ConversationHead::writers`]. They are on disk and never change.
+fn writer_bits(user: &UserId) -> u128 {
+    let hash = xxh3_64(user.as_bytes()).to_be_bytes();
+    hash[..4]
+        .iter()
+        .fold(0, |bits, byte| bits | 1 << (byte % 128))
+}
 
 impl ConversationHead {
+    /// The [`Self::active_day`] of a time. The first day of 1970 is 1.
+    pub(crate) fn day_of(at: TimestampMs) -> u32 {
+        u32::try_from(at.0.max(0) / DAY_MS + 1).unwrap_or(u32::MAX)
+    }
+
+    pub(crate) fn add_writer(&mut self, user: &UserId) {
+        self.writers |= writer_bits(user);
+    }
+
+    /// False only if the user has never sent an entry or reacted here.
+    pub(crate) fn may_have_writer(&self, user: &UserId) -> bool {
+        writer_bits(user) & !self.writers == 0
+    }
+
     /// Counts one ban less. A wrong count must not stop all replicas, so it does not underflow.
     pub(crate) fn lift_ban(&mut self) {
         self.bans = self.bans.saturating_sub(1);

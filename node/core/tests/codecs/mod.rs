@@ -163,6 +163,8 @@ proptest! {
             bans: summary.join_requests,
             changed_messages: summary.member_count,
             evicted_revision: Revision(numbers[4] / 2),
+            active_day: summary.member_count,
+            writers: u128::from(numbers[3]) << 40,
         })?;
         round_trip(&JoinRecord {
             at: TimestampMs(at),

@@ -552,9 +552,10 @@ fn erasure_removes_a_follower_from_both_shards() {
     });
     for author in [1, 2] {
         let posts = conversation(author);
-        let owners = |view: &MemoryView| read::record_owners(view, posts.slot(), &erased, 10);
-        for owner in owners(&world.view) {
-            let user = erased.clone();
+        let owners = |view: &MemoryView| {
+            read::record_owners(view, posts.slot(), std::slice::from_ref(&erased), 10)
+        };
+        for (user, owner) in owners(&world.view) {
             world.accept(EraseConsentRecords { owner, user });
         }
         assert!(owners(&world.view).is_empty());
@@ -581,10 +582,11 @@ fn erased_author_loses_all_followers_and_requests() {
         change: AccountChange::Erase,
     });
     assert!(!world.change(0, FollowersChange::Follow(user(602))));
-    let owners = |view: &MemoryView| read::record_owners(view, posts.slot(), &erased, 10);
+    let owners = |view: &MemoryView| {
+        read::record_owners(view, posts.slot(), std::slice::from_ref(&erased), 10)
+    };
     for _ in 0..2 {
-        for owner in owners(&world.view) {
-            let user = erased.clone();
+        for (user, owner) in owners(&world.view) {
             world.accept(EraseConsentRecords { owner, user });
         }
     }

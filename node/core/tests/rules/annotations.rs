@@ -201,9 +201,10 @@ fn erasure_deletes_only_the_reactions_of_its_user() {
     }
     chat.remove("team", "u1", &["u1"]);
     let team = conversation("team");
-    let found =
-        |chat: &Chat| read::messages_by_sender(&chat.view, team.slot(), &user("u1"), None).reacted;
-    assert_eq!(found(&chat), [(team.clone(), Seq(seq))]);
+    let found = |chat: &Chat| {
+        read::messages_by_sender(&chat.view, team.slot(), &[user("u1")], None).reacted
+    };
+    assert_eq!(found(&chat), [(user("u1"), (team.clone(), Seq(seq)))]);
     chat.apply(EraseMessage {
         conversation: team.clone(),
         sender: user("u1"),

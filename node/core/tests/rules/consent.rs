@@ -395,7 +395,8 @@ fn erased_user_leaves_consent_records_of_others() {
         });
     }
     let owners = |chat: &Chat| -> Vec<_> {
-        let of_slot = |slot| read::record_owners(&chat.view, slot, &user("ed"), usize::MAX);
+        let of_slot =
+            |slot| read::record_owners(&chat.view, slot, &[user("absent"), user("ed")], usize::MAX);
         SlotRange::ALL.slots().flat_map(of_slot).collect()
     };
     // Three invitations with their departure records, a join request, a contact and a block.
@@ -405,8 +406,7 @@ fn erased_user_leaves_consent_records_of_others() {
         user: user("ed"),
         change: AccountChange::Erase,
     });
-    for owner in owners(&chat) {
-        let user = user("ed");
+    for (user, owner) in owners(&chat) {
         assert_eq!(
             chat.apply(EraseConsentRecords { owner, user }).reply,
             Reply::Done

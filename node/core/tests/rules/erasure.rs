@@ -27,9 +27,8 @@ fn has(chat: &Chat, text: &str) -> bool {
 fn erase(chat: &mut Chat, id: &str) -> usize {
     let mut commands = 0;
     for of in CONVERSATIONS {
-        let page = read::messages_by_sender(&chat.view, conversation(of).slot(), &user(id), None);
-        for (conversation, seq) in page.texts {
-            let user = user(id);
+        let page = read::messages_by_sender(&chat.view, conversation(of).slot(), &[user(id)], None);
+        for (user, (conversation, seq)) in page.texts {
             let command = EraseTexts {
                 conversation,
                 user,
@@ -118,4 +117,25 @@ fn erasure_clears_the_texts_of_their_author_and_no_others() {
             );
         }
     }
+}
+
+#[test]
+fn erasure_reads_only_the_timelines_in_which_its_users_wrote() {
+    let mut chat = Chat::new();
+    for (group, sender) in [("one", "bo"), ("two", "cy"), ("three", "al")] {
+        chat.create(group, "al", &["bo", "cy"]);
+        chat.sent(group, sender, "m");
+    }
+    let found = ["one", "two", "three"].map(|group| {
+        let (slot, users) = (conversation(group).slot(), [user("bo"), user("cy")]);
+        let page = read::messages_by_sender(&chat.view, slot, &users, None);
+        (
+            page.entries,
+            Vec::from_iter(page.messages.into_iter().map(|(sender, _)| sender)),
+        )
+    });
+    assert_eq!(
+        found,
+        [(2, vec![user("bo")]), (2, vec![user("cy")]), (0, vec![])]
+    );
 }

@@ -149,10 +149,11 @@ fn erase_finds_all_messages_of_a_sender() {
     let bo = user("bo");
     let team = conversation("team");
     let found = |chat: &Chat| {
-        let page = read::messages_by_sender(&chat.view, team.slot(), &bo, None);
+        let page =
+            read::messages_by_sender(&chat.view, team.slot(), std::slice::from_ref(&bo), None);
         assert_eq!(page.next, None);
         let found = page.messages.into_iter();
-        found.map(|(_, seq, _)| seq.0).collect::<Vec<_>>()
+        found.map(|(_, (_, seq))| seq.0).collect::<Vec<_>>()
     };
     assert_eq!(found(&chat), [2], "messages of former members are found");
     let erase = |seq, sender: &str| EraseMessage {
@@ -192,9 +193,10 @@ fn messages_by_sender_are_paged() {
     }
     let (mut from, mut found, mut entries, mut pages) = (None, Vec::new(), 0, 0);
     loop {
-        let page = read::messages_by_sender(&chat.view, slot, &bo, from.as_ref());
+        let page =
+            read::messages_by_sender(&chat.view, slot, std::slice::from_ref(&bo), from.as_ref());
         let messages = page.messages.into_iter();
-        found.extend(messages.map(|(of, seq, _)| (of.as_str().to_owned(), seq.0)));
+        found.extend(messages.map(|(_, (of, seq))| (of.as_str().to_owned(), seq.0)));
         entries += page.entries;
         pages += 1;
         match page.next {

@@ -7,6 +7,7 @@ use carillon_core::command::{
     AnnotateMessage, ChangeMessage, ChangeRelation, JoinGroup, ModerateMessage,
 };
 use carillon_core::contacts::RelationChange;
+use carillon_core::keys::SlotKeys;
 use carillon_core::settings::{JoinRule, SettingsChange};
 use carillon_core::text::Text;
 use carillon_core::{Reply, Seq, SlotRange, read};
@@ -160,4 +161,45 @@ fn moderator_finds_and_clears_the_texts_of_requests() {
             "{key:?}"
         );
     }
+}
+
+#[test]
+fn activity_index_has_each_conversation_once_at_its_last_change() {
+    let mut chat = Chat::new();
+    let slot = conversation("group0").slot();
+    let ids = (0_u32..).map(|number| format!("group{number}"));
+    let mut ids = Vec::from_iter(ids.filter(|id| conversation(id).slot() == slot).take(3));
+    ids.sort_unstable();
+    for id in &ids {
+        chat.create(id, "al", &["eve"]);
+        chat.sent(id, "al", "old");
+    }
+    let active = |chat: &Chat, since| {
+        let (mut found, mut after) = (Vec::new(), None);
+        loop {
+            let page =
+                read::active_conversations(&chat.view, SlotRange::ALL, since, after.as_ref(), 1);
+            found.extend(page.items.iter().map(|(id, _)| id.as_str().to_owned()));
+            after = page.next;
+            if after.is_none() {
+                return found;
+            }
+        }
+    };
+    let start = chat.now;
+    chat.now.0 += 2 * 24 * 60 * 60 * 1_000;
+    let since = chat.now;
+    assert!(active(&chat, since).is_empty());
+    chat.sent(&ids[0], "eve", "new");
+    chat.apply(AnnotateMessage {
+        conversation: conversation(&ids[1]),
+        actor: user("al"),
+        seq: Seq(2),
+        annotation: Annotation::Pin,
+        is_set: true,
+        reactor: None,
+    });
+    assert_eq!(active(&chat, since), ids[..2]);
+    assert_eq!(active(&chat, start), ids);
+    assert_eq!(SlotKeys(slot).active().all().count(&chat.view), ids.len());
 }

@@ -126,6 +126,8 @@ fn add_conversation_records(forms: &mut Forms) {
         bans: 311,
         changed_messages: 312,
         evicted_revision: Revision(313),
+        active_day: 314,
+        writers: 315,
     };
     add_with_flags(
         forms,

@@ -2,7 +2,8 @@
 //!
 //! The deletion of a sender's messages has no state: its page token is the position of the scan, and
 //! each step can be repeated. So it continues through any node. The scan visits the conversations of
-//! all slots in which the sender needs no row, and then the sender's rows.
+//! all slots that have changed since the given day and in which the sender needs no row, and then
+//! the sender's rows.
 
 use std::time::Duration;
 

@@ -8,7 +8,7 @@ use carillon_core::read::RowCursor;
 use carillon_core::records::FollowRecord;
 use carillon_core::reports::ReportId;
 use carillon_core::webhooks::EventId;
-use carillon_core::{ConversationId, NodeId, Page, Seq, TimestampMs};
+use carillon_core::{ConversationId, NodeId, Page, Seq, TimestampMs, UserId};
 use carillon_proto::v1;
 use prost::Message as _;
 
@@ -250,19 +250,19 @@ pub struct SentSinceAnswer {
     pub ranges_lost: u64,
 }
 
-/// A page of what a user has sent in a slot.
+/// A page of what some users have sent in a slot. Each item names its user.
 #[derive(Debug, Default, Decode, Encode)]
 pub struct MessagesBySenderAnswer {
     /// The messages that still have content.
-    pub messages: Vec<MessageRef>,
+    pub messages: Vec<(UserId, MessageRef)>,
     /// The other messages to which the user has reacted.
-    pub reacted: Vec<MessageRef>,
+    pub reacted: Vec<(UserId, MessageRef)>,
     /// The system messages with a text of the user. `None`: the conversation's info or rating.
-    pub texts: Vec<(ConversationId, Option<Seq>)>,
+    pub texts: Vec<(UserId, (ConversationId, Option<Seq>))>,
     /// On the last page: some or all owners of consent records that name the user.
-    pub record_owners: Vec<RecordOwner>,
+    pub record_owners: Vec<(UserId, RecordOwner)>,
     /// On the last page: some or all reports that have data of the user.
-    pub reports: Vec<ReportId>,
+    pub reports: Vec<(UserId, ReportId)>,
     /// The number of scanned entries.
     pub entries: u64,
     /// The ranges of the cold tier that were left out, because they are lost.

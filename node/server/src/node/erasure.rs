@@ -45,13 +45,15 @@ impl Node {
         &self,
         request: EraseFromDiskRequest,
     ) -> anyhow::Result<EraseFromDiskResponse> {
-        recent_errors::erase_user(&request.user_id);
+        for user in &request.user_ids {
+            recent_errors::erase_user(user);
+        }
         let compacts = !request.skip_compaction;
         ensure!(!compacts || self.disk_monitor.accepts_commands(), DISK_FULL);
         let replicas = self.catch_up_with_erasure().await?;
         if let Some(search) = &self.services.search {
-            let erased = search.erase_sender(&request.user_id, compacts).await;
-            erased.context("cannot remove the user from the search index")?;
+            let erased = search.erase_senders(request.user_ids, compacts).await;
+            erased.context("cannot remove the users from the search index")?;
         }
         if compacts {
             self.rewrite_log(&replicas).await?;

@@ -1,4 +1,4 @@
-//! The query for all messages of a user.
+//! The query for all messages of some users.
 
 use carillon_core::read;
 use carillon_core::view::ReadView;
@@ -13,10 +13,9 @@ const REPORTS_MAX: usize = 256;
 
 impl Answerable for query::MessagesBySender {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let page = read::messages_by_sender(reader, self.slot, &self.user, self.from.as_ref());
-        let messages = page.messages.into_iter().map(|(id, seq, _)| (id, seq));
+        let page = read::messages_by_sender(reader, self.slot, &self.users, self.from.as_ref());
         let mut answer = MessagesBySenderAnswer {
-            messages: messages.collect(),
+            messages: page.messages,
             reacted: page.reacted,
             texts: page.texts,
             entries: page.entries,
@@ -25,8 +24,13 @@ impl Answerable for query::MessagesBySender {
         };
         if answer.next.is_none() {
             answer.record_owners =
-                read::record_owners(reader, self.slot, &self.user, RECORD_OWNERS_MAX);
-            answer.reports = read::reports_with(reader, self.slot, &self.user, REPORTS_MAX);
+                read::record_owners(reader, self.slot, &self.users, RECORD_OWNERS_MAX);
+            for user in &self.users {
+                let limit = REPORTS_MAX - answer.reports.len();
+                for report in read::reports_with(reader, self.slot, user, limit) {
+                    answer.reports.push((user.clone(), report));
+                }
+            }
         }
         Ok(answer)
     }

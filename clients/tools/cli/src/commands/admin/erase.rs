@@ -1,4 +1,4 @@
-//! `carillon admin erase-user`: erases a user after a confirmation, and says what remains.
+//! `carillon admin erase-user`: erases users after a confirmation, and says what remains.
 
 use anyhow::Context;
 use carillon_client::AdminClient;
@@ -8,22 +8,22 @@ use carillon_proto::json::to_value;
 use clap::Args;
 
 use crate::arguments::Output;
-use crate::failure::advised;
 use crate::format::printable;
 use crate::{confirm, output};
 
 #[derive(Debug, Args)]
 pub struct EraseArguments {
-    /// User ID
-    user: String,
+    /// User IDs, at most 100
+    #[arg(required = true, value_name = "USER")]
+    users: Vec<String>,
     /// Show what would be done, but change nothing
     #[arg(long)]
     dry_run: bool,
     /// Do not rewrite the files of the nodes
     #[arg(long)]
     skip_compaction: bool,
-    /// Confirm without a prompt: the user ID again
-    #[arg(long, value_name = "USER")]
+    /// Confirm without a prompt: the IDs, joined by commas
+    #[arg(long, value_name = "USERS")]
     confirm: Option<String>,
 }
 
@@ -33,34 +33,29 @@ pub async fn run(
     output: Output,
 ) -> anyhow::Result<()> {
     let EraseArguments {
-        user,
+        users,
         dry_run,
         skip_compaction,
         confirm,
     } = arguments;
+    // No user ID has a comma.
+    let ids = users.join(",");
     if !dry_run {
-        let typed = match confirm {
-            Some(typed) => typed,
-            None => ask(&user)?,
-        };
-        if typed != user {
-            let what = format!(
-                "{} was not erased: the confirmation does not \
-                                match",
-                printable(&user)
-            );
-            return Err(advised(what, "type the user ID exactly"));
-        }
+        let warning = format!(
+            "This permanently erases all messages, files and the profile of {}, for everyone.",
+            printable(&ids)
+        );
+        confirm::require(&ids, confirm.as_deref(), &warning)?;
     }
     let request = proto::EraseUserRequest {
-        user_id: user.clone(),
+        user_ids: users,
         dry_run,
         skip_compaction,
     };
     let doing = || {
         format!(
             "cannot erase all data of {}; run the command again",
-            printable(&user)
+            printable(&ids)
         )
     };
     let mut progress = admin.start(request).await.with_context(doing)?;
@@ -96,15 +91,15 @@ pub async fn run(
         return Ok(output::json(&to_value(&last))?);
     }
     let (messages, files, entries) = (last.messages, last.files, last.entries);
-    let user = printable(&user);
+    let users = printable(&ids);
     if dry_run {
         output::line(&format!(
-            "would erase {messages} messages and {files} files of {user}; scanned {entries} entries"
+            "would erase {messages} messages and {files} files of {users}; scanned {entries} entries"
         ))?;
         return Ok(());
     }
     output::line(&format!(
-        "erased {messages} messages and {files} files of {user}; a second scan of all {entries} \
+        "erased {messages} messages and {files} files of {users}; a second scan of {entries} \
          entries found no further message"
     ))?;
     report_remains(&last, skip_compaction)
@@ -133,14 +128,4 @@ fn report_remains(last: &proto::EraseUserResponse, skip_compaction: bool) -> any
          backups with: carillon admin backup prune",
     )?;
     Ok(())
-}
-
-fn ask(user: &str) -> anyhow::Result<String> {
-    let user = printable(user);
-    confirm::ask(&format!("{user} was not erased"), &user, || {
-        Ok(format!(
-            "This erases all messages, files and the profile of {user}, for everyone. It cannot be \
-             undone.\nType the user ID to continue: "
-        ))
-    })
 }
