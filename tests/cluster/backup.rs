@@ -562,8 +562,11 @@ async fn lost_segment_is_named_stops_nothing_else_and_can_be_abandoned() -> Resu
     let is_lost = |problem: &proto::Problem| problem.kind() == proto::ProblemKind::SegmentLost;
     let problem = cluster.wait_problem(is_lost).await?;
     ensure!(problem.message.contains(name), "{problem:?}");
-    let read = al.list_messages("victim", Range::after(0)).await;
-    let error = read.err().context("lost messages were read")?;
+    let read = timeline(&al, "victim").await?;
+    let lost = read.iter().filter(|one| tiers::is_unavailable(one)).count();
+    ensure!(read.len() == before.len() && (1..read.len()).contains(&lost));
+    let deleted = al.delete_message("victim", 2).await;
+    let error = deleted.err().context("a lost message was changed")?;
     ensure!(
         error.reason() == Some("SEGMENT_LOST")
             && !error.is_transient()

@@ -370,6 +370,9 @@ async fn erased_texts_leave_calls_disks_cold_tier_and_later_backups() -> Result<
         is_in(cold.path(), CY_SAID)?,
         "Cy's message was not offloaded"
     );
+    // Both halves refer to that segment, and only one has Cy's message.
+    cluster.split(1).await?;
+    cluster.wait_split(2, OFFLOAD_LIMIT).await?;
     let admin = admin(&cluster)?;
     markers::write_everything(&cluster, &providers).await?;
     // The scan also fills the disk cache.

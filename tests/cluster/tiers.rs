@@ -18,7 +18,8 @@ pub(super) const GROUP: &str = "history";
 /// Messages in the group. The newest `HOT_ENTRIES_MIN` of them are not offloaded.
 pub(super) const MESSAGES: u64 = 3_000;
 const HOT_ENTRIES_MIN: u64 = 10;
-const OFFLOADED_MIN: u64 = MESSAGES - HOT_ENTRIES_MIN - 1;
+/// A rest at each end may be too short for a range.
+const OFFLOADED_MIN: u64 = MESSAGES - HOT_ENTRIES_MIN - 2 * 64;
 const IMPORTED_TOGETHER: usize = 500;
 /// Time at which the first imported message was sent: September 2020.
 const FIRST_SENT_AT_MS: i64 = 1_600_000_000_000;
@@ -309,19 +310,99 @@ async fn cold_tier_errors_are_reported_and_do_not_stop_chat() -> Result<()> {
         bytes[middle] ^= 1;
         std::fs::write(&file, bytes)?;
     }
-    let damaged = check(&bo, &[])
-        .await
-        .err()
-        .context("the damage was not detected")?;
-    ensure!(
-        format!("{damaged:?}").contains("a retry does not help"),
-        "{damaged:?}"
-    );
+    let all = all_pages(&bo, GROUP, Range::after(0).limit(PAGE)).await?;
+    let lost = all.iter().filter(|one| is_unavailable(one)).count();
+    ensure!((1..all.len() / 2).contains(&lost), "{lost} are unavailable");
+    for (seq, message) in (1..).zip(&all).filter(|(_, one)| !is_unavailable(one)) {
+        is_right(seq, message, &[])?;
+    }
     let logs: String = (1..=3).map(|id| cluster.node(id).log_text()).collect();
     ensure!(
         logs.contains("is damaged at byte"),
         "no log names the damaged byte"
     );
+    Ok(())
+}
+
+pub(super) fn is_unavailable(message: &v1::Message) -> bool {
+    message.deletion().map(v1::Deletion::reason) == Some(v1::deletion::Reason::Unavailable)
+}
+
+/// Each message gets old before another pass, as with one message a day.
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_conversation_needs_few_reads_and_survives_a_lost_segment() -> Result<()> {
+    const DAYS: u64 = 150;
+    const POSTS: &str = "posts:al";
+    let store = tempfile::tempdir()?;
+    let mut options = options(&store);
+    (options.nodes, options.replication_factor, options.shards) = (1, 1, 1);
+    let cluster = Cluster::start(options).await?;
+    let (al, bo, admin) = (api(&cluster, "al")?, api(&cluster, "bo")?, admin(&cluster)?);
+    let server = BackendClient::new(&cluster.client_addresses(), Credentials::default())?;
+    for seq in 1..=DAYS {
+        let message = v1::ImportedMessage {
+            sender_id: "al".to_owned(),
+            client_message_id: format!("old{seq}"),
+            content: Some(text(says(seq))),
+            sent_at_ms: FIRST_SENT_AT_MS + seq as i64 * 86_400_000,
+            ..Default::default()
+        };
+        server.import_messages(POSTS, seq, vec![message]).await?;
+        let conversation_id = POSTS.to_owned();
+        admin
+            .call(OffloadConversationRequest { conversation_id })
+            .await?;
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    eventually(OFFLOAD_LIMIT, async || {
+        ensure!(cold_messages(&admin).await? > DAYS - HOT_ENTRIES_MIN - 64);
+        Ok(())
+    })
+    .await?;
+    let reads = async || {
+        let metrics = cluster.metrics(1).await?;
+        let name = "carillon_cold_blocks_read_total ";
+        let value = metrics.lines().find_map(|line| line.strip_prefix(name));
+        anyhow::Ok(value.context(name)?.parse::<u64>()?)
+    };
+    for (after, limit, reads_max) in [(0, 50, 2), (30, 50, 2), (60, 50, 2), (0, 100, 3)] {
+        let before = reads().await?;
+        let page = al
+            .list_messages(POSTS, Range::after(after).limit(limit))
+            .await?;
+        assert_eq!(page.messages.len(), limit as usize);
+        let needed = reads().await? - before;
+        ensure!((1..=reads_max).contains(&needed), "{needed} reads");
+    }
+    // An export reads these pages.
+    let export = async || all_pages(&al, POSTS, Range::after(0).limit(500)).await;
+    for (seq, message) in (1..).zip(export().await?) {
+        is_right(seq, &message, &[])?;
+    }
+    super::erasure::erase(&admin, "stranger", false).await?;
+
+    let request = v1::FollowRequest {
+        user_id: "al".to_owned(),
+    };
+    bo.call(request).await?;
+    bo.add_reaction(POSTS, 1, "👍").await?;
+    let oldest = segments(store.path())?.into_iter().min();
+    let oldest = oldest.context("there is no segment")?;
+    let content = std::fs::read(&oldest)?;
+    std::fs::remove_file(&oldest)?;
+    let exported = export().await?;
+    let lost = exported.iter().filter(|one| is_unavailable(one)).count();
+    ensure!(exported.len() as u64 == DAYS && (1..=64).contains(&lost));
+    let request = v1::ListFeedRequest {
+        page_size: 500,
+        ..Default::default()
+    };
+    let feed = al.call(request).await?.messages;
+    ensure!(feed.iter().rev().eq(&exported), "{feed:?}");
+    super::erasure::erase(&admin, "bo", false).await?;
+    std::fs::write(oldest, content)?;
+    ensure!(!export().await?.iter().any(is_unavailable));
+    ensure!(reactions(&al, POSTS, 1).await?.is_empty());
     Ok(())
 }
 

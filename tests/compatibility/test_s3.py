@@ -203,7 +203,8 @@ def test_old_messages_are_offloaded_to_s3_and_readable(caller, channels):
         ),
         timeout=CALL_SECONDS_MAX,
     )
-    wait_until(lambda: cold_messages(channels[0]) >= MESSAGES - HOT_ENTRIES_MIN, MOVE_SECONDS_MAX)
+    # A rest that is too short for a range may stay, too.
+    wait_until(lambda: cold_messages(channels[0]) > MESSAGES - HOT_ENTRIES_MIN - 64, MOVE_SECONDS_MAX)
     assert bodies(bob, conversation) == said
 
 

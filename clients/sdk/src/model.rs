@@ -156,6 +156,11 @@ impl TimelineItem {
     pub fn is_deleted_by_moderator(&self) -> bool {
         self.message.deletion().map(v1::Deletion::reason) == Some(v1::deletion::Reason::Moderator)
     }
+
+    /// Whether the message only looks deleted, because the cluster cannot read it now.
+    pub fn is_unavailable(&self) -> bool {
+        self.message.deletion().map(v1::Deletion::reason) == Some(v1::deletion::Reason::Unavailable)
+    }
 }
 
 /// What a timeline has besides its items.

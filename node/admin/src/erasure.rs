@@ -17,7 +17,8 @@ use carillon_api::error::{Failure, Reason};
 use carillon_clock::now;
 use carillon_control::map::{MetaState, NodeState};
 use carillon_core::command::{
-    EraseConsentRecords, EraseFromReport, EraseMessage, EraseTexts, RecordErasure, RoutedCommand,
+    EraseConsentRecords, EraseFromReport, EraseMessage, EraseTexts, ModerateMessage, RecordErasure,
+    RoutedCommand,
 };
 use carillon_core::ids::NodeId;
 use carillon_core::records::ErasureRecord;
@@ -380,8 +381,16 @@ impl Erasure {
             result.messages += page.messages.len() as u64;
             if !self.is_dry {
                 let is_repeated = !page.reports.is_empty() || !page.record_owners.is_empty();
-                let messages = [page.messages, page.reacted].concat();
-                self.erase_each(messages, deadline, |(sender, (conversation, seq))| {
+                // This command needs no range of the cold tier, which may be lost.
+                self.erase_each(page.reacted, deadline, |(sender, (conversation, seq))| {
+                    ModerateMessage {
+                        conversation,
+                        seq,
+                        reactor: Some(sender),
+                    }
+                })
+                .await?;
+                self.erase_each(page.messages, deadline, |(sender, (conversation, seq))| {
                     EraseMessage {
                         conversation,
                         sender,

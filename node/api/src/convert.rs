@@ -269,6 +269,12 @@ pub fn contact(user: &UserId, record: &ContactRecord) -> v1::Contact {
 
 /// Converts a message, without its reactions and pin.
 pub fn message(conversation: &ConversationId, seq: Seq, record: MessageRecord) -> v1::Message {
+    if record.is_unavailable() {
+        return v1::Message {
+            sent_at_ms: record.at.0,
+            ..removed_message(conversation.as_str(), seq, deletion::Reason::Unavailable)
+        };
+    }
     let (expires_at_ms, expires_after_read_s) = expires(&record);
     let changes = record.changes();
     let body = match &changes.deleted {

@@ -366,9 +366,6 @@ fn cut_up(
     };
     snapshot.each(&mut |key, value| cutter.push(key, value).into_iter().try_for_each(send))?;
     cutter.end().map_or(Ok(()), send)?;
-    let mut segments = BTreeSet::new();
-    read::each_offloaded(snapshot.reader(), snapshot.slots(), &mut |range, _| {
-        segments.insert(range.location.segment);
-    });
-    Ok(segments)
+    let segments = read::segment_uses(snapshot.reader(), snapshot.slots());
+    Ok(segments.into_keys().collect())
 }

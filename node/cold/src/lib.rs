@@ -47,7 +47,7 @@ const SEGMENTS: &str = "segments";
 /// Timeout for reading blocks, including the retries of the client library.
 const READ_LIMIT: Duration = Duration::from_secs(4);
 /// Maximum number of concurrent reads for one query.
-const READS_CONCURRENT_MAX: usize = 8;
+const READS_CONCURRENT_MAX: usize = 32;
 /// The directory of the disk cache.
 const DISK_CACHE: &str = "cold-cache";
 /// Initial capacity of the memory cache, in blocks.

@@ -17,7 +17,9 @@ use carillon_clock as clock;
 use carillon_cold_format::{Index, Part, Writer};
 use carillon_config::ColdConfig;
 use carillon_core::command::Offload;
-use carillon_core::offloading::{MessageRange, SegmentId, SegmentLocation};
+use carillon_core::offloading::{
+    MESSAGE_RANGE_ENTRIES_MIN, MessageRange, SegmentId, SegmentLocation,
+};
 use carillon_core::read::{self, OffloadCriteria};
 use carillon_core::{ConversationId, Seq};
 use carillon_log::failpoint;
@@ -35,7 +37,7 @@ pub const SEGMENT_BYTES: usize = 32 << 20;
 /// Maximum number of ranges that are offloaded at the same time.
 const OFFLOADS_CONCURRENT_MAX: usize = 8;
 /// Timeout for offloading one range.
-const OFFLOAD_LIMIT: Duration = Duration::from_secs(10);
+pub(crate) const OFFLOAD_LIMIT: Duration = Duration::from_secs(10);
 /// Messages are offloaded to a segment only within the first part of `cold.orphan_ttl`: one part in
 /// this many.
 const REFERRED_TO_WITHIN_PARTS: u32 = 4;
@@ -67,6 +69,7 @@ impl ColdTier {
             // Duplicates of a retried send must be detected, so recent messages stay.
             before: clock::ago(ColdConfig::offload_after_min(Duration::ZERO)),
             hot_entries_min: self.config.hot_entries_min,
+            range_entries_min: MESSAGE_RANGE_ENTRIES_MIN,
             webhooks_enabled,
         };
         let (mut offloaded, mut after) = (0, Seq(0));
@@ -79,7 +82,7 @@ impl ColdTier {
                     && let Some(range) = read::next_offloadable(&scan, &of, after, &which)
                 {
                     after = range.last;
-                    bytes += bytes_of(&range);
+                    bytes += range.bytes();
                     ranges.push(range);
                 }
                 (ranges, after)
@@ -154,7 +157,9 @@ impl ColdTier {
             // The next scan finds ranges that could not be offloaded.
             let _ = router.command(&command, deadline).await;
             failpoint::hit("cold.offloaded");
-            let now = read::offloaded_range_at(reader, &conversation, range.first);
+            let (reader, first) = (reader.clone(), range.first);
+            let find = move || read::offloaded_range_at(&reader, &conversation, first);
+            let now = tokio::task::spawn_blocking(find).await.ok().flatten();
             if now.is_some_and(|now| now.location == place) {
                 messages_of(&range)
             } else {
@@ -174,11 +179,6 @@ impl ColdTier {
     }
 }
 
-/// The size of a range's values, in bytes.
-pub fn bytes_of(range: &MessageRange) -> usize {
-    range.values.iter().map(|value| value.value.len()).sum()
-}
-
 fn messages_of(range: &MessageRange) -> u64 {
     let messages = range.values.iter().filter(|value| value.part == 0);
     messages.count() as u64
@@ -194,7 +194,7 @@ fn write(
     for (conversation, ranges) in gathered {
         for range in ranges {
             // Keep a range in one block if it fits.
-            if writer.block_bytes() + bytes_of(&range) > carillon_cold_format::BLOCK_BYTES {
+            if writer.block_bytes() + range.bytes() > carillon_cold_format::BLOCK_BYTES {
                 writer.end_block();
             }
             let first = writer.block();

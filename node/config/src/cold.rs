@@ -40,7 +40,7 @@ pub struct ColdConfig {
     /// minimum age: 7 days, and `clients.inbox_ttl`. 0: no limit. Default: 0.
     #[serde(default)]
     pub hot_shard_bytes_max: u64,
-    /// Maximum time to collect messages of a shard until there are 8 MiB, so that there are few
+    /// Time for which a shard waits after it has offloaded less than 8 MiB, so that there are few
     /// files. Default: 24h.
     ///
     /// For tests and `carillon dev` only.

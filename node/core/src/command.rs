@@ -48,8 +48,9 @@ pub use self::push::{
 };
 pub use self::roles::{RoleStep, RunRoleStep};
 pub use self::shards::{
-    AdvanceOutbox, AdvanceWebhooks, ChangeDeadLetter, Checksum, CommitMerge, Deliver, NextVersion,
-    Offload, PrepareMerge, Rehydrate, RollbackMerge, RunTimer, Split,
+    AdvanceOutbox, AdvanceWebhooks, ChangeDeadLetter, Checksum, CommitMerge, Deliver,
+    MoveOffloadTimer, NextVersion, Offload, PrepareMerge, Rehydrate, RollbackMerge, RunTimer,
+    Split,
 };
 pub use self::users::{
     AckCursor, ChangeAccount, ChangeProfile, ChangeRelation, ChangeSchedule, ChangeUserSettings,
@@ -276,6 +277,7 @@ commands! {
         96 StoreAuditRecord(record) -> ();
         23 Offload(conversation) -> ();
         24 Rehydrate(conversation) -> ();
+        126 MoveOffloadTimer(conversation) -> ();
         25 Deliver() -> ();
         26 UpdateConversationState(user) -> Box<ConversationState>;
         27 NotifyHidden(user) -> Box<ConversationState>;

@@ -17,11 +17,16 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::ids::{ConversationId, Seq};
 
-/// The size at which a range ends, in bytes of values. It then fits into one block of a segment,
-/// unless its last message is long.
+/// The minimum number of entries in a range, so that a page of 50 needs two ranges at most.
+pub const MESSAGE_RANGE_ENTRIES_MIN: u64 = 64;
+/// The size at which a range with enough entries is full, in bytes of values. It then usually fits
+/// into one block of a segment.
 pub const MESSAGE_RANGE_BYTES: usize = 48 << 10;
-/// The maximum number of messages in a range. One command offloads all of them.
-pub const MESSAGE_RANGE_MESSAGES_MAX: usize = 1_024;
+/// The number of entries at which a range is full. A full range still takes a rest that is too
+/// short for a range of its own.
+pub const MESSAGE_RANGE_ENTRIES: u64 = 1_024;
+/// The size at which any range ends, in bytes of values. One command must be able to rehydrate it.
+pub const MESSAGE_RANGE_BYTES_MAX: usize = 1 << 20;
 
 /// The id of a segment. Never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Decode, Encode)]
@@ -69,6 +74,12 @@ impl SegmentLocation {
     pub fn bytes(&self) -> u64 {
         self.blocks.iter().map(|block| u64::from(block.bytes)).sum()
     }
+
+    /// The total size of their decompressed content, in bytes.
+    pub fn content_bytes(&self) -> u64 {
+        let blocks = self.blocks.iter();
+        blocks.map(|block| u64::from(block.content_bytes)).sum()
+    }
 }
 
 /// One value in a range.
@@ -95,6 +106,11 @@ pub struct MessageRange {
 }
 
 impl MessageRange {
+    /// The size of all values, in bytes.
+    pub fn bytes(&self) -> usize {
+        self.values.iter().map(|value| value.value.len()).sum()
+    }
+
     /// A checksum of all values. The state deletes a range only if its checksum still matches.
     pub fn checksum(&self) -> u64 {
         let mut sum = Xxh3Default::new();

@@ -57,7 +57,7 @@ pub use self::invitations::{
 };
 pub use self::joining::JoinRecord;
 pub use self::notifications::{Attempt, MembersMarker, NotificationRecord, TargetProgress};
-pub use self::offloading::OffloadedRangeRecord;
+pub use self::offloading::{OffloadedRangeRecord, SegmentUse};
 pub use self::push::{PushDevices, PushTargetRecord, TokenOwners};
 pub use self::reports::{ReportRecord, ReportedMessageRecord, ReporterRecord, StatementRecord};
 pub use self::roles::{RoleEpoch, RoleRecord, ShardRole, SourcePosition, SourceShard};
@@ -123,6 +123,7 @@ records! {
     MessageRecord: "message";
     NotificationRecord: "notification";
     OffloadedRangeRecord: "offloaded range", plain: true;
+    SegmentUse: "segment use", plain: true;
     OutboxRecord: "outbox marker", plain: true;
     OwnReactions: "own reactions";
     OwnerRecord: "owner";

@@ -51,6 +51,12 @@ pub trait ReadView {
             }
         }
     }
+
+    /// Whether the reads so far have cost as much as one page may. A page that has an item then
+    /// ends, and names the start of the next one. Further reads still work.
+    fn is_exhausted(&self) -> bool {
+        false
+    }
 }
 
 /// The transaction of one batch. Reads see its own writes.

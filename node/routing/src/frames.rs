@@ -65,14 +65,16 @@ const STATUS_FAILED: u8 = 5;
 const STATUS_MOVED: u8 = 6;
 
 /// The limits that a leader can name in an answer.
-const LIMITS: [&str; 3] = [
+const LIMITS: [&str; 4] = [
     "proposals_waiting_max",
     RESERVE_LIMIT,
     "searches_waiting_max",
+    ANSWER_LIMIT,
 ];
 
 /// Maximum size of an answer: what fits into a frame. Pages and batches have much lower limits.
 pub const ANSWER_BYTES_MAX: usize = FRAME_BYTES_MAX - FRAME_OVERHEAD_BYTES;
+const ANSWER_LIMIT: &str = "answer_bytes_max";
 /// Upper bound for the size of a frame's header.
 const FRAME_OVERHEAD_BYTES: usize = 64;
 
@@ -83,21 +85,15 @@ pub fn send_attempt_result(link: &Link, shard: ShardId, correlation: u64, result
     let sent = link.send(ANSWER, shard, correlation, |buffer| {
         let start = buffer.len();
         write_attempt_result(buffer, result);
-        let bytes = buffer.len() - start;
-        if bytes > ANSWER_BYTES_MAX {
+        if buffer.len() - start > ANSWER_BYTES_MAX {
             buffer.truncate(start);
-            write_attempt_result(buffer, &Err(too_large(bytes)));
+            let (limit, max) = (ANSWER_LIMIT, ANSWER_BYTES_MAX as u64);
+            write_attempt_result(buffer, &Err(AttemptError::Overloaded { limit, max }));
         }
     });
     if !sent {
         close_full(link, "an answer");
     }
-}
-
-fn too_large(bytes: usize) -> AttemptError {
-    AttemptError::Failed(format!(
-        "the answer has {bytes} bytes, more than answer_bytes_max of {ANSWER_BYTES_MAX}"
-    ))
 }
 
 /// Closes a link that did not accept a frame although it is up: its buffer is full.
@@ -241,10 +237,10 @@ mod tests {
         );
         for bytes in [ANSWER_BYTES_MAX, FRAME_BYTES_MAX] {
             let failed = answered(LINK_BUFFER_BYTES_DEFAULT, bytes).await;
-            let Some(Err(AttemptError::Failed(problem))) = failed else {
+            let Some(Err(AttemptError::Overloaded { limit, .. })) = failed else {
                 panic!("the caller gets no error");
             };
-            assert!(problem.contains("answer_bytes_max"), "{problem}");
+            assert_eq!(limit, "answer_bytes_max");
         }
     }
 

@@ -6,13 +6,11 @@
 use std::sync::Arc;
 
 use carillon_clock as clock;
-use carillon_cold::{ColdError, ColdTier};
+use carillon_cold::ColdError;
 use carillon_core::command::Rehydrate;
-use carillon_core::offloading::{MessageRangeValue, OffloadedRange};
 use carillon_core::read::{self, RehydratedRanges, TieredView, offloaded_range_at};
-use carillon_core::records::{MessageRecord, Record as _};
 use carillon_core::{CommandError, ConversationId, Seq};
-use carillon_routing::operation::AttemptError;
+use carillon_routing::operation::{AttemptError, OperationError};
 use carillon_routing::query::{self, Answer, AnswerKind, Query, Topic};
 use carillon_store::ShardReader;
 use tokio::time::Instant;
@@ -20,9 +18,9 @@ use tokio::time::Instant;
 use crate::conversation_list_cache::ConversationListCache;
 use crate::{READ_INDEX_TIMEOUT, Replica, Services};
 
-/// Maximum number of rounds in which a query reads further ranges from the cold tier. A page of the
-/// longest messages needs fewer.
-const ROUNDS_MAX: usize = 32;
+/// Maximum number of rounds in which a query fetches ranges from the cold tier. A page needs one,
+/// unless its messages name others, or their ranges move meanwhile.
+const ROUNDS_MAX: usize = 64;
 
 fn failed(error: impl std::fmt::Display) -> AttemptError {
     AttemptError::Failed(format!("cannot execute the query: {error}"))
@@ -55,18 +53,15 @@ async fn tiered_answer(
     query: &Arc<Query>,
 ) -> Result<Answer, AttemptError> {
     let cold = services.cold.as_ref();
-    // These queries serve many conversations at once, so they leave out lost messages.
-    let skips_lost = matches!(
+    // These queries are about one message. All others get placeholders for lost messages.
+    let needs_message = matches!(
         **query,
-        Query::MessagesByRef(_)
-            | Query::MessagesBySender(_)
-            | Query::SentSince(_)
-            | Query::NotificationSources(_)
+        Query::ListEditsRequest(_) | Query::ExplainInConversation(_)
     );
     let (mut rehydrated, mut ranges_lost) = (RehydratedRanges::default(), 0);
     let is_small = is_small(query);
     let mut rounds = 0;
-    while rounds < ROUNDS_MAX {
+    loop {
         let (reader, lists, query) = (reader.clone(), lists.clone(), query.clone());
         let read = move || {
             let view = TieredView::new(&reader, &rehydrated);
@@ -92,20 +87,17 @@ async fn tiered_answer(
             conversation: first.conversation.clone(),
             last: first.last,
         };
-        let Some(cold) = cold else {
+        rounds += 1;
+        let Some(cold) = cold.filter(|_| rounds <= ROUNDS_MAX) else {
             return Ok(Answer::rejected(rejection));
         };
-        // Lost ranges do not fill a page, so a round that skips one does not count.
-        let lost_before = ranges_lost;
-        for (index, (range, values)) in cold.read(missing).await.into_iter().enumerate() {
+        for (range, values) in cold.read(missing).await {
             match values {
                 Ok(values) => rehydrated.add(range, values),
-                Err(error) if error.is_loss() && skips_lost => {
+                Err(error) if error.is_loss() && !needs_message => {
                     ranges_lost += 1;
                     rehydrated.add(range, Vec::new());
                 }
-                // It may only have been read ahead. If not, it is the first of a later round.
-                Err(_) if index > 0 => {}
                 Err(ColdError::Damaged { segment, .. }) => {
                     return Ok(Answer::rejected(CommandError::SegmentLost { segment }));
                 }
@@ -113,35 +105,7 @@ async fn tiered_answer(
                 Err(_) => return Ok(Answer::rejected(rejection)),
             }
         }
-        rounds += usize::from(ranges_lost == lost_before);
     }
-    Err(AttemptError::Failed(
-        "the query needs too many ranges from the cold tier".to_owned(),
-    ))
-}
-
-/// Deleted messages that replace those of a lost range. Each has the time of the next message that
-/// is known, because times never decrease. `None` if the object store does not answer.
-async fn tombstones(
-    reader: &ShardReader,
-    cold: &ColdTier,
-    lost: &OffloadedRange,
-) -> Option<Vec<MessageRangeValue>> {
-    let conversation = &lost.conversation;
-    let mut next = lost.last.next();
-    // The newest message of a conversation is never offloaded.
-    let next_at = loop {
-        if let Some(message) = read::message(reader, conversation, next) {
-            break message.at;
-        }
-        let range = offloaded_range_at(reader, conversation, next)?;
-        match cold.read_range(&range).await {
-            Ok(values) => break MessageRecord::decode(&values.first()?.value).ok()?.at,
-            Err(error) if error.is_loss() => next = range.last.next(),
-            Err(_) => return None,
-        }
-    };
-    Some(read::tombstones(reader, lost, next_at, clock::now()))
 }
 
 impl Replica {
@@ -154,15 +118,19 @@ impl Replica {
     pub(super) async fn rehydrate(&self, query: &query::Rehydrate) -> Result<Answer, AttemptError> {
         let conversation = query.conversation.clone();
         let back = |messages_lost| Answer::of(AnswerKind::Rehydrate(messages_lost));
-        let Some(range) = offloaded_range_at(&self.reader, &conversation, query.last) else {
+        let (reader, of, seq) = (self.reader.clone(), conversation.clone(), query.last);
+        let range = tokio::task::spawn_blocking(move || offloaded_range_at(&reader, &of, seq));
+        let Some(range) = range.await.map_err(failed)? else {
             return Ok(back(0));
         };
         let last = range.last;
         let read = match &self.services.cold {
             Some(cold) => match cold.read_range(&range).await {
                 Err(error) if error.is_loss() && query.abandon_if_lost => {
-                    let values = tombstones(&self.reader, cold, &range).await;
-                    values.map(|values| (values.len() as u64, values))
+                    let reader = self.reader.clone();
+                    let read = move || read::tombstones(&reader, &range, clock::now());
+                    let values = tokio::task::spawn_blocking(read).await.map_err(failed)?;
+                    Some((values.len() as u64, values))
                 }
                 Err(ColdError::Damaged { segment, .. }) => {
                     return Ok(Answer::rejected(CommandError::SegmentLost { segment }));
@@ -186,8 +154,18 @@ impl Replica {
             values,
         };
         let deadline = Instant::now() + READ_INDEX_TIMEOUT;
-        let done = self.services.router.command(&command, deadline);
-        done.await.map(|_| back(messages_lost)).map_err(failed)
+        match self.services.router.command(&command, deadline).await {
+            Ok(_) => Ok(back(messages_lost)),
+            Err(OperationError::Internal(problem)) => Err(failed(problem)),
+            Err(OperationError::Overloaded { limit, max }) => {
+                Err(AttemptError::Overloaded { limit, max })
+            }
+            // The shard is slow or has changed, so the client should retry.
+            Err(_) => Ok(Answer::rejected(CommandError::Offloaded {
+                conversation: command.conversation,
+                last,
+            })),
+        }
     }
 
     /// Requests the compaction of segments with deleted messages. The answer says whether it was

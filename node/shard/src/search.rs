@@ -114,6 +114,8 @@ impl Replica {
             // The cold tier does not answer.
             Err(rejection) => return Ok(Answer::rejected(rejection)),
         };
+        let mut deletions = messages.values().filter_map(v1::Message::deletion);
+        let has_lost = deletions.any(|one| one.reason() == v1::deletion::Reason::Unavailable);
         let hits = result.hits.iter().filter_map(|hit| {
             let message = messages.get(&(hit.conversation.as_str(), hit.seq))?;
             let content = message.content()?;
@@ -144,7 +146,7 @@ impl Replica {
                     hits: *hits,
                 })
                 .collect(),
-            is_incomplete: has_gap || !result.is_complete,
+            is_incomplete: has_gap || has_lost || !result.is_complete,
             ..SearchAnswer::default()
         })))
     }

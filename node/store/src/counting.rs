@@ -59,6 +59,10 @@ impl<V: ReadView> ReadView for CountingView<'_, V> {
         });
     }
 
+    fn is_exhausted(&self) -> bool {
+        self.view.is_exhausted()
+    }
+
     /// Only the entries count. The gateway charges the seeks before it asks.
     fn scan_ranges(&self, ranges: &[(&[u8], &[u8])], f: ScanCallback<'_>) {
         self.view.scan_ranges(ranges, &mut |key, value| {

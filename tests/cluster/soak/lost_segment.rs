@@ -17,7 +17,9 @@ use tokio::time::sleep;
 use super::{BACKUPS, SETTLE_LIMIT, count};
 use crate::backup::try_backup;
 use crate::damage::Damage;
-use crate::tiers::{OFFLOAD_LIMIT, admin, all_pages, api, cold_messages, small_group};
+use crate::tiers::{
+    OFFLOAD_LIMIT, admin, all_pages, api, cold_messages, is_unavailable, small_group,
+};
 
 /// The name of this fault in the counts.
 pub const NAME: &str = "LostSegment";
@@ -70,7 +72,8 @@ impl LostSegment {
             Ok(())
         })
         .await?;
-        all_pages(&api(cluster, "bo")?, GROUP, Range::after(0)).await?;
+        let all = all_pages(&api(cluster, "bo")?, GROUP, Range::after(0)).await?;
+        ensure!(!all.iter().any(is_unavailable), "{all:?}");
         count(NAME, 1);
         Ok(())
     }

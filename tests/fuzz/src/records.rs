@@ -43,7 +43,7 @@ const VALUES: &[(&str, Parser)] = round_trips! {
     SupportRecord UserRecord UserSettings WebhookRecord ContactedRecord
     IndexedGroupCount
     ReportRecord ReportedMessageRecord ReporterRecord StatementRecord
-    FileRecord ReferenceRecord
+    FileRecord ReferenceRecord SegmentUse
     RoleRecord SourceShard PushDevices PushTargetRecord TokenOwners NotificationRecord
     MembersMarker SourceQuery SummaryQuery LargeGroupSummary Question Explanation
 };

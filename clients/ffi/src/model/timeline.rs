@@ -137,6 +137,8 @@ pub struct TimelineItem {
     pub edited: bool,
     /// Whether a moderator has deleted it: one of the cluster, or the group's owner or an admin.
     pub is_deleted_by_moderator: bool,
+    /// Whether it only looks deleted, because the cluster cannot read it now.
+    pub is_unavailable: bool,
     /// The message that this one replies to.
     pub reply_to_seq: Option<i64>,
     pub attachments: Vec<Attachment>,
@@ -284,6 +286,7 @@ impl From<sdk::TimelineItem> for TimelineItem {
     fn from(item: sdk::TimelineItem) -> Self {
         let content = item.message.content().cloned().unwrap_or_default();
         let is_deleted_by_moderator = item.is_deleted_by_moderator();
+        let is_unavailable = item.is_unavailable();
         let reactions = item.reactions.into_iter().map(|reaction| Reaction {
             reaction: reaction.reaction,
             count: int(reaction.count),
@@ -300,6 +303,7 @@ impl From<sdk::TimelineItem> for TimelineItem {
             text: item.text,
             edited: item.edited,
             is_deleted_by_moderator,
+            is_unavailable,
             reply_to_seq: (content.reply_to_seq != 0).then(|| long(content.reply_to_seq)),
             attachments: attachments_of(&content),
             reactions: reactions.collect(),

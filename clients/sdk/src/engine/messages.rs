@@ -117,6 +117,12 @@ impl Engine {
             self.cancel_page(id);
             return self.store.hide_message(id, message.seq);
         }
+        if reason == Some(Reason::Unavailable) {
+            // No revision reports a repair, so the next check replaces the messages.
+            let mut record = self.store.timeline(id)?;
+            record.inbox_skips = None;
+            self.store.save_timeline(id, record)?;
+        }
         if message.unlisted || message.body.is_none() {
             return Ok(());
         }

@@ -46,6 +46,7 @@ omissions! {
     UnsupportedMessage = "messages of support conversations and broadcasts",
     SystemMessage = "system messages, such as joins",
     DeletedMessage = "deleted messages",
+    UnavailableMessage = "messages that the cold tier has lost; export again after its repair",
     NoConversation = "messages without a conversation",
     NoSender = "messages without a sender",
     NoTime = "messages without a time",

@@ -21,7 +21,7 @@ export const changedBy = ({ system }: contract.Message) =>
 
 /** The newer of two copies of a message. Frames for all watchers do not say which reactions are the user's. */
 export function merge(stored: StoredMessage | undefined, received: StoredMessage): StoredMessage {
-  if (!stored) return received;
+  if (!stored || stored.deletion?.reason === "UNAVAILABLE") return received;
   const isOlder = stored.deletion
     ? !received.deletion
     : revisionOf(received) < revisionOf(stored) && !received.deletion;

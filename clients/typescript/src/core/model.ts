@@ -49,6 +49,8 @@ export interface History {
   hiddenThroughSeq: number;
   /** The newest messages that the user has hidden, so that a late page does not bring them back. */
   hiddenSeqs: number[];
+  /** Whether the cluster could not read one of the messages. */
+  hasUnavailable?: boolean;
   /** With another epoch than the device's, the messages must be read again. */
   epoch: number;
 }

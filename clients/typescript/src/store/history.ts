@@ -44,6 +44,7 @@ async function putMessages(records: Records, history: History, messages: contrac
     const sent = outbox.find(entry => entry.kind === "send" && entry.id === received.client_message_id);
     const isSent = sent && received.sender_id === user;
     if (isSent) records.deleteOutboxEntry(sent);
+    if (received.deletion?.reason === "UNAVAILABLE") history.hasUnavailable = true;
     if (isGone(received)) {
       records.deleteMessages(id, seq, seq);
       history.hiddenSeqs = [...history.hiddenSeqs, seq].slice(-HIDDEN_SEQS_MAX);
@@ -141,6 +142,8 @@ export async function storePage(
     if (request.seqs) return;
     history.pagedSeq = Math.max(history.pagedSeq, last_seq);
     if (afterRevision !== undefined) {
+      // No revision reports a repair, so the messages are read again.
+      if (history.hasUnavailable) Object.assign(history, { epoch: -1, hasUnavailable: false });
       // Another page may have added messages meanwhile, which this request did not ask about.
       const isComplete = afterRevision <= history.revision && min_seq <= (history.spans[0]?.[0] ?? END);
       if (isComplete) history.revision = Math.max(history.revision, revision);

@@ -111,7 +111,7 @@ pub async fn referred_to(
 ) -> Result<BTreeSet<SegmentId>, Failure> {
     let mut needed = BTreeSet::new();
     for (_, shard) in shards(router, None, deadline).await? {
-        needed.extend(shard.segments);
+        needed.extend(shard.segments.into_iter().map(|(segment, _)| segment));
     }
     Ok(needed)
 }

@@ -8,18 +8,19 @@
 //!
 //! Has no state: the cold tier has the pending requests.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_clock as clock;
-use carillon_core::offloading::{OffloadedRange, SegmentId};
+use carillon_core::offloading::SegmentId;
 use carillon_core::read;
 use carillon_log::failpoint;
 use carillon_worker::LocalReplica;
 use tokio::time::Instant;
 
-use crate::worker::offloader::{LingerStarts, Offloader};
+use crate::worker::collector::{QUERY_TIMEOUT, shards};
+use crate::worker::offloader::{Offloader, ShardProgress};
 use crate::{ColdError, TIME_SHIFT};
 
 /// Timeout for loading one range back.
@@ -32,14 +33,6 @@ const SMALL_BYTES: u64 = 1 << 20;
 const SMALL_SEGMENTS_MIN: usize = 16;
 /// Maximum number of segments that are merged at once. Their messages are in the state meanwhile.
 const SMALL_SEGMENTS_TOGETHER: usize = 32;
-
-/// The blocks of a segment that a shard refers to.
-#[derive(Default)]
-struct SegmentUse {
-    /// The offsets of the blocks.
-    blocks: BTreeSet<u64>,
-    bytes: u64,
-}
 
 /// The creation time of a segment, which is the first part of its id.
 fn created_at_ms(segment: SegmentId) -> i64 {
@@ -56,17 +49,37 @@ impl Offloader {
     pub(super) async fn compact(
         &self,
         replica: &Arc<dyn LocalReplica>,
-        linger_starts: &mut LingerStarts,
+        progress: &mut ShardProgress,
         is_requested: bool,
     ) -> anyhow::Result<u32> {
         let before_ms = clock::ago(self.cold.config().compact_after).0;
         let (shard, mut damaged, mut small) = (replica.shard().0, 0, Vec::new());
-        for (segment, needed) in self.segments(replica).await? {
+        let (reader, slots) = (replica.reader().clone(), replica.reader().slots());
+        let uses = tokio::task::spawn_blocking(move || read::segment_uses(&reader, slots)).await?;
+        let checked = &mut progress.checked;
+        checked.retain(|id, then| {
+            uses.get(id)
+                .is_some_and(|now| *then == (slots, now.messages))
+        });
+        let mut of_all_shards: BTreeMap<SegmentId, u64> = BTreeMap::new();
+        if is_requested && !uses.is_empty() {
+            let all = shards(&self.context.router, None, Instant::now() + QUERY_TIMEOUT).await?;
+            for (segment, messages) in all.into_iter().flat_map(|(_, shard)| shard.segments) {
+                *of_all_shards.entry(segment).or_default() += messages;
+            }
+        }
+        for (segment, needed) in uses {
             if !replica.is_active() {
                 return Ok(damaged);
             }
-            let is_due = if is_requested || created_at_ms(segment) < before_ms {
-                self.is_due(replica, segment, is_requested).await
+            let is_old = created_at_ms(segment) < before_ms;
+            let is_due = if is_requested || (is_old && !checked.contains_key(&segment)) {
+                let messages = (needed.messages, of_all_shards.get(&segment).copied());
+                let is_due = self.is_due(replica, segment, messages, is_requested).await;
+                if matches!(is_due, Ok(false)) {
+                    checked.insert(segment, (slots, needed.messages));
+                }
+                is_due
             } else {
                 Ok(false)
             };
@@ -82,7 +95,7 @@ impl Offloader {
             match rehydrated {
                 Ok(ranges) => {
                     tracing::info!(shard, %segment, ranges = ranges, "rewriting offloaded messages without deleted ones");
-                    self.offload_shard(replica, linger_starts).await?;
+                    self.offload_shard(replica).await?;
                 }
                 Err(error) => {
                     let error = format!("{error:#}");
@@ -103,54 +116,42 @@ impl Offloader {
             }
             let segments = together.len();
             tracing::info!(shard, segments, "merging small cold tier segments");
-            self.offload_shard(replica, linger_starts).await?;
+            self.offload_shard(replica).await?;
         }
         Ok(damaged)
     }
 
-    /// The segments that a shard refers to.
-    async fn segments(
-        &self,
-        replica: &Arc<dyn LocalReplica>,
-    ) -> anyhow::Result<BTreeMap<SegmentId, SegmentUse>> {
-        let reader = replica.reader().clone();
-        let scan = move || {
-            let mut all: BTreeMap<SegmentId, SegmentUse> = BTreeMap::new();
-            read::each_offloaded(&reader, reader.slots(), &mut |range, _| {
-                let place = range.location;
-                let needed = all.entry(place.segment).or_default();
-                let mut at = place.at;
-                for block in &place.blocks {
-                    if needed.blocks.insert(at) {
-                        needed.bytes += u64::from(block.bytes);
-                    }
-                    at += u64::from(block.bytes);
-                }
-            });
-            all
-        };
-        Ok(tokio::task::spawn_blocking(scan).await?)
-    }
-
     /// Whether a segment has deleted messages of the shard. Expired messages count only if there
-    /// are many, since some expire every day.
+    /// are many, since some expire every day. The shard refers to `messages` in it. If the sum
+    /// `of_all_shards` is known, the deleted messages of other shards count, too.
     async fn is_due(
         &self,
         replica: &Arc<dyn LocalReplica>,
         segment: SegmentId,
+        (messages, of_all_shards): (u64, Option<u64>),
         is_requested: bool,
     ) -> Result<bool, ColdError> {
         let index = self.cold.index(segment).await?;
         let reader = replica.reader().clone();
         let scan = move || {
             let (slots, mut written, mut deleted) = (reader.slots(), 0, 0);
-            for had in index.conversation_ranges() {
+            let all = index.conversation_ranges().iter();
+            let in_file: u64 = all.clone().map(|had| had.messages).sum();
+            let own = all.filter(|had| slots.contains(had.conversation.slot()));
+            let own_in_file: u64 = own.clone().map(|had| had.messages).sum();
+            // After a split, this shard must not keep a file that has erased messages of another.
+            if of_all_shards.is_some_and(|all| all.saturating_sub(messages) < in_file - own_in_file)
+            {
+                return true;
+            }
+            if own_in_file == messages {
+                return false;
+            }
+            for had in own {
                 let conversation = &had.conversation;
-                if !slots.contains(conversation.slot()) {
-                    continue;
-                }
                 let range = (had.first, had.last);
                 let has = read::offloaded_to(&reader, conversation, range, segment);
+                let has = has.iter().map(|(_, messages)| messages).sum();
                 let missing = had.messages.saturating_sub(has);
                 let trimmed_through = read::trimmed_through(&reader, conversation);
                 let is_old = if is_requested {
@@ -182,20 +183,20 @@ impl Offloader {
         segment: SegmentId,
     ) -> anyhow::Result<usize> {
         let reader = replica.reader().clone();
+        let index = self.cold.index(segment).await?;
         let find = move || {
-            let mut ranges: Vec<OffloadedRange> = Vec::new();
-            read::each_offloaded(&reader, reader.slots(), &mut |range, _| {
-                if range.location.segment == segment {
-                    ranges.push(range);
-                }
-            });
+            let (all, mut ranges) = (index.conversation_ranges().iter(), Vec::new());
+            for had in all.filter(|had| reader.slots().contains(had.conversation.slot())) {
+                let of = &had.conversation;
+                let has = read::offloaded_to(&reader, of, (had.first, had.last), segment);
+                ranges.extend(has.into_iter().map(|(last, _)| (of.clone(), last)));
+            }
             ranges
         };
         let ranges = tokio::task::spawn_blocking(find).await?;
-        for range in &ranges {
+        for (of, last) in &ranges {
             let deadline = Instant::now() + REHYDRATE_TIMEOUT;
-            let (of, last) = (&range.conversation, range.last);
-            let back = self.context.router.rehydrate(of, last, deadline);
+            let back = self.context.router.rehydrate(of, *last, deadline);
             anyhow::ensure!(
                 back.await?.is_ok(),
                 "cannot read messages through {} of {of} from the cold tier",

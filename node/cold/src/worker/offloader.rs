@@ -1,10 +1,10 @@
 //! Offloads old messages to the cold tier.
 //!
-//! The leader of a shard periodically scans its conversations, and collects the messages to offload
-//! in a segment. [`ColdTier::upload_and_offload`] moves them there. If messages changed meanwhile,
-//! the next scan handles them.
+//! The leader of a shard periodically takes the due offload timers, and collects the old messages
+//! of their conversations in a segment. [`ColdTier::upload_and_offload`] moves them there. A timer
+//! moves on only when its conversation has nothing left, so the next pass repeats what has failed.
 //!
-//! Owner of the state: how long small amounts of data have been waiting. It ends with the task.
+//! Owner of the state: a [`ShardProgress`] for each shard that this node leads.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,24 +12,29 @@ use std::sync::Arc;
 use carillon_clock as clock;
 use carillon_config::OffloadAfter;
 use carillon_control::map::META_SHARD;
-use carillon_core::read::{self, OffloadCriteria};
-use carillon_core::{ConversationId, Seq, ShardId};
+use carillon_core::offloading::{MESSAGE_RANGE_ENTRIES_MIN, SegmentId};
+use carillon_core::read::{self, OffloadCriteria, OffloadTimer};
+use carillon_core::{Seq, ShardId, SlotRange};
 use carillon_routing::router::Router;
 use carillon_store::{ShardReader, Store};
 use carillon_worker::{LocalReplica, LocalReplicas};
+use futures_util::future::join_all;
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::ColdTier;
-use crate::upload::{GatheredRanges, SEGMENT_BYTES, bytes_of};
+use crate::upload::{GatheredRanges, OFFLOAD_LIMIT, SEGMENT_BYTES};
 
-/// With less data, the offloader waits for more, up to `cold.batch_linger`.
+/// After a pass with less data, a shard waits for `cold.batch_linger`, so that it has few segments.
 const SEGMENT_BYTES_MIN: usize = 8 << 20;
 /// Number of checks for segments to compact within [`ColdConfig::compact_after`].
 ///
 /// [`ColdConfig::compact_after`]: carillon_config::ColdConfig::compact_after
 const COMPACTIONS_PER_PERIOD: u32 = 8;
-/// Number of conversations that are read at once.
-const CONVERSATIONS_PAGE: usize = 256;
+/// Maximum number of timers in one pass through a shard. The next pass takes the others.
+const TIMERS_MAX: usize = 100_000;
+/// Maximum number of timers that are moved at the same time.
+const MOVES_CONCURRENT_MAX: usize = 64;
 
 /// The modules that the offloader uses.
 #[derive(Clone)]
@@ -44,17 +49,18 @@ pub struct OffloaderContext {
     pub webhooks_enabled: bool,
 }
 
-/// The position of a scan through a shard.
-#[derive(Default)]
-struct ScanPosition {
-    /// The scan has completed all conversations through this one.
-    after: Option<ConversationId>,
-    /// The next conversation, and the last entry in it that was scanned.
-    within: Option<(ConversationId, Seq)>,
-}
+/// A due timer, and the criteria for its conversation.
+type DueTimer = (OffloadTimer, OffloadCriteria);
 
-/// Since when small amounts of data have been waiting, by shard.
-pub(super) type LingerStarts = BTreeMap<ShardId, Instant>;
+/// What a leader remembers of its shard, only to save work.
+#[derive(Default)]
+pub(super) struct ShardProgress {
+    /// When the last pass uploaded less than [`SEGMENT_BYTES_MIN`].
+    lingers_since: Option<Instant>,
+    /// The segments that needed no compaction, with the shard's slots and its number of messages in
+    /// them at that time.
+    pub(super) checked: BTreeMap<SegmentId, (SlotRange, u64)>,
+}
 
 /// Offloads old messages of the shards that this node leads, and compacts their segments.
 pub struct Offloader {
@@ -73,7 +79,8 @@ impl Offloader {
         let (config, compaction_requests) = (self.cold.config(), self.cold.compaction_requests());
         let mut scan = interval(config.scan_interval);
         scan.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut linger_starts, mut compacted_at) = (LingerStarts::new(), Instant::now());
+        let mut shards: BTreeMap<ShardId, ShardProgress> = BTreeMap::new();
+        let mut compacted_at = Instant::now();
         loop {
             // Both branches are cancel-safe.
             tokio::select! {
@@ -84,22 +91,30 @@ impl Offloader {
             if compacts {
                 compacted_at = Instant::now();
             }
+            let replicas = &self.context.replicas;
+            shards.retain(|shard, _| replicas.get(*shard).is_some_and(|one| one.is_active()));
             let mut scanned = Ok(());
-            for replica in self.context.replicas.all() {
+            for replica in replicas.all() {
                 let moving = async {
                     if replica.shard() == META_SHARD || !replica.is_active() {
                         return Ok(());
                     }
+                    let progress = shards.entry(replica.shard()).or_default();
                     let requests = compaction_requests.waiting(replica.shard());
                     if compacts || !requests.is_empty() {
                         let is_requested = !requests.is_empty();
-                        let compacting = self.compact(&replica, &mut linger_starts, is_requested);
+                        let compacting = self.compact(&replica, progress, is_requested);
                         let damaged = compacting.await?;
                         if replica.is_active() {
                             compaction_requests.done(replica.shard(), &requests, damaged);
                         }
                     }
-                    self.offload_shard(&replica, &mut linger_starts).await
+                    let since = progress.lingers_since;
+                    if since.is_none_or(|since| since.elapsed() >= config.batch_linger) {
+                        let is_small = self.offload_shard(&replica).await?;
+                        progress.lingers_since = is_small.then(Instant::now);
+                    }
+                    anyhow::Ok(())
                 };
                 if let Err(error) = moving.await {
                     self.cold.count_upload_failure();
@@ -114,106 +129,101 @@ impl Offloader {
         }
     }
 
-    /// Offloads the old messages of one shard.
+    /// Offloads the old messages of one shard. Returns whether they made only one small segment.
     pub(super) async fn offload_shard(
         &self,
         replica: &Arc<dyn LocalReplica>,
-        linger_starts: &mut LingerStarts,
-    ) -> anyhow::Result<()> {
-        let (cold, context) = (&self.cold, &self.context);
-        let state_bytes = context.store.approximate_bytes(replica.reader().slots());
-        let max = cold.config().hot_shard_bytes_max;
-        let is_too_large = max > 0 && state_bytes > max;
-        let mut position = Some(ScanPosition::default());
-        while let Some(from) = position.take()
-            && replica.is_active()
-        {
-            let (config, offload_after_min) = (cold.config().clone(), cold.offload_after_min());
-            let (reader, webhooks_enabled) = (replica.reader().clone(), context.webhooks_enabled);
-            let alone = cold.lock_uploads().await;
-            let gather = move || {
-                let which = |conversation: &ConversationId| {
-                    if config
-                        .excluded_conversations
-                        .contains(conversation.as_str())
-                    {
-                        return None;
-                    }
-                    let kind = read::kind(&reader, conversation)?;
-                    let OffloadAfter::Age(after) = config.offload_after(kind) else {
-                        return None;
-                    };
-                    let after = if is_too_large {
-                        offload_after_min
-                    } else {
-                        after
-                    };
-                    Some(OffloadCriteria {
-                        before: clock::ago(after),
-                        hot_entries_min: config.hot_entries_min,
-                        webhooks_enabled,
-                    })
-                };
-                gather(&reader, from, &which)
-            };
-            let (gathered, next) = tokio::task::spawn_blocking(gather).await?;
-            let bytes: usize = gathered.values().flatten().map(bytes_of).sum();
-            if next.is_none() && (1..SEGMENT_BYTES_MIN).contains(&bytes) {
-                let since = linger_starts
-                    .entry(replica.shard())
-                    .or_insert_with(Instant::now);
-                if since.elapsed() < cold.config().batch_linger {
-                    return Ok(());
-                }
-            }
-            linger_starts.remove(&replica.shard());
+    ) -> anyhow::Result<bool> {
+        let (cold, context) = (self.cold.clone(), self.context.clone());
+        let reader = replica.reader().clone();
+        let due = spawn_blocking(move || due_timers(&cold, &context, &reader)).await?;
+        let router = &self.context.router;
+        let (mut position, mut total) = ((0, Seq(0)), 0);
+        while position.0 < due.len() && replica.is_active() {
+            let _alone = self.cold.lock_uploads().await;
+            let (reader, due) = (replica.reader().clone(), due.clone());
+            let (gathered, bytes, next) =
+                spawn_blocking(move || gather(&reader, &due, position)).await?;
             if !gathered.is_empty() {
-                cold.upload_and_offload(replica.reader(), gathered, &context.router)
+                self.cold
+                    .upload_and_offload(replica.reader(), gathered, router)
                     .await?;
             }
-            drop(alone);
-            position = next;
+            (position, total) = (next, total + bytes);
         }
-        Ok(())
+        for timers in due.chunks(MOVES_CONCURRENT_MAX) {
+            if !replica.is_active() {
+                break;
+            }
+            let (reader, timers) = (replica.reader().clone(), timers.to_vec());
+            let next = move |(timer, which): DueTimer| {
+                // After a split, this node may have no current state of the conversation.
+                let command = read::next_offload_timer(&reader, timer, &which);
+                command.filter(|command| reader.slots().contains(command.conversation.slot()))
+            };
+            let moves = spawn_blocking(move || Vec::from_iter(timers.into_iter().filter_map(next)));
+            let (moves, deadline) = (moves.await?, Instant::now() + OFFLOAD_LIMIT);
+            // A timer whose command fails stays due.
+            join_all(
+                moves
+                    .iter()
+                    .map(|command| router.command(command, deadline)),
+            )
+            .await;
+        }
+        Ok((1..SEGMENT_BYTES_MIN).contains(&total) && due.len() < TIMERS_MAX)
     }
 }
 
-/// Collects messages for one segment, or fewer if the shard has no more. Returns them with the
-/// position for the next call.
+/// The timers of a shard that are due with the configured ages.
+fn due_timers(
+    cold: &ColdTier,
+    context: &OffloaderContext,
+    reader: &ShardReader,
+) -> Arc<[DueTimer]> {
+    let config = cold.config();
+    let max = config.hot_shard_bytes_max;
+    let is_too_large = max > 0 && context.store.approximate_bytes(reader.slots()) > max;
+    let before = |kind| match config.offload_after(kind) {
+        OffloadAfter::Never => None,
+        OffloadAfter::Age(_) if is_too_large => Some(clock::ago(cold.offload_after_min())),
+        OffloadAfter::Age(age) => Some(clock::ago(age)),
+    };
+    // The timers of excluded conversations stay due, so that an exclusion can end.
+    let excluded = &config.excluded_conversations;
+    let due = read::due_offload_timers(reader, reader.slots(), before, TIMERS_MAX + excluded.len());
+    let with_criteria = |timer: OffloadTimer| {
+        let which = OffloadCriteria {
+            before: before(timer.kind)?,
+            hot_entries_min: config.hot_entries_min,
+            range_entries_min: MESSAGE_RANGE_ENTRIES_MIN,
+            webhooks_enabled: context.webhooks_enabled,
+        };
+        (!excluded.contains(timer.conversation.as_str())).then_some((timer, which))
+    };
+    due.into_iter().filter_map(with_criteria).collect()
+}
+
+/// Collects messages for one segment, from a position: the index of a timer, and the last collected
+/// entry of its conversation. Returns them with their size in bytes, and the next position.
 fn gather(
     reader: &ShardReader,
-    mut position: ScanPosition,
-    which: &dyn Fn(&ConversationId) -> Option<OffloadCriteria>,
-) -> (GatheredRanges, Option<ScanPosition>) {
+    due: &[DueTimer],
+    (mut index, mut through): (usize, Seq),
+) -> (GatheredRanges, usize, (usize, Seq)) {
     let (mut gathered, mut bytes) = (GatheredRanges::new(), 0);
-    loop {
-        let after = position.after.as_ref();
-        let page = read::conversations(reader, reader.slots(), after, CONVERSATIONS_PAGE);
-        let is_last = page.len() < CONVERSATIONS_PAGE;
-        for conversation in page {
-            let within = position.within.take();
-            let within = within.filter(|(of, _)| *of == conversation);
-            let mut through = within.map_or(Seq(0), |(_, through)| through);
-            if let Some(which) = which(&conversation) {
-                while let Some(range) =
-                    read::next_offloadable(reader, &conversation, through, &which)
-                {
-                    through = range.last;
-                    bytes += bytes_of(&range);
-                    gathered
-                        .entry(conversation.clone())
-                        .or_default()
-                        .push(range);
-                    if bytes >= SEGMENT_BYTES {
-                        position.within = Some((conversation, through));
-                        return (gathered, Some(position));
-                    }
-                }
-            }
-            position.after = Some(conversation);
-        }
-        if is_last {
-            return (gathered, None);
-        }
+    while bytes < SEGMENT_BYTES
+        && let Some((timer, which)) = due.get(index)
+    {
+        let Some(range) = read::next_offloadable(reader, &timer.conversation, through, which)
+        else {
+            (index, through) = (index + 1, Seq(0));
+            continue;
+        };
+        through = range.last;
+        bytes += range.bytes();
+        let ranges = gathered.entry(timer.conversation.clone()).or_default();
+        ranges.push(range);
     }
+    (gathered, bytes, (index, through))
 }

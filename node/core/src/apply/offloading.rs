@@ -2,20 +2,105 @@
 //!
 //! Invariants: a message is either in the state or in an offloaded range, never in both and never
 //! in neither; messages that a timer will change, or that could be sent again, are not offloaded;
-//! neither are messages that have changed since they were copied.
+//! neither are messages that have changed since they were copied. A conversation has one offload
+//! timer at most, which its head names.
 
 use std::ops::ControlFlow;
 
 use super::{Apply, ApplyContext, DEDUP_WINDOW_MS};
-use crate::command::{Offload, Rehydrate};
+use crate::command::{MoveOffloadTimer, Offload, Rehydrate};
 use crate::error::CommandError;
-use crate::ids::Seq;
-use crate::keys::ConversationKeys;
+use crate::ids::{ConversationId, Seq, TimestampMs};
+use crate::keys::{ConversationKeys, Key, SlotKeys};
 use crate::offloading::MessageRangeValue;
 use crate::read::offloaded_range_at;
 use crate::read::offloading::{message_range, processed_through};
-use crate::records::{EditRecord, MessageRecord, OffloadedRangeRecord, Record as _};
+use crate::records::{
+    ConversationHead, ConversationKind, EditRecord, MessageRecord, OffloadedRangeRecord,
+    Record as _,
+};
 use crate::view::View;
+
+/// The number of entries from which a conversation gets an offload timer. Short ones need none.
+const TIMER_ENTRIES_MIN: u64 = 16;
+
+fn timer_key(conversation: &ConversationId, kind: ConversationKind, at: TimestampMs) -> Key<()> {
+    let timers = SlotKeys(conversation.slot()).offload_timers();
+    timers.key((kind, (at, conversation.clone())))
+}
+
+/// Replaces the offload timer of a conversation. The caller saves `head`.
+fn set_timer(
+    view: &mut impl View,
+    keys: &ConversationKeys<'_>,
+    head: &mut ConversationHead,
+    to: Option<TimestampMs>,
+) {
+    let Some(info) = keys.info().get(view) else {
+        return;
+    };
+    let key = |at| timer_key(&keys.conversation(), info.kind, at);
+    if let Some(from) = std::mem::replace(&mut head.offload_at, to) {
+        view.delete(&key(from));
+    }
+    if let Some(to) = to {
+        view.put(&key(to), b"");
+    }
+}
+
+/// Ensures that the offloader reads the conversation once a new entry with this time is old. The
+/// caller saves `head`.
+#[inline]
+pub(super) fn note_entry(
+    view: &mut impl View,
+    keys: &ConversationKeys<'_>,
+    head: &mut ConversationHead,
+    at: TimestampMs,
+) {
+    let is_earlier = head.offload_at.is_none_or(|timer| at < timer);
+    if is_earlier && head.last_seq.0 >= TIMER_ENTRIES_MIN && !head.is_room {
+        set_timer(view, keys, head, Some(at));
+    }
+}
+
+impl Apply for MoveOffloadTimer {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let keys = ConversationKeys::new(&self.conversation);
+        let Some(mut head) = keys
+            .head()
+            .get(view)
+            .filter(|head| head.offload_at.is_some())
+        else {
+            view.delete(&timer_key(&self.conversation, self.kind, self.from));
+            return Ok(());
+        };
+        let misses_entries = self.to.is_none() && head.last_seq != self.last_seq;
+        if head.offload_at == Some(self.from) && !misses_entries {
+            set_timer(view, &keys, &mut head, self.to);
+            cx.save(view, &keys.head(), &head);
+        }
+        Ok(())
+    }
+}
+
+/// Adds a range to the sums of its slot and segment, or subtracts it.
+fn count(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    conversation: &ConversationId,
+    range: &OffloadedRangeRecord,
+    change: fn(u64, u64) -> u64,
+) {
+    let uses = SlotKeys(conversation.slot()).segment_uses();
+    let key = uses.key(range.location.segment);
+    let mut sums = key.get(view).unwrap_or_default();
+    sums.messages = change(sums.messages, range.messages.into());
+    sums.bytes = change(sums.bytes, range.bytes);
+    match sums.messages {
+        0 => view.delete(&key),
+        _ => cx.save(view, &key, &sums),
+    }
+}
 
 /// Returns an error when the message is in the cold tier and must be rehydrated first.
 pub(super) fn check_not_offloaded(
@@ -88,9 +173,9 @@ impl Apply for Offload {
                 ControlFlow::Break(())
             }
         });
-        if !is_late {
+        let Some(last_entry) = keys.messages().get(view, last).filter(|_| is_late) else {
             return Ok(());
-        }
+        };
         dedups.iter().for_each(|key| view.delete(key));
         for value in &message_range.values {
             match value.part.checked_sub(1) {
@@ -102,8 +187,15 @@ impl Apply for Offload {
         let record = OffloadedRangeRecord {
             first,
             messages: messages.count() as u32,
+            bytes: location
+                .bytes()
+                .saturating_mul(message_range.bytes() as u64)
+                / location.content_bytes().max(1),
             location,
+            last_id: last_entry.message_id,
+            last_at: last_entry.at,
         };
+        count(view, cx, &conversation, &record, u64::saturating_add);
         cx.save(view, &keys.offloaded().key(last), &record);
         if last > head.dedup_pruned_seq {
             head.dedup_pruned_seq = last;
@@ -115,7 +207,7 @@ impl Apply for Offload {
 }
 
 impl Apply for Rehydrate {
-    fn apply(self, view: &mut impl View, _cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         let Rehydrate {
             conversation,
             last,
@@ -134,7 +226,9 @@ impl Apply for Rehydrate {
                     _ => EditRecord::decode(&value.value).is_ok(),
                 }
         };
-        if !values.iter().all(is_good) {
+        // A late command may have the values of an earlier, shorter range with the same end.
+        let messages = values.iter().filter(|value| value.part == 0).count();
+        if messages != record.messages as usize || !values.iter().all(is_good) {
             return Ok(());
         }
         for value in &values {
@@ -144,6 +238,19 @@ impl Apply for Rehydrate {
             }
         }
         view.delete(&keys.offloaded().key(last));
+        count(view, cx, &conversation, &record, u64::saturating_sub);
+        if let Some(mut head) = keys.head().get(view) {
+            // A negative time is due at once. It differs from all earlier ones, so that a late
+            // `MoveOffloadTimer` does nothing.
+            let at = head.offload_at.unwrap_or_default().0.min(-cx.at.0);
+            set_timer(
+                view,
+                &keys,
+                &mut head,
+                Some(TimestampMs(at.saturating_sub(1))),
+            );
+            cx.save(view, &keys.head(), &head);
+        }
         Ok(())
     }
 }

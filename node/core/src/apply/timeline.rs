@@ -130,6 +130,7 @@ pub(super) fn append(
     head.last_message_id = message_id;
     head.add_writer(&message.sender);
     mark_active(view, keys, head, now.max(at));
+    offloading::note_entry(view, keys, head, at);
     if countable && is_in_feeds(keys, head) {
         view.put(&keys.feed_messages().key((message_id, seq)), b"");
     }

@@ -7,6 +7,7 @@ use crate::delivery::DeliveryInfo;
 use crate::ids::{ConversationId, Replica, Seq, ShardId, Slot, SlotRange, TimestampMs, UserId};
 use crate::merge::MergeId;
 use crate::offloading::{MessageRangeValue, SegmentLocation};
+use crate::records::ConversationKind;
 use crate::timers::Timer;
 use crate::webhooks::{DeadLetterChange, EventId, WebhookPosition};
 
@@ -78,6 +79,22 @@ pub struct Offload {
     pub checksum: u64,
     /// The location of the copy.
     pub location: SegmentLocation,
+}
+
+/// Moves or deletes a due offload timer. Does nothing if the conversation may have got messages to
+/// offload since the leader read it.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct MoveOffloadTimer {
+    /// The conversation.
+    pub conversation: ConversationId,
+    /// Its kind.
+    pub kind: ConversationKind,
+    /// The time of the timer that the leader read.
+    pub from: TimestampMs,
+    /// The last entry that the leader read.
+    pub last_seq: Seq,
+    /// The new time; none: the next entry sets the timer again.
+    pub to: Option<TimestampMs>,
 }
 
 /// Restores a range from the cold tier. Does nothing if that was done before.

@@ -9,6 +9,7 @@ use crate::ids::{
     ClientMessageId, ConversationId, DeviceId, InboxSeq, MessageId, NotificationId, Seq,
     TimestampMs, UserId,
 };
+use crate::offloading::SegmentId;
 use crate::push::TokenHash;
 
 /// A value in a key. The bytes sort like the values.
@@ -83,6 +84,7 @@ numbers! {
     Revision: u64, |revision| revision.0, Revision;
     MessageId: u64, MessageId::get, MessageId;
     TokenHash: u128, |hash| hash.0, TokenHash;
+    SegmentId: u128, |segment| segment.0, SegmentId;
     MediaId: u128, |file| file.0, MediaId;
     // A negative time would sort last.
     TimestampMs: i64, |at| at.0.max(0), TimestampMs;

@@ -2,6 +2,7 @@
 //! id.
 
 use bytes::Bytes;
+use carillon_codec::Reader;
 
 use super::{Key, KeyRange, ParsePart, Part, RawKey, SharedErasure, Table};
 use crate::audit::AuditId;
@@ -9,11 +10,12 @@ use crate::files::{FileUse, Holder, MediaId};
 use crate::ids::{ConversationId, MessageId, SLOTS, Seq, Slot, TimestampMs, UserId};
 use crate::jobs::{Due, Job, Priority};
 use crate::names::{Term, UserList};
+use crate::offloading::SegmentId;
 use crate::push::TokenHash;
 use crate::records::{
-    AuditRecord, DeadLetterRecord, ErasureRecord, FileRecord, FiltersRecord, ReferenceRecord,
-    ReportRecord, ReportedMessageRecord, ReporterRecord, RoleRecord, SourceShard, StatementRecord,
-    TokenOwners, WebhookRecord,
+    AuditRecord, ConversationKind, DeadLetterRecord, ErasureRecord, FileRecord, FiltersRecord,
+    ReferenceRecord, ReportRecord, ReportedMessageRecord, ReporterRecord, RoleRecord, SegmentUse,
+    SourceShard, StatementRecord, TokenOwners, WebhookRecord,
 };
 use crate::reports::{ReportId, ReportState};
 use crate::timers::Timer;
@@ -56,6 +58,12 @@ crate::kinds! {
     /// The jobs, earliest first. Those of a user's notifications and scheduled messages are erased
     /// with them.
     JOB = 55: jobs(priority: Priority) -> Table<(TimestampMs, Job), ()>, erase: Keep;
+    /// The offload timers, oldest first for each kind of conversation.
+    OFFLOAD_TIMER = 126:
+        offload_timers() -> Table<(ConversationKind, (TimestampMs, ConversationId)), ()>,
+        erase: Keep;
+    /// The segments of the cold tier that have messages of this slot.
+    SEGMENT_USE = 127: segment_uses() -> Table<SegmentId, SegmentUse>, erase: Keep;
     /// The claims of push tokens.
     TOKEN_OWNERS = 56: token_owners() -> Table<TokenHash, TokenOwners>, erase: WithPushTargets;
     /// The uploaded files.
@@ -110,6 +118,16 @@ impl SlotKeys {
     pub fn active_since(&self, day: u32) -> KeyRange<(u32, ConversationId), ()> {
         let mut range = self.active().all();
         range.from = range.from.with(&day);
+        range
+    }
+
+    /// The offload timers of the kinds after the one with this number.
+    pub fn offload_timers_after(
+        &self,
+        kind: u8,
+    ) -> KeyRange<(ConversationKind, (TimestampMs, ConversationId)), ()> {
+        let mut range = self.offload_timers().all();
+        range.from = range.from.with(&(kind + 1));
         range
     }
 
@@ -201,6 +219,20 @@ impl Part for Term {
 impl ParsePart for Term {
     fn parse(bytes: &[u8]) -> Option<Term> {
         String::from_utf8(bytes.to_vec()).ok().map(Term)
+    }
+}
+
+impl Part for ConversationKind {
+    const BYTES: Option<usize> = Some(1);
+
+    fn write(&self, key: &mut RawKey) {
+        key.push(&[*self as u8]);
+    }
+}
+
+impl ParsePart for ConversationKind {
+    fn parse(bytes: &[u8]) -> Option<ConversationKind> {
+        Reader::borrowed("kind", bytes).read_all().ok()
     }
 }
 

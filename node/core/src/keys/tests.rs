@@ -88,6 +88,20 @@ fn conversation_keys_keep_their_stored_bytes() {
         37,
         "#\x09\x01team\0#\x07",
     );
+    let (slot, kind) = (
+        SlotKeys(team.slot()),
+        crate::records::ConversationKind::Group,
+    );
+    check(
+        &slot.offload_timers().key((kind, (at, team.clone()))),
+        126,
+        "\x02#\x09team",
+    );
+    check(
+        &slot.segment_uses().key(crate::offloading::SegmentId(7)),
+        127,
+        "#\0#\x07",
+    );
     check(&keys.offloaded().key(seq), 38, "team\0#\x07");
     check(&keys.annotations().key(seq), 39, "team\0#\x07");
     check(&keys.revisions().key(Revision(7)), 40, "team\0#\x07");

@@ -151,14 +151,21 @@ pub fn feed(view: &impl ReadView, sources: &[ConversationId], query: &FeedQuery<
     merge_groups(&mut groups, &mut newest);
     let (mut page, mut bytes) = (FeedPage::default(), 0);
     let candidates = newest.oldest_first.into_sorted_vec().into_iter();
+    // A shorter page would not save the reads of the merge.
+    let was_exhausted = view.is_exhausted();
     for (position, Reverse((message_id, index, seq))) in candidates.enumerate() {
-        if position >= query.limit || bytes >= query.bytes_max {
+        let is_exhausted = !was_exhausted && view.is_exhausted();
+        if is_exhausted || position >= query.limit || bytes >= query.bytes_max {
             page.rest_before = Some(MessageId(message_id.0 + 1));
             break;
         }
         // It may have been deleted since the index was read.
         let found = message(view, &sources[index], seq);
-        if let Some(record) = found.filter(|record| record.changes().deleted.is_none()) {
+        let is_shown =
+            |one: &MessageRecord| one.changes().deleted.is_none() || one.is_unavailable();
+        if let Some(mut record) = found.filter(is_shown) {
+            // The id of a placeholder is only an estimate.
+            record.message_id = message_id;
             bytes += record.content.len();
             page.messages.push((sources[index].clone(), seq, record));
         }

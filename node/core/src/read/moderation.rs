@@ -141,6 +141,7 @@ pub fn sent_since(
             }
             if entries >= ENTRIES_MAX
                 || bytes >= BYTES_MAX
+                || (entries > 0 && view.is_exhausted())
                 || found.len() + changed.len() >= FOUND_MAX
             {
                 next = seq.next();

@@ -99,7 +99,7 @@ fn open_request(view: &impl ReadView, query: &SourceQuery) -> Option<Found> {
     let (user, conversation, seq) = (&query.user, &query.conversation, request.seq);
     let (kind, sender, message) = match request.kind {
         RequestKind::Contact => {
-            let message = message(view, conversation, seq)?;
+            let message = message(view, conversation, seq).filter(|one| !one.is_unavailable())?;
             let sender = message.sender.clone();
             (NotificationKind::Request, sender, Some(message))
         }

@@ -2,21 +2,29 @@
 //! and [`TieredView`], a view that combines the state with rehydrated ranges.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
 use super::{slots, used_slots};
+use crate::command::MoveOffloadTimer;
 use crate::ids::{ConversationId, MessageId, Seq, SlotRange, TimestampMs, UserId};
-use crate::keys::{ConversationKeys, EDIT_RECORD, KeyRange, MESSAGE, kind_of, slot_of};
+use crate::keys::{ConversationKeys, EDIT_RECORD, KeyRange, MESSAGE, SlotKeys, kind_of, slot_of};
 use crate::offloading::{
-    MESSAGE_RANGE_BYTES, MESSAGE_RANGE_MESSAGES_MAX, MessageRange, MessageRangeValue,
-    OffloadedRange, SegmentId,
+    MESSAGE_RANGE_BYTES, MESSAGE_RANGE_BYTES_MAX, MESSAGE_RANGE_ENTRIES, MessageRange,
+    MessageRangeValue, OffloadedRange, SegmentId,
 };
 use crate::records::{
-    ConversationHead, Deletion, MessageChanges, MessageRecord, OffloadedRangeRecord, Record as _,
+    ConversationHead, ConversationKind, Deletion, MessageChanges, MessageRecord,
+    OffloadedRangeRecord, Record as _, SegmentUse,
 };
 use crate::view::{ReadView, ScanCallback, intact};
+
+/// The number of ranges with which a page ends.
+const PAGE_RANGES_MAX: usize = 32;
+/// The size of their decompressed blocks with which a page ends, in bytes.
+const PAGE_BLOCK_BYTES_MAX: u64 = 4 << 20;
 
 /// The last entry through which all entries were delivered and, if webhooks are enabled, sent to
 /// the webhook.
@@ -62,23 +70,40 @@ pub fn each_offloaded(
     }
 }
 
-/// The number of messages that a conversation has in a segment, counting offloaded ranges that end
-/// from `first` through `last`.
+/// The segments that a slot range refers to, and how much of each.
+pub fn segment_uses(view: &impl ReadView, slots: SlotRange) -> BTreeMap<SegmentId, SegmentUse> {
+    let mut all: BTreeMap<SegmentId, SegmentUse> = BTreeMap::new();
+    for slot in used_slots(view, slots, slots.first) {
+        SlotKeys(slot).segment_uses().all().for_each(view, |entry| {
+            let (sums, of_slot) = (all.entry(entry.id()).or_default(), entry.record());
+            sums.messages += of_slot.messages;
+            sums.bytes += of_slot.bytes;
+        });
+    }
+    all
+}
+
+/// The ranges of a conversation in a segment that begin from `first` through `last`, or contain
+/// `first`: the last entry of each, and its number of messages.
 pub fn offloaded_to(
     view: &impl ReadView,
     conversation: &ConversationId,
     (first, last): (Seq, Seq),
     segment: SegmentId,
-) -> u64 {
+) -> Vec<(Seq, u64)> {
     let ranges = ConversationKeys::new(conversation).offloaded();
-    let mut messages = 0;
-    ranges.between(first, last).for_each(view, |entry| {
+    let mut found = Vec::new();
+    ranges.starting_at(first).scan(view, |entry| {
         let record = entry.record();
-        if record.location.segment == segment {
-            messages += u64::from(record.messages);
+        if record.first > last {
+            return ControlFlow::Break(());
         }
+        if record.location.segment == segment {
+            found.push((entry.id(), record.messages.into()));
+        }
+        ControlFlow::Continue(())
     });
-    messages
+    found
 }
 
 /// The last trimmed entry of a conversation; 0: none.
@@ -117,8 +142,88 @@ pub struct OffloadCriteria {
     /// The number of newest entries of a conversation that always stay, at least 1. So
     /// conversations and lists open without a read from the object store.
     pub hot_entries_min: u64,
+    /// The minimum number of entries in a range, at least 1.
+    pub range_entries_min: u64,
     /// Webhooks are enabled, so entries stay until their events were sent.
     pub webhooks_enabled: bool,
+}
+
+/// Says that a conversation may have messages to offload once a time is old enough. It does not
+/// depend on the configured ages, so these may change at any time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OffloadTimer {
+    /// The conversation.
+    pub conversation: ConversationId,
+    /// Its kind, which selects the age.
+    pub kind: ConversationKind,
+    /// The time from which the age counts.
+    pub at: TimestampMs,
+}
+
+/// At most `limit` offload timers of a slot range whose times are before that of their kind. Reads
+/// one further key for each slot and kind, and no conversation.
+pub fn due_offload_timers(
+    view: &impl ReadView,
+    slots: SlotRange,
+    before: impl Fn(ConversationKind) -> Option<TimestampMs>,
+    limit: usize,
+) -> Vec<OffloadTimer> {
+    let mut due = Vec::new();
+    for slot in used_slots(view, slots, slots.first) {
+        let mut after = Some(0);
+        while let Some(done) = after.filter(|_| due.len() < limit) {
+            after = SlotKeys(slot)
+                .offload_timers_after(done)
+                .find(view, |entry| {
+                    let (kind, (at, conversation)) = entry.id();
+                    if due.len() == limit || before(kind).is_none_or(|before| at >= before) {
+                        return Some(kind as u8);
+                    }
+                    due.push(OffloadTimer {
+                        conversation,
+                        kind,
+                        at,
+                    });
+                    None
+                });
+        }
+    }
+    due
+}
+
+/// The command that moves a due timer to the time of the entry that the next range waits for. None
+/// if the timer stays due: a range is left, or old entries wait for their delivery.
+pub fn next_offload_timer(
+    view: &impl ReadView,
+    timer: OffloadTimer,
+    which: &OffloadCriteria,
+) -> Option<MoveOffloadTimer> {
+    let keys = ConversationKeys::new(&timer.conversation);
+    // The head is read first, so the command notices all later changes.
+    let head = keys.head().get(view).unwrap_or_default();
+    let time = |seq: Seq| keys.messages().get(view, seq).map(|message| message.at);
+    let processed = processed_through(view, &keys, &head, which.webhooks_enabled);
+    if processed < head.imported_through
+        || time(processed.next()).is_some_and(|at| at < which.before)
+        || next_offloadable(view, &timer.conversation, Seq(0), which).is_some()
+    {
+        return None;
+    }
+    let done = offloaded_through(view, &timer.conversation).max(head.trimmed_through);
+    let whole = done.0 + which.range_entries_min;
+    let awaited = [
+        whole,
+        whole.saturating_add(which.hot_entries_min),
+        head.last_seq.0,
+    ];
+    let mut times = awaited.into_iter().map(Seq).filter_map(time);
+    Some(MoveOffloadTimer {
+        to: times.find(|at| *at >= which.before),
+        from: head.offload_at.unwrap_or(timer.at),
+        last_seq: head.last_seq,
+        kind: timer.kind,
+        conversation: timer.conversation,
+    })
 }
 
 /// The next range of a conversation after `after` that can be offloaded.
@@ -135,12 +240,9 @@ pub fn next_offloadable(
         return None;
     }
     let end = Seq(head.last_seq.0.saturating_sub(which.hot_entries_min));
-    let end = end.min(processed_through(
-        view,
-        &keys,
-        &head,
-        which.webhooks_enabled,
-    ));
+    let processed = processed_through(view, &keys, &head, which.webhooks_enabled);
+    let is_quiet = head.last_message.at < which.before && processed >= head.last_message.seq;
+    let end = end.min(processed);
     // Conversation lists show the last message, however many system messages follow it.
     let end = match head.last_message.seq {
         Seq(0) => end,
@@ -148,52 +250,63 @@ pub fn next_offloadable(
     };
     let mut next = after.max(head.trimmed_through).next();
     loop {
-        let (first, last) = run(
-            view,
-            &keys,
-            (next, end),
-            which.before,
-            head.imported_through,
-        )?;
+        let (first, last, is_whole) = run(view, &keys, (next, end), which, head.imported_through)?;
         if let Some(offloaded) = offloaded_range_at(view, conversation, first) {
             // These messages stayed when the range around them was offloaded.
             next = offloaded.last.next();
             continue;
         }
-        let message_range = message_range(view, &keys, first, last);
-        if !message_range.values.is_empty() {
-            return Some(message_range);
+        // Only the first range may be short, so no short range lies between two others.
+        if is_whole || (is_quiet && after.max(offloaded_through(view, conversation)) == Seq(0)) {
+            let message_range = message_range(view, &keys, first, last);
+            if !message_range.values.is_empty() {
+                return Some(message_range);
+            }
         }
         next = last.next();
     }
 }
 
-/// The first consecutive messages of a range, up to the size limits of an offloaded range.
+/// The first consecutive old messages of a range, up to the size limits of an offloaded range, and
+/// whether they are enough for one.
 fn run(
     view: &impl ReadView,
     keys: &ConversationKeys<'_>,
     (from, end): (Seq, Seq),
-    before: TimestampMs,
+    which: &OffloadCriteria,
     imported_through: Seq,
-) -> Option<(Seq, Seq)> {
-    let mut found: Option<(Seq, Seq)> = None;
-    let (mut bytes, mut messages) = (0, 0);
+) -> Option<(Seq, Seq, bool)> {
+    let mut found: Option<(Seq, Seq, bool)> = None;
+    let (mut bytes, mut full_at) = (0, None::<Seq>);
     let range = keys.messages().between(from, end.max(from.previous()));
     range.scan(view, |entry| {
         let (seq, message) = (entry.id(), entry.record_without_contents());
-        if message.at >= before && found.is_none() && seq <= imported_through {
+        if message.at >= which.before && found.is_none() && seq <= imported_through {
             // The system message that created the group is newer than the imported messages after
             // it. Skip it.
             return ControlFlow::Continue(());
         }
-        let follows = found.is_none_or(|(_, last)| last.next() == seq);
-        let is_full = bytes >= MESSAGE_RANGE_BYTES || messages >= MESSAGE_RANGE_MESSAGES_MAX;
-        if !follows || is_full || message.at >= before {
+        let follows = found.is_none_or(|(_, last, _)| last.next() == seq);
+        if !follows || bytes >= MESSAGE_RANGE_BYTES_MAX || message.at >= which.before {
             return ControlFlow::Break(());
         }
-        found = Some((found.map_or(seq, |(first, _)| first), seq));
+        let first = found.map_or(seq, |(first, ..)| first);
+        if let Some(last) = full_at.filter(|last| seq.0 - last.0 >= which.range_entries_min) {
+            // The rest is enough for a range of its own.
+            found = Some((first, last, true));
+            return ControlFlow::Break(());
+        }
         bytes += entry.value.len();
-        messages += 1;
+        for edit in 0..message.changes().edits {
+            let key = keys.edit_records().key((seq, edit));
+            view.peek(&key, &mut |former| bytes += former.len());
+        }
+        let entries = seq.0 - first.0 + 1;
+        let is_whole = entries >= which.range_entries_min || bytes >= MESSAGE_RANGE_BYTES_MAX;
+        if is_whole && (bytes >= MESSAGE_RANGE_BYTES || entries >= MESSAGE_RANGE_ENTRIES) {
+            full_at.get_or_insert(seq);
+        }
+        found = Some((first, seq, is_whole));
         ControlFlow::Continue(())
     });
     found
@@ -249,53 +362,62 @@ pub fn offloaded_range_at(
     conversation: &ConversationId,
     seq: Seq,
 ) -> Option<OffloadedRange> {
-    one_of(view, conversation, (seq, seq), false)
+    next_offloaded_range(view, conversation, seq).filter(|range| range.first <= seq)
 }
 
 /// The sender of the messages that replace lost ones, whose senders are lost, too.
 const UNKNOWN_SENDER: &str = "unknown";
 
+/// A deleted message in place of the one that is `distance` entries before the end of a range. Its
+/// id and time keep it in order with the messages around the range.
+fn tombstone(range: &OffloadedRangeRecord, distance: u64, deleted_at: TimestampMs) -> Bytes {
+    let record = MessageRecord {
+        message_id: MessageId(range.last_id.0.saturating_sub(distance)),
+        sender: UserId::copied(UNKNOWN_SENDER).expect("the id is valid"),
+        client_message_id: None,
+        at: range.last_at,
+        countable: true,
+        content: Bytes::new(),
+        changes: Some(Box::new(MessageChanges {
+            deleted: Some(Deletion {
+                by: None,
+                at: deleted_at,
+                is_moderated: false,
+            }),
+            ..MessageChanges::default()
+        })),
+        deletes: None,
+        is_withheld: false,
+        expires: None,
+        reads: None,
+        is_unlisted: false,
+        changed: None,
+        last_message: None,
+    };
+    record.encoded()
+}
+
 /// Messages that were deleted at `now`, in place of those of a range that the cold tier has lost.
-/// `next_at` is the time of the message after the range.
 pub fn tombstones(
     view: &impl ReadView,
     lost: &OffloadedRange,
-    mut next_at: TimestampMs,
     now: TimestampMs,
 ) -> Vec<MessageRangeValue> {
+    let keys = ConversationKeys::new(&lost.conversation);
+    let Some(mut record) = keys.offloaded().get(view, lost.last) else {
+        return Vec::new();
+    };
     let first = lost
         .first
         .max(trimmed_through(view, &lost.conversation).next());
     let mut values = Vec::new();
     for seq in (first.0..=lost.last.0).rev().map(Seq) {
-        if let Some(kept) = super::message(view, &lost.conversation, seq) {
-            next_at = kept.at;
+        if let Some(kept) = keys.messages().get(view, seq) {
+            // Times never decrease.
+            record.last_at = kept.at;
             continue;
         }
-        let record = MessageRecord {
-            message_id: MessageId(0),
-            sender: UserId::copied(UNKNOWN_SENDER).expect("the id is valid"),
-            client_message_id: None,
-            at: next_at,
-            countable: true,
-            content: Bytes::new(),
-            changes: Some(Box::new(MessageChanges {
-                deleted: Some(Deletion {
-                    by: None,
-                    at: now,
-                    is_moderated: false,
-                }),
-                ..MessageChanges::default()
-            })),
-            deletes: None,
-            is_withheld: false,
-            expires: None,
-            reads: None,
-            is_unlisted: false,
-            changed: None,
-            last_message: None,
-        };
-        let (part, value) = (0, record.encoded());
+        let (part, value) = (0, tombstone(&record, lost.last.0 - seq.0, now));
         values.push(MessageRangeValue { seq, part, value });
     }
     values.reverse();
@@ -308,25 +430,22 @@ pub fn next_offloaded_range(
     conversation: &ConversationId,
     first: Seq,
 ) -> Option<OffloadedRange> {
-    one_of(view, conversation, (first, Seq(u64::MAX)), false)
+    let (last, record) = one_of(view, conversation, (first, Seq(u64::MAX)), false)?;
+    Some(offloaded(conversation.clone(), last, record))
 }
 
-/// The first or last offloaded range that overlaps the given range.
+/// The first or last offloaded range that overlaps the given range, with its last entry.
 fn one_of(
     view: &impl ReadView,
     conversation: &ConversationId,
     (first, last): (Seq, Seq),
     reverse: bool,
-) -> Option<OffloadedRange> {
+) -> Option<(Seq, OffloadedRangeRecord)> {
     let keys = ConversationKeys::new(conversation);
-    let look = |range: KeyRange<Seq, OffloadedRangeRecord>| {
-        range.find(view, |entry| {
-            Some(offloaded(conversation.clone(), entry.id(), entry.record()))
-        })
-    };
+    let look = |range: KeyRange<Seq, OffloadedRangeRecord>| range.records(view, 1).pop();
     // Look for the range that contains `end`, or else the next one after it.
     let end = if reverse { last } else { first };
-    let found = look(keys.offloaded().starting_at(end)).filter(|range| range.first <= last);
+    let found = look(keys.offloaded().starting_at(end)).filter(|(_, range)| range.first <= last);
     if found.is_some() || !reverse {
         return found;
     }
@@ -357,7 +476,7 @@ fn position(key: &[u8]) -> Option<(ConversationId, Seq, u32)> {
 pub struct RehydratedRanges(Vec<(OffloadedRange, Vec<MessageRangeValue>)>);
 
 impl RehydratedRanges {
-    /// Adds a range with all its values, ordered by message and part.
+    /// Adds a range with all its values, ordered by message and part. A lost range has none.
     pub fn add(&mut self, message_range: OffloadedRange, values: Vec<MessageRangeValue>) {
         self.0.push((message_range, values));
     }
@@ -371,33 +490,51 @@ impl RehydratedRanges {
 
 /// A view of the state as if no message were in the cold tier.
 ///
-/// A read that needs a missing range leaves it out and records it in [`TieredView::missing`]. The
-/// caller must then discard the result, fetch the missing ranges, and read again.
+/// The messages of a range that is lost, or not fetched yet, are
+/// [placeholders](MessageRecord::is_unavailable). So one run of a query finds all ranges of its page.
+/// If some are [missing](TieredView::missing), the caller must discard the result, fetch them, and
+/// read again.
 pub struct TieredView<'a, V> {
     hot: &'a V,
     rehydrated: &'a RehydratedRanges,
-    missing: RefCell<Vec<OffloadedRange>>,
+    /// The ranges that the reads have needed.
+    used: RefCell<Vec<OffloadedRange>>,
 }
 
 impl<'a, V: ReadView> TieredView<'a, V> {
-    /// Creates a view of the state with rehydrated ranges.
+    /// Creates a view of the state with rehydrated ranges, for one query.
     pub fn new(hot: &'a V, rehydrated: &'a RehydratedRanges) -> Self {
         TieredView {
             hot,
             rehydrated,
-            missing: RefCell::default(),
+            used: RefCell::default(),
         }
     }
 
     /// The ranges that were missing. If there are any, all results read from this view are invalid.
     pub fn missing(self) -> Vec<OffloadedRange> {
-        self.missing.into_inner()
+        let mut ranges = self.used.into_inner();
+        ranges.retain(|range| self.rehydrated.values(range).is_none());
+        ranges
     }
 
-    fn add_missing(&self, message_range: OffloadedRange) {
-        let mut missing = self.missing.borrow_mut();
-        if !missing.contains(&message_range) {
-            missing.push(message_range);
+    /// Records the use of a range. Returns the function that reads a part of one of its messages.
+    fn open(
+        &self,
+        conversation: &ConversationId,
+        (last, record): (Seq, OffloadedRangeRecord),
+    ) -> impl Fn(Seq, u32) -> Option<Bytes> {
+        let range = offloaded(conversation.clone(), last, record.clone());
+        let values = self.rehydrated.values(&range).unwrap_or_default();
+        if !self.used.borrow().contains(&range) {
+            self.used.borrow_mut().push(range);
+        }
+        move |seq, part| {
+            if values.is_empty() && part == 0 {
+                return Some(tombstone(&record, last.0 - seq.0, TimestampMs(0)));
+            }
+            let found = values.binary_search_by_key(&(seq, part), |value| (value.seq, value.part));
+            found.ok().map(|index| values[index].value.clone())
         }
     }
 
@@ -405,16 +542,11 @@ impl<'a, V: ReadView> TieredView<'a, V> {
     #[cold]
     fn cold(&self, key: &[u8]) -> Option<Bytes> {
         let (conversation, seq, part) = position(key)?;
-        let Some(message_range) = offloaded_range_at(self.hot, &conversation, seq) else {
+        match one_of(self.hot, &conversation, (seq, seq), false) {
+            Some(range) => self.open(&conversation, range)(seq, part),
             // The range may have been rehydrated into the state since.
-            return self.hot.get(key);
-        };
-        let Some(values) = self.rehydrated.values(&message_range) else {
-            self.add_missing(message_range);
-            return None;
-        };
-        let is_it = |value: &&MessageRangeValue| (value.seq, value.part) == (seq, part);
-        values.iter().find(is_it).map(|value| value.value.clone())
+            None => self.hot.get(key),
+        }
     }
 
     /// Passes the offloaded messages of a range to `f`. False if the cold tier has none, either.
@@ -428,36 +560,26 @@ impl<'a, V: ReadView> TieredView<'a, V> {
         let keys = ConversationKeys::new(conversation);
         let mut is_any = false;
         while first <= last {
-            let Some(message_range) = one_of(self.hot, conversation, (first, last), reverse) else {
+            let Some((end, record)) = one_of(self.hot, conversation, (first, last), reverse) else {
                 break;
             };
             is_any = true;
-            let Some(values) = self.rehydrated.values(&message_range) else {
-                // A user who scrolls will need the following range soon.
-                let beyond = if reverse {
-                    (Seq(1), message_range.first.previous())
-                } else {
-                    (message_range.last.next(), Seq(u64::MAX))
-                };
-                let next = one_of(self.hot, conversation, beyond, reverse);
-                self.add_missing(message_range);
-                next.into_iter().for_each(|next| self.add_missing(next));
-                return ControlFlow::Break(());
-            };
-            let is_included =
-                |value: &&MessageRangeValue| value.part == 0 && (first..=last).contains(&value.seq);
-            let mut included = values.iter().filter(is_included);
-            while let Some(value) = if reverse {
-                included.next_back()
+            let start = record.first;
+            let read = self.open(conversation, (end, record));
+            let mut seqs = (start.max(first).0..=end.min(last).0).map(Seq);
+            while let Some(seq) = if reverse {
+                seqs.next_back()
             } else {
-                included.next()
+                seqs.next()
             } {
-                f(&keys.messages().key(value.seq), &value.value)?;
+                if let Some(value) = read(seq, 0) {
+                    f(&keys.messages().key(seq), &value)?;
+                }
             }
             if reverse {
-                last = message_range.first.previous()
+                last = start.previous()
             } else {
-                first = message_range.last.next()
+                first = end.next()
             }
         }
         ControlFlow::Continue(is_any)
@@ -562,5 +684,11 @@ impl<V: ReadView> ReadView for TieredView<'_, V> {
 
     fn scan_ranges(&self, ranges: &[(&[u8], &[u8])], f: ScanCallback<'_>) {
         self.hot.scan_ranges(ranges, f);
+    }
+
+    fn is_exhausted(&self) -> bool {
+        let used = self.used.borrow();
+        let bytes = used.iter().map(|range| range.location.content_bytes());
+        used.len() >= PAGE_RANGES_MAX || bytes.sum::<u64>() >= PAGE_BLOCK_BYTES_MAX
     }
 }

@@ -311,7 +311,7 @@ pub fn entries(
     for run in seqs.chunk_by(|a, b| a.0.abs_diff(b.0) == 1) {
         let mut add = |seq: Seq, key: &[u8], value: &[u8]| {
             bytes += value.len() + conversation.as_bytes().len() + MESSAGE_OVERHEAD_BYTES;
-            if bytes > limit.bytes && !messages.is_empty() {
+            if (bytes > limit.bytes || view.is_exhausted()) && !messages.is_empty() {
                 next = Some(seq);
                 return ControlFlow::Break(());
             }

@@ -78,7 +78,8 @@ pub fn messages_by_sender(
             range.scan(view, |entry| {
                 is_full = page.entries >= ENTRIES_MAX
                     || bytes >= BYTES_MAX
-                    || page.reacted.len() >= REACTED_MAX;
+                    || page.reacted.len() >= REACTED_MAX
+                    || (page.entries > 0 && view.is_exhausted());
                 let seq = entry.id();
                 if is_full {
                     next = seq;

@@ -146,6 +146,8 @@ pub struct ConversationHead {
     /// A Bloom filter of the users who have sent an entry or reacted: see [`Self::may_have_writer`].
     #[codec(default)]
     pub writers: u128,
+    /// The time of the conversation's offload timer, if it has one.
+    pub offload_at: Option<TimestampMs>,
 }
 
 /// The newest message of a user in a conversation; all 0: there is none.
@@ -506,6 +508,13 @@ pub struct Deletion {
 }
 
 impl MessageRecord {
+    /// Whether this is the placeholder of a message that the cold tier cannot return. It looks like
+    /// a message that was deleted at the time 0, and is never stored.
+    pub fn is_unavailable(&self) -> bool {
+        let deleted = self.changes().deleted.as_ref();
+        self.client_message_id.is_none() && deleted.is_some_and(|deleted| deleted.at.0 == 0)
+    }
+
     /// Whether a member can see the message: false for the recipient of a withheld message.
     pub fn is_seen_by(&self, user: &UserId) -> bool {
         !self.is_withheld || self.sender == *user

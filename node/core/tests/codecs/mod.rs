@@ -165,6 +165,7 @@ proptest! {
             evicted_revision: Revision(numbers[4] / 2),
             active_day: summary.member_count,
             writers: u128::from(numbers[3]) << 40,
+            offload_at: Some(TimestampMs(numbers[3] as i64)),
         })?;
         round_trip(&JoinRecord {
             at: TimestampMs(at),
@@ -259,7 +260,11 @@ proptest! {
         })?;
         round_trip(&WebhookRecord { sent_through: numbers[0] })?;
         round_trip(&DeadLetterRecord { status: (numbers[0] % 1_000) as u16 })?;
+        round_trip(&SegmentUse { messages: numbers[0], bytes: numbers[1] })?;
         round_trip(&OffloadedRangeRecord {
+            bytes: numbers[2],
+            last_id: MessageId(numbers[3]),
+            last_at: TimestampMs(numbers[4] as i64),
             first: Seq(numbers[0]),
             messages: numbers[1] as u32,
             location: SegmentLocation {

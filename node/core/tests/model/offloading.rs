@@ -23,6 +23,7 @@ impl Driver {
         let which = OffloadCriteria {
             before: TimestampMs(self.now.0 - age_ms),
             hot_entries_min: 1,
+            range_entries_min: 1,
             webhooks_enabled: false,
         };
         let mut after = Seq(0);

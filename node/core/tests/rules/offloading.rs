@@ -6,10 +6,11 @@ use carillon_core::command::{
 };
 use carillon_core::notifications::{NotificationKind, SourceQuery};
 use carillon_core::offloading::{
-    BlockSize, MESSAGE_RANGE_MESSAGES_MAX, MessageRange, OffloadedRange, SegmentId, SegmentLocation,
+    BlockSize, MESSAGE_RANGE_BYTES_MAX, MESSAGE_RANGE_ENTRIES, MESSAGE_RANGE_ENTRIES_MIN,
+    MessageRange, OffloadedRange, SegmentId, SegmentLocation,
 };
 use carillon_core::read::{
-    self, Direction, MessagesQuery, OffloadCriteria, RehydratedRanges, TieredView,
+    self, Direction, MessagesQuery, OffloadCriteria, OffloadTimer, RehydratedRanges, TieredView,
 };
 use carillon_core::settings::{GroupChange, SettingsChange};
 use carillon_core::timers::{Expiry, Timer};
@@ -50,6 +51,7 @@ impl Chat {
         let which = OffloadCriteria {
             before: TimestampMs(self.now.0 + 1),
             hot_entries_min: KEPT,
+            range_entries_min: 1,
             webhooks_enabled: false,
         };
         read::next_offloadable(&self.view, &conversation(of), Seq(after), &which)
@@ -158,7 +160,7 @@ fn changed_message_range_is_not_offloaded() {
 #[test]
 fn pages_span_hot_and_cold_messages_in_both_directions() {
     let mut chat = Chat::new();
-    let count = 2 * MESSAGE_RANGE_MESSAGES_MAX as u64 + KEPT;
+    let count = 2 * MESSAGE_RANGE_ENTRIES + KEPT;
     chat.write(DIRECT, count);
     // Messages that are sent at once get increasing times, some after the current time.
     chat.now.0 += 2 * WEEK_MS;
@@ -179,8 +181,7 @@ fn pages_span_hot_and_cold_messages_in_both_directions() {
         }
         assert_eq!(view.missing(), []);
     }
-    // Without rehydrated ranges, the view reports the missing range and the next one. A page of hot
-    // messages needs none.
+    // One run finds all ranges of a page, and no others.
     let nothing = RehydratedRanges::default();
     let view = TieredView::new(&chat.view, &nothing);
     page(&view, DIRECT, Direction::Backward, 0, KEPT as usize - 1);
@@ -189,7 +190,10 @@ fn pages_span_hot_and_cold_messages_in_both_directions() {
     page(&view, DIRECT, Direction::Backward, 0, KEPT as usize);
     let lasts: Vec<u64> = view.missing().iter().map(|range| range.last.0).collect();
     let border = count - KEPT;
-    assert_eq!(lasts, [border, border - MESSAGE_RANGE_MESSAGES_MAX as u64]);
+    assert_eq!(lasts, [border]);
+    let view = TieredView::new(&chat.view, &nothing);
+    page(&view, DIRECT, Direction::Backward, 0, usize::MAX);
+    assert_eq!(view.missing().len(), 2);
 }
 
 #[test]
@@ -414,6 +418,7 @@ fn imported_messages_are_offloaded_from_new_groups() {
     let which = OffloadCriteria {
         before: TimestampMs(chat.now.0 - WEEK_MS),
         hot_entries_min: KEPT,
+        range_entries_min: 1,
         webhooks_enabled: false,
     };
     let message_range = read::next_offloadable(&chat.view, &conversation("team"), Seq(0), &which);
@@ -422,4 +427,166 @@ fn imported_messages_are_offloaded_from_new_groups() {
     assert!(chat.offload("team", &message_range, 1));
     let left = read::next_offloadable(&chat.view, &conversation("team"), Seq(0), &which);
     assert_eq!(left, None);
+}
+
+const DAY_MS: i64 = 24 * 3_600_000;
+
+impl Chat {
+    fn criteria(&self, age_days: i64) -> OffloadCriteria {
+        OffloadCriteria {
+            before: TimestampMs(self.now.0 - age_days * DAY_MS),
+            hot_entries_min: KEPT,
+            range_entries_min: MESSAGE_RANGE_ENTRIES_MIN,
+            webhooks_enabled: false,
+        }
+    }
+
+    fn due_offloads(&self, age_days: i64) -> Vec<OffloadTimer> {
+        let before = self.criteria(age_days).before;
+        read::due_offload_timers(&self.view, SlotRange::ALL, |_| Some(before), usize::MAX)
+    }
+
+    /// Does what the offloader does, and returns the new ranges. The next pass must be idle.
+    fn offload_pass(&mut self, age_days: i64) -> Vec<MessageRange> {
+        let (which, mut ranges) = (self.criteria(age_days), Vec::new());
+        for timer in self.due_offloads(age_days) {
+            let of = &timer.conversation;
+            while let Some(range) = read::next_offloadable(&self.view, of, Seq(0), &which) {
+                assert!(self.offload(of.as_str(), &range, 1));
+                ranges.push(range);
+            }
+            let next = read::next_offload_timer(&self.view, timer, &which);
+            self.apply(next.expect("nothing is left"));
+        }
+        assert_eq!(self.due_offloads(age_days), []);
+        ranges
+    }
+
+    fn counted_as_cold(&self) -> Vec<u64> {
+        let uses = read::segment_uses(&self.view, SlotRange::ALL);
+        uses.values().map(|sums| sums.messages).collect()
+    }
+}
+
+#[test]
+fn fifty_old_messages_need_two_ranges_at_any_pace() {
+    const MESSAGES: u64 = 300;
+    for days in [1, 7, 31] {
+        let mut chat = Chat::new();
+        for number in 0..MESSAGES {
+            chat.sent(DIRECT, "al", &format!("m{number}"));
+            chat.deliver_all(DIRECT);
+            chat.now.0 += days as i64 * DAY_MS;
+            chat.offload_pass(30);
+        }
+        let last = read::timeline_end(&chat.view, &conversation(DIRECT)).0;
+        let hot = last - chat.counted_as_cold()[0];
+        assert!(
+            hot <= KEPT.max(30 / days) + MESSAGE_RANGE_ENTRIES_MIN,
+            "{hot}"
+        );
+        for from in 1..last {
+            let nothing = RehydratedRanges::default();
+            let view = TieredView::new(&chat.view, &nothing);
+            page(&view, DIRECT, Direction::Forward, from, 50);
+            assert!(view.missing().len() <= 2, "every {days} days, from {from}");
+        }
+    }
+}
+
+#[test]
+fn offload_timer_follows_a_changed_age_and_a_rehydration() {
+    let mut chat = Chat::new();
+    chat.write(DIRECT, KEPT + 100);
+    chat.now.0 += 400 * DAY_MS;
+    assert_eq!(chat.due_offloads(500), []);
+    let timer = chat.due_offloads(90).remove(0);
+    let range = chat.next_offloadable(DIRECT, 0).expect("they are old");
+    let next =
+        |chat: &Chat| read::next_offload_timer(&chat.view, timer.clone(), &chat.criteria(90));
+    assert_eq!(next(&chat), None);
+    assert!(chat.offload(DIRECT, &range, 1));
+    // The first rehydration overtakes the command that ends the timer.
+    let late = next(&chat).expect("nothing is left");
+    for _ in 0..2 {
+        assert_eq!(chat.counted_as_cold(), [100]);
+        chat.come_back(DIRECT, range.last, &range);
+        assert!(chat.counted_as_cold().is_empty());
+        chat.apply(late.clone());
+        assert_eq!(chat.offload_pass(90).len(), 1);
+        assert_eq!(chat.due_offloads(0), []);
+    }
+    // A command with only a part of the range would lose the other messages.
+    let mut part = range.clone();
+    part.values.remove(0);
+    chat.come_back(DIRECT, range.last, &part);
+    assert!(chat.is_cold(DIRECT, 1));
+}
+
+#[test]
+fn former_contents_count_in_the_size_of_a_range() {
+    const CONTENT_BYTES: usize = 60_000;
+    let mut chat = Chat::new();
+    chat.write(DIRECT, 40);
+    for seq in (1..=40).map(Seq) {
+        for bytes in [CONTENT_BYTES, 1] {
+            chat.apply(ChangeMessage {
+                conversation: conversation(DIRECT),
+                actor: user("al"),
+                seq,
+                content: Some(vec![b'x'; bytes].into()),
+                window_ms: u64::MAX,
+            });
+        }
+    }
+    chat.deliver_all(DIRECT);
+    chat.now.0 += 100 * DAY_MS;
+    let largest = chat.offload_pass(90).iter().map(MessageRange::bytes).max();
+    let allowed = MESSAGE_RANGE_BYTES_MAX..MESSAGE_RANGE_BYTES_MAX + 2 * CONTENT_BYTES;
+    assert!(largest.is_some_and(|bytes| allowed.contains(&bytes)));
+}
+
+#[test]
+fn page_of_many_ranges_ends_early_and_marks_only_lost_messages() {
+    const LOST: Seq = Seq(40);
+    let (mut chat, id) = (Chat::new(), conversation(DIRECT));
+    let mut fetched = RehydratedRanges::default();
+    for number in 0..KEPT + 100 {
+        chat.sent(DIRECT, "al", &format!("m{number}"));
+        chat.deliver_all(DIRECT);
+        chat.now.0 += DAY_MS;
+        if let Some(mut range) = chat.next_offloadable(DIRECT, 0) {
+            assert!(chat.offload(DIRECT, &range, 1));
+            range.values.retain(|value| value.seq != LOST);
+            let offloaded = read::offloaded_range_at(&chat.view, &id, range.last);
+            fetched.add(offloaded.expect("it is offloaded"), range.values);
+        }
+    }
+    for first in [
+        read::PageStart::After(Seq(0)),
+        read::PageStart::Before(Seq(u64::MAX)),
+    ] {
+        let (mut next, mut seqs) = (Some(first), Vec::new());
+        while let Some(start) = next {
+            let view = TieredView::new(&chat.view, &fetched);
+            let timeline = read::VisibleTimeline::of_user(&view, &id, &user("bo"));
+            let page = timeline.expect("Bo is a member").page(&read::PageQuery {
+                start,
+                limit: read::PageLimit {
+                    messages: 100,
+                    bytes: usize::MAX,
+                },
+                min_seq: Seq(0),
+                without_deleted: true,
+            });
+            assert!((1..50).contains(&page.messages.len()));
+            for (seq, message) in page.messages {
+                assert_eq!(message.is_unavailable(), seq == LOST);
+                seqs.push(seq.0);
+            }
+            next = page.next;
+        }
+        seqs.sort_unstable();
+        assert_eq!(seqs, Vec::from_iter(1..=KEPT + 100));
+    }
 }

@@ -416,6 +416,13 @@ fn shard_commands() -> Vec<Command> {
             checksum: 302,
             location: location(),
         }),
+        Command::from(MoveOffloadTimer {
+            conversation: id("team"),
+            kind: carillon_core::records::ConversationKind::Group,
+            from: TimestampMs(400),
+            last_seq: Seq(300),
+            to: Some(TimestampMs(401)),
+        }),
         Command::from(Rehydrate {
             conversation: id("team"),
             last: Seq(300),

@@ -128,6 +128,7 @@ fn add_conversation_records(forms: &mut Forms) {
         evicted_revision: Revision(313),
         active_day: 314,
         writers: 315,
+        offload_at: Some(TimestampMs(314)),
     };
     add_with_flags(
         forms,
@@ -248,6 +249,13 @@ fn add_message_records(forms: &mut Forms) {
         first: Seq(298),
         messages: 299,
         location: location(),
+        bytes: 300,
+        last_id: MessageId(301),
+        last_at: TimestampMs(400),
+    });
+    forms.add(&SegmentUse {
+        messages: 300,
+        bytes: 301,
     });
     let block = SeqBlock::decode_slice(&[1, 2, 0, 5]).expect("a version, a length and a bitmap");
     assert!(block.contains(Seq(8)) && block.contains(Seq(10)));

@@ -4,12 +4,14 @@
 //! shard could have better hits. The next page starts after the last hit, in every shard.
 
 use carillon_api::error::{Failure, Reason};
+use carillon_api::limits::PAGE_BYTES_MAX;
 use carillon_api::pages::{invalid_page_token, page_entries};
 use carillon_clock::now;
 use carillon_core::{ConversationId, UserId};
 use carillon_proto::v1;
 use carillon_routing::query::{self, SearchAnswer, SearchRank, SearchScope, SearchTerms};
 use carillon_search::search_query;
+use prost::Message as _;
 use tokio::time::Instant;
 
 use crate::Gateway;
@@ -144,6 +146,12 @@ fn merge(answers: Vec<SearchAnswer>, limit: usize) -> v1::SearchResponse {
     if let Some(end) = &end {
         hits.retain(|(rank, _)| rank.key >= end.key);
     }
+    let mut bytes = 0;
+    let full = hits.iter().position(|(_, hit)| {
+        bytes += hit.encoded_len();
+        bytes > PAGE_BYTES_MAX as usize
+    });
+    let limit = full.map_or(limit, |fitting| fitting.clamp(1, limit));
     let next = match hits.get(limit - 1) {
         Some((last, _)) if hits.len() > limit || end.is_some() => Some(last),
         _ => end.as_ref(),

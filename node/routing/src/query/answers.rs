@@ -278,8 +278,8 @@ pub struct ColdTierAnswer {
     pub messages: u64,
     /// Their approximate size.
     pub bytes: u64,
-    /// The segments with these messages.
-    pub segments: Vec<SegmentId>,
+    /// The segments with these messages, and the number in each.
+    pub segments: Vec<(SegmentId, u64)>,
     /// The ranges in the requested segment.
     pub ranges: Vec<ColdRange>,
 }

@@ -70,7 +70,7 @@ impl Answerable for ClientRead<v1::ListPinsRequest> {
             };
             bytes += pin.encoded_len();
             let is_full = answer.pins.len() == limit || bytes > PAGE_BYTES_MAX as usize;
-            if is_full && last.is_some() {
+            if (is_full || reader.is_exhausted()) && last.is_some() {
                 answer.next_page_token = Self::TOKEN.after(last.as_ref());
                 break;
             }

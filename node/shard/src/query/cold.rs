@@ -1,7 +1,5 @@
 //! The query for a shard's data in the cold tier.
 
-use std::collections::BTreeSet;
-
 use carillon_core::read;
 use carillon_core::view::ReadView;
 use carillon_routing::query::{self, ColdRange, ColdTierAnswer};
@@ -11,11 +9,20 @@ use crate::query::{Answerable, QueryError};
 impl Answerable for query::ColdTier {
     fn answer(&self, reader: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let mut answer = ColdTierAnswer::default();
-        let mut segments = BTreeSet::new();
-        read::each_offloaded(reader, self.slots, &mut |range, messages| {
-            answer.messages += u64::from(messages);
-            answer.bytes += range.location.bytes();
-            segments.insert(range.location.segment);
+        let uses = read::segment_uses(reader, self.slots);
+        for (segment, sums) in &uses {
+            answer.messages += sums.messages;
+            answer.bytes += sums.bytes;
+            answer.segments.push((*segment, sums.messages));
+        }
+        if self
+            .segment
+            .is_none_or(|segment| !uses.contains_key(&segment))
+        {
+            return Ok(answer);
+        }
+        // The segment may be lost, so its index cannot name the ranges.
+        read::each_offloaded(reader, self.slots, &mut |range, _| {
             if self.segment == Some(range.location.segment) {
                 answer.ranges.push(ColdRange {
                     conversation: range.conversation,
@@ -24,7 +31,6 @@ impl Answerable for query::ColdTier {
                 });
             }
         });
-        answer.segments.extend(segments);
         Ok(answer)
     }
 }

@@ -26,7 +26,7 @@ impl Answerable for query::DeadLetters {
         for letter in letters.into_iter().take(self.limit).filter(is_wanted) {
             let event = dead_letter(reader, &letter);
             bytes += event.encoded_len();
-            if bytes > EVENTS_BYTES_MAX && !page.items.is_empty() {
+            if (bytes > EVENTS_BYTES_MAX || reader.is_exhausted()) && !page.items.is_empty() {
                 more = true;
                 break;
             }

@@ -47,6 +47,7 @@ pub fn preview_text(summary: &v1::ConversationSummary) -> String {
 fn deleted(deletion: &v1::Deletion) -> String {
     match deletion.reason() {
         Reason::Hidden => "[hidden]".to_owned(),
+        Reason::Unavailable => "[unavailable]".to_owned(),
         Reason::Retention => "[deleted by retention]".to_owned(),
         Reason::Expired => "[expired]".to_owned(),
         Reason::Moderator if deletion.actor_id.is_empty() => "[deleted by a moderator]".to_owned(),

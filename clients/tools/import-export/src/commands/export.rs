@@ -333,6 +333,9 @@ impl Export<'_> {
         let omit = |what| omissions.add(what, &location);
         let Some(Body::Content(mut content)) = entry.body else {
             omit(match entry.body {
+                Some(Body::Deletion(why)) if why.reason() == v1::deletion::Reason::Unavailable => {
+                    Omission::UnavailableMessage
+                }
                 Some(Body::Deletion(_)) => Omission::DeletedMessage,
                 _ => Omission::SystemMessage,
             });

@@ -33,7 +33,11 @@ export function useSystemText(system: SystemMessage | undefined, actorId: string
 
 /** Returns what stands for a deleted message. */
 export const deletionText = (deletion: Deletion | undefined, texts: Texts) =>
-  deletion?.reason === "MODERATOR" ? texts.deletedByModerator : texts.deleted;
+  deletion?.reason === "MODERATOR"
+    ? texts.deletedByModerator
+    : deletion?.reason === "UNAVAILABLE"
+      ? texts.unavailableMessage
+      : texts.deleted;
 
 function affectedUsers(system: SystemMessage): string[] {
   const one = (system.role_changed ?? system.muted)?.member_id ?? system.support_changed?.agent_id;

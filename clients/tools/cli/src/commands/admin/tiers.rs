@@ -124,8 +124,8 @@ pub async fn offload(
             messages: moved,
         }))?,
         Output::Table if moved == 0 => output::line(
-            "no messages were offloaded: the newest ones, those of the last 7 days, and those \
-             that are not delivered yet stay on the nodes",
+            "no messages were offloaded: the newest ones, those of the last 7 days, those that \
+             are not delivered yet, and a rest of fewer than 64 stay on the nodes",
         )?,
         Output::Table => output::line(&format!("offloaded {moved} messages to the cold tier"))?,
     }

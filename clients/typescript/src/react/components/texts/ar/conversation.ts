@@ -31,6 +31,7 @@ export const conversation: typeof english = {
     }),
 
   deleted: "تم حذف الرسالة",
+  unavailableMessage: "هذه الرسالة غير متاحة الآن",
   deletedByModerator: "حذفها أحد المراقبين",
   edited: "معدّلة",
   picture: "صورة",

@@ -18,6 +18,7 @@ export const conversation = {
   others: (n: number) => count(n, { one: "# other", other: "# others" }),
 
   deleted: "Message deleted",
+  unavailableMessage: "This message is not available now",
   deletedByModerator: "Deleted by a moderator",
   edited: "edited",
   picture: "Picture",

@@ -15,6 +15,7 @@ export const conversation: typeof english = {
   others: n => `另外 ${n} 人`,
 
   deleted: "消息已删除",
+  unavailableMessage: "暂时无法查看此消息",
   deletedByModerator: "已被审核员删除",
   edited: "已编辑",
   picture: "图片",
