@@ -92,7 +92,8 @@ bench:
 	@scripts/build/install-tools.sh bench
 	@scripts/build/install-tools.sh test
 	@scripts/build/dev.sh all
-	@scripts/build/release.sh --package carillon-node --package carillon-cli --package carillon-bench
+	@scripts/build/release.sh --package carillon-node --package carillon-cli --package carillon-bench \
+		--package carillon-store --example fill
 	@$(ENVIRONMENT) scripts/test/bench/run.py $(OPTIONS)
 
 bench-operations:

@@ -129,9 +129,6 @@ def measured_rows(results, system):
         value("overload", "steps", 1, "missing"),
         value("overload", "steps", 2, "ack", "p99_ms"),
     ]
-    large = f"empty store / {parts.STORE_TO_CACHES} times the caches"
-    rows[f"{large}: arrival p99 ms"] = by_step("large-store", (0, 1), arrival, "p99_ms")
-    rows[f"{large}: cores"] = by_step("large-store", (0, 1), "server_cores")
     minutes = number(value("endurance", "minutes"))
     long = f"{minutes} minutes at {parts.ENDURANCE_RATE:,} sends/s, start / middle / end"
     rows[f"{long}: acknowledged sends/s"] = endurance(results, system, "acked_per_s")

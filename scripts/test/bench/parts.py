@@ -41,12 +41,6 @@ ENDURANCE_RATE = 2500
 ENDURANCE_WINDOWS_S = (45, 20)
 SIMULATED_NODES = [3, 6, 9, 15, 30]
 
-SMALL_CACHES = {"block_cache_bytes": 8 << 20, "shard_cache_bytes": 8 << 20, "memtable_bytes": 4 << 20}
-STORE_TO_CACHES = 10
-FILL = ["--payload", 4000]
-# A higher rate overloads the small memtables.
-FILL_RATE, FILL_S, FILLS_MAX = 500, 30, 30
-
 # Time limits of the load generator beyond its measurements: to connect, and to wait for late messages.
 SETUP_LIMIT_S, STEP_LIMIT_S = 180, 60
 # Includes a build of the tests.
@@ -85,7 +79,7 @@ class Run:
     def execute(self, command, limit_s, **options):
         with servers.process(command, self.log, **options) as child:
             try:
-                child.wait(limit_s)
+                return child.wait(limit_s)
             except subprocess.TimeoutExpired:
                 raise BenchError(f"{command[0]} took more than {limit_s} s:\n{servers.tail(self.log)}") from None
 
@@ -176,23 +170,6 @@ def overload(run):
     return report
 
 
-def large_store(run):
-    """The default load on small caches, before and after its own conversations have filled the store."""
-    cache_bytes = sum(SMALL_CACHES.values())
-    settings = "[store]\n" + "".join(f"{name} = {size}\n" for name, size in SMALL_CACHES.items())
-    with run.cluster(settings=settings) as cluster:
-        report = run.load(cluster, [STEADY_RATE], [])
-        for _ in range(FILLS_MAX):
-            run.load(cluster, [FILL_RATE], ["--behaviour", "quiet", *FILL], FILL_S)
-            if (state_bytes := cluster.state_bytes()) >= STORE_TO_CACHES * cache_bytes:
-                break
-        else:
-            raise BenchError(f"the store has only {state_bytes >> 20} MiB after {FILLS_MAX * FILL_S} s of sends")
-        cluster.evict_store_from_page_cache()
-        report["steps"] += run.load(cluster, [STEADY_RATE], [])["steps"]
-    return report | {"store_to_caches": state_bytes / cache_bytes}
-
-
 def endurance(run):
     with run.cluster() as cluster:
         minutes = run.options.endurance_minutes
@@ -235,7 +212,6 @@ PARTS = {
     ],
     "reconnect": [series("reconnect", (CARILLON, NATS), steps, rates=[100], workload=[*QUIET, "--reconnect-all"])],
     "overload": [Series("overload", (CARILLON,), overload)],
-    "large-store": [Series("large-store", (CARILLON,), large_store, runs_once=True)],
     "counts": [
         Series(f"counts-{nodes}", (CARILLON,), functools.partial(counts, nodes=nodes), runs_once=True)
         for nodes in SIMULATED_NODES

@@ -1,5 +1,6 @@
 """The reports of all runs, in one JSON file, and their medians."""
 
+import copy
 import json
 import statistics
 
@@ -18,6 +19,12 @@ class Results:
         new = self.path.with_suffix(".new")
         new.write_text(json.dumps(self.runs, indent=1) + "\n")
         new.replace(self.path)
+
+    def of(self, series):
+        """The runs of these series."""
+        selected = copy.copy(self)
+        selected.runs = [run for run in self.runs if any(run["series"] == one.name for one in series)]
+        return selected
 
     def reports(self, series, system=CARILLON):
         return [run["report"] for run in self.runs if (run["series"], run["system"]) == (series, system)]

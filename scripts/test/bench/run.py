@@ -21,6 +21,8 @@ import traceback
 from pathlib import Path
 
 import figures
+import large_figures
+import large_store
 import plots
 import servers
 from parts import BASELINE, CARILLON, NATS, PARTS, ROOT, Run
@@ -33,6 +35,13 @@ PAGES = {
     "docs/internals/performance.md": [figures.measured, figures.setup],
     "docs/operate/sizing.md": [figures.cores, figures.devices, figures.counts, figures.million],
 }
+# The large store takes long, so its tables can be published alone.
+LARGE = "large-store"
+LARGE_PAGES = {
+    "docs/internals/performance.md": [large_figures.large_store],
+    "docs/operate/sizing.md": [large_figures.large_sizing],
+}
+OTHER_SERIES = [series for part in PARTS.values() for series in part]
 IMAGES = ROOT / "docs/images"
 PLOTS = {"latency.svg": plots.latency, "endurance.svg": plots.endurance}
 
@@ -56,16 +65,16 @@ def parse_options():
     def path(text):
         return Path(text).resolve()
 
-    systems = [CARILLON, NATS, BASELINE]
+    systems, parts = [CARILLON, NATS, BASELINE], [*PARTS, LARGE]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
-    add("--parts", type=names_of(PARTS), default=list(PARTS), help=f"some of {','.join(PARTS)}")
-    add("--skip", type=names_of(PARTS), default=[], metavar="PARTS", help="leave out these parts")
+    add("--parts", type=names_of(parts), default=parts, help=f"some of {','.join(parts)}")
+    add("--skip", type=names_of(parts), default=[], metavar="PARTS", help="leave out these parts")
     add("--systems", type=names_of(systems), default=systems, help=f"some of {','.join(systems)}")
     add("--rounds", type=positive, default=3, help="runs of each system (%(default)s)")
     add("--warmup", type=positive, default=2, metavar="SECONDS", help="load before each measurement (%(default)s)")
     add("--duration", type=positive, default=6, metavar="SECONDS", help="each measurement (%(default)s)")
-    add("--endurance-minutes", type=positive, default=30, metavar="N", help="the part endurance (%(default)s)")
+    add("--endurance-minutes", type=positive, default=30, metavar="N", help="each long load (%(default)s)")
     add("--users", type=positive, default=4000, help="online users, each with one device (%(default)s)")
     add("--binaries", type=path, default=TARGET / "release", metavar="DIR", help="carillon, its -bench and its -node")
     add("--baseline", type=path, metavar="DIR", help="also measure the older carillon-node in this directory")
@@ -75,7 +84,15 @@ def parse_options():
     add("--resume", action="store_true", help="keep the finished runs of the same programs and options")
     add("--render", action="store_true", help="measure nothing; write the tables and plots again")
     add("--publish", action="store_true", help="also write the tables and plots into docs/")
-    return parser.parse_args()
+    add = parser.add_argument_group(f"the part {LARGE}").add_argument
+    for option, names in (("--large-steps", large_store.STEPS), ("--large-sizes", large_store.SIZES)):
+        add(option, type=names_of(names), default=names, metavar="NAMES", help=f"some of {','.join(names)}")
+    add("--large-users", type=positive, default=1_000_000, metavar="N", help="each sends 20 messages (%(default)s)")
+    add("--large-memory", type=positive, default=512, metavar="MIB", help="with the page cache (%(default)s)")
+    add("--fill-minutes", type=positive, default=60, metavar="N", help="then the fill only compacts (%(default)s)")
+    options = parser.parse_args()
+    options.parts = [name for name in options.parts if name not in options.skip]
+    return options
 
 
 def planned_runs(options):
@@ -83,8 +100,8 @@ def planned_runs(options):
     systems = [system for system in options.systems if system != BASELINE or options.baseline]
     return [
         (series, system, round_number)
-        for name, part in PARTS.items()
-        if name in options.parts and name not in options.skip
+        for name, part in (PARTS | {LARGE: large_store.series(options.large_sizes, options.large_steps)}).items()
+        if name in options.parts
         for round_number in range(1, options.rounds + 1)
         for series in part
         for system in series.systems
@@ -124,6 +141,8 @@ def measure(options, results):
     require(options.binaries / "carillon", "run make bench, or set --binaries")
     if any(series.name.endswith("-tls") for series, _, _ in planned):
         require("openssl", "install it, or add --skip transports")
+    if any(series.name.endswith("-fill") for series, _, _ in planned):
+        require(options.binaries / "examples/fill", "run make bench, or set --binaries")
     setups = {system: setup_of(system, options) for system in {system for _, system, _ in planned}}
     selected = {(series.name, system) for series, system, _ in planned}
     results.runs = [
@@ -149,7 +168,8 @@ def measure(options, results):
             continue
         run = {"series": series.name, "system": system, "round": round_number}
         results.add(run | {"setup": setups[system], "report": report})
-        print(f"{figures.progress(report)}\n    took {time.monotonic() - began:.0f} s")
+        progress = figures.progress if series in OTHER_SERIES else large_figures.progress
+        print(f"{progress(report)}\n    took {time.monotonic() - began:.0f} s")
     return failed
 
 
@@ -163,16 +183,37 @@ def render(options, results):
     print(f"\n{figures.measured(results)}\n\n{figures.goals(results)}\n\nresults: {options.out}/report.md")
 
 
+def render_large(options, results):
+    report = large_figures.large_store(results)
+    (options.out / "large-store.md").write_text(report + "\n")
+    print(f"\n{report}\n\nresults: {options.out}/large-store.md")
+
+
+def publish_large(results):
+    if not any(of["store_bytes"] > of["memory_mib"] << 20 for of in results.reports("large-whole-sends")):
+        sys.exit(
+            "error: cannot publish without sends to a store beyond the memory\n  do:  fill it further, and measure"
+        )
+    for size in large_store.SIZES:
+        reports = [run["report"] for run in results.of(large_store.series([size])).runs]
+        if any(len({of[name] for of in reports if name in of}) > 1 for name in ("users", "memory_mib")):
+            sys.exit(f"error: the steps of the {size} had different stores or limits\n  do:  run them again")
+    write_pages(results, LARGE_PAGES, {})
+
+
 def publish(results):
-    needed = [(series.name, system) for part in PARTS.values() for series in part for system in series.systems]
+    needed = [(series.name, system) for series in OTHER_SERIES for system in series.systems]
     if missing := [
         f"{name} of {system}" for name, system in needed if system != BASELINE and not results.reports(name, system)
     ]:
         sys.exit(f"error: cannot publish without {', '.join(missing)}\n  do:  run again with --resume")
     # Readers of the pages do not have the older build.
     results.runs = [run for run in results.runs if run["system"] != BASELINE]
-    files = {IMAGES / name: plot(results) for name, plot in PLOTS.items()}
-    for page, tables in PAGES.items():
+    write_pages(results, PAGES, {IMAGES / name: plot(results) for name, plot in PLOTS.items()})
+
+
+def write_pages(results, pages, files):
+    for page, tables in pages.items():
         text = (ROOT / page).read_text()
         for table in tables:
             mark = f"<!-- bench:{table.__name__} -->"
@@ -203,14 +244,19 @@ def main():
             sys.exit(f"error: another benchmark runs in {options.out}\n  do:  wait for it, or stop it")
         results = Results(options.out / "results.json")
         failed = [] if options.render else measure(options, results)
-    if results.runs:
-        render(options, results)
+    large, others = results.of(large_store.series()), results.of(OTHER_SERIES)
+    if others.runs:
+        render(options, others)
+    if large.runs:
+        render_large(options, large)
     if failed:
         sys.exit(f"error: these runs failed: {', '.join(failed)}\n  do:  see their logs, and run again with --resume")
     if not results.runs:
         sys.exit(f"error: {results.path} has no results\n  do:  run make bench")
-    if options.publish:
-        publish(results)
+    if options.publish and options.parts != [LARGE]:
+        publish(others)
+    if options.publish and LARGE in options.parts:
+        publish_large(large)
 
 
 if __name__ == "__main__":

@@ -4,7 +4,6 @@ import contextlib
 import dataclasses
 import json
 import os
-import re
 import signal
 import subprocess
 import tempfile
@@ -53,8 +52,8 @@ def process(command, log, environment=ENVIRONMENT, **options):
             child.wait()
 
 
-def output_of(*command, **options):
-    done = subprocess.run(command, env=ENVIRONMENT, capture_output=True, text=True, timeout=CALL_LIMIT_S, **options)
+def output_of(*command, timeout=CALL_LIMIT_S, **options):
+    done = subprocess.run(command, env=ENVIRONMENT, capture_output=True, text=True, timeout=timeout, **options)
     if done.returncode != 0:
         raise BenchError(f"{' '.join(map(str, command))} failed: {done.stderr.strip()}")
     return done.stdout
@@ -89,25 +88,14 @@ class Cluster:
         with direct.open(f"http://{self.address(HTTP, number)}{path}", timeout=CALL_LIMIT_S) as response:
             return response.read().decode()
 
-    def state_bytes(self):
-        """The smallest size of a node's store."""
-        pages = (self.get(number, "/metrics") for number in self.numbers)
-        return min(int(re.search(r"^carillon_state_bytes (\d+)", page, re.MULTILINE)[1]) for page in pages)
-
-    def evict_store_from_page_cache(self):
-        for table in self.directory.rglob("*.sst"):
-            # A compaction may have deleted the file.
-            with contextlib.suppress(FileNotFoundError), table.open("rb") as file:
-                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-
     def check_running(self):
         for log, server in self.servers.items():
             if server.poll() is not None:
                 raise BenchError(f"server {log.stem} exited with {server.returncode}:\n{tail(log)}")
 
-    def wait_until(self, check):
+    def wait_until(self, check, limit_s=START_LIMIT_S):
         """Repeats a check until it raises no error."""
-        deadline = time.monotonic() + START_LIMIT_S
+        deadline = time.monotonic() + limit_s
         while True:
             time.sleep(POLL_INTERVAL_S)
             self.check_running()
@@ -115,7 +103,7 @@ class Cluster:
                 return check()
             except (OSError, subprocess.TimeoutExpired, BenchError) as error:
                 if time.monotonic() > deadline:
-                    raise BenchError(f"the cluster is not ready after {START_LIMIT_S} s: {error}") from error
+                    raise BenchError(f"the cluster is not ready after {limit_s} s: {error}") from error
 
     def start(self, stack, number, command, environment=ENVIRONMENT):
         log = self.directory / f"{number}.log"
@@ -153,7 +141,9 @@ def write_credentials(directory, cli):
 
 
 def node_toml(cluster, number):
-    text = f"""node_id = {number}
+    # The cluster assigns the ids of nodes that join later.
+    node_id = f"node_id = {number}" if number in cluster.numbers else ""
+    return f"""{node_id}
 cluster_name = "bench"
 data_dir = "{cluster.directory}/{number}"
 # The nodes and the load generator share the machine.
@@ -163,10 +153,11 @@ client = "{cluster.address(CLIENT, number)}"
 peer = "{cluster.address(PEER, number)}"
 http = "{cluster.address(HTTP, number)}"
 web = "{cluster.address(WEB, number)}"
-[cluster]
-shards = {cluster.size * SHARDS_PER_NODE}
-replication_factor = 3
 """
+
+
+def initial_peers(cluster, shards):
+    text = f"[cluster]\nshards = {shards}\nreplication_factor = {min(3, cluster.size)}\n"
     for peer in cluster.numbers:
         text += f'[[initial_peers]]\nnode_id = {peer}\npeer_address = "{cluster.address(PEER, peer)}"\n'
         text += f'client_address = "{cluster.address(CLIENT, peer)}"\n'
@@ -189,7 +180,7 @@ def carillon(options, node, size=3, tls=False, settings=""):
             admin += ["--certificate", directory / "admin.pem", "--key", directory / "admin.key"]
         for number in cluster.numbers:
             config = directory / f"{number}.toml"
-            config.write_text(node_toml(cluster, number) + settings)
+            config.write_text(node_toml(cluster, number) + initial_peers(cluster, size * SHARDS_PER_NODE) + settings)
             command = [node, "--config", config, *([] if tls else ["--dev"])]
             cluster.start(stack, number, command, ENVIRONMENT | NODE_SETTINGS)
 

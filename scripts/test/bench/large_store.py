@@ -1,0 +1,288 @@
+"""The part `large-store`: one node with a million users, under a memory limit.
+
+The step `fill` builds a store, which stays between runs. Each other step gets its own copy, outside the page cache.
+"""
+
+import contextlib
+import functools
+import json
+import os
+import re
+import shutil
+import tempfile
+import time
+from pathlib import Path
+
+import large_load
+import servers
+from parts import CARILLON, Series
+from servers import CLIENT, PEER, WEB, BenchError
+
+# The divisors of the number of users.
+SIZES = {"tenth": 10, "whole": 1}
+SHARDS = 6
+SEND_RATE, PAGE_RATE = 200, 100
+# Too few sends in flight leave the node idle, and too many overload it.
+CAPACITY_IN_FLIGHT = (128, 512)
+# The long load has this share of the capacity. Its inbox entries expire after this share of its duration.
+STEADY_SHARE, STEADY_TTL_SHARE = 0.7, 1 / 60
+OPERATION_LIMIT_S = 3600
+# A node is at rest below this number of cores.
+REST_CORES, REST_WINDOW_S, REST_LIMIT_S = 0.2, 0.5, 600
+# The rate limit of moves and backups. It is so high that the measurement shows the store, and not the limit.
+UNLIMITED_MB_PER_S = 1000
+CGROUPS = Path("/sys/fs/cgroup")
+
+
+@contextlib.contextmanager
+def memory_limit(limit_bytes):
+    """The beginning of a command that runs in a new cgroup. Its limit includes the page cache."""
+    if not (own := re.search(r"^\d+:memory:/(.*)", Path("/proc/self/cgroup").read_text(), re.MULTILINE)):
+        # In version 2, a cgroup with processes cannot limit its children. So systemd must create one elsewhere.
+        scope = ["systemd-run", "--user" if os.getuid() else "--system", "--scope", "--quiet", "--collect"]
+        scope += ["-p", f"MemoryMax={limit_bytes}", "-p", "MemorySwapMax=0"]
+        probe = ["sh", "-c", f'cat "{CGROUPS}$(sed -n s/^0:://p /proc/self/cgroup)/memory.max"']
+        if not shutil.which(scope[0]) or servers.output_of(*scope, *probe).strip() != str(limit_bytes):
+            raise BenchError("systemd-run cannot limit the memory; use a host with systemd, or add --skip large-store")
+        yield scope
+        return
+    # In a container, the root of the mount may be the own cgroup.
+    parent = CGROUPS / "memory" / own[1]
+    try:
+        cgroup = Path(tempfile.mkdtemp(prefix="carillon-", dir=parent if parent.exists() else CGROUPS / "memory"))
+    except OSError as error:
+        raise BenchError(f"cannot create a cgroup: {error}; run as root, or add --skip large-store") from error
+    try:
+        (cgroup / "memory.limit_in_bytes").write_text(str(limit_bytes))
+        (cgroup / "memory.swappiness").write_text("0")
+        yield ["sh", "-c", 'echo $$ >"$0" && exec "$@"', cgroup / "cgroup.procs"]
+    finally:
+        cgroup.rmdir()
+
+
+def copy_store(source, target):
+    """Table files never change, so the copy shares them. No file stays in the page cache."""
+
+    def copy(old, new):
+        (os.link if old.endswith(".sst") else shutil.copy)(old, new)
+        # Cached pages would count against the cgroup of this process, and not against the node's.
+        with open(new, "rb") as file:
+            os.fsync(file)
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+    partial = target.with_suffix(".new")
+    shutil.rmtree(partial, ignore_errors=True)
+    shutil.copytree(source, partial, copy_function=copy)
+    partial.rename(target)
+
+
+def bytes_in(directory, pattern="*.sst"):
+    return sum(file.stat().st_size for file in directory.rglob(pattern) if file.is_file())
+
+
+def contents(store):
+    users, messages, _ = map(int, (store / "filled").read_text().split())
+    return {"users": users, "messages": messages, "store_bytes": bytes_in(store)}
+
+
+class Node:
+    """A cluster of one node, which ends with the stack."""
+
+    def __init__(self, stack, run, store=None, settings=""):
+        self.stack, self.run, self.options = stack, run, run.options
+        self.cluster = servers.new_cluster(stack, run.options, 1)
+        self.directory = self.cluster.directory
+        if store:
+            self.users = contents(store)["users"]
+            copy_store(store, self.directory / "1")
+        self.began = time.monotonic()
+        self.process = self.start(1, servers.initial_peers(self.cluster, SHARDS) + settings)
+        self.ready_s = time.monotonic() - self.began
+
+    def start(self, number, settings):
+        config, log = self.directory / f"{number}.toml", self.run.log.with_suffix(f".node{number}.log")
+        config.write_text(servers.node_toml(self.cluster, number) + settings + "[search]\nenabled = false\n")
+        log.unlink(missing_ok=True)
+        command = self.stack.enter_context(memory_limit(self.options.large_memory << 20))
+        command += [self.options.binaries / "carillon-node", "--config", config, "--dev"]
+        process = servers.process(command, log, servers.ENVIRONMENT | servers.NODE_SETTINGS)
+        self.cluster.servers[log] = self.stack.enter_context(process)
+        self.cluster.wait_until(lambda: self.cluster.get(number, "/readyz"))
+        return self.cluster.servers[log]
+
+    def admin(self, *words):
+        command = [self.options.binaries / "carillon", "--endpoint", self.cluster.address(CLIENT, 1), "-o", "json"]
+        return servers.output_of(*command, "admin", *map(str, words), timeout=OPERATION_LIMIT_S)
+
+    def metrics(self):
+        lines = re.findall(r"^carillon_(\S+) (\S+)$", self.cluster.get(1, "/metrics"), re.MULTILINE)
+        return {name: float(value) for name, value in lines}
+
+    def counters(self):
+        process = Path(f"/proc/{self.process.pid}")
+        times = (process / "stat").read_text().rpartition(")")[2].split()[11:13]
+        store = {name: value for name, value in self.metrics().items() if re.match(r"state_\w+_total", name)}
+        return {
+            "read_bytes": int(re.search(r"read_bytes: (\d+)", (process / "io").read_text())[1]),
+            "seconds": time.monotonic(),
+            "cpu_s": sum(map(int, times)) / os.sysconf("SC_CLK_TCK"),
+            "generator_cpu_s": time.process_time(),
+            **store,
+        }
+
+    @contextlib.contextmanager
+    def measuring(self):
+        """A report that gets the costs of the block."""
+        report, before = {}, self.counters()
+        try:
+            yield report
+        finally:
+            self.cluster.check_running()
+        report |= {name: value - before.get(name, 0) for name, value in self.counters().items()}
+
+    def rest(self):
+        """Waits for the work after a start. An older store has due timers."""
+        for _ in range(round(REST_LIMIT_S / REST_WINDOW_S)):
+            with self.measuring() as report:
+                time.sleep(REST_WINDOW_S)
+            if report["cpu_s"] < REST_CORES * report["seconds"]:
+                return
+        raise BenchError(
+            f"the node is still busy {REST_LIMIT_S} s after its start; delete the store, and fill it again"
+        )
+
+    def check_delivered(self):
+        if pending := self.metrics()["deliveries_pending"]:
+            raise BenchError(f"{pending:.0f} messages are not in their inboxes")
+
+    def load(self, call, rate, duration_s, drains=True, in_flight=large_load.CONNECTIONS_MAX):
+        connections = large_load.connections(self.cluster.address(WEB, 1), min(in_flight, rate or in_flight))
+        with connections as opened, self.measuring() as report:
+            report |= large_load.run(opened, self.users, call, rate, duration_s)
+            report["undelivered"] = self.metrics()["deliveries_pending"]
+            if drains:
+                self.cluster.wait_until(self.check_delivered, REST_LIMIT_S)
+        report |= {"per_s": report["calls"] / report["seconds"], "call_us": report["cpu_s"] * 1e6 / report["calls"]}
+        if (deletes := report.get('state_writes_total{kind="delete"}')) is not None:
+            report["call_deletes"] = deletes / report["calls"]
+        with self.run.log.open("a") as log:
+            print(json.dumps(report), file=log)
+        return report
+
+    def capacity(self, call, duration_s):
+        reports = [self.load(call, None, duration_s, in_flight=count) for count in CAPACITY_IN_FLIGHT]
+        return max(reports, key=lambda report: report["per_s"])
+
+
+def create_store(run, store):
+    with contextlib.ExitStack() as stack:
+        node = Node(stack, run)
+        node.admin("settings", "--rebalance", "false", "--snapshot-kib-per-s-max", UNLIMITED_MB_PER_S * 1000)
+        # The log will lack the filled records. Once it is purged, a new replica gets a snapshot.
+        for shard in range(1, SHARDS + 1):
+            node.admin("flush", shard)
+        node.process.terminate()
+        node.process.wait(servers.START_LIMIT_S)
+        copy_store(node.directory / "1", store)
+
+
+def fill(run, size):
+    """Continues to fill a store. The whole begins as a copy of the tenth, and they share the time limit."""
+    options, began = run.options, time.monotonic()
+    store, tenth = options.out / "large-store" / size, options.out / "large-store/tenth"
+    users, usable = options.large_users // SIZES[size], store / "usable"
+    if not store.exists():
+        if tenth.exists():
+            copy_store(tenth, store)
+        else:
+            create_store(run, store)
+    if not usable.exists() or contents(store)["users"] < users:
+        usable.unlink(missing_ok=True)
+        limit_s = max(1, round(options.fill_minutes * 60))
+        command = [options.binaries / "examples/fill", store, users, limit_s]
+        if run.execute(command, limit_s + OPERATION_LIMIT_S) != 0:
+            raise BenchError(f"cannot fill {store}:\n{servers.tail(run.log)}")
+        usable.touch()
+        options.fill_minutes -= (time.monotonic() - began) / 60
+    return contents(store)
+
+
+def start(node):
+    node.load(large_load.send, SEND_RATE, 1 / SEND_RATE, in_flight=1)
+    report = {"ready_s": node.ready_s, "first_send_s": time.monotonic() - node.began}
+    node.rest()
+    return report | {"read_bytes": node.counters()["read_bytes"]}
+
+
+def sends(node):
+    node.load(large_load.send, SEND_RATE, node.options.warmup)
+    paced = node.load(large_load.send, SEND_RATE, 2 * node.options.duration)
+    return paced | {"capacity": node.capacity(large_load.send, 2 * node.options.duration)}
+
+
+def pages(node):
+    return node.load(large_load.old_page, PAGE_RATE, node.options.duration)
+
+
+def move(node):
+    token = json.loads(node.admin("join-token"))["join_token"]
+    node.start(2, f'[join]\npeers = ["{node.cluster.address(PEER, 1)}"]\ntoken = "{token}"\n')
+    share_bytes = bytes_in(node.directory / "1") / SHARDS
+    with node.measuring() as report:
+        node.admin("move", 1, "--from", 1, "--to", 2, "--force")
+    if (moved := bytes_in(node.directory / "2/state")) < share_bytes / 2:
+        raise BenchError(f"the new replica has only {moved} bytes, so it got no snapshot")
+    return report | {"bytes": moved}
+
+
+def backup(node):
+    (target := node.directory / "backups").mkdir()
+    with node.measuring() as report:
+        node.admin("backup", "create", "--store", target.as_uri(), "--rate", UNLIMITED_MB_PER_S)
+    return report | {"bytes": bytes_in(target, "*")}
+
+
+def erasure(node):
+    with node.measuring() as report:
+        node.admin("erase-user", "user-1", "--confirm", "user-1")
+    return report
+
+
+def steady_ttl_s(options):
+    return round(options.endurance_minutes * 60 * STEADY_TTL_SHARE)
+
+
+def steady(node):
+    """Measures the capacity once new inbox entries expire, and then holds a share of it."""
+    minutes, ttl_s = node.options.endurance_minutes, steady_ttl_s(node.options)
+    node.load(large_load.skewed_send, None, 2 * ttl_s, in_flight=CAPACITY_IN_FLIGHT[0])
+    capacity = node.capacity(large_load.skewed_send, ttl_s)
+    rate = round(STEADY_SHARE * capacity["per_s"])
+    thirds = [node.load(large_load.skewed_send, rate, minutes * 60 / 3, drains=False) for _ in range(3)]
+    return {"minutes": minutes, "inbox_ttl_s": ttl_s, "capacity": capacity, "thirds": thirds}
+
+
+def measure(run, size, step):
+    if step is fill:
+        return fill(run, size)
+    store = run.options.out / "large-store" / size
+    if not (store / "usable").exists():
+        raise BenchError(f"{store} is not filled; run the step fill first")
+    settings = f'[clients]\ninbox_ttl = "{steady_ttl_s(run.options)}s"\n' if step is steady else ""
+    with contextlib.ExitStack() as stack:
+        node = Node(stack, run, store, settings)
+        if step is not start:
+            node.rest()
+        return step(node) | contents(store) | {"memory_mib": run.options.large_memory}
+
+
+STEPS = {step.__name__: step for step in (fill, start, sends, pages, move, backup, erasure, steady)}
+
+
+def series(sizes=SIZES, steps=STEPS):
+    return [
+        Series(f"large-{size}-{name}", (CARILLON,), functools.partial(measure, size=size, step=step), runs_once=True)
+        for size in SIZES
+        for name, step in STEPS.items()
+        if size in sizes and name in steps and (step is not steady or size == "whole")
+    ]
