@@ -37,6 +37,7 @@ mod search;
 mod security;
 mod simulation;
 mod sites;
+mod slow_disk;
 mod snapshot;
 mod soak;
 mod splits;

@@ -19,6 +19,7 @@
 //!   durable.
 
 mod allocator;
+mod blocking;
 pub mod directory;
 mod engine;
 mod error;
@@ -43,6 +44,7 @@ mod writer;
 
 use bytes::{Bytes, BytesMut};
 
+pub use blocking::may_block;
 pub use engine::LogEngine;
 pub use error::{EntryDecodeError, LogError};
 pub use group_log::GroupLog;

@@ -11,7 +11,7 @@ use crate::format::{self, Location};
 use crate::group::Group;
 use crate::segment::SegmentFile;
 use crate::shared::Shared;
-use crate::{GroupId, LogEntry, LogError};
+use crate::{GroupId, LogEntry, LogError, may_block};
 
 /// Maximum gap between two records of a file that are read with one call.
 const READ_GAP_BYTES_MAX: u64 = 16 * 1024;
@@ -94,7 +94,7 @@ fn read_runs<E: LogEntry>(group: GroupId, runs: &[Run]) -> Result<Vec<E>, LogErr
     let mut entries = Vec::with_capacity(runs.iter().map(|run| run.records.len()).sum());
     for run in runs {
         let len = usize::try_from(run.end - run.start).expect("runs fit into memory");
-        let data = run.file.read_at(run.start, len)?;
+        let data = may_block(|| run.file.read_at(run.start, len))?;
         for (index, location) in &run.records {
             let payload = run.file.payload_in(&data, run.start, *location)?;
             entries.push(decode(group, *index, payload, run, *location)?);

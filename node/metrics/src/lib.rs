@@ -33,13 +33,13 @@ macro_rules! metrics {
         $table_vis:vis struct $table:ident {
             $($vis:vis $field:ident: $type:ty = ($name:literal, $help:literal $(, $argument:expr)?);)+
         }
-        $(unregistered { $($other:ident: $other_type:ty = $value:expr;)+ })?
+        $(unregistered { $($other_vis:vis $other:ident: $other_type:ty = $value:expr;)+ })?
     ) => {
         $(#[$doc])*
         #[derive(Debug, Clone)]
         $table_vis struct $table {
             $(#[doc = $help] $vis $field: $type,)+
-            $($($other: $other_type,)+)?
+            $($($other_vis $other: $other_type,)+)?
         }
 
         impl Default for $table {
@@ -53,8 +53,13 @@ macro_rules! metrics {
             /// Creates the metrics, and adds them to a registry.
             pub fn register(registry: &mut $crate::Registry) -> Self {
                 let table = Self::default();
-                $($crate::register(registry, ($name, $help), table.$field.clone());)+
+                table.add_to(registry);
                 table
+            }
+
+            /// Adds the metrics to a registry.
+            pub fn add_to(&self, registry: &mut $crate::Registry) {
+                $($crate::register(registry, ($name, $help), self.$field.clone());)+
             }
         }
     };

@@ -11,13 +11,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use carillon_core::apply::Effects;
+use carillon_log::may_block;
 use futures_util::future::BoxFuture;
 use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
-use tokio::runtime::RuntimeFlavor;
 use tokio::sync::watch;
 
 use crate::applied::AppliedRecord;
@@ -71,10 +71,9 @@ pub trait Machine: Send + Sync + 'static {
         false
     }
 
-    /// Returns a future that completes at the end of a write stall, or `None` if there is no stall.
-    /// The group awaits it before the next call of [`Machine::apply`], which would otherwise block
-    /// until the disk catches up.
-    fn write_stall(&self) -> Option<BoxFuture<'static, ()>> {
+    /// Returns what the group must await before it passes these entries to [`Machine::apply`], which
+    /// would otherwise wait for the disk: the end of a write stall, and their reads.
+    fn prepare<'a>(&'a mut self, _entries: &'a [CommittedEntry]) -> Option<BoxFuture<'a, ()>> {
         None
     }
 
@@ -143,15 +142,6 @@ pub(crate) struct StateMachine {
     progress: Progress,
 }
 
-/// Runs work that may wait for the disk. Other tasks of the runtime continue meanwhile.
-fn may_block<T>(work: impl FnOnce() -> T) -> T {
-    let flavor = tokio::runtime::Handle::try_current().map(|handle| handle.runtime_flavor());
-    match flavor {
-        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
-        _ => work(),
-    }
-}
-
 fn corrupt(error: CodecError) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
@@ -194,8 +184,8 @@ impl StateMachine {
         let Some(last) = batch.last else {
             return Ok(());
         };
-        if let Some(stall) = self.machine.write_stall() {
-            stall.await;
+        if let Some(prepared) = self.machine.prepare(&batch.entries) {
+            prepared.await;
         }
         self.record.last = Some(last);
         if let Some(membership) = batch.membership.take() {

@@ -30,6 +30,7 @@ pub mod load;
 pub mod machine;
 pub mod merge;
 pub mod meta;
+pub mod prefetch;
 pub mod proposal_batcher;
 mod proposal_pause;
 mod proposals;

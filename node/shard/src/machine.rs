@@ -21,13 +21,14 @@ use carillon_raft::{
 };
 use carillon_routing::convert::raft_replica;
 use carillon_routing::pushes::LiveMessage;
-use carillon_store::{MergedShard, ShardStore, SplitOff};
+use carillon_store::{MergedShard, ShardStore, SplitOff, slow_reads};
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use crate::Shared;
 use crate::fanout::Fanout;
 use crate::flush::Flusher;
+use crate::prefetch::Prefetcher;
 use crate::snapshot::{Content, ReceivedSnapshot, clock_of};
 
 /// The state machine of one replica.
@@ -35,6 +36,7 @@ pub struct ShardMachine {
     shard: ShardId,
     flusher: Arc<Flusher>,
     state: ShardStore,
+    prefetcher: Prefetcher,
     clock: ShardClock,
     shared: Shared,
     fanout: Arc<Fanout>,
@@ -70,6 +72,7 @@ impl ShardMachine {
             shard,
             flusher,
             state,
+            prefetcher: Prefetcher::new(),
             clock,
             shared,
             fanout,
@@ -142,6 +145,7 @@ impl Machine for ShardMachine {
         let before = self.state.merges();
         let mut merges = before;
         let mut wakeups = Vec::new();
+        let slow_reads_before = slow_reads();
         let mut batch = self.state.begin();
         for entry in entries {
             let Some(payload) = &entry.payload else {
@@ -271,6 +275,8 @@ impl Machine for ShardMachine {
         if let Err(error) = committed {
             fatal(self.shard, "write of applied state", &error);
         }
+        self.prefetcher
+            .count_slow_reads(slow_reads() - slow_reads_before);
         if !self.live.is_empty() {
             self.fanout.push_live_messages(self.shard, &self.live);
             self.live.clear();
@@ -335,8 +341,19 @@ impl Machine for ShardMachine {
         carillon_core::command::is_exclusive_batch(payload)
     }
 
-    fn write_stall(&self) -> Option<BoxFuture<'static, ()>> {
-        self.flusher.write_stall()
+    fn prepare<'a>(&'a mut self, entries: &'a [CommittedEntry]) -> Option<BoxFuture<'a, ()>> {
+        if !self.prefetcher.is_needed() {
+            return self.flusher.write_stall();
+        }
+        Some(Box::pin(async move {
+            let subscribers = &self.shared.subscribers;
+            self.prefetcher
+                .fetch(&mut self.state, subscribers, entries)
+                .await;
+            if let Some(stall) = self.flusher.write_stall() {
+                stall.await;
+            }
+        }))
     }
 
     fn flush(&self) -> FlushJob {

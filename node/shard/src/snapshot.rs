@@ -14,6 +14,7 @@ use carillon_control::map::MetaState;
 use carillon_core::ids::{ShardId, SlotRange};
 use carillon_core::merge::{MergeId, MergeState};
 use carillon_core::records::{Record as _, ShardClock};
+use carillon_log::may_block;
 use carillon_proto::internal::snapshot_chunk::Part;
 use carillon_proto::internal::{
     ShardMergeState, SnapshotChunk, SnapshotFile as FileHeader, SnapshotHeader,
@@ -95,7 +96,7 @@ impl ReceivedSnapshot {
 
 impl Drop for ReceivedSnapshot {
     fn drop(&mut self) {
-        if let Err(error) = std::fs::remove_dir_all(&self.directory) {
+        if let Err(error) = may_block(|| std::fs::remove_dir_all(&self.directory)) {
             tracing::warn!(directory = %self.directory.display(), %error, "cannot delete received snapshot files");
         }
     }
@@ -321,7 +322,7 @@ struct Cleanup(PathBuf);
 
 impl Drop for Cleanup {
     fn drop(&mut self) {
-        if let Err(error) = std::fs::remove_dir_all(&self.0) {
+        if let Err(error) = may_block(|| std::fs::remove_dir_all(&self.0)) {
             tracing::warn!(directory = %self.0.display(), %error, "cannot delete sent snapshot files");
         }
     }

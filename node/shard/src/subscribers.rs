@@ -209,16 +209,20 @@ impl Subscribers {
         if count > UNCROWDED_WATCHERS_MAX || nodes.iter().all(|(_, there)| there.live_count == 0) {
             return;
         }
+        let asking = Vec::from_iter(nodes.iter().map(|(node, there)| {
+            let users = there.users.iter().take(there.live_count);
+            (*node, Vec::from_iter(users.cloned()))
+        }));
+        // The reads below may wait for the disk.
+        drop(watchers);
         let Some(audience) = LiveAudience::of(view, conversation, *seq, record) else {
             return;
         };
         let mut message = Vec::new();
         encode_message(conversation, *seq, record, &mut message);
         let message = Bytes::from(message);
-        for (node, there) in nodes {
-            let asking = there.users.iter().take(there.live_count);
-            let allowed = asking.filter(|user| audience.includes(view, user));
-            let users: Vec<UserId> = allowed.cloned().collect();
+        for (node, mut users) in asking {
+            users.retain(|user| audience.includes(view, user));
             if !users.is_empty() {
                 let live = LiveMessage {
                     conversation: conversation.clone(),
@@ -226,7 +230,7 @@ impl Subscribers {
                     message: message.clone(),
                     users,
                 };
-                pushes.push((*node, live));
+                pushes.push((node, live));
             }
         }
     }

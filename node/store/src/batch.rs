@@ -18,6 +18,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::claims::Claims;
 use crate::error::StoreError;
 use crate::overlay::Change;
+use crate::prefetch::Source;
 use crate::record::{self, ShardRecord};
 use crate::scan::{self, ScanRange};
 use crate::shared::{AtomicChange, PendingWrites, Shared};
@@ -50,6 +51,7 @@ pub struct ShardBatch<'a> {
     claims: &'a Claims,
     pending: MutexGuard<'a, PendingWrites>,
     record: &'a mut Option<ShardRecord>,
+    source: Source<'a>,
     /// The batch has uncommitted changes.
     open: bool,
 }
@@ -58,10 +60,13 @@ impl<'a> ShardBatch<'a> {
     pub(crate) fn new(
         shared: &'a Shared,
         claims: &'a Claims,
+        pending: MutexGuard<'a, PendingWrites>,
         record: &'a mut Option<ShardRecord>,
+        source: Source<'a>,
     ) -> Self {
         Self {
-            pending: shared.lock(),
+            pending,
+            source,
             shared,
             claims,
             record,
@@ -218,7 +223,7 @@ impl<'a> ShardBatch<'a> {
     /// The whole value of a key whose last pending change is an append.
     fn joined(&self, hash: u64, key: &[u8]) -> Vec<u8> {
         self.shared.write_sealed_change(&self.pending, hash, key);
-        let start = self.shared.engine.get(key).unwrap_or_default();
+        let start = self.source.get(self.shared, hash, key).unwrap_or_default();
         let end = self
             .pending
             .overlay
@@ -234,7 +239,7 @@ impl<'a> ShardBatch<'a> {
 
 impl Drop for ShardBatch<'_> {
     fn drop(&mut self) {
-        if self.open {
+        if self.open && !matches!(self.source, Source::DryRun(_)) {
             self.shared
                 .engine
                 .poison("a batch", "the batch was dropped without a commit");
@@ -260,18 +265,14 @@ impl ReadView for ShardBatch<'_> {
             return changed.value.into_iter().for_each(visit);
         }
         if !keys::is_cached(key) {
-            return self
-                .shared
-                .engine
-                .get(key)
-                .iter()
-                .for_each(|value| visit(value));
+            let value = self.source.get(self.shared, hash, key);
+            return value.iter().for_each(|value| visit(value));
         }
         let mut cache = self.pending.cache.borrow_mut();
         if let Some(known) = cache.get(hash, key) {
             return known.into_iter().for_each(visit);
         }
-        let value = self.shared.engine.get(key);
+        let value = self.source.get(self.shared, hash, key);
         cache.put(hash, key, value.as_deref());
         value.iter().for_each(|value| visit(value));
     }
@@ -280,7 +281,12 @@ impl ReadView for ShardBatch<'_> {
         debug_assert!(keys::is_appended(key));
         let hash = self.hash(key);
         self.pending.last_byte(hash, key).unwrap_or_else(|| {
-            let value = self.shared.engine.get(key);
+            if let Source::DryRun(_) = self.source
+                && let Some(cached) = self.shared.last_byte_from_memory(key)
+            {
+                return cached;
+            }
+            let value = self.source.get(self.shared, hash, key);
             self.pending
                 .cache
                 .borrow_mut()

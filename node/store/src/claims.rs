@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use carillon_core::ids::{ShardId, SlotRange};
+use carillon_log::may_block;
 use parking_lot::Mutex;
 
 use crate::engine::Engine;
@@ -48,13 +49,13 @@ pub(crate) fn records(
 pub(crate) fn read_records(engine: &Engine) -> Result<BTreeMap<ShardId, ShardRecord>, StoreError> {
     let mut records = BTreeMap::new();
     let mut iterator = engine.iterate(&RESERVED_PREFIX, &APPLIED_END, None, true);
-    iterator.seek_to_first();
+    may_block(|| iterator.seek_to_first());
     while let Some((key, value)) = iterator.item() {
         let entry = record::shard_of_applied_key(key)
             .and_then(|shard| Ok((shard, record::decode(&Bytes::copy_from_slice(value))?)));
         let (shard, record) = entry.map_err(|error| engine.poison_with(error))?;
         records.insert(shard, record);
-        iterator.next();
+        may_block(|| iterator.next());
     }
     iterator
         .status()

@@ -20,17 +20,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use carillon_log::may_block;
 use librocksdb_sys as ffi;
 use rocksdb::{
     AsRawPtr as _, BottommostLevelCompaction, ColumnFamily, ColumnFamilyDescriptor, DB,
-    DBRawIterator, FlushOptions, IngestExternalFileOptions, ReadOptions, SnapshotWithThreadMode,
-    WriteBatch, WriteOptions,
+    DBRawIterator, ErrorKind, FlushOptions, IngestExternalFileOptions, ReadOptions, ReadTier,
+    SnapshotWithThreadMode, WriteBatch, WriteOptions,
 };
 
 use crate::error::StoreError;
+use crate::metrics::{StoreMetrics, count_if_slow};
 use crate::options::{
     Failpoint, FatalHook, StoreOptions, WRITE_STALL_LEVEL0_FILES, WRITE_STALL_MEMTABLES,
 };
@@ -45,8 +47,17 @@ const META: &str = "meta";
 const STAGING: &str = "staging";
 
 thread_local! {
-    /// Read options are expensive to create, and all point reads use the same.
-    static POINT_READ: ReadOptions = ReadOptions::default();
+    /// Read options are expensive to create, and most point reads use these.
+    static CACHED_READ: ReadOptions = read_options(ReadTier::BlockCache, None);
+}
+
+fn read_options(tier: ReadTier, snapshot: Option<&PinnedSnapshot>) -> ReadOptions {
+    let mut options = ReadOptions::default();
+    options.set_read_tier(tier);
+    if let Some(snapshot) = snapshot {
+        options.set_snapshot(snapshot.get());
+    }
+    options
 }
 
 /// Why writers will soon have to wait.
@@ -70,6 +81,7 @@ pub(crate) struct Engine {
     write_stalled: AtomicBool,
     /// Compactions are enabled.
     compacts: AtomicBool,
+    pub(crate) metrics: StoreMetrics,
     failpoint: Failpoint,
     on_fatal: FatalHook,
 }
@@ -117,6 +129,7 @@ impl Engine {
             poisoned: AtomicBool::new(false),
             write_stalled: AtomicBool::new(false),
             compacts: AtomicBool::new(true),
+            metrics: StoreMetrics::default(),
             failpoint: options.failpoint,
             on_fatal: options.on_fatal.clone(),
         })
@@ -171,11 +184,30 @@ impl Engine {
 
     /// Returns the latest committed value of a state key.
     pub(crate) fn get(&self, key: &[u8]) -> Option<Bytes> {
-        POINT_READ.with(|options| self.get_with(key, options))
+        self.get_at(key, None)
     }
 
-    pub(crate) fn get_with(&self, key: &[u8], options: &ReadOptions) -> Option<Bytes> {
-        match self.db.get_pinned_opt(key, options) {
+    /// Returns the value of a state key, in `snapshot` if given.
+    pub(crate) fn get_at(&self, key: &[u8], snapshot: Option<&PinnedSnapshot>) -> Option<Bytes> {
+        self.metrics.gets.inc();
+        let read = |options: &ReadOptions| self.db.get_pinned_opt(key, options);
+        let cached = match snapshot {
+            None => CACHED_READ.with(read),
+            Some(_) => read(&read_options(ReadTier::BlockCache, snapshot)),
+        };
+        let found = match cached {
+            Err(error) if error.kind() == ErrorKind::Incomplete => may_block(|| {
+                let started = Instant::now();
+                let found = read(&read_options(ReadTier::All, snapshot));
+                let duration = started.elapsed();
+                self.metrics.cache_misses.inc();
+                self.metrics.read_duration.observe(duration.as_secs_f64());
+                count_if_slow(duration);
+                found
+            }),
+            cached => cached,
+        };
+        match found {
             Ok(value) => value.map(|value| Bytes::copy_from_slice(&value)),
             Err(error) => self.die("a read", error),
         }
@@ -185,10 +217,8 @@ impl Engine {
     pub(crate) fn get_many<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) -> Vec<Option<Bytes>> {
         let state = self.db.cf_handle(rocksdb::DEFAULT_COLUMN_FAMILY_NAME);
         let state = state.expect("opened with the database");
-        let results = POINT_READ.with(|options| {
-            self.db
-                .batched_multi_get_cf_opt(state, keys, false, options)
-        });
+        let results = may_block(|| self.db.batched_multi_get_cf(state, keys, false));
+        self.metrics.gets.inc_by(results.len() as u64);
         let values = results.into_iter().map(|result| match result {
             Ok(value) => value.map(|value| Bytes::copy_from_slice(&value)),
             Err(error) => self.die("a read", error),
@@ -196,7 +226,8 @@ impl Engine {
         values.collect()
     }
 
-    /// Returns an iterator over the state keys in `[from, to)`. It has no position yet.
+    /// Returns an iterator over the state keys in `[from, to)`. It has no position yet. Use it in
+    /// [`may_block`].
     pub(crate) fn iterate(
         &self,
         from: &[u8],
@@ -204,13 +235,10 @@ impl Engine {
         snapshot: Option<&PinnedSnapshot>,
         fill_cache: bool,
     ) -> DBRawIterator<'_> {
-        let mut options = ReadOptions::default();
+        let mut options = read_options(ReadTier::All, snapshot);
         options.set_iterate_lower_bound(from);
         options.set_iterate_upper_bound(to);
         options.fill_cache(fill_cache);
-        if let Some(snapshot) = snapshot {
-            options.set_snapshot(snapshot.get());
-        }
         self.db.raw_iterator_opt(options)
     }
 
@@ -274,10 +302,10 @@ impl Engine {
             return;
         }
         let disabled = if compacts { "false" } else { "true" };
-        match self
-            .db
-            .set_options(&[("disable_auto_compactions", disabled)])
-        {
+        match may_block(|| {
+            self.db
+                .set_options(&[("disable_auto_compactions", disabled)])
+        }) {
             Ok(()) => self.compacts.store(compacts, Ordering::Relaxed),
             Err(error) => {
                 tracing::warn!(%error, enabled = compacts, "cannot switch automatic compactions")
@@ -289,8 +317,7 @@ impl Engine {
     /// were filled, so the durable state is always a prefix of the written state.
     pub(crate) fn flush(&self) -> Result<(), StoreError> {
         self.check()?;
-        self.flush_memtables()
-            .map_err(|error| self.poison("a flush", error))
+        may_block(|| self.flush_memtables()).map_err(|error| self.poison("a flush", error))
     }
 
     fn flush_memtables(&self) -> Result<(), rocksdb::Error> {
@@ -334,7 +361,7 @@ impl Engine {
 
     pub(crate) fn meta_get(&self, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         self.check()?;
-        match self.db.get_pinned_cf(self.meta_family(), key) {
+        match may_block(|| self.db.get_pinned_cf(self.meta_family(), key)) {
             Ok(value) => Ok(value.map(|value| Bytes::copy_from_slice(&value))),
             Err(error) => Err(self.poison("a read of node metadata", error)),
         }
@@ -344,8 +371,7 @@ impl Engine {
         self.check()?;
         let mut options = WriteOptions::default();
         options.set_sync(true);
-        self.db
-            .put_cf_opt(self.meta_family(), key, value, &options)
+        may_block(|| self.db.put_cf_opt(self.meta_family(), key, value, &options))
             .map_err(|error| self.poison("a write of node metadata", error))
     }
 
@@ -368,9 +394,10 @@ impl Engine {
     /// Returns the bytes on disk of the state keys in `[from, to)`, without the data that is still
     /// in memory.
     pub(crate) fn approximate_bytes(&self, from: &[u8], to: &[u8]) -> u64 {
-        let sizes = self
-            .db
-            .get_approximate_sizes(&[rocksdb::Range::new(from, to)]);
+        let sizes = may_block(|| {
+            self.db
+                .get_approximate_sizes(&[rocksdb::Range::new(from, to)])
+        });
         sizes.first().copied().unwrap_or(0)
     }
 

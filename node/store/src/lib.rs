@@ -20,6 +20,8 @@
 //!   committed batches.
 //! - The record cache of a shard equals the engine's content, except for keys with a pending write.
 //!   Of a value that grows by appends, it has only the last byte.
+//! - A read that memory cannot answer, and a wait for an open batch, run in
+//!   [`carillon_log::may_block`]. So they delay only their own task.
 //! - A split is one write: after a crash there are both shards, or only the original one.
 //! - A merge is one write, too: after a crash the left shard has all slots, or the right shard
 //!   still exists and is prepared for the merge. An open writer of the right shard writes nothing
@@ -40,8 +42,10 @@ mod engine;
 mod error;
 mod install;
 mod memoizing;
+mod metrics;
 mod options;
 mod overlay;
+mod prefetch;
 mod reader;
 mod record;
 mod scan;
@@ -56,7 +60,9 @@ pub use cache::CacheStats;
 pub use counting::CountingView;
 pub use error::StoreError;
 pub use memoizing::MemoizingView;
+pub use metrics::{StoreMetrics, slow_reads};
 pub use options::{Failpoint, FatalHook, StoreOptions, WarmTier};
+pub use prefetch::Prefetch;
 pub use reader::ShardReader;
 pub use shard::ShardStore;
 pub use snapshot::{Checksum, ScanCallback, ShardSnapshot, SnapshotProgress};

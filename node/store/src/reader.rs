@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use carillon_core::ReadView;
 use carillon_core::ids::{ShardId, SlotRange};
-use rocksdb::ReadOptions;
 
 use crate::engine::PinnedSnapshot;
 use crate::scan::{self, ScanRange};
@@ -51,11 +50,7 @@ impl ReadView for ShardReader {
                 let known = self.shared.get_from_memory(key);
                 known.unwrap_or_else(|| engine.get(key))
             }
-            Some(snapshot) => {
-                let mut options = ReadOptions::default();
-                options.set_snapshot(snapshot.get());
-                engine.get_with(key, &options)
-            }
+            Some(snapshot) => engine.get_at(key, Some(snapshot)),
         }
     }
 

@@ -2,10 +2,14 @@
 
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
+use std::time::Instant;
 
 use bytes::Bytes;
+use carillon_log::may_block;
+use rocksdb::DBRawIterator;
 
 use crate::engine::{Engine, PinnedSnapshot};
+use crate::metrics::count_if_slow;
 
 /// Maximum number of keys over which an iterator steps to the next range, before it seeks. A seek
 /// searches each memtable and each file of level 0, and a step only moves one of them.
@@ -29,6 +33,36 @@ pub(crate) type KeyChange<'a> = (&'a [u8], Option<&'a [u8]>);
 
 type ScanCallback<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>;
 
+/// Runs `scan` with an iterator at the start of `range`. The second argument counts its steps.
+fn with_iterator(
+    engine: &Engine,
+    snapshot: Option<&PinnedSnapshot>,
+    range: ScanRange<'_>,
+    scan: impl FnOnce(&mut DBRawIterator<'_>, &mut u64) -> ControlFlow<()>,
+) -> ControlFlow<()> {
+    if range.from >= range.to {
+        return ControlFlow::Continue(());
+    }
+    may_block(|| {
+        let mut iterator = engine.iterate(range.from, range.to, snapshot, true);
+        let started = Instant::now();
+        if range.reverse {
+            iterator.seek_to_last();
+        } else {
+            iterator.seek_to_first();
+        }
+        count_if_slow(started.elapsed());
+        let mut steps = 0;
+        let flow = scan(&mut iterator, &mut steps);
+        engine.metrics.seeks.inc();
+        engine.metrics.steps.inc_by(steps);
+        if let Err(error) = iterator.status() {
+            engine.die("a scan", error);
+        }
+        flow
+    })
+}
+
 /// Visits committed keys, of `snapshot` if given. An engine error aborts the process.
 pub(crate) fn committed(
     engine: &Engine,
@@ -36,27 +70,18 @@ pub(crate) fn committed(
     range: ScanRange<'_>,
     visit: ScanCallback<'_>,
 ) -> ControlFlow<()> {
-    if range.from >= range.to {
-        return ControlFlow::Continue(());
-    }
-    let mut iterator = engine.iterate(range.from, range.to, snapshot, true);
-    if range.reverse {
-        iterator.seek_to_last();
-    } else {
-        iterator.seek_to_first();
-    }
-    while let Some((key, value)) = iterator.item() {
-        visit(key, value)?;
-        if range.reverse {
-            iterator.prev();
-        } else {
-            iterator.next();
+    with_iterator(engine, snapshot, range, |iterator, steps| {
+        while let Some((key, value)) = iterator.item() {
+            visit(key, value)?;
+            *steps += 1;
+            if range.reverse {
+                iterator.prev();
+            } else {
+                iterator.next();
+            }
         }
-    }
-    if let Err(error) = iterator.status() {
-        engine.die("a scan", error);
-    }
-    ControlFlow::Continue(())
+        ControlFlow::Continue(())
+    })
 }
 
 /// Visits the committed keys of ascending ranges. A new iterator costs more than a seek, so all
@@ -70,31 +95,32 @@ pub(crate) fn committed_ranges(
     let (Some(&(start, _)), Some(&(_, end))) = (ranges.first(), ranges.last()) else {
         return;
     };
-    if start >= end {
-        return;
-    }
-    let mut iterator = engine.iterate(start, end, snapshot, true);
-    iterator.seek_to_first();
-    for &(from, to) in ranges {
-        for _ in 0..STEPS_BEFORE_SEEK {
-            if !iterator.key().is_some_and(|key| is_near_before(key, from)) {
-                break;
+    let all = ScanRange {
+        from: start,
+        to: end,
+        reverse: false,
+    };
+    let _ = with_iterator(engine, snapshot, all, |iterator, steps| {
+        for &(from, to) in ranges {
+            for _ in 0..STEPS_BEFORE_SEEK {
+                if !iterator.key().is_some_and(|key| is_near_before(key, from)) {
+                    break;
+                }
+                *steps += 1;
+                iterator.next();
             }
-            iterator.next();
-        }
-        if iterator.key().is_some_and(|key| key < from) {
-            iterator.seek(from);
-        }
-        while let Some((key, value)) = iterator.item().filter(|(key, _)| *key < to) {
-            if visit(key, value).is_break() {
-                return;
+            if iterator.key().is_some_and(|key| key < from) {
+                engine.metrics.seeks.inc();
+                iterator.seek(from);
             }
-            iterator.next();
+            while let Some((key, value)) = iterator.item().filter(|(key, _)| *key < to) {
+                visit(key, value)?;
+                *steps += 1;
+                iterator.next();
+            }
         }
-    }
-    if let Err(error) = iterator.status() {
-        engine.die("a scan", error);
-    }
+        ControlFlow::Continue(())
+    });
 }
 
 /// Whether a key is before another one, and has the same slot and kind. Few keys may be between them.

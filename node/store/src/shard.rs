@@ -16,6 +16,7 @@ use crate::cache::CacheStats;
 use crate::claims::Claims;
 use crate::engine;
 use crate::error::StoreError;
+use crate::prefetch::{Prefetch, Source};
 use crate::reader::ShardReader;
 use crate::record::ShardRecord;
 use crate::shared::Shared;
@@ -27,6 +28,7 @@ pub struct ShardStore {
     pub(crate) shared: Arc<Shared>,
     pub(crate) claims: Claims,
     pub(crate) record: Option<ShardRecord>,
+    pub(crate) prefetch: Option<Arc<Prefetch>>,
 }
 
 impl ShardStore {
@@ -40,6 +42,7 @@ impl ShardStore {
             shared,
             claims,
             record,
+            prefetch: None,
         }
     }
 
@@ -82,7 +85,21 @@ impl ShardStore {
 
     /// Opens a batch. Readers wait until it is committed; see [`ShardBatch`].
     pub fn begin(&mut self) -> ShardBatch<'_> {
-        ShardBatch::new(&self.shared, &self.claims, &mut self.record)
+        let source = match self.prefetch.take() {
+            // A snapshot may have replaced the state since.
+            Some(prefetch) if prefetch.applied.as_ref() == self.applied() => {
+                Source::Prefetched(prefetch)
+            }
+            _ => Source::Engine,
+        };
+        let pending = self.shared.lock();
+        ShardBatch::new(
+            &self.shared,
+            &self.claims,
+            pending,
+            &mut self.record,
+            source,
+        )
     }
 
     /// Returns a reader of the latest committed state, for any thread.

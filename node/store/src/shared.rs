@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use bytes::{Bytes, BytesMut};
 use carillon_core::ids::{ShardId, Slot, SlotRange};
 use carillon_core::keys;
+use carillon_log::may_block;
 use parking_lot::{Mutex, MutexGuard};
 use rocksdb::{WriteBatch, WriteOptions};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -90,6 +91,16 @@ pub(crate) enum AtomicChange<'a> {
 }
 
 impl PendingWrites {
+    pub(crate) fn new(budget: &CacheBudget) -> Self {
+        Self {
+            overlay: Overlay::default(),
+            sealed: None,
+            spare: Overlay::default(),
+            cache: RefCell::new(RecordCache::new(budget.clone())),
+            record: BytesMut::new(),
+        }
+    }
+
     /// Returns the last change of a key.
     pub(crate) fn get(&self, hash: u64, key: &[u8]) -> Option<Change<'_>> {
         let sealed = || self.sealed.as_ref()?.overlay.get(hash, key);
@@ -139,13 +150,7 @@ impl Shared {
             merged: AtomicBool::new(false),
             applied_key: record::applied_key(id),
             has_pending: AtomicBool::new(false),
-            pending: Mutex::new(PendingWrites {
-                overlay: Overlay::default(),
-                sealed: None,
-                spare: Overlay::default(),
-                cache: RefCell::new(RecordCache::new(budget.clone())),
-                record: BytesMut::new(),
-            }),
+            pending: Mutex::new(PendingWrites::new(budget)),
             write_options: engine::state_write_options(),
             pending_bytes_max,
             cache_budget: budget.clone(),
@@ -178,8 +183,10 @@ impl Shared {
         self.has_pending.store(false, Ordering::Release);
     }
 
+    /// An open batch holds this lock while it waits for the disk.
     pub(crate) fn lock(&self) -> MutexGuard<'_, PendingWrites> {
-        self.pending.lock()
+        let free = self.pending.try_lock();
+        free.unwrap_or_else(|| may_block(|| self.pending.lock()))
     }
 
     /// The committed value of a key, if the pending writes or the record cache know it. Otherwise
@@ -187,7 +194,7 @@ impl Shared {
     pub(crate) fn get_from_memory(&self, key: &[u8]) -> Option<Option<Bytes>> {
         // Without pending writes the engine has the value, so no read waits for an open batch.
         let pending = if self.has_pending.load(Ordering::Acquire) {
-            Some(self.pending.lock())
+            Some(self.lock())
         } else {
             self.pending.try_lock()
         };
@@ -210,12 +217,12 @@ impl Shared {
 
     /// The last byte of a committed value, if the pending writes or the record cache know it.
     pub(crate) fn last_byte_from_memory(&self, key: &[u8]) -> Option<Option<u8>> {
-        let pending = self.pending.lock();
+        let pending = self.lock();
         let known = pending.last_byte(xxh3_64_with_seed(key, self.hash_seed), key);
         known.filter(|_| self.caches(key) && self.engine.check().is_ok())
     }
 
-    fn get_locked(
+    pub(crate) fn get_locked(
         &self,
         pending: &mut PendingWrites,
         hash: u64,
@@ -242,7 +249,7 @@ impl Shared {
     /// store has failed.
     pub(crate) fn get_many(&self, keys: &[&[u8]]) -> Option<Vec<Option<Bytes>>> {
         let (mut values, mut misses) = (vec![None; keys.len()], Vec::with_capacity(keys.len()));
-        let mut pending = self.pending.lock();
+        let mut pending = self.lock();
         self.engine.check().ok()?;
         let mut has_appends = false;
         for (at, key) in keys.iter().enumerate() {
@@ -301,7 +308,7 @@ impl Shared {
         if !self.has_pending.load(Ordering::Acquire) {
             return Ok(());
         }
-        let mut pending = self.pending.lock();
+        let mut pending = self.lock();
         self.finish_write(&mut pending)?;
         // If another thread has sealed changes meanwhile, they have all commits before this call.
         if pending.sealed.is_none() {
@@ -315,7 +322,8 @@ impl Shared {
         let Some(sealed) = pending.sealed.clone() else {
             return Ok(());
         };
-        MutexGuard::unlocked(pending, || self.write_sealed(&sealed, AtomicChange::None))?;
+        let write = || self.write_sealed(&sealed, AtomicChange::None);
+        may_block(|| MutexGuard::unlocked(pending, write))?;
         if pending
             .sealed
             .as_ref()
@@ -434,13 +442,26 @@ impl Shared {
             + sealed.record.len()
             + (overlay.len() + 2) * ENGINE_BYTES_PER_CHANGE;
         let mut writes = WriteBatch::with_capacity_bytes(bytes);
+        let [mut appends, mut puts, mut deletes] = [0; 3];
         for change in overlay.changes_near_key_order() {
             match change.value {
-                Some(value) if change.is_append => writes.merge(change.key, value),
-                Some(value) => writes.put(change.key, value),
-                None => writes.delete(change.key),
+                Some(value) if change.is_append => {
+                    appends += 1;
+                    writes.merge(change.key, value);
+                }
+                Some(value) => {
+                    puts += 1;
+                    writes.put(change.key, value);
+                }
+                None => {
+                    deletes += 1;
+                    writes.delete(change.key);
+                }
             }
         }
+        self.engine.metrics.appends.inc_by(appends);
+        self.engine.metrics.puts.inc_by(puts);
+        self.engine.metrics.deletes.inc_by(deletes);
         writes.put(self.applied_key, &sealed.record);
         match atomic_change {
             AtomicChange::None => {}

@@ -13,6 +13,7 @@ use crate::claims::{Claim, Claims, read_records, records};
 use crate::engine::{Engine, WriteStallCause};
 use crate::error::StoreError;
 use crate::install;
+use crate::metrics::StoreMetrics;
 use crate::options::{COMPACTION_BYTES_MAX, StoreOptions};
 use crate::record::{self, ShardRecord};
 use crate::shard::ShardStore;
@@ -330,6 +331,12 @@ impl Store {
     #[must_use]
     pub fn engine_property(&self, name: &str) -> String {
         self.engine.property_text(name)
+    }
+
+    /// The counts of reads and writes.
+    #[must_use]
+    pub fn metrics(&self) -> &StoreMetrics {
+        &self.engine.metrics
     }
 
     /// The directory of the database.

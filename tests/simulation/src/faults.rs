@@ -10,10 +10,11 @@ use crate::scheduler::{Event, Turn};
 use crate::{HostId, World};
 
 #[unsafe(no_mangle)]
-unsafe extern "C" fn carillon_simulation_inject(command: *const libc::c_char) {
+unsafe extern "C" fn carillon_simulation_inject(command: *const libc::c_char) -> u64 {
     let mut turn = Turn::take().expect("the test is in the simulation");
-    turn.inject(&CStr::from_ptr(command).to_string_lossy());
+    let answer = turn.inject(&CStr::from_ptr(command).to_string_lossy());
     turn.wake_all(Event::Fault);
+    answer
 }
 
 fn parse<T: FromStr>(word: &str) -> T {
@@ -27,7 +28,7 @@ impl World {
         cut.expect("cannot undo the unsynced changes");
     }
 
-    fn inject(&mut self, command: &str) {
+    fn inject(&mut self, command: &str) -> u64 {
         let host = |word| HostId(parse(word));
         match command.split(' ').collect::<Vec<_>>()[..] {
             ["cut", from, to, is_cut] => self.set_cut((host(from), host(to)), parse(is_cut)),
@@ -48,8 +49,12 @@ impl World {
                 let host = self.hosts.entry(host(id)).or_default();
                 (host.sync_delay_ns, host.syncs_fail) = (parse(delay_ns), parse(fail));
             }
+            ["reads", "delayed"] => return self.reads.delayed,
+            ["reads", "on-runtime"] => return self.reads.on_runtime,
+            ["reads", delay_ns] => self.reads.delay_ns = parse(delay_ns),
             ["power", ref directory @ ..] => self.cut_power(directory.join(" ").as_ref()),
             _ => panic!("unknown fault: {command}"),
         }
+        0
     }
 }

@@ -1,4 +1,4 @@
-//! The functions of libc that change files. What the test itself writes is durable at once.
+//! The functions of libc that read and change files. What the test itself writes is durable at once.
 
 use std::ffi::{CStr, OsStr};
 use std::fs::{self, File, Metadata};
@@ -19,8 +19,19 @@ use crate::to_libc;
 
 /// The duration of a sync on a disk without a fault.
 const SYNC_NS: Range<u64> = 200_000..2_000_000;
+/// A runtime that is only busy polls within this time. One that waits for a read does not.
+const BUSY_NS_MAX: u64 = 4_000_000;
 /// The size that the disk of the temporary directory reports. Three quarters are always free.
 const DISK_BYTES: u64 = 64 << 30;
+
+/// The reads of tables and logs on all nodes.
+#[derive(Default)]
+pub struct Reads {
+    pub delay_ns: u64,
+    pub delayed: u64,
+    /// The delayed reads during which no thread of their process has polled its sockets.
+    pub on_runtime: u64,
+}
 
 type CPath = *const c_char;
 
@@ -76,6 +87,22 @@ impl Turn {
                 recorded.expect("a written file is readable");
                 offset += part.len() as u64;
             }
+        }
+        None
+    }
+
+    unsafe fn delay_read(&mut self) -> Option<isize> {
+        if self.reads.delay_ns > 0 && self.process_id() != TEST {
+            let polls = self.process().polls;
+            self.wait(None, self.now_ns + self.reads.delay_ns);
+            let readiness = Event::Readiness(self.process_id());
+            let has_polled =
+                |turn: &mut Self| turn.process().polls > polls || turn.is_awaited(readiness);
+            if !has_polled(self) {
+                self.wait(None, self.now_ns + BUSY_NS_MAX);
+            }
+            self.reads.delayed += 1;
+            self.reads.on_runtime += u64::from(!has_polled(self));
         }
         None
     }
@@ -144,6 +171,14 @@ replace! {
 
     fn pwrite64(turn, fd: c_int, data: *const u8, size: usize, offset: u64) -> isize {
         turn.write(fd, &[slice::from_raw_parts(data, size)], Some(offset))
+    }
+
+    fn pread(turn, fd: c_int, data: *mut u8, size: usize, offset: u64) -> isize {
+        turn.delay_read()
+    }
+
+    fn pread64(turn, fd: c_int, data: *mut u8, size: usize, offset: u64) -> isize {
+        turn.delay_read()
     }
 
     fn fsync(turn, fd: c_int) -> c_int {

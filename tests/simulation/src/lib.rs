@@ -81,6 +81,7 @@ struct World {
     hosts: BTreeMap<HostId, Host>,
     network: network::Network,
     disk: disk::Disk,
+    reads: files::Reads,
 }
 
 /// An index into `World::processes`.

@@ -31,6 +31,8 @@ pub struct Process {
     pub descriptors: Descriptors,
     /// The descriptors of files that get a new date when they are closed.
     pub written: BTreeSet<c_int>,
+    /// How often it has polled its sockets.
+    pub polls: u64,
     /// The directory that loses its power when the process exits: `CARILLON_SIMULATION_VOLUME`.
     volume: Option<PathBuf>,
 }

@@ -93,6 +93,12 @@ impl World {
         woken
     }
 
+    pub fn is_awaited(&self, event: Event) -> bool {
+        self.threads
+            .iter()
+            .any(|thread| thread.event == Some(event))
+    }
+
     pub fn wake_all(&mut self, event: Event) {
         self.wake(event, THREADS_MAX);
     }

@@ -207,6 +207,7 @@ replace! {
             turn.wait(None, 0);
         }
         loop {
+            turn.process().polls += 1;
             let real = libc::epoll_wait(epoll, events, room, 0).max(0) as usize;
             let simulated = turn.take_events(process, epoll, room as usize - real);
             events.add(real).copy_from(simulated.as_ptr(), simulated.len());

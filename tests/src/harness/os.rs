@@ -209,9 +209,9 @@ pub fn shut_down_file_system(root: &File) -> io::Result<()> {
 
 /// Returns the function that injects faults, if the library of the simulation is loaded.
 #[expect(unsafe_code, reason = "the library is preloaded, not linked")]
-pub fn simulation() -> Option<impl Fn(&CString)> {
+pub fn simulation() -> Option<impl Fn(&CString) -> u64> {
     // SAFETY: the symbol is null, or a function of this type.
-    let inject: Option<unsafe extern "C" fn(*const libc::c_char)> = unsafe {
+    let inject: Option<unsafe extern "C" fn(*const libc::c_char) -> u64> = unsafe {
         std::mem::transmute(libc::dlsym(
             libc::RTLD_DEFAULT,
             c"carillon_simulation_inject".as_ptr(),

@@ -22,9 +22,12 @@ pub fn require_simulation() -> bool {
 
 /// Runs a command of `tests/simulation/src/faults.rs`.
 pub(super) fn inject(command: String) -> Result<()> {
+    ask(&command).map(drop)
+}
+
+fn ask(command: &str) -> Result<u64> {
     let inject = os::simulation().with_context(|| format!("{command}: needs the simulation"))?;
-    inject(&CString::new(command)?);
-    Ok(())
+    Ok(inject(&CString::new(command)?))
 }
 
 /// What the syncs of a node's disk do.
@@ -50,6 +53,16 @@ impl Cluster {
             Syncs::Failing => (0, true),
         };
         inject(format!("syncs {} {delay_ns} {fail}", self.host(id)))
+    }
+
+    /// Delays each read of a table file or a log on all nodes.
+    pub fn delay_reads(&self, delay: Duration) -> Result<()> {
+        inject(format!("reads {}", delay.as_nanos()))
+    }
+
+    /// The number of delayed reads, and of those during which their node polled no socket.
+    pub fn delayed_reads(&self) -> Result<[u64; 2]> {
+        Ok([ask("reads delayed")?, ask("reads on-runtime")?])
     }
 
     /// Delays all packets from a node to the other nodes.

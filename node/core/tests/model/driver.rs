@@ -5,7 +5,7 @@ mod members;
 mod operations;
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use carillon_core::command::{AckCursor, Deliver, SendMessage};
@@ -107,6 +107,8 @@ pub struct Driver {
     pub lists: BTreeMap<UserId, DeviceList>,
     /// The users who hid messages of a conversation in a call that failed halfway.
     pub failed_hides: BTreeSet<(UserId, ConversationId)>,
+    /// The states before the last commands.
+    older_states: VecDeque<MemoryView>,
 }
 
 impl Driver {
@@ -128,6 +130,7 @@ impl Driver {
             readers: Readers::default(),
             lists: BTreeMap::new(),
             failed_hides: BTreeSet::new(),
+            older_states: VecDeque::new(),
         }
     }
 
@@ -150,6 +153,15 @@ impl Driver {
         let decoded = Command::decode(&encoded).expect("the encoded command decodes");
         assert_eq!(decoded, *command);
         let before = self.view.clone();
+        // A prefetch applies a command without the earlier ones of its batch, which must not panic.
+        self.older_states.push_back(before.clone());
+        if self.older_states.len() > 4
+            && let Some(mut older) = self.older_states.pop_front()
+        {
+            let mut clock = self.clock;
+            let mut cx = ApplyContext::new(SHARD, SlotRange::ALL, self.now, &mut clock);
+            apply(&mut older, &mut cx, command.clone());
+        }
         self.latest = self.latest.max(self.now);
         let mut cx = ApplyContext::new(SHARD, SlotRange::ALL, self.now, &mut self.clock);
         let effects = apply(&mut self.view, &mut cx, decoded);

@@ -6,7 +6,8 @@
 //! Nodes store, propose and acknowledge nothing. Each step drops an event that it cannot pass on at
 //! once, so messages never wait for ephemeral events.
 //!
-//! Owner of no state. The rate limit of a stream is in the stream's reader.
+//! Owner of the state: the queue of the events whose watchers this node must find.
+//! The rate limit of a stream is in the stream's reader.
 
 use crate::live::watchers::Watchers;
 use crate::session::frames::put_ephemeral_event;
@@ -18,6 +19,7 @@ use carillon_core::{ConversationId, NodeId, ShardId, UserId};
 use carillon_proto::v1::{self, ephemeral_event::Kind};
 use carillon_raft::FrameKind;
 use prost::Message as _;
+use tokio::sync::mpsc;
 
 use carillon_config::rate_limits::Rate;
 use carillon_routing::cluster::Cluster;
@@ -25,6 +27,8 @@ use carillon_routing::frames::{EPHEMERAL, EPHEMERAL_STREAMS};
 
 /// Maximum size of a custom ephemeral event, in bytes.
 const CUSTOM_BYTES_MAX: usize = 1_024;
+/// Maximum number of events that wait for their watchers to be found.
+const QUEUED_MAX: usize = 4_096;
 /// Rate limit for the ephemeral events of one stream.
 pub(crate) const EPHEMERAL_EVENT_RATE: Rate = Rate {
     per_second: 5,
@@ -32,14 +36,29 @@ pub(crate) const EPHEMERAL_EVENT_RATE: Rate = Rate {
 };
 
 /// Delivers ephemeral events, such as typing, between devices.
+#[derive(Clone)]
 pub(crate) struct EphemeralEvents {
     cluster: Arc<Cluster>,
     watchers: Arc<Watchers>,
+    /// Finding the watchers may wait for the disk, which a link or a stream must not.
+    queue: mpsc::Sender<(ShardId, Bytes)>,
 }
 
 impl EphemeralEvents {
     pub fn new(cluster: Arc<Cluster>, watchers: Arc<Watchers>) -> Self {
-        Self { cluster, watchers }
+        let (queue, mut queued) = mpsc::channel(QUEUED_MAX);
+        let events = Self {
+            cluster,
+            watchers,
+            queue,
+        };
+        let worker = events.clone();
+        tokio::spawn(async move {
+            while let Some((shard, body)) = queued.recv().await {
+                worker.to_nodes(shard, body);
+            }
+        });
+        events
     }
 
     /// Sends a client's ephemeral event. Drops it if clients may not send this kind.
@@ -80,7 +99,7 @@ impl EphemeralEvents {
     /// Handles an ephemeral event from another node.
     pub fn on_frame(&self, step: FrameKind, shard: ShardId, body: Bytes) {
         match step {
-            EPHEMERAL => self.to_nodes(shard, body),
+            EPHEMERAL => drop(self.queue.try_send((shard, body))),
             _ => self.to_streams(body),
         }
     }

@@ -425,6 +425,7 @@ impl Node {
         let mut metrics = registry();
         clock::start(config.node(), &config.clock, &mut metrics);
         carillon_process::stderr::register(&mut metrics);
+        store.metrics().add_to(&mut metrics);
         let node_metrics = Arc::new(NodeMetrics::register(&mut metrics));
         let connection_metrics = ConnectionMetrics::register(&mut metrics);
         let gateway_metrics = Arc::new(GatewayMetrics::register(&mut metrics));

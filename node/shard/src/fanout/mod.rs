@@ -25,7 +25,7 @@ use carillon_routing::pushes::{LiveMessage, Push};
 use carillon_routing::router::Router;
 use carillon_worker::ShardObserver;
 use futures_util::FutureExt as _;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::deferral::{Deferral, LiveUsage, SHORT_INTERVAL_DIVISOR};
@@ -103,13 +103,32 @@ impl Fanout {
             observer.stored(shard, &mut conversations);
         }
         self.live_usage.count_stored(entries.len());
-        {
-            let mut state = self.state.lock();
-            for (conversation, seq, record) in entries {
-                state.stored(shard, conversation, *seq, record, self);
-            }
+        let mut state = self.state.lock();
+        let mut has_dispatched = false;
+        for (conversation, seq, record) in entries {
+            has_dispatched |= state.stored(shard, conversation, *seq, record, self);
         }
-        self.wake.notify_one();
+        self.start_readers(state);
+        if has_dispatched {
+            self.wake.notify_one();
+        }
+    }
+
+    /// Reads the entries of lagging conversations on blocking threads, and dispatches them.
+    fn start_readers(&self, mut state: MutexGuard<'_, FanoutState>) {
+        let readers = state.start_readers();
+        drop(state);
+        for me in (0..readers).filter_map(|_| self.me.upgrade()) {
+            tokio::task::spawn_blocking(move || {
+                let mut state = me.state.lock();
+                while let Some(read) = state.next_read() {
+                    let found = MutexGuard::unlocked(&mut state, || read.run(&*me));
+                    if state.finish_read(read, found) {
+                        me.wake.notify_one();
+                    }
+                }
+            });
+        }
     }
 
     /// Called when this node starts or stops leading a shard, after everything committed before is
@@ -162,13 +181,11 @@ impl Fanout {
         };
         tokio::task::spawn_blocking(move || {
             let undelivered = replica.undelivered();
-            {
-                let mut state = me.state.lock();
-                // The replica also had these slots during the whole read.
-                let slots = replica.reader().slots();
-                state.finish_recovery(shard, generation, undelivered, slots);
-            }
-            me.wake.notify_one();
+            let mut state = me.state.lock();
+            // The replica also had these slots during the whole read.
+            let slots = replica.reader().slots();
+            state.finish_recovery(shard, generation, undelivered, slots);
+            me.start_readers(state);
         });
     }
 
@@ -228,7 +245,7 @@ impl Fanout {
         tokio::join!(rounds, overdue, advances);
     }
 
-    /// The current grouping. Must be called while the state is locked.
+    /// The current grouping. The state drops a read during which it has changed.
     fn routing(&self) -> Routing {
         let mut routing = self.routing.lock();
         if routing.is_empty() {
@@ -239,11 +256,11 @@ impl Fanout {
     }
 
     fn send_batches(&self, take: fn(&mut FanoutState) -> Vec<(ShardId, Bytes)>) {
-        let (batches, reroutes) = {
-            let mut state = self.state.lock();
-            state.fill(self);
-            (take(&mut state), state.reroutes())
-        };
+        let mut state = self.state.lock();
+        let batches = take(&mut state);
+        let reroutes = state.reroutes();
+        state.unblock();
+        self.start_readers(state);
         // Entries without recipients are delivered without a batch.
         self.advanced.notify_one();
         for (to, batch) in batches {

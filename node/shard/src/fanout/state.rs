@@ -1,7 +1,8 @@
 //! The decisions of the fan-out, without I/O: which entries are sent next to which inbox shards.
 //!
 //! Each destination collects one batch while another is in flight. Beyond that, conversations lag,
-//! and their entries are read from the store later.
+//! and their entries are read from the store later. So is an entry whose recipients are not cached.
+//! A [`Read`] runs without the mutex, and each conversation has at most one.
 //!
 //! Owner of the state: [`FanoutState`], under the mutex of the fan-out. Invariants for each
 //! conversation: delivered ≤ dispatched ≤ head; entries go to a destination in the order of their
@@ -16,12 +17,19 @@ use std::sync::Arc;
 use bytes::Bytes;
 use carillon_core::command::{DeliverRef, TypedCommand as _};
 use carillon_core::delivery::DeliveryInfo;
-use carillon_core::ids::{ConversationId, Seq, ShardId, SlotRange, UserId};
+use carillon_core::ids::{ConversationId, Seq, ShardId, SlotRange, TimestampMs, UserId};
 use carillon_core::records::MessageRecord;
 use hashbrown::hash_map::Entry;
 use hashbrown::{HashMap, HashSet};
 
 use crate::fanout::batch::BatchWriter;
+
+/// Maximum number of threads that read entries of lagging conversations.
+const READERS_MAX: usize = 32;
+/// Number of lagging conversations for which one more thread starts.
+const CONVERSATIONS_PER_READER: usize = 4;
+/// A full cache of recipients evicts one part in this many.
+const EVICTED_PARTS: usize = 16;
 
 /// The recipients of an entry, by inbox shard.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -74,6 +82,60 @@ pub trait Source {
     ) -> Option<BTreeMap<UserId, Bytes>>;
 }
 
+/// The next entry of a conversation, which is not dispatched yet.
+pub struct Read {
+    shard: ShardId,
+    item: ItemRef,
+    cached: Option<Arc<Recipients>>,
+}
+
+/// All that the delivery of an entry needs besides its record.
+pub struct Prepared {
+    recipients: Arc<Recipients>,
+    message: Bytes,
+    concealed: BTreeMap<UserId, Bytes>,
+    traits: DeliveryInfo,
+}
+
+/// Whether an entry has the recipients of the message before it. A system message may change the
+/// members, and a withheld message goes to its sender only.
+fn is_for_all(record: &MessageRecord) -> bool {
+    record.countable && !record.is_withheld
+}
+
+impl Read {
+    /// Reads the entry, which may wait for the disk. `None` if that is not possible now.
+    pub fn run(&self, source: &impl Source) -> Option<(MessageRecord, Prepared)> {
+        let record = source.message(self.shard, &self.item.conversation, self.item.seq)?;
+        let prepared = self.prepare(&record, source)?;
+        Some((record, prepared))
+    }
+
+    /// Reads nothing if the entry [`is_for_all`] and its recipients are cached.
+    fn prepare(&self, record: &MessageRecord, source: &impl Source) -> Option<Prepared> {
+        let ItemRef {
+            conversation: ref id,
+            seq,
+            ..
+        } = self.item;
+        let recipients = match &self.cached {
+            Some(recipients) if is_for_all(record) => recipients.clone(),
+            _ => Arc::new(source.recipients(self.shard, id, seq)?),
+        };
+        let concealed = if record.countable {
+            BTreeMap::new()
+        } else {
+            source.encode_concealed(self.shard, id, (seq, record), &recipients)?
+        };
+        Some(Prepared {
+            message: source.encode(self.shard, id, seq, record)?,
+            traits: source.delivery_info(self.shard, id, record)?,
+            recipients,
+            concealed,
+        })
+    }
+}
+
 struct Conversation {
     shard: ShardId,
     /// Distinguishes this state from an earlier one of the same conversation.
@@ -86,6 +148,22 @@ struct Conversation {
     outstanding: VecDeque<usize>,
     /// Valid until the next system message.
     recipients: Option<Arc<Recipients>>,
+    /// The time of the last dispatched entry.
+    used_at: TimestampMs,
+}
+
+impl Conversation {
+    fn next_read(&self, id: ConversationId) -> Read {
+        Read {
+            shard: self.shard,
+            item: ItemRef {
+                conversation: id,
+                generation: self.generation,
+                seq: self.dispatched.next(),
+            },
+            cached: self.recipients.clone(),
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -121,8 +199,13 @@ pub struct FanoutState {
     recovering: HashMap<ShardId, OutboxRecovery>,
     conversations: HashMap<ConversationId, Conversation>,
     destinations: BTreeMap<ShardId, Destination>,
+    /// The lagging conversations that wait for a reader.
     lagging: VecDeque<ConversationId>,
+    /// Those that wait for the next round, mostly because a batch is full.
+    blocked: Vec<ConversationId>,
+    /// The conversations of both lists, and those with a [`Read`].
     lagging_listed: HashSet<ConversationId>,
+    readers: usize,
     advanced: BTreeMap<ShardId, HashMap<ConversationId, Seq>>,
     generation: u64,
     /// Shards that were merged into their neighbours, together with their outboxes.
@@ -229,6 +312,7 @@ impl FanoutState {
                 head,
                 outstanding: VecDeque::new(),
                 recipients: None,
+                used_at: TimestampMs(0),
             };
             self.conversations.insert(conversation, state);
         }
@@ -255,7 +339,8 @@ impl FanoutState {
         self.merged_away.contains(&shard)
     }
 
-    /// Handles an entry stored in a shard led here, which still has the conversation.
+    /// Handles an entry stored in a shard led here, which still has the conversation. Returns
+    /// whether it is dispatched. Does not read the store.
     pub fn stored(
         &mut self,
         shard: ShardId,
@@ -263,14 +348,14 @@ impl FanoutState {
         seq: Seq,
         record: &MessageRecord,
         source: &impl Source,
-    ) {
+    ) -> bool {
         if let Some(recovery) = self.recovering.get_mut(&shard) {
             let known = recovery.stored.entry(id.clone()).or_insert((seq, seq));
             known.1 = seq;
-            return;
+            return false;
         }
         if !self.leader_of.contains(&shard) {
-            return;
+            return false;
         }
         let generation = &mut self.generation;
         let mut known_here = || {
@@ -284,6 +369,7 @@ impl FanoutState {
                 head: before,
                 outstanding: VecDeque::new(),
                 recipients: None,
+                used_at: TimestampMs(0),
             }
         };
         let conversation = match self.conversations.entry(id.clone()) {
@@ -299,61 +385,51 @@ impl FanoutState {
             }
         };
         if seq <= conversation.head {
-            return; // already read from the outbox
+            return false; // already read from the outbox
         }
         let next_in_line =
             conversation.dispatched.0 + 1 == seq.0 && conversation.head == conversation.dispatched;
         conversation.head = seq;
-        if next_in_line && self.dispatch(id, seq, record, source) {
-            return;
+        if next_in_line && conversation.recipients.is_some() && is_for_all(record) {
+            let prepared = conversation.next_read(id.clone()).prepare(record, source);
+            if prepared.is_some_and(|prepared| self.dispatch(id, seq, record, prepared)) {
+                return true;
+            }
         }
         self.list_lagging(id);
+        false
+    }
+
+    fn has_full_batch(&self, recipients: &Recipients) -> bool {
+        let shards = recipients.shards.iter();
+        let mut destinations = shards.filter_map(|(shard, ..)| self.destinations.get(shard));
+        destinations.any(|destination| destination.writer.is_full())
     }
 
     /// Adds the next entry of a conversation to the batches of its destinations. Returns false if a
-    /// batch is full, or the recipients cannot be determined.
+    /// batch is full.
     fn dispatch(
         &mut self,
         id: &ConversationId,
         seq: Seq,
         record: &MessageRecord,
-        source: &impl Source,
+        prepared: Prepared,
     ) -> bool {
+        let Prepared {
+            recipients,
+            message,
+            concealed,
+            traits,
+        } = prepared;
+        let is_full = self.has_full_batch(&recipients);
         let Some(conversation) = self.conversations.get_mut(id) else {
             return true;
         };
-        // A withheld message goes to its sender only, so its recipients must not be reused for
-        // other entries.
-        let is_for_all = record.countable && !record.is_withheld;
-        let recipients = match &conversation.recipients {
-            Some(recipients) if is_for_all => recipients.clone(),
-            _ => match source.recipients(conversation.shard, id, seq) {
-                Some(recipients) => Arc::new(recipients),
-                None => return false,
-            },
-        };
-        let full = |(shard, _, _): &(ShardId, Vec<UserId>, Vec<UserId>)| {
-            self.destinations
-                .get(shard)
-                .is_some_and(|destination| destination.writer.is_full())
-        };
-        if recipients.shards.iter().any(full) {
+        conversation.recipients = is_for_all(record).then(|| recipients.clone());
+        conversation.used_at = record.at;
+        if is_full {
             return false;
         }
-        let Some(message) = source.encode(conversation.shard, id, seq, record) else {
-            return false;
-        };
-        let concealed = if record.countable {
-            Some(BTreeMap::new())
-        } else {
-            source.encode_concealed(conversation.shard, id, (seq, record), &recipients)
-        };
-        let Some(concealed) = concealed else {
-            return false;
-        };
-        let Some(traits) = source.delivery_info(conversation.shard, id, record) else {
-            return false;
-        };
         let (generation, mut items) = (conversation.generation, 0);
         for (shard, users, leaving) in &recipients.shards {
             let destination = self.destinations.entry(*shard).or_default();
@@ -397,33 +473,58 @@ impl FanoutState {
         }
         conversation.dispatched = seq;
         conversation.outstanding.push_back(items);
-        // A system message may change the members for later entries.
-        conversation.recipients = is_for_all.then_some(recipients);
         self.advance(id);
         true
     }
 
-    /// Dispatches entries of lagging conversations until the destinations are full.
-    pub fn fill(&mut self, source: &impl Source) {
-        for _ in 0..self.lagging.len() {
-            let Some(id) = self.lagging.pop_front() else {
-                return;
+    /// Lets the blocked conversations try again, after batches were taken.
+    pub fn unblock(&mut self) {
+        self.lagging.extend(self.blocked.drain(..));
+    }
+
+    /// Returns the number of readers to start. Each calls [`Self::next_read`] until it gets `None`.
+    pub fn start_readers(&mut self) -> usize {
+        let wanted = self.lagging.len().div_ceil(CONVERSATIONS_PER_READER);
+        let started = wanted.min(READERS_MAX - self.readers);
+        self.readers += started;
+        started
+    }
+
+    /// Returns the next work of a reader, which must end with [`Self::finish_read`].
+    pub fn next_read(&mut self) -> Option<Read> {
+        while let Some(id) = self.lagging.pop_front() {
+            let known = self.conversations.get(&id);
+            let Some(conversation) = known.filter(|known| known.dispatched < known.head) else {
+                self.lagging_listed.remove(&id);
+                continue;
             };
-            self.lagging_listed.remove(&id);
-            while let Some(conversation) = self.conversations.get(&id)
-                && conversation.dispatched < conversation.head
-            {
-                let (shard, seq) = (conversation.shard, Seq(conversation.dispatched.0 + 1));
-                let Some(record) = source.message(shard, &id, seq) else {
-                    self.list_lagging(&id);
-                    break;
-                };
-                if !self.dispatch(&id, seq, &record, source) {
-                    self.list_lagging(&id);
-                    break;
-                }
+            match &conversation.recipients {
+                Some(recipients) if self.has_full_batch(recipients) => self.blocked.push(id),
+                _ => return Some(conversation.next_read(id)),
             }
         }
+        self.readers -= 1;
+        None
+    }
+
+    /// Handles the result of a read. Returns whether the entry is dispatched.
+    pub fn finish_read(&mut self, read: Read, found: Option<(MessageRecord, Prepared)>) -> bool {
+        let ItemRef {
+            conversation: id,
+            generation,
+            seq,
+        } = read.item;
+        let known = self.conversations.get(&id);
+        // The leader or the routing may have changed during the read.
+        let is_current = known.is_some_and(|known| known.generation == generation);
+        let is_dispatched = is_current
+            && found.is_some_and(|(record, prepared)| self.dispatch(&id, seq, &record, prepared));
+        if is_current && !is_dispatched {
+            self.blocked.push(id);
+        } else {
+            self.lagging.push_back(id);
+        }
+        is_dispatched
     }
 
     /// The batches of a round: at most one for each destination.
@@ -512,15 +613,22 @@ impl FanoutState {
         advanced
     }
 
-    /// If there are more than `max` conversations, removes the fully delivered ones, and the
-    /// recipients of all others, which can be read again.
+    /// If there are more than `max` conversations, evicts the recipients of the least recently used
+    /// ones, and removes those of them that are fully delivered.
     pub fn shrink(&mut self, max: usize) {
-        if self.conversations.len() > max {
-            self.conversations.retain(|_, conversation| {
-                conversation.recipients = None;
-                conversation.delivered < conversation.head
-            });
+        if self.conversations.len() <= max {
+            return;
         }
+        let mut times = Vec::from_iter(self.conversations.values().map(|one| one.used_at));
+        let evicted = times.len() - max + max / EVICTED_PARTS;
+        let last_evicted = *times.select_nth_unstable(evicted - 1).1;
+        self.conversations.retain(|_, conversation| {
+            if conversation.used_at > last_evicted {
+                return true;
+            }
+            conversation.recipients = None;
+            conversation.delivered < conversation.head
+        });
     }
 
     /// Number of entries stored here that are not in all inboxes yet.
@@ -531,9 +639,9 @@ impl FanoutState {
             .sum()
     }
 
-    /// Whether a batch can be sent or a conversation lags.
+    /// Whether a batch can be sent or a conversation waits for a round.
     pub fn has_work(&self) -> bool {
-        !self.lagging.is_empty()
+        !self.blocked.is_empty()
             || self.destinations.values().any(|destination| {
                 destination.under_way.is_none() && destination.writer.items() > 0
             })

@@ -126,6 +126,20 @@ proptest! {
         let mut committed = State::new();
         for (n, (steps, read, after)) in batches.into_iter().enumerate() {
             let mut state = committed.clone();
+            if steps.len().is_multiple_of(3) {
+                // In another order, so that the dry run sees other values than the batch.
+                shard.prefetch().dry_run(|batch| {
+                    for step in steps.iter().rev() {
+                        match step {
+                            Step::Put(key, value) => batch.put(key, value),
+                            Step::Delete(key) => batch.delete(key),
+                            Step::Append(key, bytes) => batch.append(key, bytes),
+                            Step::Get(key) | Step::Scan(key, ..) => drop(batch.get(key)),
+                            Step::LastByte(key) => drop(batch.last_byte(key)),
+                        }
+                    }
+                });
+            }
             let mut batch = shard.begin();
             for step in steps {
                 match step {

@@ -26,6 +26,31 @@ impl Source for FixedRecipients {
     }
 }
 
+impl FanoutState {
+    /// Does the work of the readers after a round.
+    fn fill(&mut self, source: &impl Source) {
+        self.unblock();
+        for _ in 0..self.start_readers() {
+            while let Some(read) = self.next_read() {
+                let found = read.run(source);
+                self.finish_read(read, found);
+            }
+        }
+    }
+
+    fn store(
+        &mut self,
+        shard: ShardId,
+        id: &ConversationId,
+        seq: Seq,
+        record: &MessageRecord,
+        source: &impl Source,
+    ) {
+        self.stored(shard, id, seq, record, source);
+        self.fill(source);
+    }
+}
+
 fn record(countable: bool) -> MessageRecord {
     MessageRecord {
         message_id: MessageId(1),
@@ -86,7 +111,7 @@ fn deliver_both(state: &mut FanoutState) {
 #[test]
 fn outbox_advances_after_all_destinations() {
     let (mut state, source) = leading();
-    state.stored(ShardId(7), &group(), Seq(1), &record(true), &source);
+    state.store(ShardId(7), &group(), Seq(1), &record(true), &source);
     assert_eq!(state.batches().len(), 2);
     state.delivered(ShardId(1));
     assert!(state.take_advanced().is_empty());
@@ -98,10 +123,10 @@ fn outbox_advances_after_all_destinations() {
 #[test]
 fn only_a_batch_that_missed_its_round_is_sent_before_the_next() {
     let (mut state, source) = leading();
-    state.stored(ShardId(7), &group(), Seq(1), &record(true), &source);
+    state.store(ShardId(7), &group(), Seq(1), &record(true), &source);
     assert_eq!(state.batches().len(), 2);
     state.delivered(ShardId(1));
-    state.stored(ShardId(7), &group(), Seq(2), &record(true), &source);
+    state.store(ShardId(7), &group(), Seq(2), &record(true), &source);
     assert!(state.overdue_batches().is_empty());
     assert_eq!(state.batches().len(), 1);
     state.delivered(ShardId(2));
@@ -129,9 +154,9 @@ fn backlog_drains_without_waiting_for_rounds() {
 #[test]
 fn each_destination_has_one_batch_in_flight() {
     let (mut state, source) = leading();
-    state.stored(ShardId(7), &group(), Seq(1), &record(true), &source);
+    state.store(ShardId(7), &group(), Seq(1), &record(true), &source);
     assert_eq!(state.batches().len(), 2);
-    state.stored(ShardId(7), &group(), Seq(2), &record(true), &source);
+    state.store(ShardId(7), &group(), Seq(2), &record(true), &source);
     assert!(state.batches().is_empty());
     state.delivered(ShardId(2));
     let next: Vec<ShardId> = state
@@ -146,8 +171,8 @@ fn each_destination_has_one_batch_in_flight() {
 fn new_leader_continues_from_outbox() {
     let (mut state, source) = (FanoutState::default(), two_shards());
     recover(&mut state, outbox(3, 5));
-    state.stored(ShardId(7), &group(), Seq(5), &record(true), &source);
-    state.stored(ShardId(7), &group(), Seq(6), &record(true), &source);
+    state.store(ShardId(7), &group(), Seq(5), &record(true), &source);
+    state.store(ShardId(7), &group(), Seq(6), &record(true), &source);
     state.fill(&source);
     assert_eq!(state.batches().len(), 2);
     deliver_both(&mut state);
@@ -160,8 +185,8 @@ fn entries_stored_during_recovery_are_delivered() {
     let other = ConversationId::parse("other").expect("an id");
     let outdated = state.begin_recovery(ShardId(7));
     let generation = state.begin_recovery(ShardId(7));
-    state.stored(ShardId(7), &group(), Seq(6), &record(true), &source);
-    state.stored(ShardId(7), &other, Seq(9), &record(true), &source);
+    state.store(ShardId(7), &group(), Seq(6), &record(true), &source);
+    state.store(ShardId(7), &other, Seq(9), &record(true), &source);
     state.finish_recovery(ShardId(7), outdated, vec![], SlotRange::ALL);
     assert_eq!(state.undelivered(), 0, "the outbox is not read yet");
     // The outbox was read before or after the sixth entry was stored.
@@ -178,7 +203,7 @@ fn entries_stored_during_recovery_are_delivered() {
 #[test]
 fn answer_for_earlier_leadership_is_ignored() {
     let (mut state, source) = leading();
-    state.stored(ShardId(7), &group(), Seq(1), &record(true), &source);
+    state.store(ShardId(7), &group(), Seq(1), &record(true), &source);
     assert_eq!(state.batches().len(), 2);
     state.stop_leading(ShardId(7));
     recover(&mut state, outbox(0, 1));
@@ -193,11 +218,11 @@ fn answer_for_earlier_leadership_is_ignored() {
 #[test]
 fn reroute_keeps_entries_in_order() {
     let (mut state, source) = leading();
-    state.stored(ShardId(7), &group(), Seq(1), &record(true), &source);
+    state.store(ShardId(7), &group(), Seq(1), &record(true), &source);
     let [(shard, generation)] = state.reroute()[..] else {
         panic!("one shard is led");
     };
-    state.stored(ShardId(7), &group(), Seq(2), &record(true), &source);
+    state.store(ShardId(7), &group(), Seq(2), &record(true), &source);
     assert!(
         state.batches().is_empty(),
         "the first entry must be sent first"
@@ -212,7 +237,7 @@ fn reroute_keeps_entries_in_order() {
 #[test]
 fn rejected_batch_is_sent_again_after_reroute() {
     let (mut state, source) = leading();
-    state.stored(ShardId(7), &group(), Seq(1), &record(true), &source);
+    state.store(ShardId(7), &group(), Seq(1), &record(true), &source);
     let left_at = state.reroutes();
     assert_eq!(state.batches().len(), 2);
     state.moved(ShardId(1), left_at);
@@ -233,12 +258,12 @@ fn rejected_batch_is_sent_again_after_reroute() {
 #[test]
 fn absorbing_shard_continues_from_merged_outbox() {
     let (mut state, source) = leading();
-    state.stored(ShardId(7), &group(), Seq(1), &record(true), &source);
+    state.store(ShardId(7), &group(), Seq(1), &record(true), &source);
     assert_eq!(state.batches().len(), 2);
     state.end(ShardId(7));
     let generation = state.begin_recovery(ShardId(6));
     // Stored by the absorbing shard while the outbox is read.
-    state.stored(ShardId(6), &group(), Seq(2), &record(true), &source);
+    state.store(ShardId(6), &group(), Seq(2), &record(true), &source);
     assert!(
         state.batches().is_empty(),
         "the first entry must be sent first"
@@ -263,7 +288,7 @@ fn split_moves_pending_deliveries_to_new_shard() {
     let (before, _) = SlotRange::ALL.split(slot).expect("not the first slot");
     // The outbox had entries up to the third, but belongs to the other shard when it is read.
     let generation = state.begin_recovery(ShardId(7));
-    state.stored(ShardId(7), &group(), Seq(4), &record(true), &source);
+    state.store(ShardId(7), &group(), Seq(4), &record(true), &source);
     state.finish_recovery(ShardId(7), generation, vec![], before);
     assert_eq!(state.undelivered(), 0);
     // The same if the outbox was read before the split.
@@ -282,14 +307,14 @@ fn split_moves_pending_deliveries_to_new_shard() {
 #[test]
 fn moved_conversation_is_delivered_by_its_new_shard() {
     let (mut state, source) = leading();
-    state.stored(ShardId(7), &group(), Seq(1), &record(true), &source);
+    state.store(ShardId(7), &group(), Seq(1), &record(true), &source);
     assert_eq!(state.batches().len(), 2);
     deliver_both(&mut state);
     // A split has moved the conversation to shard 8. Everything is delivered, so the outbox is
     // empty.
     let generation = state.begin_recovery(ShardId(8));
     state.finish_recovery(ShardId(8), generation, vec![], SlotRange::ALL);
-    state.stored(ShardId(8), &group(), Seq(2), &record(true), &source);
+    state.store(ShardId(8), &group(), Seq(2), &record(true), &source);
     assert_eq!(state.batches().len(), 2);
     // The original shard gets another leader, which has no effect here.
     state.stop_leading(ShardId(7));
@@ -328,7 +353,7 @@ fn unknown_recipients_are_read_again() {
     }
     let mut state = FanoutState::default();
     recover(&mut state, vec![]);
-    state.stored(
+    state.store(
         ShardId(7),
         &group(),
         Seq(1),
@@ -346,7 +371,7 @@ fn full_destination_loses_no_entries() {
     let (mut state, source) = leading();
     let last = u64::from(crate::fanout::batch::BATCH_ITEMS_MAX) + 100;
     for seq in 1..=last {
-        state.stored(ShardId(7), &group(), Seq(seq), &record(true), &source);
+        state.store(ShardId(7), &group(), Seq(seq), &record(true), &source);
     }
     for _ in 0..4 {
         state.fill(&source);
@@ -356,4 +381,37 @@ fn full_destination_loses_no_entries() {
     }
     assert_eq!(state.undelivered(), 0);
     assert_eq!(state.take_advanced()[&ShardId(7)][&group()], Seq(last));
+}
+
+#[test]
+fn read_is_exclusive_and_is_repeated_after_a_reroute() {
+    let (mut state, source) = leading();
+    assert!(!state.stored(ShardId(7), &group(), Seq(1), &record(true), &source));
+    assert_eq!(state.start_readers(), 1);
+    let read = state.next_read().expect("the recipients are unknown");
+    assert!(!state.stored(ShardId(7), &group(), Seq(2), &record(true), &source));
+    assert_eq!(state.start_readers(), 0);
+    let found = read.run(&source);
+    for (shard, generation) in state.reroute() {
+        state.finish_recovery(shard, generation, outbox(0, 2), SlotRange::ALL);
+    }
+    assert!(!state.finish_read(read, found));
+    assert_eq!(state.next_read().map(|read| read.item.seq), Some(Seq(1)));
+}
+
+#[test]
+fn full_cache_keeps_the_recipients_of_recent_conversations() {
+    let (mut state, source) = leading();
+    let id = |number: i64| ConversationId::copied(&format!("g{number}")).expect("an id");
+    for number in 0..40 {
+        let mut record = record(true);
+        record.at = TimestampMs(number);
+        for seq in [1, 2] {
+            state.store(ShardId(7), &id(number), Seq(seq), &record, &source);
+        }
+    }
+    state.shrink(32);
+    let is_cached =
+        |number: &i64| state.stored(ShardId(7), &id(*number), Seq(3), &record(true), &source);
+    assert!((0..40).filter(is_cached).eq(10..40));
 }

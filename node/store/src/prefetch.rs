@@ -1,0 +1,96 @@
+//! Dry runs of a batch, which fetch its records on other threads.
+//!
+//! Invariant: the engine has all commits of the shard when a prefetch starts, and only the next batch
+//! uses it. So each fetched value is the engine's.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use hashbrown::HashMap;
+use parking_lot::Mutex;
+
+use crate::batch::ShardBatch;
+use crate::claims::Claims;
+use crate::shard::ShardStore;
+use crate::shared::{PendingWrites, Shared};
+
+/// Maximum size of the keys and values of a prefetch. Further reads only fill the block cache.
+const FETCHED_BYTES_MAX: usize = 4 << 20;
+
+/// The records that were fetched for the next batch of a shard. Unlike the caches, it evicts nothing.
+pub struct Prefetch {
+    shared: Arc<Shared>,
+    claims: Claims,
+    /// The position of the state that the records are from.
+    pub(crate) applied: Option<Bytes>,
+    fetched: Mutex<Fetched>,
+}
+
+#[derive(Default)]
+struct Fetched {
+    values: HashMap<Vec<u8>, Option<Bytes>>,
+    bytes: usize,
+}
+
+impl ShardStore {
+    /// Starts a prefetch for the next batch.
+    pub fn prefetch(&mut self) -> Arc<Prefetch> {
+        self.shared.write_pending_or_abort();
+        let prefetch = Arc::new(Prefetch {
+            shared: self.shared.clone(),
+            claims: self.claims.clone(),
+            applied: self.applied().cloned(),
+            fetched: Mutex::default(),
+        });
+        self.prefetch.insert(prefetch).clone()
+    }
+}
+
+impl Prefetch {
+    /// Passes a batch of the committed state to `run`, keeps what it looks up, and drops what it
+    /// writes. Any number of threads may call this, and readers do not wait for them.
+    pub fn dry_run(&self, run: impl FnOnce(&mut ShardBatch<'_>)) {
+        let own = Mutex::new(PendingWrites::new(&self.shared.cache_budget));
+        let source = Source::DryRun(self);
+        run(&mut ShardBatch::new(
+            &self.shared,
+            &self.claims,
+            own.lock(),
+            &mut None,
+            source,
+        ));
+    }
+
+    fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
+        self.fetched.lock().values.get(key).cloned()
+    }
+
+    fn fetch(&self, hash: u64, key: &[u8]) -> Option<Bytes> {
+        let shared = &self.shared;
+        let cached = shared.get_locked(&mut shared.lock(), hash, key);
+        let value = cached.unwrap_or_else(|| shared.engine.get(key));
+        let mut fetched = self.fetched.lock();
+        fetched.bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
+        if fetched.bytes <= FETCHED_BYTES_MAX {
+            fetched.values.insert(key.to_vec(), value.clone());
+        }
+        value
+    }
+}
+
+/// Where a batch gets the values of the engine.
+pub(crate) enum Source<'a> {
+    Engine,
+    Prefetched(Arc<Prefetch>),
+    DryRun(&'a Prefetch),
+}
+
+impl Source<'_> {
+    pub(crate) fn get(&self, shared: &Shared, hash: u64, key: &[u8]) -> Option<Bytes> {
+        match self {
+            Source::Engine => shared.engine.get(key),
+            Source::Prefetched(all) => all.get(key).unwrap_or_else(|| shared.engine.get(key)),
+            Source::DryRun(all) => all.get(key).unwrap_or_else(|| all.fetch(hash, key)),
+        }
+    }
+}
