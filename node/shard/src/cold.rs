@@ -13,6 +13,7 @@ use carillon_core::{CommandError, ConversationId, Seq};
 use carillon_routing::operation::{AttemptError, OperationError};
 use carillon_routing::query::{self, Answer, AnswerKind, Query, Topic};
 use carillon_store::ShardReader;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::conversation_list_cache::ConversationListCache;
@@ -21,6 +22,10 @@ use crate::{READ_INDEX_TIMEOUT, Replica, Services};
 /// Maximum number of rounds in which a query fetches ranges from the cold tier. A page needs one,
 /// unless its messages name others, or their ranges move meanwhile.
 const ROUNDS_MAX: usize = 64;
+/// Maximum number of queries that read at once. Each can hold one of tokio's 512 blocking threads, and
+/// the runtime needs a free one whenever a task waits for the disk.
+const READING_QUERIES_MAX: usize = 256;
+static READING_QUERIES: Semaphore = Semaphore::const_new(READING_QUERIES_MAX);
 
 fn failed(error: impl std::fmt::Display) -> AttemptError {
     AttemptError::Failed(format!("cannot execute the query: {error}"))
@@ -63,7 +68,9 @@ async fn tiered_answer(
     let mut rounds = 0;
     loop {
         let (reader, lists, query) = (reader.clone(), lists.clone(), query.clone());
+        let permit = READING_QUERIES.acquire().await;
         let read = move || {
+            let _permit = permit;
             let view = TieredView::new(&reader, &rehydrated);
             let answer = crate::query::execute(&view, &lists, &query);
             let missing = view.missing();

@@ -12,13 +12,13 @@ use carillon_core::ids::{ShardId, Slot, SlotRange};
 use carillon_core::merge::MergeState;
 use carillon_core::records::ShardClock;
 use carillon_core::{ReadView, View, keys};
-use parking_lot::MutexGuard;
+use parking_lot::{Mutex, MutexGuard};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::claims::Claims;
 use crate::error::StoreError;
 use crate::overlay::Change;
-use crate::prefetch::Source;
+use crate::prefetch::{Prefetch, Source};
 use crate::record::{self, ShardRecord};
 use crate::scan::{self, ScanRange};
 use crate::shared::{AtomicChange, PendingWrites, Shared};
@@ -234,6 +234,22 @@ impl<'a> ShardBatch<'a> {
 
     fn hash(&self, key: &[u8]) -> u64 {
         xxh3_64_with_seed(key, self.shared.hash_seed)
+    }
+}
+
+impl Prefetch {
+    /// Passes a batch of the committed state to `run`, keeps what it looks up, and drops what it
+    /// writes. Any number of threads may call this, and readers do not wait for them.
+    pub fn dry_run(&self, run: impl FnOnce(&mut ShardBatch<'_>)) {
+        let own = Mutex::new(PendingWrites::new(&self.shared.cache_budget));
+        let source = Source::DryRun(self);
+        run(&mut ShardBatch::new(
+            &self.shared,
+            &self.claims,
+            own.lock(),
+            &mut None,
+            source,
+        ));
     }
 }
 

@@ -1,4 +1,4 @@
-//! Dry runs of a batch, which fetch its records on other threads.
+//! The records that dry runs have fetched for a batch.
 //!
 //! Invariant: the engine has all commits of the shard when a prefetch starts, and only the next batch
 //! uses it. So each fetched value is the engine's.
@@ -9,18 +9,16 @@ use bytes::Bytes;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
-use crate::batch::ShardBatch;
 use crate::claims::Claims;
-use crate::shard::ShardStore;
-use crate::shared::{PendingWrites, Shared};
+use crate::shared::Shared;
 
 /// Maximum size of the keys and values of a prefetch. Further reads only fill the block cache.
 const FETCHED_BYTES_MAX: usize = 4 << 20;
 
 /// The records that were fetched for the next batch of a shard. Unlike the caches, it evicts nothing.
 pub struct Prefetch {
-    shared: Arc<Shared>,
-    claims: Claims,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) claims: Claims,
     /// The position of the state that the records are from.
     pub(crate) applied: Option<Bytes>,
     fetched: Mutex<Fetched>,
@@ -32,33 +30,14 @@ struct Fetched {
     bytes: usize,
 }
 
-impl ShardStore {
-    /// Starts a prefetch for the next batch.
-    pub fn prefetch(&mut self) -> Arc<Prefetch> {
-        self.shared.write_pending_or_abort();
-        let prefetch = Arc::new(Prefetch {
-            shared: self.shared.clone(),
-            claims: self.claims.clone(),
-            applied: self.applied().cloned(),
-            fetched: Mutex::default(),
-        });
-        self.prefetch.insert(prefetch).clone()
-    }
-}
-
 impl Prefetch {
-    /// Passes a batch of the committed state to `run`, keeps what it looks up, and drops what it
-    /// writes. Any number of threads may call this, and readers do not wait for them.
-    pub fn dry_run(&self, run: impl FnOnce(&mut ShardBatch<'_>)) {
-        let own = Mutex::new(PendingWrites::new(&self.shared.cache_budget));
-        let source = Source::DryRun(self);
-        run(&mut ShardBatch::new(
-            &self.shared,
-            &self.claims,
-            own.lock(),
-            &mut None,
-            source,
-        ));
+    pub(crate) fn new(shared: Arc<Shared>, claims: Claims, applied: Option<Bytes>) -> Self {
+        Self {
+            shared,
+            claims,
+            applied,
+            fetched: Mutex::default(),
+        }
     }
 
     fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {

@@ -83,6 +83,14 @@ impl ShardStore {
             .unwrap_or_default()
     }
 
+    /// Starts a prefetch for the next batch.
+    pub fn prefetch(&mut self) -> Arc<Prefetch> {
+        self.shared.write_pending_or_abort();
+        let applied = self.applied().cloned();
+        let prefetch = Prefetch::new(self.shared.clone(), self.claims.clone(), applied);
+        self.prefetch.insert(Arc::new(prefetch)).clone()
+    }
+
     /// Opens a batch. Readers wait until it is committed; see [`ShardBatch`].
     pub fn begin(&mut self) -> ShardBatch<'_> {
         let source = match self.prefetch.take() {
