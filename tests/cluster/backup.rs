@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use carillon_backup_format::Part;
 use carillon_client::admin_proto as proto;
 use carillon_client::proto as v1;
 use carillon_client::{AdminClient, Api, BackendClient, ClientError, Credentials, Range, text};
@@ -86,6 +87,21 @@ pub(super) async fn verify(
         files = now.files_total;
     }
     Ok((problems, files))
+}
+
+/// A part of a backup in which a chunk has deltas, with its file.
+pub(super) fn part_with_deltas(
+    store: &TempDir,
+    of: &proto::Backup,
+) -> Result<(std::path::PathBuf, Part)> {
+    let directory = store.path().join(&of.cluster_id).join(&of.name);
+    for path in files_in(&directory.join("slots"))? {
+        let part: Part = serde_json::from_slice(&std::fs::read(&path)?)?;
+        if part.chunks.iter().any(|chunk| !chunk.deltas.is_empty()) {
+            return Ok((path, part));
+        }
+    }
+    bail!("backup {} has no deltas", of.name)
 }
 
 pub(super) async fn delete(

@@ -6,7 +6,7 @@
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use carillon_backup_format::{
     Checkpoint, ChunkError, ChunkLocation, ChunkName, Content, Manifest, Part,
@@ -20,7 +20,7 @@ use object_store::path::Path;
 use crate::log_archiver::checkpoint_directory;
 use crate::{BackupStore, DAMAGED, SEGMENTS, STATE, VERIFIED, Verification};
 
-/// Maximum number of files that are read at the same time.
+/// Maximum number of chunks or segments that are read at the same time.
 const READS_CONCURRENT_MAX: usize = 4;
 /// Maximum number of files that an error names.
 const NAMED_MAX: usize = 5;
@@ -39,16 +39,21 @@ pub(super) struct BackupFile {
 /// The results of [`BackupStore::usable_files`], by owner and kind.
 type Listings = HashMap<(String, &'static str), HashMap<String, u64>>;
 
-/// The files of some parts, each once.
-pub(super) fn files_of(parts: &[Part]) -> BTreeSet<BackupFile> {
-    let chunks = parts.iter().flat_map(|part| &part.chunks);
-    let chunks = chunks.flat_map(ChunkLocation::files);
-    let chunks = chunks.map(|(owner, name, bytes)| BackupFile {
+/// The file of a chunk, and then its deltas.
+fn files_of_chunk(chunk: &ChunkLocation) -> Vec<BackupFile> {
+    let files = chunk.files().map(|(owner, name, bytes)| BackupFile {
         owner: owner.to_owned(),
         kind: STATE,
         name: name.to_owned(),
         bytes,
     });
+    files.collect()
+}
+
+/// The files of some parts, each once.
+pub(super) fn files_of(parts: &[Part]) -> BTreeSet<BackupFile> {
+    let chunks = parts.iter().flat_map(|part| &part.chunks);
+    let chunks = chunks.flat_map(files_of_chunk);
     let segments = parts.iter().flat_map(|part| &part.segments);
     let segments = segments.map(|segment| BackupFile {
         owner: segment.backup.clone(),
@@ -138,8 +143,8 @@ impl BackupStore {
     /// When it lacks some, or does not answer.
     pub(super) async fn check_files(&self, manifest: &Manifest, name: &str) -> anyhow::Result<()> {
         let cluster = manifest.cluster_id.as_str();
-        let (files, mut problems) = self.listed_files(manifest, name).await?;
-        for file in self.unusable(cluster, &files).await? {
+        let (parts, mut problems) = self.intact_parts(manifest, name).await?;
+        for file in self.unusable(cluster, &files_of(&parts)).await? {
             // The list may be slightly outdated.
             let path = self.file_path(cluster, &file);
             let found = self.store.head(&path).await;
@@ -157,12 +162,12 @@ impl BackupStore {
         ensure_restorable(name, &problems)
     }
 
-    /// The files that the intact parts of a backup list, and a problem for each other part.
-    async fn listed_files(
+    /// The intact parts of a backup, and a problem for each other part.
+    async fn intact_parts(
         &self,
         manifest: &Manifest,
         name: &str,
-    ) -> anyhow::Result<(BTreeSet<BackupFile>, Vec<String>)> {
+    ) -> anyhow::Result<(Vec<Part>, Vec<String>)> {
         let (mut parts, mut problems) = (Vec::new(), Vec::new());
         for &slots in &manifest.parts {
             let path = self.part_path(&manifest.cluster_id, name, manifest.at_ms, slots);
@@ -171,7 +176,7 @@ impl BackupStore {
                 None => problems.push(format!("{path}: the file is missing or damaged")),
             }
         }
-        Ok((files_of(&parts), problems))
+        Ok((parts, problems))
     }
 
     /// Records which backups of a cluster lack files. They share files, so one loss can damage many.
@@ -179,7 +184,8 @@ impl BackupStore {
         let recorded = async {
             let mut listings = Listings::new();
             for (name, manifest) in self.done(cluster).await? {
-                let (files, problems) = self.listed_files(&manifest, &name).await?;
+                let (parts, problems) = self.intact_parts(&manifest, &name).await?;
+                let files = files_of(&parts);
                 let unusable = self.unusable_in(cluster, &files, &mut listings).await?;
                 let is_damaged = !problems.is_empty() || !unusable.is_empty();
                 let was_damaged = self.verification(cluster, &name).await? == Verification::Damaged;
@@ -217,32 +223,38 @@ impl BackupStore {
         report: &mut (dyn FnMut(u64, u64, Option<String>) + Send),
     ) -> anyhow::Result<u64> {
         let cluster = manifest.cluster_id.as_str();
-        let (files, problems) = self.listed_files(manifest, name).await?;
+        let (parts, problems) = self.intact_parts(manifest, name).await?;
+        let files = files_of(&parts);
         let mut is_intact = problems.is_empty();
         for problem in problems {
             report(0, 0, Some(problem));
         }
         let total = files.len() as u64;
-        let read = stream::iter(files.clone())
-            .map(async |file| {
-                let path = self.file_path(cluster, &file);
-                let problem = self.verify_file(&path, file.kind).await?;
-                if problem.is_some() {
-                    self.note(
-                        self.write(&self.damage_path(cluster, &file), Bytes::new())
-                            .await,
-                    );
-                }
-                anyhow::Ok(problem)
-            })
+        let mut units: Vec<(Vec<BackupFile>, Option<u64>)> = Vec::new();
+        for chunk in parts.into_iter().flat_map(|part| part.chunks) {
+            units.push((files_of_chunk(&chunk), Some(chunk.keys)));
+        }
+        for file in files.iter().filter(|file| file.kind == SEGMENTS) {
+            units.push((vec![file.clone()], None));
+        }
+        let read = stream::iter(units)
+            .map(|(unit, keys)| self.verify_unit(cluster, unit, keys))
             .buffer_unordered(READS_CONCURRENT_MAX);
         let mut read = std::pin::pin!(read);
-        let mut done = 0;
-        report(done, total, None);
-        while let Some(problem) = read.try_next().await? {
-            done += 1;
-            is_intact &= problem.is_none();
-            report(done, total, problem);
+        // After a split, two chunks have files in common.
+        let (mut done, mut damaged) = (BTreeSet::new(), BTreeSet::new());
+        report(0, total, None);
+        while let Some(results) = read.try_next().await? {
+            for (file, problem) in results {
+                let problem = problem.filter(|_| damaged.insert(file.clone()));
+                if problem.is_some() {
+                    is_intact = false;
+                    let marker = self.damage_path(cluster, &file);
+                    self.note(self.write(&marker, Bytes::new()).await);
+                }
+                done.insert(file);
+                report(done.len() as u64, total, problem);
+            }
         }
         let (path, at_ms) = (self.path(&[cluster, name, VERIFIED]), now().0);
         if is_intact {
@@ -290,6 +302,48 @@ impl BackupStore {
         let read: Vec<Option<String>> = read.try_collect().await?;
         problems.extend(read.into_iter().flatten());
         ensure_restorable(name, &problems)
+    }
+
+    /// Returns each file with its problem, if any. The files are a segment, or with `keys` a chunk.
+    async fn verify_unit(
+        &self,
+        cluster: &str,
+        files: Vec<BackupFile>,
+        keys: Option<u64>,
+    ) -> anyhow::Result<Vec<(BackupFile, Option<String>)>> {
+        let paths = Vec::from_iter(files.iter().map(|file| self.file_path(cluster, file)));
+        let mut problems: Vec<Option<String>> = vec![None; files.len()];
+        let of_chunk = match keys {
+            Some(keys) => self.verify_chunk(paths.clone(), keys).await?,
+            None => None,
+        };
+        if keys.is_none() || of_chunk.is_some() {
+            for (index, path) in paths.iter().enumerate() {
+                problems[index] = self.verify_file(path, files[index].kind).await?;
+            }
+        }
+        // If intact files do not fit together, a mark on the last keeps later backups from them.
+        if problems.iter().all(Option::is_none) {
+            let last = files.len() - 1;
+            problems[last] = of_chunk.map(|problem| format!("{}: {problem}", paths[last]));
+        }
+        Ok(files.into_iter().zip(problems).collect())
+    }
+
+    /// Assembles a chunk as a restore does, and returns what is wrong with it, if anything.
+    async fn verify_chunk(&self, paths: Vec<Path>, keys: u64) -> anyhow::Result<Option<String>> {
+        let content = self.read_chunk(paths).await?;
+        let check = move || -> anyhow::Result<()> {
+            let mut found = 0_u64;
+            content?.each::<ChunkError>(SlotRange::ALL, &mut |_, _| {
+                found += 1;
+                Ok(())
+            })?;
+            ensure!(found == keys, "the chunk has {found} keys, not {keys}");
+            Ok(())
+        };
+        let problem = tokio::task::spawn_blocking(check).await?.err();
+        Ok(problem.map(|problem| format!("{problem:#}")))
     }
 
     /// What is wrong with a file, if anything.

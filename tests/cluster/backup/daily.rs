@@ -1,6 +1,7 @@
 //! A daily backup uploads little, although the day's messages are spread over the whole state.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
+use carillon_backup_format::ChunkLocation;
 use carillon_client::proto as v1;
 use carillon_client::{BackendClient, Credentials, text};
 use carillon_tests::harness::{Cluster, ClusterOptions};
@@ -9,7 +10,9 @@ use rand::SeedableRng as _;
 use rand::distr::{Alphanumeric, SampleString as _};
 use rand::rngs::StdRng;
 
-use super::{address, delete, files_in, one_restored_node, timeline, try_backup, verify};
+use super::{
+    address, delete, files_in, one_restored_node, part_with_deltas, timeline, try_backup, verify,
+};
 use crate::tiers::{admin, api};
 
 /// The number of groups, and of users.
@@ -89,6 +92,24 @@ async fn daily_backup_uploads_less_than_a_tenth_and_restores_alone() -> Result<(
         delete(&admin, &store, &last).await?;
         last = backup;
     }
+    // Each file is intact, but the list does not give the state.
+    let (path, intact) = part_with_deltas(&store, &last)?;
+    let damages: [fn(&mut ChunkLocation); 2] = [
+        |chunk| chunk.keys += 1,
+        |chunk| {
+            let delta = chunk.deltas[0].clone();
+            (chunk.name, chunk.backup, chunk.bytes) = (delta.name, delta.backup, delta.bytes);
+        },
+    ];
+    for damage in damages {
+        let mut part = intact.clone();
+        let chunk = part.chunks.iter_mut().find(|one| !one.deltas.is_empty());
+        damage(chunk.context("no chunk has deltas")?);
+        std::fs::write(&path, serde_json::to_vec(&part)?)?;
+        let (problems, _) = verify(&admin, &address(&store), &last).await?;
+        ensure!(problems.len() == 1, "{problems:?}");
+    }
+    std::fs::write(&path, serde_json::to_vec(&intact)?)?;
     let (problems, _) = verify(&admin, &address(&store), &last).await?;
     ensure!(problems.is_empty(), "{problems:?}");
 

@@ -66,7 +66,7 @@ impl Chunk {
         }
         steps.end_step();
         let content = steps.written.freeze();
-        // A verification checks each file alone, so it relies on this test.
+        // A wrong delta would stay unnoticed until a verification or a restore.
         let is_exact = apply(old, &content).is_ok_and(|(_, result)| result == *new);
         (is_exact && content.len() < new.len() / 2).then(|| Chunk {
             name: ChunkName::of(&content),
