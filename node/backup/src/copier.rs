@@ -36,6 +36,8 @@ use crate::{BackupStore, LOG, SEGMENTS, STATE};
 const CHUNKS_AHEAD: usize = 1;
 /// Maximum number of files that are copied at the same time.
 const COPIES_CONCURRENT_MAX: usize = 2;
+/// Stored bytes of deltas beyond which a chunk gets no more. A reader has them all in memory.
+const DELTAS_BYTES_MAX: u64 = 4 << 20;
 
 /// Existing files by name, with the backup that has them and their size.
 type KnownFiles = HashMap<String, (String, u64)>;
@@ -217,6 +219,7 @@ impl Copier {
         let mut location = ChunkLocation::default();
         if !self.chunks.contains_key(&chunk.name.to_string())
             && let Some(previous) = previous
+            && previous.total_bytes() - previous.bytes <= DELTAS_BYTES_MAX
             && let Some(extended) = self.extend(previous, chunk.clone()).await?
         {
             location = extended;
