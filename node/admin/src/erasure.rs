@@ -179,8 +179,9 @@ impl Erasure {
                     // A failure of one store must not keep the users' data in the others.
                     let deleted = self.delete_uploads(&mut all, answers).await;
                     let rewritten = self.rewrite_segments(&mut all, answers).await;
-                    let compacted = self.erase_from_disks(&mut all, answers).await;
+                    // The state is clean now, and the last step can take hours.
                     let recorded = self.record_for_backups().await;
+                    let compacted = self.erase_from_disks(&mut all, answers).await;
                     deleted.and(rewritten).and(compacted).and(recorded)?;
                 }
                 all.done = true;
