@@ -569,6 +569,8 @@ async fn lost_segment_is_named_stops_nothing_else_and_can_be_abandoned() -> Resu
     tiers::offloaded_small_group(&cluster, "other").await?;
     let (admin, al) = (admin(&cluster)?, api(&cluster, "al")?);
     let before = timeline(&al, "victim").await?;
+    // So the erasure of Bo must read this group.
+    api(&cluster, "bo")?.add_reaction("victim", 2, "👍").await?;
     let older = try_backup(&admin, &address(&store), "older").await?;
     // The next backup cannot know that this one has the segment.
     std::fs::remove_dir_all(store.path().join(&older.cluster_id).join("older/slots"))?;
@@ -603,9 +605,9 @@ async fn lost_segment_is_named_stops_nothing_else_and_can_be_abandoned() -> Resu
     );
     let erased = super::erasure::erase(&admin, "stranger", false).await?;
     ensure!((erased.entries, erased.ranges_lost) == (0, 0), "{erased:?}");
-    let counted = super::erasure::erase(&admin, "al", true).await?;
-    ensure!(counted.ranges_lost > 0, "{counted:?}");
     check_deletion_passes_lost_segment(&cluster).await?;
+    let erased = super::erasure::erase(&admin, "bo", false).await?;
+    ensure!(erased.ranges_lost > 0, "{erased:?}");
     // The nodes remember the loss: without the store they cannot find it again.
     tiers::make_unreachable(cold.path())?;
     wait_saved_as_lost(&cluster, name).await?;

@@ -23,7 +23,8 @@ use tonic::Code;
 
 use super::archive::{Writers, archived, archived_since, are_there, now_ms, restored, window};
 use super::backup::{
-    USERS, address, check_unread_counts, create_groups, files_in, group, timeline, try_backup,
+    USERS, address, check_unread_counts, create_groups, files_in, group, part_with_deltas,
+    timeline, try_backup,
 };
 use super::tiers::{self, GROUP, OFFLOAD_LIMIT, admin, api, wait_offloaded};
 
@@ -309,6 +310,13 @@ async fn standby_recovers_from_a_gap_and_fails_over_at_a_checkpoint() -> Result<
     standby.spawn_all()?;
     create_groups(&source).await?;
     super::filters::add_one(&source).await?;
+    // These groups change little, so the backup after the gap has deltas for them.
+    let (quiet, zoe) = (["quiet-1", "quiet-2", "quiet-3"], api(&source, "zoe")?);
+    for id in quiet {
+        zoe.create_group(Some(id.into()), id, &["zed"]).await?;
+        zoe.send(id, text("long ".repeat(600))).await?;
+    }
+    try_backup(&source_admin, &address(&store), "a-base").await?;
     let writers = Writers::start(&source)?;
     catch_up(&source, &standby, &store).await?;
 
@@ -323,8 +331,15 @@ async fn standby_recovers_from_a_gap_and_fails_over_at_a_checkpoint() -> Result<
     standby
         .wait_problem(|problem| problem.message.contains("has a gap"))
         .await?;
-    try_backup(&source_admin, &address(&store), "after-the-gap").await?;
+    for id in quiet {
+        zoe.send(id, text("short")).await?;
+    }
+    let backup = try_backup(&source_admin, &address(&store), "after-the-gap").await?;
+    part_with_deltas(&store, &backup)?;
     catch_up(&source, &standby, &store).await?;
+    for id in quiet {
+        ensure!(timeline(&api(&standby, "zoe")?, id).await? == timeline(&zoe, id).await?);
+    }
 
     let generation = source_admin.get_cluster().await?.history_generation;
     let phone = leave_notification(&source, &providers).await?;
