@@ -250,11 +250,18 @@ pub fn next_offloadable(
     };
     let mut next = after.max(head.trimmed_through).next();
     loop {
-        let (first, last, is_whole) = run(view, &keys, (next, end), which, head.imported_through)?;
-        if let Some(offloaded) = offloaded_range_at(view, conversation, first) {
-            // These messages stayed when the range around them was offloaded.
-            next = offloaded.last.next();
-            continue;
+        let run_in = |bounds: (Seq, Seq)| run(view, &keys, bounds, which, head.imported_through);
+        let (first, mut last, mut is_whole) = run_in((next, end))?;
+        // Expiring messages stayed when the range around them was offloaded. They belong to no other.
+        match next_offloaded_range(view, conversation, first) {
+            Some(offloaded) if offloaded.first <= first => {
+                next = offloaded.last.next();
+                continue;
+            }
+            Some(offloaded) if offloaded.first <= last => {
+                (_, last, is_whole) = run_in((first, offloaded.first.previous()))?;
+            }
+            _ => {}
         }
         // Only the first range may be short, so no short range lies between two others.
         if is_whole || (is_quiet && after.max(offloaded_through(view, conversation)) == Seq(0)) {

@@ -316,6 +316,29 @@ fn last_message_is_not_offloaded_when_system_messages_follow() {
 }
 
 #[test]
+fn rehydrated_range_leaves_again_when_the_next_begins_with_an_expiring_message() {
+    let mut chat = Chat::new();
+    chat.write(DIRECT, 2);
+    chat.apply(SendMessage {
+        expiry: Some(Expiry {
+            after_s: 3 * 7 * 24 * 3_600,
+            starts_on_read: false,
+        }),
+        ..hello(DIRECT, "al", "short")
+    });
+    chat.write(DIRECT, KEPT - 1);
+    let first = chat.next_offloadable(DIRECT, 0).expect("two may leave");
+    chat.write(DIRECT, 3);
+    chat.now.0 += WEEK_MS;
+    assert!(chat.offload(DIRECT, &first, 1));
+    chat.offload_all(DIRECT);
+    chat.come_back(DIRECT, first.last, &first);
+    assert!(!chat.is_cold(DIRECT, 2) && chat.is_cold(DIRECT, 3));
+    chat.offload_all(DIRECT);
+    assert!(chat.is_cold(DIRECT, 2));
+}
+
+#[test]
 fn expiring_messages_are_not_offloaded() {
     let mut chat = Chat::new();
     chat.write(DIRECT, 2);
