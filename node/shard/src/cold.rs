@@ -58,10 +58,13 @@ async fn tiered_answer(
     query: &Arc<Query>,
 ) -> Result<Answer, AttemptError> {
     let cold = services.cold.as_ref();
-    // These queries are about one message. All others get placeholders for lost messages.
+    // These queries are about one message. All others get placeholders for lost messages. The retry
+    // of a dead letter would post the placeholder, and then delete the letter.
     let needs_message = matches!(
         **query,
-        Query::ListEditsRequest(_) | Query::ExplainInConversation(_)
+        Query::ListEditsRequest(_)
+            | Query::ExplainInConversation(_)
+            | Query::DeadLetters(query::DeadLetters { only: Some(_), .. })
     );
     let (mut rehydrated, mut ranges_lost) = (RehydratedRanges::default(), 0);
     let is_small = is_small(query);
