@@ -108,8 +108,10 @@ impl Fanout {
         for (conversation, seq, record) in entries {
             has_dispatched |= state.stored(shard, conversation, *seq, record, self);
         }
+        // Only a round repeats a read that has failed.
+        let needs_round = has_dispatched || state.has_work();
         self.start_readers(state);
-        if has_dispatched {
+        if needs_round {
             self.wake.notify_one();
         }
     }

@@ -285,6 +285,8 @@ impl FanoutState {
             .remove(&shard)
             .map_or_else(HashMap::new, |known| known.stored);
         self.leader_of.insert(shard);
+        // No round may follow: a reroute has dropped the full batches that blocked them.
+        self.unblock();
         let mut all: Vec<(ConversationId, Seq, Seq)> = undelivered
             .into_iter()
             .map(|(conversation, delivered, head)| {

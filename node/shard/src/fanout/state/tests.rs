@@ -415,3 +415,17 @@ fn full_cache_keeps_the_recipients_of_recent_conversations() {
         |number: &i64| state.stored(ShardId(7), &id(*number), Seq(3), &record(true), &source);
     assert!((0..40).filter(is_cached).eq(10..40));
 }
+
+#[test]
+fn blocked_conversation_continues_after_a_reroute_without_a_round() {
+    let (mut state, source) = (FanoutState::default(), two_shards());
+    let last = u64::from(crate::fanout::batch::BATCH_ITEMS_MAX) + 1;
+    recover(&mut state, outbox(0, last));
+    state.fill(&source);
+    assert_eq!(state.blocked, [group()]);
+    for (shard, generation) in state.reroute() {
+        state.finish_recovery(shard, generation, outbox(0, last), SlotRange::ALL);
+    }
+    assert_eq!(state.start_readers(), 1);
+    assert_eq!(state.next_read().map(|read| read.item.seq), Some(Seq(1)));
+}
