@@ -20,9 +20,11 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use carillon_cold::ColdTier;
 use carillon_control::map::META_SHARD;
+use carillon_core::keys::ConversationKeys;
 use carillon_core::offloading::OffloadedRange;
 use carillon_core::read::{self, Direction, MessagesQuery};
 use carillon_core::records::{MessageRecord, Record as _};
+use carillon_core::system_message::is_trimming;
 use carillon_core::{ConversationId, Seq, ShardId, Slot, SlotRange, TimestampMs};
 use carillon_log::failpoint;
 use carillon_search_index::{Document, Index, Options, Part, SearchError, Writer, open};
@@ -218,8 +220,8 @@ impl Indexer {
         }
     }
 
-    /// Removes senders. That includes their trimmed messages and those of deleted groups, which no
-    /// entry names. Call it only after a complete pass.
+    /// Removes senders. That includes messages whose removal the indexer has missed.
+    /// Call it only after a complete pass.
     fn erase(&mut self, erasures: Vec<SenderErasure>) -> anyhow::Result<()> {
         if erasures.is_empty() {
             return Ok(());
@@ -511,6 +513,7 @@ impl Indexer {
         condition: &dyn Fn(&MessageRecord) -> bool,
     ) -> Result<Seq, SearchError> {
         let (mut different, mut end) = (BTreeMap::new(), Seq(0));
+        let (mut is_trimmed, mut has_system_message) = (false, false);
         'pages: loop {
             let query = MessagesQuery {
                 from,
@@ -526,6 +529,8 @@ impl Indexer {
                     end = seq;
                     break 'pages;
                 }
+                has_system_message |= !record.countable;
+                is_trimmed |= !record.countable && is_trimming(&record.content);
                 let deferral = match direction {
                     Direction::Forward => Deferral::BeyondShare(record.message_id.at()),
                     Direction::Backward => Deferral::Never,
@@ -545,6 +550,19 @@ impl Indexer {
             if let Some(record) = read::message(reader, conversation, seq) {
                 self.entry(conversation, seq, &record, deferral)?;
             }
+        }
+        // No entry announces the trimming of a group without members, so it leaves the index now.
+        if has_system_message
+            && let Some(head) = ConversationKeys::new(conversation).head().get(reader)
+            && (is_trimmed || head.member_count == 0)
+        {
+            let through = match head.member_count {
+                0 => head.last_seq,
+                _ => head.trimmed_through,
+            };
+            self.put()?;
+            self.writer
+                .remove_conversation(conversation.as_str(), through.0)?;
         }
         Ok(end)
     }

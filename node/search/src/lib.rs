@@ -148,6 +148,12 @@ impl Search {
         );
         let (closes, closed) = watch::channel(false);
         let index = Arc::<OnceLock<Index>>::default();
+        let opened = index.clone();
+        carillon_metrics::register(
+            registry,
+            ("search_index_messages", "Messages in the search index"),
+            ComputedGauge::new(move || opened.get().map_or(0, Index::messages) as f64),
+        );
         let progress = Arc::<Mutex<Progress>>::default();
         let sources = indexer::Sources {
             store: store.clone(),
