@@ -8,16 +8,25 @@ use object_store::Error;
 
 use crate::{FileState, Media};
 
+/// The time between two runs of [`Media::collect`].
+pub const COLLECT_INTERVAL: Duration = Duration::from_secs(60 * 60);
+/// The number of listings of all files within `media.retention`. So a file costs the same work,
+/// however long it stays.
+const LISTINGS_PER_RETENTION: u64 = 100;
+
 impl Media {
-    /// Deletes all expired files. A failed deletion is retried in the next run.
-    pub async fn collect(&self) {
+    /// Deletes expired files. `run` counts the calls from 0. A later run retries a failed deletion.
+    pub async fn collect(&self, run: u64) {
         self.delete_older(FileState::New, self.config.orphan_ttl)
             .await;
         // An upload may be repeated until its URL expires.
         let claim_ttl = self.config.url_ttl + self.config.orphan_ttl;
         self.delete_older(FileState::Claimed, claim_ttl).await;
         if let Some(retention) = self.config.retention {
-            self.delete_older(FileState::Referenced, retention).await;
+            let runs = retention.as_secs() / COLLECT_INTERVAL.as_secs();
+            if run.is_multiple_of((runs / LISTINGS_PER_RETENTION).max(1)) {
+                self.delete_older(FileState::Referenced, retention).await;
+            }
         }
     }
 

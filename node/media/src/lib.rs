@@ -34,6 +34,7 @@ use object_store::signer::{SignedUrlOptions, Signer, Url};
 use object_store::{ObjectStore, ObjectStoreExt as _};
 use tokio::time::timeout;
 
+pub use crate::collector::COLLECT_INTERVAL;
 pub use crate::files::{Files, Purge};
 use crate::headers::FileType;
 use crate::local::LocalFiles;

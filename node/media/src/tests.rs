@@ -258,7 +258,7 @@ async fn rejects_uploads_of_wrong_size_or_type() {
 async fn collector_deletes_expired_and_unreferenced_files() {
     let store = Store::new("retention = \"1d\"");
     // The store is empty, and its folders do not exist yet.
-    store.media.collect().await;
+    store.media.collect(0).await;
     let [sent, old_sent, waits, forgotten] = [
         store.upload("sent").await,
         store.upload("old").await,
@@ -270,7 +270,7 @@ async fn collector_deletes_expired_and_unreferenced_files() {
     store.age(FileState::Referenced, old_sent);
     store.age(FileState::Claimed, old_sent);
     store.age(FileState::New, forgotten);
-    store.media.collect().await;
+    store.media.collect(1).await;
     let claims = std::fs::read_dir(store.directory.path().join("claims"));
     assert_eq!(claims.expect("the folder exists").count(), 1);
     assert_eq!(store.media.metrics.deleted.get(), 2);

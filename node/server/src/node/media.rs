@@ -8,8 +8,6 @@ use tokio::time::{Instant, interval_at, sleep};
 
 use crate::node::Node;
 
-/// Interval between searches for such files.
-const COLLECT_INTERVAL: Duration = Duration::from_secs(60 * 60);
 /// Delay of the first search after a start, for nodes that never run for an hour.
 const FIRST_DELAY: Duration = Duration::from_secs(60);
 /// Pause of a rebuild after a failed step, and between two checks whether this node leads.
@@ -51,12 +49,17 @@ impl Node {
         let Some(media) = &self.media else {
             return;
         };
-        let mut ticks = interval_at(Instant::now() + FIRST_DELAY, COLLECT_INTERVAL);
+        let mut ticks = interval_at(
+            Instant::now() + FIRST_DELAY,
+            carillon_media::COLLECT_INTERVAL,
+        );
+        let mut run = 0;
         loop {
             ticks.tick().await;
             let is_leader = self.meta_group_if_leader().await.is_some();
             if is_leader && self.gateway.files().owns_store() {
-                media.collect().await;
+                media.collect(run).await;
+                run += 1;
             }
         }
     }
