@@ -17,6 +17,7 @@ mod dead_letters;
 mod dedup;
 mod deliveries;
 mod devices;
+mod ended_groups;
 mod erasure;
 mod expiry;
 mod file_uses;

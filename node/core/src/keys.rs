@@ -168,6 +168,11 @@ impl<'a, Owner> Keys<'a, Owner> {
         RawKey::new(self.slot, kind).with_inner(&self.id)
     }
 
+    /// The bounds of all keys of a kind.
+    pub(crate) fn all_of(&self, kind: u8) -> KeyRange<(), ()> {
+        Table::from(self.prefix(kind)).all()
+    }
+
     /// The records of one kind for all owners in a slot. `kind` is the method of its row, as in
     /// `UserKeys::in_slot(slot, UserKeys::user)`.
     pub fn in_slot<L: Layout>(slot: Slot, kind: fn(&Self) -> L) -> Table<(Owner, L::Id), L::Value> {

@@ -48,6 +48,12 @@ pub enum Timer {
     /// Trims a conversation to its retention.
     #[codec(tag = Timer::TRIM)]
     Trim(ConversationId),
+    /// Deletes the records of a group without members.
+    #[codec(tag = Timer::PURGE_GROUP)]
+    PurgeGroup(ConversationId),
+    /// Deletes the record that has kept a user from joining or following.
+    #[codec(tag = Timer::END_REJECTION)]
+    EndRejection(ConversationId, UserId),
     /// Deletes a resolved report.
     #[codec(tag = Timer::DELETE_REPORT)]
     DeleteReport(ReportId),
@@ -74,6 +80,8 @@ pub enum Timer {
 impl Timer {
     pub(crate) const EXPIRE: u8 = 1;
     pub(crate) const TRIM: u8 = 2;
+    pub(crate) const PURGE_GROUP: u8 = 11;
+    pub(crate) const END_REJECTION: u8 = 13;
     pub(crate) const DELETE_REPORT: u8 = 12;
     pub(crate) const EXPIRE_AUDIT_RECORD: u8 = 16;
     pub(crate) const SEND: u8 = 3;
@@ -88,6 +96,8 @@ impl Timer {
             Timer::ExpireAuditRecord(slot, _) => *slot,
             Timer::Expire(conversation, _)
             | Timer::PruneDedups(conversation, _)
+            | Timer::PurgeGroup(conversation)
+            | Timer::EndRejection(conversation, _)
             | Timer::Trim(conversation)
             | Timer::PurgeReactions(conversation, _) => conversation.slot(),
             Timer::DeleteReport(report) => report.slot,

@@ -160,6 +160,12 @@ fn delete(view: &mut impl View, cx: &mut ApplyContext<'_>, user: &UserId, device
     let keys = UserKeys::new(user);
     view.delete(&keys.devices().key(device));
     view.delete(&keys.cursors().key(device));
+    // The stream of a deleted device stores its cursor once more when it ends.
+    for other in keys.cursors().all().ids(view, 2 * DEVICES_MAX) {
+        if view.get(&keys.devices().key(&other)).is_none() {
+            view.delete(&keys.cursors().key(other));
+        }
+    }
     push_deletion::delete_target(view, cx, user, device);
 }
 

@@ -8,7 +8,7 @@
 
 use bytes::Bytes;
 
-use super::members::{distinct, remove_request, within_limit};
+use super::members::{distinct, reject_joins, remove_request, within_limit};
 use super::timeline::{NewEntry, append};
 use super::{Apply, ApplyContext, count, large};
 use crate::command::ChangeFollowers;
@@ -169,7 +169,12 @@ impl<'a> Posts<'a> {
             }
             JoinRule::OnRequest => {
                 self.head.join_requests += 1;
-                cx.save(view, &key, &join_record(cx.at, None));
+                let record = JoinRecord {
+                    at: cx.at,
+                    request_message: RequestMessage::default(),
+                    rejected_until: None,
+                };
+                cx.save(view, &key, &record);
                 let content = system_message::join_requested(&user, &RequestMessage::default());
                 self.announce(view, cx, &user, &content);
                 Ok(Vec::new())
@@ -228,8 +233,7 @@ impl<'a> Posts<'a> {
                 }
             }
             if actor == self.author {
-                let record = join_record(cx.at, Some(cx.at.later(REJOIN_AFTER_MS)));
-                cx.save(view, &keys.join_requests().key(&user), &record);
+                reject_joins(view, cx, &keys, &user, Some(cx.at.later(REJOIN_AFTER_MS)));
             }
             removed.push(user);
         }
@@ -281,13 +285,5 @@ impl<'a> Posts<'a> {
         }
         cx.save(view, &keys.head(), &self.head);
         cx.report_stored(self.id.clone(), self.head.last_seq, message);
-    }
-}
-
-fn join_record(at: TimestampMs, rejected_until: Option<TimestampMs>) -> JoinRecord {
-    JoinRecord {
-        at,
-        request_message: RequestMessage::default(),
-        rejected_until,
     }
 }

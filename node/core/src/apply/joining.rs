@@ -4,14 +4,14 @@
 //! then adds the user or rejects the request. Invariant: `head.join_requests` is the number of
 //! pending requests.
 
-use super::members::{add_users, distinct};
+use super::members::{add_users, distinct, reject_joins};
 use super::open_group::OpenGroup;
 use super::timeline::{NewEntry, append, current_member};
 use super::{Apply, ApplyContext, invitations};
 use crate::command::{JoinGroup, RejectJoinRequests};
 use crate::contacts::RequestMessage;
 use crate::error::CommandError;
-use crate::ids::{ConversationId, TimestampMs, UserId};
+use crate::ids::{ConversationId, UserId};
 use crate::joining::{JOIN_REQUESTS_MAX, REJOIN_AFTER_MS};
 use crate::keys::ConversationKeys;
 use crate::permissions::Action;
@@ -130,13 +130,11 @@ impl Apply for RejectJoinRequests {
         group.allows(Action::Add)?;
         let mut rejected = Vec::new();
         for user in distinct(users) {
-            let key = keys.join_requests().key(&user);
-            let record = key.get(view);
-            let Some(mut record) = record.filter(|record| record.rejected_until.is_none()) else {
+            let record = keys.join_requests().get(view, &user);
+            if record.is_none_or(|record| record.rejected_until.is_some()) {
                 continue;
-            };
-            record.rejected_until = Some(TimestampMs(cx.at.0 + REJOIN_AFTER_MS));
-            cx.save(view, &key, &record);
+            }
+            reject_joins(view, cx, &keys, &user, Some(cx.at.later(REJOIN_AFTER_MS)));
             rejected.push(user);
         }
         if rejected.is_empty() {

@@ -13,7 +13,7 @@
 use super::{ApplyContext, jobs};
 use crate::delivery::Mentions;
 use crate::ids::{Seq, UserId};
-use crate::keys::{ConversationKeys, Key};
+use crate::keys::{ConversationKeys, Key, Table};
 use crate::records::{ConversationHead, MessageRecord, SeqBlock};
 use crate::settings::GroupSize;
 use crate::view::View;
@@ -21,6 +21,8 @@ use crate::view::View;
 /// The hysteresis between the sizes: a large group becomes small again when it is this fraction
 /// (1/10) below the threshold. So it does not switch with every member who joins or leaves.
 const SMALL_AGAIN_PART: u32 = 10;
+/// The maximum number of old blocks that a new block deletes.
+const TRIMMED_BLOCKS_MAX: usize = 16;
 
 /// The group's new size, if it changes with the next entry.
 pub(super) fn resize(head: &mut ConversationHead, delivered_through: Seq) -> Option<GroupSize> {
@@ -64,12 +66,29 @@ pub(super) fn index(
     add(view, cx, &sent, seq);
     let mentions = Mentions::of(&message.content);
     jobs::announce_message(view, cx, keys, head, (message, &mentions));
-    let mut name =
-        |user: Option<&UserId>| add(view, cx, &keys.timeline_only_mentions(user).key(block), seq);
+    let mut name = |user: Option<&UserId>| {
+        let key = keys.timeline_only_mentions(user).key(block);
+        delete_trimmed_blocks(view, head, keys.timeline_only_mentions(user), &key);
+        add(view, cx, &key, seq);
+    };
     match mentions {
         Mentions::Nobody => {}
         Mentions::Users(users) => users.iter().for_each(|user| name(Some(user))),
         Mentions::Everyone => name(None),
+    }
+}
+
+/// Deletes a user's blocks of trimmed entries, if `next` begins a new block. Trimming cannot do that,
+/// because it would have to scan the blocks of all users.
+pub(super) fn delete_trimmed_blocks(
+    view: &mut impl View,
+    head: &ConversationHead,
+    blocks: Table<u64, SeqBlock>,
+    next: &Key<SeqBlock>,
+) {
+    let first_kept = SeqBlock::of(head.trimmed_through.next());
+    if first_kept > 0 && view.get(next).is_none() {
+        blocks.range(0, first_kept).delete(view, TRIMMED_BLOCKS_MAX);
     }
 }
 
@@ -105,8 +124,8 @@ fn remove(view: &mut impl View, cx: &mut ApplyContext<'_>, key: &Key<SeqBlock>, 
     true
 }
 
-/// Removes the index records of a trimmed message. Mentions from before an edit or a deletion stay,
-/// at a cost of one bit each.
+/// Removes the index records of a trimmed message. Mentions from before an edit or a deletion stay
+/// until [`delete_trimmed_blocks`].
 pub(super) fn trim(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,

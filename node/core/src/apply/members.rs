@@ -452,7 +452,7 @@ fn record_departure(
 }
 
 /// Rejects a user's attempts to join until a time, if there is one.
-fn reject_joins(
+pub(super) fn reject_joins(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
     keys: &ConversationKeys<'_>,
@@ -468,6 +468,22 @@ fn reject_joins(
         rejected_until: Some(until),
     };
     cx.save(view, &keys.join_requests().key(user), &record);
+    cx.set_job(view, &keys.rejecting(until, user));
+}
+
+/// Deletes a rejection that has ended, unless a request or another rejection has replaced it.
+pub(super) fn end_rejection(
+    view: &mut impl View,
+    of: &ConversationId,
+    user: &UserId,
+    at: TimestampMs,
+) {
+    let keys = ConversationKeys::new(of);
+    view.delete(&keys.rejecting(at, user));
+    let key = keys.join_requests().key(user);
+    if key.get(view).and_then(|known| known.rejected_until) == Some(at) {
+        view.delete(&key);
+    }
 }
 
 /// Deletes the join request of a user. The caller saves `head`.
@@ -479,7 +495,10 @@ pub(super) fn remove_request(
 ) {
     let key = keys.join_requests().key(user);
     if let Some(record) = key.get(view) {
-        head.join_requests -= u32::from(record.rejected_until.is_none());
+        match record.rejected_until {
+            Some(until) => view.delete(&keys.rejecting(until, user)),
+            None => head.join_requests -= 1,
+        }
         view.delete(&key);
     }
 }

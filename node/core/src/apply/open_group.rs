@@ -161,6 +161,7 @@ pub(super) fn changed(
     let keys = ConversationKeys::new(&conversation);
     cx.save(view, &keys.head(), &group.head);
     if group.head.member_count == 0 {
+        super::ended_groups::plan(view, cx, &conversation);
         super::file_uses::release_all(view, cx, &conversation);
         if group.head.rules.join_rule == JoinRule::Public {
             let terms = group_terms(&group.info);

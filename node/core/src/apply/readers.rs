@@ -5,7 +5,7 @@
 
 use super::revisions::revise_record;
 use super::timeline::{current_member, delivered_through};
-use super::{Apply, ApplyContext, HIDDEN_MAX, SideEffect};
+use super::{Apply, ApplyContext, HIDDEN_MAX, SideEffect, large};
 use crate::command::{HideMessages, UpdateReceipt};
 use crate::error::CommandError;
 use crate::ids::{Seq, UserId};
@@ -131,6 +131,7 @@ impl Apply for HideMessages {
         seqs.sort_unstable();
         for seqs in seqs.chunk_by(|a, b| SeqBlock::of(*a) == SeqBlock::of(*b)) {
             let key = keys.hidden(&user).key(SeqBlock::of(seqs[0]));
+            large::delete_trimmed_blocks(view, &head, keys.hidden(&user), &key);
             let mut block = key.get(view).unwrap_or_default();
             let before = block.clone();
             for seq in seqs {

@@ -2,7 +2,7 @@
 //! messages that changed after a given one.
 //!
 //! Invariant: the index has one record for each of the [`CHANGED_MESSAGES_MAX`] most recently
-//! changed messages, and no others. Further changes of these messages evict nothing.
+//! changed messages that are not trimmed, and no others. Further changes of these evict nothing.
 
 use super::ApplyContext;
 use super::timeline::mark_active;

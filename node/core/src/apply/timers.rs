@@ -1,8 +1,8 @@
 //! Due timers.
 
 use super::{
-    Apply, ApplyContext, annotations, audit, dedup, expiry, files, messages, reports, schedule,
-    trimming,
+    Apply, ApplyContext, annotations, audit, dedup, ended_groups, expiry, files, members, messages,
+    reports, schedule, trimming,
 };
 use crate::command::RunTimer;
 use crate::error::CommandError;
@@ -24,6 +24,8 @@ impl Apply for RunTimer {
         match timer {
             Timer::ExpireAuditRecord(slot, id) => audit::expire(view, slot, id, at),
             Timer::Expire(conversation, seq) => messages::expire(view, cx, conversation, seq, at),
+            Timer::PurgeGroup(group) => ended_groups::purge(view, cx, &group, at),
+            Timer::EndRejection(of, user) => members::end_rejection(view, &of, &user, at),
             Timer::Trim(conversation) => trimming::trim(view, cx, conversation, at)?,
             Timer::PurgeReactions(conversation, seq) => {
                 annotations::continue_purge(view, cx, &conversation, seq, at)

@@ -138,8 +138,13 @@ fn delete(
     for edit in 0..message.changes().edits {
         view.delete(&keys.edit_records().key((seq, edit)));
     }
-    if message.countable && head.revision > Revision(0) {
-        annotations::clear(view, cx, keys, seq);
+    if head.revision > Revision(0) {
+        // A deleted message has its revision only in its record.
+        let revision = annotations::clear(view, cx, keys, seq).max(message.changes().revision);
+        if revision > head.evicted_revision {
+            view.delete(&keys.revisions().key(revision));
+            head.changed_messages = head.changed_messages.saturating_sub(1);
+        }
     }
     if SeqBlock::of(seq.next()) > SeqBlock::of(seq) {
         for class in EntryClass::ALL {

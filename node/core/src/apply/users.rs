@@ -140,12 +140,7 @@ fn erase(view: &mut impl View, cx: &mut ApplyContext<'_>, user: UserId) -> UserR
     for kind in UserKeys::KINDS {
         match kind.erase {
             UserErasure::Keep => {}
-            UserErasure::Delete => {
-                let all = keys.all_of(kind.number);
-                for key in all.select(view, usize::MAX, |entry| Some(entry.key.to_vec())) {
-                    view.delete(&key);
-                }
-            }
+            UserErasure::Delete => _ = keys.all_of(kind.number).delete(view, usize::MAX),
             UserErasure::DeleteDrafts => delete_drafts(view, cx, &keys),
             UserErasure::DeleteScheduled => delete_scheduled(view, cx, &user),
             UserErasure::DeletePushTargets => push_deletion::delete_targets(view, cx, &user),

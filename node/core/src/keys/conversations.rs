@@ -137,6 +137,11 @@ impl<'a> ConversationKeys<'a> {
         self.timer(at, Timer::TRIM, &())
     }
 
+    /// The key of [`Timer::EndRejection`].
+    pub fn rejecting(&self, until: TimestampMs, user: &UserId) -> Key<()> {
+        self.timer(until, Timer::END_REJECTION, user)
+    }
+
     /// The key of [`Timer::PurgeReactions`]. Its value is the next key to delete.
     pub fn purging(&self, at: TimestampMs, seq: Seq) -> Key<()> {
         self.timer(at, Timer::PURGE_REACTIONS, &seq)

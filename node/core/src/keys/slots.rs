@@ -158,6 +158,8 @@ impl Part for Timer {
         match self {
             Timer::Expire(of, seq) => (Timer::EXPIRE, (of, seq)).write(key),
             Timer::Trim(of) => (Timer::TRIM, (of, ())).write(key),
+            Timer::PurgeGroup(of) => (Timer::PURGE_GROUP, (of, ())).write(key),
+            Timer::EndRejection(of, user) => (Timer::END_REJECTION, (of, user)).write(key),
             Timer::DeleteReport(report) => (Timer::DELETE_REPORT, report).write(key),
             Timer::ExpireAuditRecord(slot, id) => {
                 (Timer::EXPIRE_AUDIT_RECORD, (u32::from(slot.0), id)).write(key)
@@ -177,6 +179,10 @@ impl ParsePart for Timer {
         match *tag {
             Timer::EXPIRE => ParsePart::parse(rest).map(|(of, seq)| Timer::Expire(of, seq)),
             Timer::TRIM => ParsePart::parse(rest).map(|(of, ())| Timer::Trim(of)),
+            Timer::PURGE_GROUP => ParsePart::parse(rest).map(|(of, ())| Timer::PurgeGroup(of)),
+            Timer::END_REJECTION => {
+                ParsePart::parse(rest).map(|(of, user)| Timer::EndRejection(of, user))
+            }
             Timer::DELETE_REPORT => ParsePart::parse(rest).map(Timer::DeleteReport),
             Timer::EXPIRE_AUDIT_RECORD => {
                 let (slot, id) = <(u32, AuditId)>::parse(rest)?;

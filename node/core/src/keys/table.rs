@@ -13,7 +13,7 @@ use super::{ParsePart, RawKey};
 use crate::ids::Seq;
 use crate::page::Page;
 use crate::records::Stored;
-use crate::view::{ReadView, intact};
+use crate::view::{ReadView, View, intact};
 
 /// The key of a record of the type `R`. Markers have the type `()` and an empty value.
 pub struct Key<R>(RawKey, PhantomData<R>);
@@ -335,6 +335,13 @@ impl<I: ParsePart, R> KeyRange<I, R> {
         R: Stored,
     {
         self.select(view, limit, |entry| Some((entry.id(), entry.record())))
+    }
+
+    /// Deletes the first `limit` records, and returns their number.
+    pub(crate) fn delete(&self, view: &mut impl View, limit: usize) -> usize {
+        let keys = self.select(view, limit, |entry| Some(entry.key.to_vec()));
+        keys.iter().for_each(|key| view.delete(key));
+        keys.len()
     }
 
     /// The number of records.

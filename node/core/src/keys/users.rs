@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Key, KeyRange, Keys, ParsePart, Part, RawKey, Table};
+use super::{Key, Keys, ParsePart, Part, RawKey, Table};
 use crate::ids::{
     ClientMessageId, ConversationId, DeviceId, InboxSeq, MessageId, TimestampMs, UserId,
 };
@@ -138,11 +138,6 @@ impl<'a> UserKeys<'a> {
             BlockKind::Mentioned => self.mentioned(conversation),
             BlockKind::ExpiredUnread => self.expired_unread(conversation),
         }
-    }
-
-    /// The bounds of all keys of a kind.
-    pub(crate) fn all_of(&self, kind: u8) -> KeyRange<(), ()> {
-        Table::from(self.prefix(kind)).all()
     }
 
     /// The key of [`Timer::ExpireInbox`].

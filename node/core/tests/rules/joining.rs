@@ -274,3 +274,16 @@ fn leaving_does_not_evade_a_removal() {
         );
     }
 }
+
+#[test]
+fn timer_deletes_a_rejection_but_not_the_next_request() {
+    let mut chat = team(JoinRule::OnRequest);
+    chat.join("xi");
+    chat.join("yo");
+    chat.reject("al", &["xi", "yo"]);
+    chat.now.0 += REJOIN_AFTER_MS;
+    chat.join("yo");
+    chat.run_timers();
+    assert_eq!(chat.keys_of(keys::JOIN_REQUEST), 1);
+    assert_eq!(chat.waiting(), (users(&["yo"]), 1));
+}
