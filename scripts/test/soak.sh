@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Runs tests/cluster/soak.rs with new seeds on all cores, and prints what was injected and which seeds failed.
 #   scripts/test/soak.sh MINUTES [TEST]
-# The model tests come first. With TEST, a full name in tests/cluster, only that test runs.
+# The model tests come first, and some seeds age a cluster instead (tests/cluster/year.rs).
+# With TEST, a full name in tests/cluster, only that test runs.
 # Ctrl-C prints the results so far.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -12,6 +13,9 @@ RANDOM_TESTS='binary(search) | binary(agreement) | binary(chunks)
     | test(/^(cluster::chaos|model|mutations|placement)::|random|accepted_content_can|leaves_prefix/) & !package(carillon-tests)'
 # This many seeds together must reach each fault and each failpoint.
 COVERAGE_SEEDS=400
+# The first core ages a cluster with its first seed, and then with one in this many.
+YEAR_EVERY=100
+year_test=${2:-year::storage_and_work_stay_bounded_for_400_days}
 minutes=${1:?usage: scripts/test/soak.sh MINUTES [TEST]}
 test=${2:-soak::cluster_survives_random_combinations_of_faults}
 executable=$(cargo test $CARILLON_TESTED --locked --no-run --test cluster 2>&1 |
@@ -30,12 +34,13 @@ SECONDS=0
 cd tests
 
 run_seeds() {
-    local seed result
+    local seed result name runs=0
     while [[ $SECONDS -lt $((minutes * 60)) && ! -e $logs/stop ]]; do
-        seed=$SRANDOM result=passed
+        seed=$SRANDOM result=passed name=$test
+        (($1 > 1 || runs++ % YEAR_EVERY)) || name=$year_test
         # In a session of their own, the nodes do not get Ctrl-C.
         CARILLON_TEST_SEED=$seed NEXTEST_TEST_GLOBAL_SLOT=$1 setsid --wait ./run-test.sh simulation "$executable" \
-            --exact "$test" --nocapture >"$logs/$seed" 2>&1 || result=failed
+            --exact "$name" --include-ignored --nocapture >"$logs/$seed" 2>&1 || result=failed
         if grep -E 'SKIPPED: |^running 0 tests|^NOTE: ran in real time' "$logs/$seed"; then
             result=failed
             : >"$logs/stop"

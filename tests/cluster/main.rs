@@ -50,3 +50,4 @@ mod upgrades;
 mod watching;
 mod webhook_isolation;
 mod webhooks;
+mod year;

@@ -55,6 +55,16 @@ struct Inner {
     faults: Mutex<Option<StdRng>>,
     /// Delay of every answer.
     delay: Duration,
+    traffic: Mutex<Traffic>,
+}
+
+/// What a store has received since its start.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Traffic {
+    /// The number of requests.
+    pub requests: u64,
+    /// The size of their bodies.
+    pub uploaded_bytes: u64,
 }
 
 struct Object {
@@ -97,6 +107,7 @@ impl Bucket {
             objects,
             faults: Mutex::default(),
             delay,
+            traffic: Mutex::default(),
         });
         let listener = TcpListener::bind(address).await?;
         let endpoint = format!("http://{}", listener.local_addr()?);
@@ -133,6 +144,20 @@ impl Bucket {
         taken
             .map(|(name, object)| (name, object.bytes.to_vec()))
             .collect()
+    }
+
+    /// Returns the objects whose names have this prefix, by name.
+    pub fn objects(&self, prefix: &str) -> BTreeMap<String, Bytes> {
+        lock(&self.state.objects)
+            .iter()
+            .filter(|(name, object)| name.starts_with(prefix) && object.until.is_none())
+            .map(|(name, object)| (name.clone(), object.bytes.clone()))
+            .collect()
+    }
+
+    /// Returns what the store has received so far.
+    pub fn traffic(&self) -> Traffic {
+        *lock(&self.state.traffic)
     }
 
     /// Creates or replaces an object.
@@ -224,6 +249,8 @@ impl Inner {
 
     fn delete(&self, keys: &[String]) {
         let mut objects = lock(&self.objects);
+        let listed_from = SystemTime::now() - LISTS_BEHIND;
+        objects.retain(|_, object| object.until.is_none_or(|until| until > listed_from));
         for key in keys {
             if let Some(object) = objects.get_mut(key) {
                 object.until.get_or_insert_with(SystemTime::now);
@@ -316,6 +343,11 @@ async fn answer(State(state): State<Arc<Inner>>, request: Request) -> Response {
     let Ok(body) = axum::body::to_bytes(body, usize::MAX).await else {
         return respond(StatusCode::BAD_REQUEST, "the request is incomplete".into());
     };
+    {
+        let mut traffic = lock(&state.traffic);
+        traffic.requests += 1;
+        traffic.uploaded_bytes += body.len() as u64;
+    }
     let path = head.uri.path().trim_matches('/');
     let key = path.strip_prefix(BUCKET).unwrap_or_default();
     let key = key.trim_start_matches('/');

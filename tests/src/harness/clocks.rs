@@ -35,6 +35,14 @@ impl ClockFault {
 }
 
 impl Cluster {
+    /// Sets the wall clocks of all nodes, and that of the test, ahead by this time.
+    pub fn shift_all_clocks(&self, shift_ms: i64) -> Result<()> {
+        for id in self.node_ids() {
+            self.set_clock(id, ClockFault::shifted(shift_ms))?;
+        }
+        simulation::inject(format!("clock 0 {} 0 0", shift_ms * 1_000_000))
+    }
+
     /// Replaces the error of a node's clocks at once. It also holds after a restart.
     pub fn set_clock(&self, id: u64, fault: ClockFault) -> Result<()> {
         let [shift_ns, slept_ns] = [fault.shift_ms, fault.slept_ms].map(|ms| ms * 1_000_000);
