@@ -22,10 +22,11 @@ use crate::{READ_INDEX_TIMEOUT, Replica, Services};
 /// Maximum number of rounds in which a query fetches ranges from the cold tier. A page needs one,
 /// unless its messages name others, or their ranges move meanwhile.
 const ROUNDS_MAX: usize = 64;
-/// Maximum number of queries that read at once. Each can hold one of tokio's 512 blocking threads, and
-/// the runtime needs a free one whenever a task waits for the disk.
-const READING_QUERIES_MAX: usize = 256;
-static READING_QUERIES: Semaphore = Semaphore::const_new(READING_QUERIES_MAX);
+/// Maximum number of small queries that read at once, and of the others. Each can hold one of tokio's
+/// 512 blocking threads, and the runtime needs a free one whenever a task waits for the disk.
+const READING_QUERIES_MAX: usize = 128;
+static SMALL_QUERIES: Semaphore = Semaphore::const_new(READING_QUERIES_MAX);
+static OTHER_QUERIES: Semaphore = Semaphore::const_new(READING_QUERIES_MAX);
 
 fn failed(error: impl std::fmt::Display) -> AttemptError {
     AttemptError::Failed(format!("cannot execute the query: {error}"))
@@ -68,10 +69,15 @@ async fn tiered_answer(
     );
     let (mut rehydrated, mut ranges_lost) = (RehydratedRanges::default(), 0);
     let is_small = is_small(query);
+    let readers = if is_small {
+        &SMALL_QUERIES
+    } else {
+        &OTHER_QUERIES
+    };
     let mut rounds = 0;
     loop {
         let (reader, lists, query) = (reader.clone(), lists.clone(), query.clone());
-        let permit = READING_QUERIES.acquire().await;
+        let permit = readers.acquire().await;
         let read = move || {
             let _permit = permit;
             let view = TieredView::new(&reader, &rehydrated);

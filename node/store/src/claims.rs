@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use carillon_core::ids::{ShardId, SlotRange};
 use carillon_log::may_block;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::engine::Engine;
 use crate::error::StoreError;
@@ -26,7 +26,17 @@ impl Claim {
 }
 
 /// The open shards.
-pub(crate) type Claims = Arc<Mutex<BTreeMap<ShardId, Claim>>>;
+#[derive(Clone, Default)]
+pub(crate) struct Claims(Arc<Mutex<BTreeMap<ShardId, Claim>>>);
+
+impl Claims {
+    /// A merge and the install of a snapshot hold this lock while they wait for the disk.
+    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<ShardId, Claim>> {
+        self.0
+            .try_lock()
+            .unwrap_or_else(|| may_block(|| self.0.lock()))
+    }
+}
 
 /// Returns the applied records of all shards as of their latest commits, open or not.
 pub(crate) fn records(

@@ -126,11 +126,7 @@ impl Store {
         self.cache_budget.divide(claims.len());
         claims.values().for_each(|open| open.shared.fit_caches());
         drop(claims);
-        Ok(ShardStore::claimed(
-            shared,
-            Arc::clone(&self.claims),
-            record,
-        ))
+        Ok(ShardStore::claimed(shared, self.claims.clone(), record))
     }
 
     fn record(&self, id: ShardId) -> Result<Option<ShardRecord>, StoreError> {
