@@ -219,7 +219,7 @@ impl BackupStore {
         if let Some(manifest) = &manifest {
             anyhow::ensure!(
                 manifest.format == FORMAT,
-                "{path} has format {}, but this release reads format {FORMAT}; use a later release",
+                "{path} has format {}, but this release reads format {FORMAT}; use the release that wrote it",
                 manifest.format
             );
         }

@@ -452,7 +452,7 @@ impl BackupStore {
         if let Some(checkpoint) = &checkpoint {
             ensure!(
                 checkpoint.format == FORMAT,
-                "{path} has format {}, but this release reads format {FORMAT}; use a later release",
+                "{path} has format {}, but this release reads format {FORMAT}; use the release that wrote it",
                 checkpoint.format
             );
         }

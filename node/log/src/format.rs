@@ -24,7 +24,8 @@ use crate::GroupId;
 pub(crate) const SECTOR_BYTES: u64 = 512;
 /// Offset of the first batch of a segment.
 pub(crate) const DATA_START: u64 = SECTOR_BYTES;
-pub(crate) const FORMAT_VERSION: u32 = 1;
+/// Also stands for the format of the entries, and of the state that they have built.
+pub(crate) const FORMAT_VERSION: u32 = 2;
 pub(crate) const BATCH_HEADER_BYTES: usize = 40;
 pub(crate) const RECORD_HEADER_BYTES: usize = 8;
 /// Length of kind, group and index, which precede the encoded entry.

@@ -8,7 +8,7 @@ use carillon_core::{SlotRange, TimestampMs};
 use serde::{Deserialize, Serialize};
 
 /// The version of these files, and of all files that they refer to.
-pub const FORMAT: u32 = 1;
+pub const FORMAT: u32 = 2;
 
 /// The description of a complete backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

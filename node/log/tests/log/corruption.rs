@@ -359,7 +359,7 @@ fn scrub_finds_damage_in_each_segment_of_an_open_log() {
 fn unsupported_log_format_is_named_in_error() {
     let batch = last_batch();
     let mut bytes = batch.after;
-    bytes[8..12].copy_from_slice(&2_u32.to_le_bytes());
+    bytes[8..12].copy_from_slice(&1_u32.to_le_bytes());
     bytes[12..16].fill(0);
     let crc = crc32fast::hash(&bytes[..32]);
     bytes[12..16].copy_from_slice(&crc.to_le_bytes());
@@ -367,8 +367,8 @@ fn unsupported_log_format_is_named_in_error() {
     assert!(matches!(
         opened,
         Err(LogError::UnsupportedVersion {
-            found: 2,
-            supported: 1,
+            found: 1,
+            supported: 2,
             ..
         })
     ));
