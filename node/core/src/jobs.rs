@@ -104,6 +104,15 @@ pub struct Wakeup {
     pub due: Due,
 }
 
+impl From<(Slot, Priority)> for Wakeup {
+    /// The slot may have a job of any time.
+    fn from((slot, priority): (Slot, Priority)) -> Self {
+        let at = TimestampMs(0);
+        let due = Due { priority, at };
+        Wakeup { slot, due }
+    }
+}
+
 /// When each slot of a shard must be read for due jobs. Its size does not depend on their number.
 #[derive(Debug, Default)]
 pub struct JobSchedule {
@@ -115,10 +124,8 @@ pub struct JobSchedule {
 impl JobSchedule {
     /// Ensures that slots are read at once. A new leader does not know the times of its jobs.
     pub fn note_slots(&mut self, priority: Priority, slots: impl IntoIterator<Item = Slot>) {
-        let at = TimestampMs(0);
-        let due = Due { priority, at };
         for slot in slots {
-            self.note(Wakeup { slot, due });
+            self.note((slot, priority).into());
         }
     }
 

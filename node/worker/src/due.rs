@@ -12,7 +12,7 @@ use carillon_clock as clock;
 use carillon_core::jobs::{Due, DueJob, Job, JobSchedule, Priority, Wakeup};
 use carillon_core::keys::SlotKeys;
 use carillon_core::{ReadView, Slot, SlotRange, TimestampMs, read};
-use hashbrown::HashSet;
+use hashbrown::{HashMap, HashSet};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -39,6 +39,18 @@ struct State {
     /// Jobs whose claims have ended. They count as claimed until the next scan begins, because a
     /// running scan may still see their old keys.
     ended: Vec<Job>,
+    /// For each scanned slot, a time before which it has no job. The next scan starts there, because
+    /// the store would step over each finished job until a compaction removes its tombstone.
+    starts: HashMap<(Slot, Priority), TimestampMs>,
+}
+
+impl State {
+    /// Ensures that the next scan of a slot starts at this job, or earlier.
+    fn include(&mut self, Wakeup { slot, due }: Wakeup) {
+        if let Some(start) = self.starts.get_mut(&(slot, due.priority)) {
+            *start = due.at.min(*start);
+        }
+    }
 }
 
 impl ShardJobs {
@@ -54,6 +66,7 @@ impl ShardJobs {
     pub fn restart(&self) {
         let mut state = self.state.lock();
         state.schedule = JobSchedule::default();
+        state.starts.clear();
         state.unread.extend(Priority::all());
         self.wake.notify_one();
     }
@@ -63,11 +76,12 @@ impl ShardJobs {
     /// With the present time, the slot of an overdue job goes behind those that wait. So the jobs of
     /// a large post collect in their slots, and one scan finds several.
     pub fn note(&self, wakeups: &[Wakeup], earliest: TimestampMs) {
-        let schedule = &mut self.state.lock().schedule;
+        let mut state = self.state.lock();
         for mut wakeup in wakeups.iter().copied() {
+            state.include(wakeup);
             wakeup.due.at = wakeup.due.at.max(earliest);
-            let next_at = schedule.next_at(wakeup.due.priority);
-            schedule.note(wakeup);
+            let next_at = state.schedule.next_at(wakeup.due.priority);
+            state.schedule.note(wakeup);
             if next_at.is_none_or(|at| wakeup.due.at < at) {
                 self.wake.notify_one();
             }
@@ -109,15 +123,20 @@ impl ShardJobs {
                 break;
             }
             let mut claimed = self.claimed.lock();
-            let Some(slot) = self.take_slot(priority, slots(), now, &mut claimed) else {
+            let Some(start @ Wakeup { slot, .. }) =
+                self.take_slot(priority, slots(), now, &mut claimed)
+            else {
                 break;
             };
             let has_skipped = Cell::new(false);
-            let found = read::due_jobs(view, (slot, priority), now, rest, |job| {
+            let found = read::due_jobs(view, start, now, rest, |job| {
                 let is_claimed = claimed.contains(job);
                 has_skipped.set(has_skipped.get() || is_claimed);
                 is_claimed
             });
+            if let Some(first) = found.first {
+                self.state.lock().include(first);
+            }
             // The job may have moved here while it was claimed. Its claim looks only at its old place.
             if has_skipped.get() {
                 self.note_slot(slot, priority, clock::now().max(now).later(RECHECK_MS));
@@ -138,19 +157,24 @@ impl ShardJobs {
         claims
     }
 
-    /// Takes the next slot to scan, and removes the ended claims from `claimed`.
+    /// Takes the next slot with the start of its scan, and removes the ended claims from `claimed`.
     fn take_slot(
         &self,
         priority: Priority,
         slots: SlotRange,
         now: TimestampMs,
         claimed: &mut HashSet<Job>,
-    ) -> Option<Slot> {
+    ) -> Option<Wakeup> {
         let mut state = self.state.lock();
         for job in state.ended.drain(..) {
             claimed.remove(&job);
         }
-        state.schedule.take(priority, slots, now)
+        let slot = state.schedule.take(priority, slots, now)?;
+        // The result of the scan, and the jobs that are set meanwhile, give the next start.
+        let start = state.starts.insert((slot, priority), TimestampMs(i64::MAX));
+        let at = start.unwrap_or(TimestampMs(0));
+        let due = Due { priority, at };
+        Some(Wakeup { slot, due })
     }
 }
 
@@ -208,6 +232,9 @@ mod tests {
         state: MemoryView,
         jobs: Arc<ShardJobs>,
         scans: Cell<usize>,
+        /// The keys of the completed jobs.
+        tombstones: Vec<Vec<u8>>,
+        scanned_tombstones: Cell<usize>,
     }
 
     impl ReadView for Leader {
@@ -217,6 +244,12 @@ mod tests {
 
         fn scan(&self, from: &[u8], to: &[u8], reverse: bool, f: ScanCallback<'_>) {
             self.scans.set(self.scans.get() + 1);
+            let passed = self
+                .tombstones
+                .iter()
+                .filter(|key| (from..to).contains(&key.as_slice()));
+            self.scanned_tombstones
+                .set(self.scanned_tombstones.get() + passed.count());
             self.state.scan(from, to, reverse, f);
         }
     }
@@ -235,7 +268,9 @@ mod tests {
         fn complete(&mut self, claims: Vec<Claim>) {
             for claim in claims {
                 let DueJob { slot, due, job } = &claim.job;
-                self.state.delete(&SlotKeys(*slot).job(*due, job));
+                let key = SlotKeys(*slot).job(*due, job);
+                self.state.delete(&key);
+                self.tombstones.push(key.to_vec());
                 claim.finish(&self.state);
             }
         }
@@ -283,6 +318,30 @@ mod tests {
         leader.scans.set(0);
         assert_eq!(slots(&leader.claim(Priority::Timer, 10, 9)), [0]);
         assert_eq!(leader.scans.get(), 1);
+    }
+
+    #[test]
+    fn scans_pass_each_finished_timer_once_and_find_an_earlier_new_one() {
+        let mut leader = Leader::default();
+        for at_ms in 10..110 {
+            let wakeup = leader.set(4, Priority::Timer, at_ms);
+            leader.jobs.note(&[wakeup], TimestampMs(0));
+            let claims = leader.claim(Priority::Timer, at_ms, 9);
+            assert_eq!(slots(&claims), [4]);
+            leader.complete(claims);
+        }
+        assert_eq!(leader.scans.get(), 100);
+        assert!(leader.scanned_tombstones.get() <= 100);
+
+        let overdue = leader.set(4, Priority::Timer, 5);
+        leader.jobs.note(&[overdue], TimestampMs(200));
+        let claims = leader.claim(Priority::Timer, 200, 9);
+        assert_eq!(slots(&claims), [4]);
+        leader.complete(claims);
+        // Another leader has set this one.
+        leader.set(4, Priority::Timer, 1);
+        leader.jobs.restart();
+        assert_eq!(slots(&leader.claim(Priority::Timer, 200, 9)), [4]);
     }
 
     #[test]

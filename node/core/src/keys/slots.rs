@@ -131,6 +131,13 @@ impl SlotKeys {
         range
     }
 
+    /// The jobs of a priority that are due at this time or later.
+    pub fn jobs_since(&self, due: Due) -> KeyRange<(TimestampMs, Job), ()> {
+        let mut range = self.jobs(due.priority).all();
+        range.from = range.from.with(&due.at);
+        range
+    }
+
     /// The dead letters that were rejected at this time or later.
     pub fn dead_letters_since(
         &self,

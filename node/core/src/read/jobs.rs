@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use super::{members_page, message, outbox_marker};
 use crate::command::{AdvanceJob, NotifyMembers, ReleasePushToken};
 use crate::delivery::Mentions;
-use crate::ids::{ConversationId, Seq, Slot, TimestampMs, UserId};
+use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::jobs::{Due, DueJob, Job, Priority, Wakeup};
 use crate::keys::{ConversationKeys, SlotKeys};
 use crate::notifications::{Announcement, JobStep, NewMessages};
@@ -22,20 +22,25 @@ pub struct DueJobs {
     pub jobs: Vec<DueJob>,
     /// When the next job is due; none: no other one exists.
     pub next: Option<Wakeup>,
+    /// The earliest job, also if it is running or not due.
+    pub first: Option<Wakeup>,
 }
 
-/// Reads at most `limit` due jobs of a slot. Leaves out those for which `is_running` returns true.
+/// Reads at most `limit` due jobs of a slot, from the time of `start` on. Leaves out those for which
+/// `is_running` returns true.
 pub fn due_jobs(
     view: &impl ReadView,
-    (slot, priority): (Slot, Priority),
+    start: impl Into<Wakeup>,
     now: TimestampMs,
     limit: usize,
     is_running: impl Fn(&Job) -> bool,
 ) -> DueJobs {
     let mut found = DueJobs::default();
-    SlotKeys(slot).jobs(priority).all().scan(view, |entry| {
+    let Wakeup { slot, due } = start.into();
+    SlotKeys(slot).jobs_since(due).scan(view, |entry| {
         let (at, job) = entry.id();
-        let due = Due { priority, at };
+        let due = Due { at, ..due };
+        found.first.get_or_insert(Wakeup { slot, due });
         if at > now || found.jobs.len() >= limit {
             found.next = Some(Wakeup { slot, due });
             return ControlFlow::Break(());
