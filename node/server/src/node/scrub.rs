@@ -167,19 +167,23 @@ impl Node {
     async fn compare_after(&self, admin: &AdminService, position: Vec<u8>) -> anyhow::Result<()> {
         let meta = self.cluster().meta();
         let shards = BTreeSet::from_iter(meta.map.shards.iter().map(|shard| shard.shard_id));
+        // Only the nodes of a shard read it. With this rate for the cluster, a node reads at the
+        // configured rate on average.
+        let replicas = meta.map.shards.iter().flat_map(|shard| &shard.replicas);
+        let nodes = BTreeSet::from_iter(replicas.map(|replica| replica.node_id)).len();
+        let rate = self.config.store.scrub_bytes_per_s.get() as f64 * nodes as f64;
         for shard in shards {
             let reached = shard.0.to_be_bytes().to_vec();
             if reached > position {
                 let bytes = self.compare(admin, shard).await;
                 self.advance_pass(Pass::Replicas, reached);
-                let rate = self.config.store.scrub_bytes_per_s.get();
-                sleep(Duration::from_secs_f64(bytes as f64 / rate as f64)).await;
+                sleep(Duration::from_secs_f64(bytes as f64 / rate)).await;
             }
         }
         Ok(())
     }
 
-    /// Records whether the replicas of a shard differ. Returns the size of its state, in bytes.
+    /// Records whether the replicas of a shard differ. Returns the bytes that they all have read.
     async fn compare(&self, admin: &AdminService, shard: ShardId) -> u64 {
         let checksums = async || Some(admin.checksum(shard).await.ok()?.replicas);
         let differ = |all: &Vec<ReplicaChecksum>| {
@@ -191,12 +195,7 @@ impl Node {
         if found.as_ref().is_some_and(differ) {
             found = checksums().await;
         }
-        let bytes = found
-            .iter()
-            .flatten()
-            .map(|replica| replica.bytes)
-            .max()
-            .unwrap_or(0);
+        let bytes = found.iter().flatten().map(|replica| replica.bytes).sum();
         let mut known = self.problems.checksums.lock();
         match found {
             Some(all) if differ(&all) => _ = known.insert(shard, all),
