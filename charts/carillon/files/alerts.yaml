@@ -232,6 +232,18 @@ groups:
           summary: '{{ $labels.pod }} in {{ $labels.namespace }} delays applying log entries {{ $value | humanize }} times per second'
           description: Clients send more than the disk can write. Messages are slow, and fail if this continues.
           runbook_url: docs/operate/runbooks/CarillonApplyStalls.md
+      # A rolling restart moves each leader twice.
+      - alert: CarillonFrequentLeaderChanges
+        expr: |
+          sum by (namespace, job) (increase(carillon_leader_changes_total[15m]))
+            > 4 * sum by (namespace, job) (avg_over_time(carillon_shard_leaders[15m]))
+        for: 20m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'the leaders of {{ $labels.job }} in {{ $labels.namespace }} changed {{ $value | humanize }} times in 15 minutes'
+          description: Each election delays the sends and reads of its shard.
+          runbook_url: docs/operate/runbooks/CarillonFrequentLeaderChanges.md
 
   - name: carillon-clients
     rules:

@@ -361,6 +361,27 @@ tests:
               description: Clients send more than the disk can write. Messages are slow, and fail if this continues.
               runbook_url: docs/operate/runbooks/CarillonApplyStalls.md
 
+  - name: leaders keep changing in one cluster; in another during a restart
+    interval: 30s
+    input_series:
+      - series: carillon_leader_changes_total{namespace="n", job="a", pod="a-1"}
+        values: 0+2x80
+      - series: carillon_shard_leaders{namespace="n", job="a", pod="a-1"}
+        values: 6x80
+      - series: carillon_leader_changes_total{namespace="n", job="b", pod="b-1"}
+        values: 0+5x6 30x74
+      - series: carillon_shard_leaders{namespace="n", job="b", pod="b-1"}
+        values: 6x80
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: CarillonFrequentLeaderChanges
+        exp_alerts:
+          - exp_labels: {namespace: n, job: a, severity: warning}
+            exp_annotations:
+              summary: the leaders of a in n changed 60 times in 15 minutes
+              description: Each election delays the sends and reads of its shard.
+              runbook_url: docs/operate/runbooks/CarillonFrequentLeaderChanges.md
+
   - name: the connection limit is reached at the client port; the metrics port does not count
     interval: 30s
     input_series:

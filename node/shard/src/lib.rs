@@ -328,6 +328,7 @@ impl Replica {
         let mut leadership = self.group.leadership();
         let mut merges = self.shared.merges.subscribe();
         let mut routed = None;
+        let mut led_term = None;
         let mut is_prepared = false;
         loop {
             let now: Leadership = *leadership.borrow_and_update();
@@ -339,6 +340,9 @@ impl Replica {
             let cluster = &self.services.cluster;
             let is_read_only = cluster.meta().is_read_only();
             self.on_leadership(&now, is_read_only);
+            if now.me_leading && led_term.replace(now.term) != Some(now.term) {
+                self.services.metrics.became_leader();
+            }
             let route = route(&now);
             if route != routed && route.is_some() {
                 routed = route;

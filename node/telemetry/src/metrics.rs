@@ -63,6 +63,8 @@ metrics! {
             "Commands per Raft log entry", exponential_buckets(1.0, 2.0, 14));
         commit_duration: DurationHistogram = ("commit_duration_seconds",
             "Time from the proposal of a Raft log entry until its leader has applied it, in seconds");
+        leader_changes: Counter = ("leader_changes",
+            "Terms in which a replica on this node became the leader, by election or transfer");
     }
 }
 
@@ -76,6 +78,11 @@ impl NodeMetrics {
     pub fn entry_proposed(&self, commands: usize) {
         self.entries_proposed.inc();
         self.commands_per_entry.observe(commands as f64);
+    }
+
+    /// Counts a term in which a replica here became the leader.
+    pub fn became_leader(&self) {
+        self.leader_changes.inc();
     }
 
     /// Records how long after its proposal a leader here applied an entry.
