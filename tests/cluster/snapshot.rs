@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use carillon_proto::admin::UpdateClusterSettingsRequest;
+use carillon_proto::admin::{ProblemKind, UpdateClusterSettingsRequest};
 use carillon_tests::eventually;
 use carillon_tests::harness::{
     Cluster, ClusterOptions, RESTART_LIMIT, SmallDisk, http_get, may_mount,
@@ -15,6 +15,8 @@ use carillon_tests::scenario::Scenario;
 /// absence is long enough.
 const SHARDS: u32 = 4;
 const CONFIG: &str = "\n[log]\nretained_entries_max = 0\n";
+/// With long texts, the nodes flush and purge every second.
+const FLUSHING_CONFIG: &str = "\n[log]\nretained_entries_max = 10\nflush_after_bytes = 100000\n";
 /// Minimum number of messages that the follower misses.
 const MISSED_MESSAGES: u64 = 100;
 /// Log entries of one shard that the follower misses: more than a ready node may lag. On a slow
@@ -75,11 +77,13 @@ async fn lagging_follower_gets_snapshot_when_log_is_purged() {
         .await;
 }
 
-/// The node is not ready while it catches up, however long that takes.
+/// The node is not ready and the cluster is not healthy while it catches up, however long that takes.
+/// The leaders flush meanwhile, and still send each snapshot only once.
 #[tokio::test(flavor = "multi_thread")]
 async fn readiness_requires_caught_up_replicas() {
     let mut scenario = Scenario::standard();
     scenario.cluster = options();
+    scenario.cluster.extra_config = FLUSHING_CONFIG.to_owned();
     scenario.load.text_bytes = LONG_TEXT_BYTES;
     scenario
         .run(async |cluster, load| {
@@ -95,10 +99,39 @@ async fn readiness_requires_caught_up_replicas() {
                 Ok(())
             })
             .await?;
+            load.wait_acknowledged(2 * MISSED_MESSAGES, 2 * PROGRESS_LIMIT)
+                .await?;
+            let problems = cluster.problems().await?;
+            let mut kinds = problems.iter().map(|problem| problem.kind());
+            ensure!(
+                kinds.any(|kind| kind == ProblemKind::ShardUnderReplicated),
+                "{problems:?}"
+            );
             snapshots_of(cluster, FAST_KIB_PER_S).await?;
             cluster.wait_ready(victim, RESTART_LIMIT).await?;
             load.wait_acknowledged(MISSED_MESSAGES, PROGRESS_LIMIT)
-                .await
+                .await?;
+            let installed = cluster
+                .node(victim)
+                .log_text()
+                .matches("installing snapshot")
+                .count();
+            // The meta group may need one, too.
+            ensure!(
+                (1..=SHARDS as usize + 1).contains(&installed),
+                "{installed} snapshots"
+            );
+            let metrics = cluster.metrics(1).await? + &cluster.metrics(3).await?;
+            let changes = metrics.lines().filter_map(|line| {
+                line.strip_prefix("carillon_leader_changes_total ")?
+                    .parse::<u32>()
+                    .ok()
+            });
+            ensure!(
+                changes.sum::<u32>() > SHARDS,
+                "the other nodes have led each group"
+            );
+            Ok(())
         })
         .await;
 }

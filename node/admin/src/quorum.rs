@@ -44,9 +44,9 @@ fn of(leader: NodeId, group: &GroupStatus) -> Option<Quorum> {
         }
         let mut followers = group.followers.iter();
         let follower = followers.find(|follower| follower.replica_id == voter.replica_id)?;
-        // The log of a restored or split shard is short, so a voter that awaits its snapshot lacks
-        // few entries. Other voters confirm the first entry of a new leader at once.
-        let lag_entries = if follower.unconfirmed {
+        // A log may be short, so a voter that awaits its snapshot may lack only a few entries.
+        // Other voters confirm the first entry of a new leader at once.
+        let lag_entries = if follower.may_need_snapshot {
             u64::MAX
         } else {
             follower.lag_entries

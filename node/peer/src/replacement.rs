@@ -75,7 +75,9 @@ pub fn shard_that_needs(
 fn has_majority_without(group: &GroupStatus, node: NodeId) -> bool {
     let is_current = |follower: &FollowerStatus| {
         let answered = follower.answered_ms_ago;
-        follower.lag_entries <= LAG_ENTRIES_MAX && answered.is_some_and(|ms| ms <= ANSWERED_MS_MAX)
+        !follower.may_need_snapshot
+            && follower.lag_entries <= LAG_ENTRIES_MAX
+            && answered.is_some_and(|ms| ms <= ANSWERED_MS_MAX)
     };
     let current = group.voters.iter().filter(|voter| {
         let mut followers = group.followers.iter();

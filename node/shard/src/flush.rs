@@ -36,6 +36,9 @@ const ROUND: Duration = Duration::from_secs(2);
 /// bytes.
 const LOG_PART_OF_STATE: u64 = 4;
 
+/// Maximum size of the log that a leader keeps for followers that catch up, in bytes.
+const CATCH_UP_BYTES_MAX: u64 = 1 << 30;
+
 /// Interval between checks whether compactions have caught up. They send no notification.
 const COMPACTION_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -209,14 +212,20 @@ pub async fn run(
             continue;
         }
         (bytes_before, flushed_at) = (bytes, Instant::now());
-        for replica in replicas.all() {
+        let all = replicas.all();
+        let leaders = all.iter().filter(|replica| replica.is_leader()).count();
+        let spare_bytes = spare_bytes(&disk_monitor);
+        // The kept entries reduce the spare space, so they take at most half of it.
+        let catch_up_bytes = CATCH_UP_BYTES_MAX.min(spare_bytes / leaders.max(1) as u64);
+        for replica in all {
             let state_bytes = state_bytes(flusher.store(), &replica);
             let retention = Retention {
-                after: if is_low(&disk_monitor) {
+                after: if spare_bytes == 0 {
                     u64::MAX
                 } else {
                     archive.needed_after(replica.shard())
                 },
+                catch_up_bytes,
                 entries: config.retained_entries_max,
                 bytes: config
                     .retained_bytes_max
@@ -236,10 +245,11 @@ pub async fn run(
     }
 }
 
-/// Whether the disk will soon be too full for commands. Then the log is not retained for the log
-/// archive, which has to start again with a new base backup.
-fn is_low(disk_monitor: &DiskMonitor) -> bool {
-    disk_monitor.disk().free_bytes < 2 * disk_monitor.reserve_bytes()
+/// The free space that retained entries may take, in bytes. At 0 the disk will soon be too full for
+/// commands. Then the log is not retained for the log archive, which needs a new base backup.
+fn spare_bytes(disk_monitor: &DiskMonitor) -> u64 {
+    let free_bytes = disk_monitor.disk().free_bytes;
+    free_bytes.saturating_sub(2 * disk_monitor.reserve_bytes())
 }
 
 /// Approximate size of a replica's state on disk, in bytes. 0 for the meta group, which is small.

@@ -40,7 +40,7 @@ fn cluster() -> (MetaState, Statuses) {
         replica_id,
         lag_entries: 0,
         answered_ms_ago: Some(50),
-        unconfirmed: false,
+        may_need_snapshot: false,
     };
     let leader = |shard_id| ShardReplica {
         shard_id,
@@ -145,7 +145,7 @@ fn leader_without_a_working_majority_is_unavailable() {
 #[test]
 fn voter_that_awaits_its_snapshot_is_not_current() {
     check(
-        |_, all| group(all).followers[1].unconfirmed = true,
+        |_, all| group(all).followers[1].may_need_snapshot = true,
         Health::Degraded,
         &[Kind::ShardUnderReplicated],
         "the replicas on node 3 do not work",

@@ -19,6 +19,10 @@ use crate::types::{LogId, TypeConfig, position_of};
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(300);
 /// Time to wait for a flush to start before it is requested again.
 const TRIGGER_AGAIN_AFTER: Duration = Duration::from_millis(100);
+/// A leader keeps no extra entries for a follower that has been silent for longer than this.
+const FOLLOWER_SILENCE_MAX: Duration = Duration::from_secs(2);
+/// The same for a follower that needs a snapshot. The installation may delay its answers.
+const RECEIVER_SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// The part of a log that a purge keeps: as many of the last flushed entries as both limits allow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,6 +31,9 @@ pub struct Retention {
     pub entries: u64,
     /// Maximum number of bytes on disk.
     pub bytes: u64,
+    /// Beyond both limits, a leader keeps the entries that its live followers lack, up to this
+    /// number of bytes. Otherwise each slow snapshot would need another one.
+    pub catch_up_bytes: u64,
     /// The purge keeps all entries after this index, regardless of the limits.
     pub after: u64,
 }
@@ -40,6 +47,7 @@ impl Retention {
         Self {
             entries,
             bytes: u64::MAX,
+            catch_up_bytes: 0,
             after: u64::MAX,
         }
     }
@@ -119,7 +127,9 @@ impl Group {
         let by_entries = last.index.checked_sub(retention.entries);
         let by_bytes = first_in_bytes.checked_sub(1);
         if let Some(through) = by_entries.max(by_bytes.map(|through| through.min(last.index))) {
-            let through = through.min(retention.after);
+            let through = through
+                .min(retention.after)
+                .min(self.followers_need_after(retention.catch_up_bytes));
             inner
                 .raft
                 .trigger()
@@ -129,6 +139,25 @@ impl Group {
         }
         drop(one_at_a_time);
         Ok(Some(position_of(&last)))
+    }
+
+    /// The index after which live followers need the log, within its last `bytes_max` bytes. A
+    /// follower that receives a snapshot still has its old index, which is before the snapshot's.
+    fn followers_need_after(&self, bytes_max: u64) -> u64 {
+        let live = self.status().followers.into_iter().filter(|follower| {
+            let silence_max = if follower.may_need_snapshot {
+                RECEIVER_SILENCE_MAX
+            } else {
+                FOLLOWER_SILENCE_MAX
+            };
+            follower.answered_ago.is_some_and(|ago| ago <= silence_max)
+        });
+        match live.map(|follower| follower.matched.unwrap_or(0)).min() {
+            Some(matched) if bytes_max > 0 => {
+                matched.max(self.inner.log.first_of_last(bytes_max).saturating_sub(1))
+            }
+            _ => u64::MAX,
+        }
     }
 
     /// Runs one flush that starts after this call, and returns the durable position.

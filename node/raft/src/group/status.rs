@@ -33,6 +33,8 @@ pub struct FollowerStatus {
     pub matched: Option<u64>,
     /// The number of entries in the leader's log that the member is not known to have.
     pub lag_entries: u64,
+    /// The log may lack entries that the member needs: they are purged, or `matched` is unknown.
+    pub may_need_snapshot: bool,
     /// The time since the member's last answer, or `None` if it has not answered in this term.
     pub answered_ago: Option<Duration>,
 }
@@ -103,6 +105,7 @@ impl Group {
             ServerState::Shutdown => Role::Stopped,
         };
         let next = metrics.last_log_index.map_or(0, |index| index + 1);
+        let purged = metrics.purged.map(|log_id| log_id.index);
         let matched = metrics.replication.iter().flatten();
         let followers = matched.filter_map(|(id, matched)| {
             let follower = known(*id).filter(|_| *id != self.inner.me.replica.0)?;
@@ -115,6 +118,7 @@ impl Group {
                 member: follower,
                 matched,
                 lag_entries: next.saturating_sub(matched.map_or(0, |index| index + 1)),
+                may_need_snapshot: matched.is_none_or(|index| Some(index) < purged),
                 answered_ago: answered.map(|instant| instant.elapsed()),
             })
         });

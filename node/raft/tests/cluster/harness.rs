@@ -127,6 +127,9 @@ impl GroupRegistry for Registry {
 struct Wires {
     nodes: Mutex<HashMap<NodeId, Endpoint>>,
     open: Mutex<BTreeMap<(NodeId, NodeId), (LinkEpoch, LinkEpoch)>>,
+    /// Snapshots wait for this lock.
+    snapshots: Arc<tokio::sync::Mutex<()>>,
+    snapshots_begun: AtomicU64,
 }
 
 #[derive(Clone)]
@@ -190,6 +193,8 @@ impl SnapshotSender for Carrier {
             if !wires.connected(from, snapshot.to.node) {
                 return Err("not connected".to_owned());
             }
+            wires.snapshots_begun.fetch_add(1, Ordering::Relaxed);
+            drop(wires.snapshots.lock().await);
             let target = wires
                 .nodes
                 .lock()
@@ -283,6 +288,15 @@ impl Cluster {
         cluster.nodes[0].group().initialize(&members).await.unwrap();
         cluster.leader().await;
         cluster
+    }
+
+    /// Keeps snapshots in flight until the result is dropped.
+    pub async fn delay_snapshots(&self) -> tokio::sync::OwnedMutexGuard<()> {
+        self.wires.snapshots.clone().lock_owned().await
+    }
+
+    pub fn snapshots_begun(&self) -> u64 {
+        self.wires.snapshots_begun.load(Ordering::Relaxed)
     }
 
     /// Starts another node and returns its index.

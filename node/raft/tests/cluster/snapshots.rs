@@ -56,6 +56,63 @@ async fn follower_that_needs_purged_entries_gets_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_keeps_the_log_after_a_slow_snapshot_within_its_limit() {
+    for (catch_up_bytes, snapshots) in [(1 << 20, 1), (100, 2)] {
+        let retention = Retention {
+            catch_up_bytes,
+            ..Retention::entries(10)
+        };
+        let mut cluster = Cluster::voting(fast()).await;
+        cluster.propose(payload(0)).await;
+        cluster.converged(1).await;
+        let leader = cluster.leader().await;
+        let (group, away) = (cluster.nodes[leader].group().clone(), (leader + 1) % 3);
+        cluster.stop(away).await;
+        for number in 1..30 {
+            cluster.propose(payload(number)).await;
+        }
+        group.flush_and_purge(Retention::entries(10)).await.unwrap();
+        let needs_snapshot = || {
+            group
+                .status()
+                .followers
+                .iter()
+                .any(|follower| follower.may_need_snapshot)
+        };
+        until("the purge", needs_snapshot).await;
+
+        let delay = cluster.delay_snapshots().await;
+        cluster.run(away).await;
+        until("the snapshot", || cluster.snapshots_begun() > 0).await;
+        for number in 30..60 {
+            cluster.propose(payload(number)).await;
+        }
+        group.flush_and_purge(retention).await.unwrap();
+        group.decided().await;
+        assert!(needs_snapshot());
+        drop(delay);
+        assert_eq!(cluster.converged(60).await, payloads(0..60));
+        assert_eq!(cluster.nodes[away].installs(), snapshots);
+
+        until("the followers' answers", || {
+            group
+                .status()
+                .followers
+                .iter()
+                .all(|follower| follower.lag_entries == 0)
+        })
+        .await;
+        let flushed = group.flush_and_purge(retention).await.unwrap().unwrap();
+        until("the purge of the kept entries", || {
+            group.status().purged.map(|purged| purged.index) == Some(flushed.index - 10)
+        })
+        .await;
+        assert!(!needs_snapshot());
+        cluster.end().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn group_restarts_after_purge() {
     let mut cluster = Cluster::voting(fast()).await;
     for number in 0..150 {

@@ -640,7 +640,7 @@ fn observe_shard(leader: NodeId, replica: &ShardReplica) -> Option<(u64, ShardOb
         let observed = FollowerObservation {
             // The log of a restored or split shard is short, however large its state is. A second
             // voter without that state would stop all commits until it has its snapshot.
-            lag_entries: if follower.unconfirmed {
+            lag_entries: if follower.may_need_snapshot {
                 u64::MAX
             } else {
                 follower.lag_entries
@@ -670,7 +670,11 @@ fn observe_meta(me: NodeId, meta_group: &Replica) -> MetaGroupObservation {
     let followers = status.followers.iter().map(|follower| {
         let observed = FollowerObservation {
             // A short log makes the lag small even if the member still waits for its snapshot.
-            lag_entries: follower.matched.map_or(u64::MAX, |_| follower.lag_entries),
+            lag_entries: if follower.may_need_snapshot {
+                u64::MAX
+            } else {
+                follower.lag_entries
+            },
             reachable: follower
                 .answered_ago
                 .is_some_and(|ago| ago <= ANSWERS_WITHIN),

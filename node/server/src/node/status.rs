@@ -376,7 +376,7 @@ fn group_status(status: &carillon_raft::GroupStatus, stalled: Duration) -> Group
     let followers = status.followers.iter().map(|follower| FollowerStatus {
         replica_id: follower.member.replica.0,
         lag_entries: follower.lag_entries,
-        unconfirmed: follower.matched.is_none(),
+        may_need_snapshot: follower.may_need_snapshot,
         answered_ms_ago: follower
             .answered_ago
             .map(|ago| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX)),
