@@ -18,7 +18,8 @@
 //!
 //! Prints CSV. [`COLUMNS`] are for one send, and times are CPU time. Three columns follow them:
 //! - `expiry_ratio`: the time of expiry, divided by that of sends and deliveries. From the third
-//!   month on, as many entries expire as arrive.
+//!   month on, as many entries expire as arrive. Scans depend on the size of the pending changes, so
+//!   measure it unscaled: `scale=1 users=100 sends=200`.
 //! - `disk_bytes`: the mean size of the scaled store.
 //! - `temporary_bytes_max`: the most space that a compaction was seen to need beyond that store.
 

@@ -41,8 +41,13 @@ const INSERT_HINTS: &str = "memtable_insert_with_hint_prefix_extractor=fixed:1";
 /// change with every message, such as the rows of a conversation list, have dozens of versions in
 /// the memtables. Skipping many of them costs as much as one seek.
 const VERSIONS_PASSED: u64 = 64;
-/// Minimum size of the first level after level 0.
+/// Minimum size of the first level after level 0. Level 0 is also compacted at this size.
 const LEVEL_BASE_BYTES_MIN: u64 = 256 * 1024 * 1024;
+/// Size of a level divided by that of the level above. New records arrive in all slots, so a
+/// compaction rewrites up to this many old bytes for each new one (decision 0107).
+const LEVEL_RATIO: f64 = 4.0;
+/// Number of levels. They keep that ratio up to a last level of 4 TiB.
+const LEVELS: i32 = 9;
 /// Bits per key of the whole-key bloom filter: about 1 % false positives.
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
 /// Uncompressed size of a block.
@@ -50,7 +55,7 @@ const BLOCK_BYTES: usize = 8 * 1024;
 /// Size of one table file.
 const TABLE_BYTES: u64 = 64 * 1024 * 1024;
 /// Numbers of table files in level 0 that start a compaction, slow writers down, and stop writers.
-const LEVEL0_FILES: (i32, i32, i32) = (8, 24, 40);
+const LEVEL0_FILES: (i32, i32, i32) = (16, 32, 48);
 /// Maximum number of bytes that one compaction reads and writes: all of level 0 with the
 /// overlapping files, or the part of a lower level that [`StoreOptions::state`] allows.
 pub(crate) const COMPACTION_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
@@ -216,6 +221,8 @@ impl StoreOptions {
         options.set_max_sequential_skip_in_iterations(VERSIONS_PASSED);
         options
             .set_max_bytes_for_level_base(LEVEL_BASE_BYTES_MIN.max(4 * self.memtable_bytes as u64));
+        options.set_max_bytes_for_level_multiplier(LEVEL_RATIO);
+        options.set_num_levels(LEVELS);
         let (compact, slow, stop) = LEVEL0_FILES;
         options.set_level_zero_file_num_compaction_trigger(compact);
         options.set_level_zero_slowdown_writes_trigger(slow);

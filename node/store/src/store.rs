@@ -28,7 +28,7 @@ pub struct StoreStats {
     pub table_bytes: u64,
     /// Bytes that compactions still have to rewrite.
     pub pending_compaction_bytes: u64,
-    /// Table files in level 0. Writers are slowed down at 24 and stopped at 40.
+    /// Table files in level 0. Writers are slowed down at 32 and stopped at 48.
     pub level0_files: u64,
     /// Bytes of the block cache in use.
     pub block_cache_bytes: u64,

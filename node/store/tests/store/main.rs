@@ -1,5 +1,6 @@
 //! Tests of the store through its public interface.
 
+mod compactions;
 mod crash;
 mod flushes;
 mod memory_model;
