@@ -1,6 +1,7 @@
 //! Counts the work of a cluster, and compares it with the changes that have caused it.
 
 use anyhow::Result;
+use carillon_core::SLOTS;
 use carillon_tests::bucket::Bucket;
 use tokio::time::sleep;
 
@@ -9,14 +10,16 @@ use super::{NIGHT, Year};
 
 /// The reads of a night on one replica, for each message of the day.
 const NIGHT_READS_PER_SEND: u64 = 100;
+/// The seeks of a night. It has up to three passes of the cold tier, and each seeks in every slot.
+const NIGHT_SEEKS: u64 = 4 * SLOTS as u64;
 /// The requests of a night to the object store: for a segment of each shard, and for the collector.
 const NIGHT_REQUESTS: u64 = 30;
 /// The uploads of a night for each message of the day, with later merges of segments.
 const NIGHT_BYTES_PER_SEND: u64 = 1_000;
 /// The requests of a backup, and of the deletion of another one. It reads the deltas of each stripe.
 const BACKUP_REQUESTS: u64 = 1_000;
-/// The reads of all nodes in a night in which nothing is due. It is far below the number of slots,
-/// and of conversations.
+/// The reads of all nodes in a night in which nothing is due. It is far below the number of
+/// conversations.
 const IDLE_READS: u64 = 200;
 /// The idle nights of a month. The quietest counts, because segments may be merged in another.
 const IDLE_NIGHTS: usize = 3;
@@ -27,8 +30,9 @@ const QUARTER_MONTHS: usize = 3;
 /// Counters of all nodes together.
 #[derive(Clone, Copy, Default)]
 pub struct Work {
-    /// Gets, seeks and steps of RocksDB.
+    /// Gets and steps of RocksDB.
     reads: u64,
+    seeks: u64,
     writes: u64,
     /// Requests to the object store.
     requests: u64,
@@ -48,6 +52,7 @@ impl Work {
     /// Adds the work between two readings.
     pub fn add(&mut self, from: Self, to: Self) {
         self.reads += to.reads.saturating_sub(from.reads);
+        self.seeks += to.seeks.saturating_sub(from.seeks);
         self.writes += to.writes.saturating_sub(from.writes);
         self.requests += to.requests - from.requests;
         self.uploaded_bytes += to.uploaded_bytes - from.uploaded_bytes;
@@ -72,10 +77,11 @@ pub struct Month {
 type Column = (&'static str, fn(&Month) -> u64);
 
 /// What a day costs the nodes' stores. It must not grow with the age.
-const COSTS: [Column; 4] = [
+const COSTS: [Column; 5] = [
     ("day reads", |of| of.by_day.reads / of.days),
     ("day writes", |of| of.by_day.writes / of.days),
     ("night reads", |of| of.by_night.reads / of.days),
+    ("night seeks", |of| of.by_night.seeks / of.days),
     ("night writes", |of| of.by_night.writes / of.days),
 ];
 
@@ -118,7 +124,9 @@ impl Year {
         let mut work = Work::of_bucket(&self.bucket);
         for id in self.cluster.node_ids() {
             let metrics = self.cluster.metrics(id).await?;
-            work.reads += sum(&metrics, "carillon_state_reads_total");
+            let seeks = sum(&metrics, "carillon_state_reads_total{kind=\"seek\"");
+            work.seeks += seeks;
+            work.reads += sum(&metrics, "carillon_state_reads_total") - seeks;
             work.writes += sum(&metrics, "carillon_state_writes_total");
         }
         Ok(work)
@@ -144,6 +152,7 @@ impl Year {
         let (night, applied) = (month.by_night, month.sends * u64::from(self.scale.replicas));
         for (what, actual, max) in [
             ("reads of an idle night", month.idle_reads, IDLE_READS),
+            ("night seeks", night.seeks / month.days, NIGHT_SEEKS),
             (
                 "night reads per send",
                 night.reads / applied,
