@@ -225,6 +225,7 @@ impl Users {
 
         call!(api, JoinConversationRequest, {"conversation_id": BRIEF});
         call!(self.api, RejectJoinRequestsRequest, {"conversation_id": BRIEF, "user_ids": [guest]});
+        self.ledger.timeline(BRIEF).outsiders += 1;
         self.ledger.add(Item::RejectedJoin, 1);
         call!(api, JoinConversationRequest, {"conversation_id": BUSY[1]});
         let direct = direct_id(ANN, guest);

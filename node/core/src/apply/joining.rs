@@ -135,6 +135,9 @@ impl Apply for RejectJoinRequests {
                 continue;
             }
             reject_joins(view, cx, &keys, &user, Some(cx.at.later(REJOIN_AFTER_MS)));
+            // The rejection ends, but a ban and a deletion of the request's text must find the user.
+            let departure = invitations::departure(view, &keys, &user);
+            cx.save(view, &keys.departures().key(&user), &departure);
             rejected.push(user);
         }
         if rejected.is_empty() {

@@ -64,16 +64,22 @@ pub fn conversations_without_row(
         let may_write = pair.is_none_or(|(one, other)| one == *user || other == *user);
         // Reactions do not move `last_at`.
         let is_active = head.last_at >= since || head.revision > Revision(0);
-        let has_join_request = || {
+        // A rejected request leaves only a departure. A user who has left has a row.
+        let may_have_asked = || {
             let keys = ConversationKeys::new(&conversation);
-            is_group && keys.join_requests().get(view, user).is_some()
+            is_group
+                && (keys.join_requests().get(view, user).is_some()
+                    || keys
+                        .departures()
+                        .get(view, user)
+                        .is_some_and(|it| !it.has_left))
         };
         if may_write
             && is_active
             && (head.is_open()
                 || conversation.author().as_ref() == Some(user)
                 || outbox_marker(view, &conversation).is_some()
-                || has_join_request())
+                || may_have_asked())
         {
             conversations.push(conversation);
         }

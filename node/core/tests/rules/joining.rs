@@ -287,3 +287,19 @@ fn timer_deletes_a_rejection_but_not_the_next_request() {
     assert_eq!(chat.keys_of(keys::JOIN_REQUEST), 1);
     assert_eq!(chat.waiting(), (users(&["yo"]), 1));
 }
+
+#[test]
+fn ban_applies_to_a_user_whose_rejection_has_ended() {
+    let mut chat = team(JoinRule::OnRequest);
+    chat.join("xi");
+    chat.reject("al", &["xi"]);
+    chat.now.0 += REJOIN_AFTER_MS;
+    chat.run_timers();
+    chat.apply(command::RemoveMembers {
+        conversation: conversation("team"),
+        actor: user("al"),
+        members: users(&["xi"]),
+        banned_until: Some(chat.now.later(2 * REJOIN_AFTER_MS)),
+    });
+    assert!(matches!(chat.join("xi"), Reply::Rejected(_)));
+}
