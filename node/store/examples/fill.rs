@@ -266,6 +266,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let (began, limit) = (Instant::now(), Duration::from_secs(seconds.parse()?));
     let progress = Path::new(directory).join("filled");
     let saved = std::fs::read_to_string(&progress).unwrap_or_default();
+    #[expect(clippy::disallowed_methods, reason = "no cluster runs")]
     let (mut teams, now_ms) = match Vec::from_iter(saved.split_whitespace())[..] {
         [users, _, now_ms] => (users.parse::<u64>()? / TEAM_USERS, now_ms.parse()?),
         _ => (0, SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as i64),

@@ -110,7 +110,11 @@ pub(super) fn erase(
     };
     Posts::open(view, author).remove(view, cx, erased, users.clone());
     for user in &users {
-        view.delete(&keys.join_requests().key(user));
+        let key = keys.join_requests().key(user);
+        if let Some(until) = key.get(view).and_then(|record| record.rejected_until) {
+            view.delete(&keys.rejecting(until, user));
+        }
+        view.delete(&key);
     }
 }
 
