@@ -1219,6 +1219,9 @@ const (
 	Deletion_HIDDEN Deletion_Reason = 5
 	// Its sender was erased.
 	Deletion_ERASED Deletion_Reason = 6
+	// It is not deleted, but the cold tier has lost its file, which an operator may restore. Only its
+	// position is known, and `sent_at_ms` is an upper bound. Read it again later.
+	Deletion_UNAVAILABLE Deletion_Reason = 7
 )
 
 // Enum value maps for Deletion_Reason.
@@ -1231,6 +1234,7 @@ var (
 		4: "RETENTION",
 		5: "HIDDEN",
 		6: "ERASED",
+		7: "UNAVAILABLE",
 	}
 	Deletion_Reason_value = map[string]int32{
 		"REASON_UNSPECIFIED": 0,
@@ -1240,6 +1244,7 @@ var (
 		"RETENTION":          4,
 		"HIDDEN":             5,
 		"ERASED":             6,
+		"UNAVAILABLE":        7,
 	}
 )
 
@@ -4465,7 +4470,8 @@ type Deletion struct {
 	Reason Deletion_Reason `protobuf:"varint,1,opt,name=reason,proto3,enum=carillon.v1.Deletion_Reason" json:"reason,omitempty"`
 	// The user who deleted it; empty if no user did.
 	ActorId string `protobuf:"bytes,2,opt,name=actor_id,json=actorId,proto3" json:"actor_id,omitempty"`
-	// When it was deleted, milliseconds since the Unix epoch; 0 for RETENTION and HIDDEN.
+	// When it was deleted, milliseconds since the Unix epoch; 0 for RETENTION, HIDDEN and
+	// UNAVAILABLE.
 	DeletedAtMs   int64 `protobuf:"varint,3,opt,name=deleted_at_ms,json=deletedAtMs,proto3" json:"deleted_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -20025,11 +20031,11 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\rexpires_at_ms\x18\v \x01(\x03R\vexpiresAtMs\x12/\n" +
 	"\x14expires_after_read_s\x18\f \x01(\rR\x11expiresAfterReadS\x12\x1a\n" +
 	"\bunlisted\x18\r \x01(\bR\bunlistedB\x06\n" +
-	"\x04body\"\xf0\x01\n" +
+	"\x04body\"\x82\x02\n" +
 	"\bDeletion\x124\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x1c.carillon.v1.Deletion.ReasonR\x06reason\x12\x19\n" +
 	"\bactor_id\x18\x02 \x01(\tR\aactorId\x12\"\n" +
-	"\rdeleted_at_ms\x18\x03 \x01(\x03R\vdeletedAtMs\"o\n" +
+	"\rdeleted_at_ms\x18\x03 \x01(\x03R\vdeletedAtMs\"\x80\x01\n" +
 	"\x06Reason\x12\x16\n" +
 	"\x12REASON_UNSPECIFIED\x10\x00\x12\n" +
 	"\n" +
@@ -20040,7 +20046,8 @@ const file_carillon_v1_chat_proto_rawDesc = "" +
 	"\n" +
 	"\x06HIDDEN\x10\x05\x12\n" +
 	"\n" +
-	"\x06ERASED\x10\x06\"v\n" +
+	"\x06ERASED\x10\x06\x12\x0f\n" +
+	"\vUNAVAILABLE\x10\a\"v\n" +
 	"\vAnnotations\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x16\n" +
 	"\x06pinned\x18\x02 \x01(\bR\x06pinned\x123\n" +
