@@ -118,6 +118,13 @@ impl Engine {
             return self.store.hide_message(id, message.seq);
         }
         if reason == Some(Reason::Unavailable) {
+            // Only a change can stand for a deletion, so a readable copy outlasts other sources.
+            if source != Source::Change
+                && let Stored::Message(stored) = self.store.message(id, message.seq)?
+                && stored.deletion().map(v1::Deletion::reason) != reason
+            {
+                return Ok(());
+            }
             // No revision reports a repair, so the next check replaces the messages.
             let mut record = self.store.timeline(id)?;
             record.inbox_skips = None;

@@ -34,7 +34,12 @@ export async function changeHistory(records: Records, id: string, change: (histo
  * Merges messages into the store. A span that lacks a message says that the user cannot see it, so only a
  * page adds messages there. A message that comes back from the cluster ends its outbox entry.
  */
-async function putMessages(records: Records, history: History, messages: contract.Message[], isPage = false) {
+async function putMessages(
+  records: Records,
+  history: History,
+  messages: contract.Message[],
+  source: "page" | "entry" | "change" = "change",
+) {
   const { id } = history;
   const { user } = records.device;
   const stored = await Promise.all(messages.map(message => records.message(id, message.seq!)));
@@ -44,13 +49,17 @@ async function putMessages(records: Records, history: History, messages: contrac
     const sent = outbox.find(entry => entry.kind === "send" && entry.id === received.client_message_id);
     const isSent = sent && received.sender_id === user;
     if (isSent) records.deleteOutboxEntry(sent);
-    if (received.deletion?.reason === "UNAVAILABLE") history.hasUnavailable = true;
+    if (received.deletion?.reason === "UNAVAILABLE") {
+      // Within the spans, a deletion arrives as a change. So a readable copy outlasts other sources.
+      if (source !== "change" && stored[index] && spanAt(history.spans, seq)) continue;
+      history.hasUnavailable = true;
+    }
     if (isGone(received)) {
       records.deleteMessages(id, seq, seq);
       history.hiddenSeqs = [...history.hiddenSeqs, seq].slice(-HIDDEN_SEQS_MAX);
     }
     if (!isListed(received) || seq <= floorOf(history) || history.hiddenSeqs.includes(seq)) continue;
-    if (!stored[index] && !isPage && spanAt(history.spans, seq)) continue;
+    if (!stored[index] && source !== "page" && spanAt(history.spans, seq)) continue;
     records.putMessage(id, { ...merge(stored[index], received), ...(isSent && { outboxPlace: sent.place }) });
   }
 }
@@ -65,7 +74,7 @@ export function storeDelivery(records: Records, message: contract.Message) {
     history.lastSeq = Math.max(history.lastSeq, seq);
     if (changed && (await records.message(history.id, changed.seq!)))
       await putMessages(records, history, [changed]);
-    await putMessages(records, history, [message]);
+    await putMessages(records, history, [message], "entry");
     if (seq > history.pagedSeq) history.spans = addSpan(history.spans, seq, seq);
   });
 }
@@ -138,7 +147,7 @@ export async function storePage(
     history.firstSeq = page.first_seq ?? 1;
     history.lastSeq = Math.max(history.lastSeq, last_seq);
     history.lastRevision = Math.max(history.lastRevision, revision);
-    await putMessages(records, history, messages, isRange);
+    await putMessages(records, history, messages, isRange ? "page" : "change");
     if (request.seqs) return;
     history.pagedSeq = Math.max(history.pagedSeq, last_seq);
     if (afterRevision !== undefined) {

@@ -4,8 +4,10 @@ use carillon_proto::v1;
 use carillon_proto::v1::message::Body;
 
 use super::Run;
+use super::cluster::TEAM;
 use super::device::TIMELINE;
 use crate::engine::REFRESH_INTERVAL_MS;
+use crate::engine::messages::Source;
 use crate::model::Delivery;
 use crate::options::Limits;
 
@@ -151,4 +153,25 @@ fn send_does_not_wait_for_unanswered_read_mark() {
     sent.expect("accepted");
     run.device().wait(REFRESH_INTERVAL_MS);
     assert!(matches!(run.device().items[1].delivery, Delivery::Sending));
+}
+
+#[test]
+fn placeholder_replaces_only_a_changed_message_until_the_repair() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut run = Run::with_one_message(directory.path());
+    let mut lost = run.cluster.entries[0].clone();
+    lost.body = Some(Body::Deletion(v1::Deletion {
+        reason: v1::deletion::Reason::Unavailable.into(),
+        ..Default::default()
+    }));
+    for source in [Source::Page, Source::Entry, Source::Change] {
+        let device = run.device();
+        let stored = device.turn(|engine| engine.put(TEAM, lost.clone(), source));
+        stored.expect("stored");
+        device.wait(REFRESH_INTERVAL_MS);
+        assert_eq!(device.items[0].text == "one", source != Source::Change);
+    }
+    run.restart();
+    run.settle();
+    assert_eq!(run.shown(), ["one"]);
 }
