@@ -1,5 +1,5 @@
 import type { Context } from "../context.ts";
-import type { ListMessagesRequest } from "../contract.ts";
+import type { ListMessagesRequest, ListMessagesResponse } from "../contract.ts";
 import type { History } from "../core/model.ts";
 import { CarillonError, retryMs } from "../errors.ts";
 import { storePage } from "../store/history.ts";
@@ -47,7 +47,11 @@ export class PageLoader {
   }
 
   /** Starts a request, unless it must wait. Calls `onDone` after it. */
-  start(request: ListMessagesRequest | undefined, epoch: number, onDone: () => void) {
+  start(
+    request: ListMessagesRequest | undefined,
+    epoch: number,
+    onDone: (page?: ListMessagesResponse) => void,
+  ) {
     if (!request) this.#last = this.error = undefined;
     if (!request || this.running || this.#context.status.state !== "online") return;
     // The same request again has failed, or has not helped.
@@ -55,10 +59,10 @@ export class PageLoader {
     if (isRepeat && (isRejection(this.error) || Date.now() < this.retryAtMs)) return;
     this.#repeats = isRepeat ? this.#repeats + 1 : 0;
     this.#last = request;
-    this.running = this.#load({ conversation_id: this.#id, ...request }, epoch).then(() => {
+    this.running = this.#load({ conversation_id: this.#id, ...request }, epoch).then(page => {
       this.running = undefined;
       this.retryAtMs = Date.now() + Math.max(retryMs(this.#repeats), this.error?.retryDelayMs ?? 0);
-      onDone();
+      onDone(page);
     });
   }
 
@@ -70,9 +74,11 @@ export class PageLoader {
       const hasAllChanges = request.changed_after_revision === undefined || !page.next_page_token;
       this.#isVerified = breaks === this.#breaks && hasAllChanges && !page.reset;
       this.error = undefined;
+      return page;
     } catch (error) {
       if (error instanceof CarillonError) this.error = error;
       else this.#context.report(error);
+      return undefined;
     }
   }
 }

@@ -252,8 +252,12 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     const request = this.#pages.next(history, epoch, window.missing ?? replied, restart);
     // A page that was running during the read may have changed what is missing. Its end causes a refresh.
     if (this.isOpen && !wasRunning) {
-      this.#pages.start(request, epoch, () => {
-        if (request === replied && !this.#pages.error) this.#askedSeqs = new Set(stored.missingSeqs);
+      this.#pages.start(request, epoch, page => {
+        if (request === replied && !this.#pages.error) {
+          // A page may end early. The next request asks for the rest.
+          const through = page?.next_page_token ? (page.messages?.at(-1)?.seq ?? 0) : Infinity;
+          this.#askedSeqs = new Set(stored.missingSeqs.filter(seq => seq <= through));
+        }
         this.refresh();
       });
     }
