@@ -166,7 +166,7 @@ impl Call {
         Ok(v1::RetryDeadLettersResponse { events: retried })
     }
 
-    /// Reads an event, if it is a dead letter.
+    /// Reads an event, if it is a dead letter. Fails if its message is lost, so the letter stays.
     async fn dead_letter(&self, id: &EventId) -> Result<Option<v1::WebhookEvent>, Failure> {
         let query = query::DeadLetters {
             slots: id.slot().into(),
@@ -174,10 +174,22 @@ impl Call {
             limit: carillon_core::webhooks::DEAD_LETTERS_MAX,
             only: Some(id.clone()),
         };
-        match self.gateway.query(query, self.deadline).await?.items.pop() {
-            Some(letter) => Ok(self.with_message(letter).await?.event),
-            None => Ok(None),
+        let Some(letter) = self.gateway.query(query, self.deadline).await?.items.pop() else {
+            return Ok(None);
+        };
+        let event = self.with_message(letter).await?.event;
+        if let Some(Event::MessageMissed(missed)) =
+            event.as_ref().and_then(|one| one.event.as_ref())
+            && let Some(message) = &missed.message
+            && let Some(deletion) = message.deletion()
+            && deletion.reason() == v1::deletion::Reason::Unavailable
+        {
+            let why = format!(
+                "cannot retry {id}: the cold tier has lost its message; see `carillon admin status`"
+            );
+            return Err(Failure::new(Reason::SegmentLost, why));
         }
+        Ok(event)
     }
 }
 
