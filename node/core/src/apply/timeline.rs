@@ -144,22 +144,22 @@ pub(super) fn append(
     message
 }
 
-/// Moves a conversation in the activity index, at most once a day. The caller saves `head`.
+/// Moves a conversation in the activity index, at most once a week. The caller saves `head`.
 pub(super) fn mark_active(
     view: &mut impl View,
     keys: &ConversationKeys<'_>,
     head: &mut ConversationHead,
     now: TimestampMs,
 ) {
-    let today = ConversationHead::day_of(now);
-    if today > head.active_day {
+    let this_week = ConversationHead::week_of(now);
+    if this_week > head.active_week {
         let id = keys.conversation();
-        let key = |day| SlotKeys(id.slot()).active().key((day, id.clone()));
-        if head.active_day > 0 {
-            view.delete(&key(head.active_day));
+        let key = |week| SlotKeys(id.slot()).active().key((week, id.clone()));
+        if head.active_week > 0 {
+            view.delete(&key(head.active_week));
         }
-        view.put(&key(today), b"");
-        head.active_day = today;
+        view.put(&key(this_week), b"");
+        head.active_week = this_week;
     }
 }
 

@@ -27,7 +27,7 @@ pub struct SlotKeys(pub Slot);
 crate::kinds! {
     SlotKeys, erase: SharedErasure;
 
-    /// Each conversation, by the day of its last entry or revision.
+    /// Each conversation, by the week of its last entry or revision.
     ACTIVE = 120: active() -> Table<(u32, ConversationId), ()>, erase: Keep;
     /// The dead letters, in the order of their rejection.
     DEAD_LETTER = 37: dead_letters() -> Table<(TimestampMs, EventId), DeadLetterRecord>,
@@ -114,10 +114,10 @@ impl SlotKeys {
         self.prefix(JOB).with(&(due.priority, (due.at, job))).into()
     }
 
-    /// The conversations that have changed on this day or later.
-    pub fn active_since(&self, day: u32) -> KeyRange<(u32, ConversationId), ()> {
+    /// The conversations that have changed in this week or later.
+    pub fn active_since(&self, week: u32) -> KeyRange<(u32, ConversationId), ()> {
         let mut range = self.active().all();
-        range.from = range.from.with(&day);
+        range.from = range.from.with(&week);
         range
     }
 

@@ -7,7 +7,7 @@ use crate::page::Page;
 use crate::records::ConversationHead;
 use crate::view::ReadView;
 
-/// At most `limit` conversations that got an entry or a revision on the day of `since` or later.
+/// At most `limit` conversations that got an entry or a revision in the week of `since` or later.
 /// They are ordered by slot and id, so a change between two pages does not move one.
 pub fn active_conversations(
     view: &impl ReadView,
@@ -16,10 +16,10 @@ pub fn active_conversations(
     after: Option<&ConversationId>,
     limit: usize,
 ) -> Page<(ConversationId, ConversationHead), ConversationId> {
-    let (day, mut page) = (ConversationHead::day_of(since), Page::EMPTY);
+    let (week, mut page) = (ConversationHead::week_of(since), Page::EMPTY);
     let first = after.map_or(slots.first, ConversationId::slot);
     for slot in used_slots(view, slots, first) {
-        let active = SlotKeys(slot).active_since(day);
+        let active = SlotKeys(slot).active_since(week);
         let mut ids = active.select(view, usize::MAX, |entry| Some(entry.id().1));
         ids.retain(|id| slot > first || Some(id) > after);
         ids.sort_unstable();

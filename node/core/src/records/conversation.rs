@@ -140,9 +140,9 @@ pub struct ConversationHead {
     /// The last revision that this index has evicted. It has all changes after it.
     #[codec(default)]
     pub evicted_revision: Revision,
-    /// The day of the last entry or revision, as in its key of [`crate::keys::ACTIVE`]; 0: none.
+    /// The week of the last entry or revision, as in its key of [`crate::keys::ACTIVE`]; 0: none.
     #[codec(default)]
-    pub active_day: u32,
+    pub active_week: u32,
     /// A Bloom filter of the users who have sent an entry or reacted: see [`Self::may_have_writer`].
     #[codec(default)]
     pub writers: u128,
@@ -161,7 +161,7 @@ pub struct LastMessage {
 
 /// The retention of broadcasts, in days.
 const BROADCAST_DAYS: u32 = 30;
-const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
+const WEEK_MS: i64 = 7 * 24 * 60 * 60 * 1_000;
 
 /// The bits of a user in [`ConversationHead::writers`]. They are on disk and never change.
 fn writer_bits(user: &UserId) -> u128 {
@@ -172,9 +172,9 @@ fn writer_bits(user: &UserId) -> u128 {
 }
 
 impl ConversationHead {
-    /// The [`Self::active_day`] of a time. The first day of 1970 is 1.
-    pub(crate) fn day_of(at: TimestampMs) -> u32 {
-        u32::try_from(at.0.max(0) / DAY_MS + 1).unwrap_or(u32::MAX)
+    /// The [`Self::active_week`] of a time. The first week of 1970 is 1.
+    pub(crate) fn week_of(at: TimestampMs) -> u32 {
+        u32::try_from(at.0.max(0) / WEEK_MS + 1).unwrap_or(u32::MAX)
     }
 
     pub(crate) fn add_writer(&mut self, user: &UserId) {

@@ -163,7 +163,7 @@ proptest! {
             bans: summary.join_requests,
             changed_messages: summary.member_count,
             evicted_revision: Revision(numbers[4] / 2),
-            active_day: summary.member_count,
+            active_week: summary.member_count,
             writers: u128::from(numbers[3]) << 40,
             offload_at: Some(TimestampMs(numbers[3] as i64)),
         })?;

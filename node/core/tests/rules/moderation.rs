@@ -187,7 +187,7 @@ fn activity_index_has_each_conversation_once_at_its_last_change() {
         }
     };
     let start = chat.now;
-    chat.now.0 += 2 * 24 * 60 * 60 * 1_000;
+    chat.now.0 += 7 * 24 * 60 * 60 * 1_000;
     let since = chat.now;
     assert!(active(&chat, since).is_empty());
     chat.sent(&ids[0], "eve", "new");

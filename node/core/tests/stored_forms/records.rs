@@ -126,7 +126,7 @@ fn add_conversation_records(forms: &mut Forms) {
         bans: 311,
         changed_messages: 312,
         evicted_revision: Revision(313),
-        active_day: 314,
+        active_week: 314,
         writers: 315,
         offload_at: Some(TimestampMs(314)),
     };
