@@ -233,6 +233,7 @@ impl Copier {
             first_slot: chunk.slots.first.0,
             last_slot: chunk.slots.last.0,
             keys: chunk.keys,
+            hash: chunk.name.to_string(),
             first_key: chunk.first_key(),
             ..location
         })

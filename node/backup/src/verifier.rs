@@ -230,15 +230,15 @@ impl BackupStore {
             report(0, 0, Some(problem));
         }
         let total = files.len() as u64;
-        let mut units: Vec<(Vec<BackupFile>, Option<u64>)> = Vec::new();
+        let mut units: Vec<(Vec<BackupFile>, Option<ChunkLocation>)> = Vec::new();
         for chunk in parts.into_iter().flat_map(|part| part.chunks) {
-            units.push((files_of_chunk(&chunk), Some(chunk.keys)));
+            units.push((files_of_chunk(&chunk), Some(chunk)));
         }
         for file in files.iter().filter(|file| file.kind == SEGMENTS) {
             units.push((vec![file.clone()], None));
         }
         let read = stream::iter(units)
-            .map(|(unit, keys)| self.verify_unit(cluster, unit, keys))
+            .map(|(unit, chunk)| self.verify_unit(cluster, unit, chunk))
             .buffer_unordered(READS_CONCURRENT_MAX);
         let mut read = std::pin::pin!(read);
         // After a split, two chunks have files in common.
@@ -304,20 +304,20 @@ impl BackupStore {
         ensure_restorable(name, &problems)
     }
 
-    /// Returns each file with its problem, if any. The files are a segment, or with `keys` a chunk.
+    /// Returns each file with its problem, if any. The files are a segment, or those of `chunk`.
     async fn verify_unit(
         &self,
         cluster: &str,
         files: Vec<BackupFile>,
-        keys: Option<u64>,
+        chunk: Option<ChunkLocation>,
     ) -> anyhow::Result<Vec<(BackupFile, Option<String>)>> {
         let paths = Vec::from_iter(files.iter().map(|file| self.file_path(cluster, file)));
         let mut problems: Vec<Option<String>> = vec![None; files.len()];
-        let of_chunk = match keys {
-            Some(keys) => self.verify_chunk(paths.clone(), keys).await?,
+        let of_chunk = match &chunk {
+            Some(chunk) => self.verify_chunk(paths.clone(), chunk).await?,
             None => None,
         };
-        if keys.is_none() || of_chunk.is_some() {
+        if chunk.is_none() || of_chunk.is_some() {
             for (index, path) in paths.iter().enumerate() {
                 problems[index] = self.verify_file(path, files[index].kind).await?;
             }
@@ -331,15 +331,22 @@ impl BackupStore {
     }
 
     /// Assembles a chunk as a restore does, and returns what is wrong with it, if anything.
-    async fn verify_chunk(&self, paths: Vec<Path>, keys: u64) -> anyhow::Result<Option<String>> {
+    async fn verify_chunk(
+        &self,
+        paths: Vec<Path>,
+        chunk: &ChunkLocation,
+    ) -> anyhow::Result<Option<String>> {
+        let (keys, hash) = (chunk.keys, chunk.hash.clone());
         let content = self.read_chunk(paths).await?;
         let check = move || -> anyhow::Result<()> {
-            let mut found = 0_u64;
-            content?.each::<ChunkError>(SlotRange::ALL, &mut |_, _| {
+            let (content, mut found) = (content?, 0_u64);
+            content.each::<ChunkError>(SlotRange::ALL, &mut |_, _| {
                 found += 1;
                 Ok(())
             })?;
             ensure!(found == keys, "the chunk has {found} keys, not {keys}");
+            let is_listed = hash.is_empty() || content.name().to_string() == hash;
+            ensure!(is_listed, "the chunk does not match its listed hash");
             Ok(())
         };
         let problem = tokio::task::spawn_blocking(check).await?.err();

@@ -94,8 +94,10 @@ async fn daily_backup_uploads_less_than_a_tenth_and_restores_alone() -> Result<(
     }
     // Each file is intact, but the list does not give the state.
     let (path, intact) = part_with_deltas(&store, &last)?;
-    let damages: [fn(&mut ChunkLocation); 2] = [
+    let damages: [fn(&mut ChunkLocation); 4] = [
         |chunk| chunk.keys += 1,
+        |chunk| chunk.hash = "0".repeat(64),
+        |chunk| drop(chunk.deltas.pop()),
         |chunk| {
             let delta = chunk.deltas[0].clone();
             (chunk.name, chunk.backup, chunk.bytes) = (delta.name, delta.backup, delta.bytes);

@@ -100,6 +100,9 @@ pub struct Chunk {
     pub last_slot: u16,
     /// The number of keys, with all deltas applied.
     pub keys: u64,
+    /// The SHA-256 of the content with all deltas applied, in hexadecimal; empty if unknown.
+    #[serde(default)]
+    pub hash: String,
     /// The stored size of the file in bytes.
     pub bytes: u64,
     /// The first key in hexadecimal. The next backup begins a chunk there.

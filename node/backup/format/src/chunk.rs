@@ -199,6 +199,11 @@ impl AsRef<[u8]> for Content {
 }
 
 impl Content {
+    /// The name of a chunk with this content.
+    pub fn name(&self) -> ChunkName {
+        ChunkName::of(&self.0)
+    }
+
     /// Decompresses a chunk and checks that its content matches `name`.
     ///
     /// # Errors
