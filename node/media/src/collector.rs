@@ -15,8 +15,9 @@ pub const COLLECT_INTERVAL: Duration = Duration::from_secs(60 * 60);
 const LISTINGS_PER_RETENTION: u64 = 100;
 
 impl Media {
-    /// Deletes expired files. `run` counts the calls from 0. A later run retries a failed deletion.
-    pub async fn collect(&self, run: u64) {
+    /// Deletes expired files. `run` is 0 at first, and then the result of the previous call. The
+    /// next call retries what has failed.
+    pub async fn collect(&self, run: u64) -> u64 {
         self.delete_older(FileState::New, self.config.orphan_ttl)
             .await;
         // An upload may be repeated until its URL expires.
@@ -24,15 +25,18 @@ impl Media {
         self.delete_older(FileState::Claimed, claim_ttl).await;
         if let Some(retention) = self.config.retention {
             let runs = retention.as_secs() / COLLECT_INTERVAL.as_secs();
-            if run.is_multiple_of((runs / LISTINGS_PER_RETENTION).max(1)) {
-                self.delete_older(FileState::Referenced, retention).await;
+            if run.is_multiple_of((runs / LISTINGS_PER_RETENTION).max(1))
+                && !self.delete_older(FileState::Referenced, retention).await
+            {
+                return run;
             }
         }
+        run + 1
     }
 
     /// Deletes the files of a state that are older than `age`. The store lists and deletes a page
-    /// at a time, so memory use does not grow with the number of files.
-    async fn delete_older(&self, state: FileState, age: Duration) {
+    /// at a time, so memory use does not grow with the number of files. False after a failure.
+    async fn delete_older(&self, state: FileState, age: Duration) -> bool {
         let before_ms = clock::ago(age).0;
         let old =
             self.files
@@ -63,5 +67,6 @@ impl Media {
         } else if deleted > 0 {
             tracing::info!(?state, deleted, "deleted expired uploads");
         }
+        failures == 0
     }
 }

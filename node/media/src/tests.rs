@@ -270,7 +270,7 @@ async fn collector_deletes_expired_and_unreferenced_files() {
     store.age(FileState::Referenced, old_sent);
     store.age(FileState::Claimed, old_sent);
     store.age(FileState::New, forgotten);
-    store.media.collect(1).await;
+    assert_eq!(store.media.collect(1).await, 2);
     let claims = std::fs::read_dir(store.directory.path().join("claims"));
     assert_eq!(claims.expect("the folder exists").count(), 1);
     assert_eq!(store.media.metrics.deleted.get(), 2);
@@ -280,6 +280,20 @@ async fn collector_deletes_expired_and_unreferenced_files() {
     store.retain(waits, 0).await.expect("the file exists");
     let gone = store.retain(forgotten, 0).await;
     assert!(matches!(gone, Err(MediaError::NotFound(_))));
+}
+
+#[tokio::test]
+async fn collector_repeats_a_run_whose_listing_has_failed() {
+    let store = Store::new("retention = \"365d\"");
+    let folder = store.media.folder(FileState::Referenced).to_string();
+    let folder = store.directory.path().join(folder);
+    std::fs::create_dir_all(&folder).expect("created");
+    // A listing fails at a loop of links.
+    let link = folder.join("loop");
+    std::os::unix::fs::symlink(&folder, &link).expect("linked");
+    assert_eq!(store.media.collect(0).await, 0);
+    std::fs::remove_file(link).expect("removed");
+    assert_eq!(store.media.collect(0).await, 1);
 }
 
 #[tokio::test]

@@ -58,8 +58,7 @@ impl Node {
             ticks.tick().await;
             let is_leader = self.meta_group_if_leader().await.is_some();
             if is_leader && self.gateway.files().owns_store() {
-                media.collect(run).await;
-                run += 1;
+                run = media.collect(run).await;
             }
         }
     }
