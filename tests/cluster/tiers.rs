@@ -332,6 +332,8 @@ pub(super) fn is_unavailable(message: &v1::Message) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_conversation_needs_few_reads_and_survives_a_lost_segment() -> Result<()> {
     const DAYS: u64 = 150;
+    /// Three times `scan_interval`.
+    const IDLE_PASSES: Duration = Duration::from_secs(3);
     const POSTS: &str = "posts:al";
     let store = tempfile::tempdir()?;
     let mut options = options(&store);
@@ -359,12 +361,24 @@ async fn slow_conversation_needs_few_reads_and_survives_a_lost_segment() -> Resu
         Ok(())
     })
     .await?;
-    let reads = async || {
+    let counter = async |name: &'static str| {
         let metrics = cluster.metrics(1).await?;
-        let name = "carillon_cold_blocks_read_total ";
         let value = metrics.lines().find_map(|line| line.strip_prefix(name));
         anyhow::Ok(value.context(name)?.parse::<u64>()?)
     };
+    // Idle passes only seek. The compactor first checks each new segment once.
+    let gets = "carillon_state_reads_total{kind=\"get\"} ";
+    let seeks = "carillon_state_reads_total{kind=\"seek\"} ";
+    eventually(OFFLOAD_LIMIT, async || {
+        let before = (counter(gets).await?, counter(seeks).await?);
+        tokio::time::sleep(IDLE_PASSES).await;
+        ensure!(counter(seeks).await? > before.1, "no pass has run");
+        let made = counter(gets).await? - before.0;
+        ensure!(made == 0, "idle passes made {made} gets");
+        Ok(())
+    })
+    .await?;
+    let reads = async || counter("carillon_cold_blocks_read_total ").await;
     for (after, limit, reads_max) in [(0, 50, 2), (30, 50, 2), (60, 50, 2), (0, 100, 3)] {
         let before = reads().await?;
         let page = al
