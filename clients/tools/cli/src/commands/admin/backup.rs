@@ -425,6 +425,12 @@ async fn repair(admin: &AdminClient, store: &str, output: Output) -> anyhow::Res
             all.lost.len()
         ))?;
     }
+    if !all.repaired.is_empty() {
+        output::note(
+            "if you erased users while these segments were lost, their messages are back; run \
+             `carillon admin erase-user` for them again",
+        )?;
+    }
     Ok(if all.lost.is_empty() {
         ExitCode::SUCCESS
     } else {

@@ -9,7 +9,7 @@ use clap::Args;
 
 use crate::arguments::Output;
 use crate::format::printable;
-use crate::{confirm, output};
+use crate::{confirm, failure, output};
 
 #[derive(Debug, Args)]
 pub struct EraseArguments {
@@ -88,7 +88,8 @@ pub async fn run(
     bar.finish_and_clear();
     anyhow::ensure!(last.done, "{}", doing());
     if output == Output::Json {
-        return Ok(output::json(&to_value(&last))?);
+        output::json(&to_value(&last))?;
+        return check_segments(&last);
     }
     let (messages, files, entries) = (last.messages, last.files, last.entries);
     let users = printable(&ids);
@@ -96,16 +97,28 @@ pub async fn run(
         output::line(&format!(
             "would erase {messages} messages and {files} files of {users}; scanned {entries} entries"
         ))?;
-        return Ok(());
+        return check_segments(&last);
     }
     output::line(&format!(
         "erased {messages} messages and {files} files of {users}; a second scan of {entries} \
          entries found no further message"
     ))?;
-    report_remains(&last, skip_compaction)
+    report_remains(skip_compaction)?;
+    check_segments(&last)
 }
 
-fn report_remains(last: &proto::EraseUserResponse, skip_compaction: bool) -> anyhow::Result<()> {
+/// Fails if the erasure has skipped lost segments, because a repair restores their messages.
+fn check_segments(last: &proto::EraseUserResponse) -> anyhow::Result<()> {
+    if last.segments_damaged == 0 && last.ranges_lost == 0 {
+        return Ok(());
+    }
+    Err(failure::advised(
+        "cannot erase messages in lost cold-tier segments; a repair makes them readable again",
+        "repair or abandon the segments as `carillon admin status` says, and run this command again",
+    ))
+}
+
+fn report_remains(skip_compaction: bool) -> anyhow::Result<()> {
     output::line(
         "these remain: IDs, audit records, and what others wrote or forwarded; old cold-tier \
          segments are deleted after cold.orphan_ttl",
@@ -117,15 +130,26 @@ fn report_remains(last: &proto::EraseUserResponse, skip_compaction: bool) -> any
         )?;
     }
     output::line("if the cluster has a standby, run this command there too, to clear its files")?;
-    if last.segments_damaged > 0 || last.ranges_lost > 0 {
-        output::line(
-            "lost cold-tier segments may still have data of the user; repair or abandon them as \
-             `carillon admin status` says, and run this command again",
-        )?;
-    }
     output::line(
         "older backups and log archives still have the data until they are deleted; delete old \
          backups with: carillon admin backup prune",
     )?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn erasure_fails_with_lost_segments() {
+        for (segments_damaged, ranges_lost, is_ok) in [(0, 0, true), (1, 0, false), (0, 1, false)] {
+            let last = proto::EraseUserResponse {
+                segments_damaged,
+                ranges_lost,
+                ..Default::default()
+            };
+            assert_eq!(check_segments(&last).is_ok(), is_ok);
+        }
+    }
 }
