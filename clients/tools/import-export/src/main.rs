@@ -23,10 +23,7 @@ fn main() -> ExitCode {
     program::run(output, async move {
         match arguments.command {
             Command::Import(arguments) => import(arguments, &cluster, output).await,
-            Command::Export(arguments) => {
-                export(arguments, &cluster, output).await?;
-                Ok(ExitCode::SUCCESS)
-            }
+            Command::Export(arguments) => export(arguments, &cluster, output).await,
         }
     })
 }
@@ -41,6 +38,8 @@ enum Command {
     /// `chat.write` (--token-file). The exit code is 3 if parts of the file are unreadable.
     Import(ImportArguments),
     /// Export conversations to a file
+    ///
+    /// The exit code is 3 if the file lacks messages that the cold tier has lost.
     Export(ExportArguments),
 }
 

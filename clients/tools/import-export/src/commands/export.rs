@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::PathBuf;
+use std::process::ExitCode;
 
 use anyhow::Context as _;
 use carillon_cli::arguments::{Actor, Cluster, Output};
@@ -24,6 +25,7 @@ use indicatif::ProgressBar;
 use serde_json::json;
 
 use super::files::NO_SUCH_FILE;
+use super::import::INCOMPLETE;
 use super::report::{self, ReportArguments};
 use super::{connect, has_reason};
 
@@ -103,7 +105,7 @@ pub async fn export(
     arguments: ExportArguments,
     cluster: &Cluster,
     output: Output,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<ExitCode> {
     let user = connect(cluster, &arguments.actor.user).await?;
     let are_all = arguments.conversations.is_empty();
     let omissions = &arguments.report.omissions()?;
@@ -191,7 +193,10 @@ pub async fn export(
             output::json(&report::with_omissions(report, omissions))?;
         }
     }
-    report::finish(omissions)
+    report::finish(omissions)?;
+    let tallies = omissions.tallies();
+    let has_lost = tallies.contains_key(&Omission::UnavailableMessage);
+    Ok(ExitCode::from(if has_lost { INCOMPLETE } else { 0 }))
 }
 
 /// Returns the ids and states of all conversations in a user's list, including archived ones.

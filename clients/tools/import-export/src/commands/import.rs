@@ -34,9 +34,9 @@ const CONVERSATIONS_MAX: usize = 8;
 /// After this number of conversations in a row for which the cluster was unavailable, the import
 /// does not start further ones.
 const UNAVAILABLE_MAX: usize = 2 * CONVERSATIONS_MAX;
-/// The exit code if the import is complete, but could not read or store parts of the file. Unlike
-/// after a failure, another run changes nothing. 2 is the code for invalid arguments.
-const INCOMPLETE: u8 = 3;
+/// The exit code if an import or export has ended, but could not read or store some data. Unlike
+/// after a failure, another run alone changes nothing. 2 is the code for invalid arguments.
+pub(super) const INCOMPLETE: u8 = 3;
 
 /// The program that wrote a file.
 #[derive(Clone, Copy, Debug, ValueEnum)]
