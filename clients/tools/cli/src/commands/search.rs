@@ -38,7 +38,7 @@ pub struct SearchArguments {
     /// Words and filters, such as from:ann or has:image
     ///
     /// More filters: after:2026-03-01, -without, '"an exact phrase"', 'attr:price>=10'.
-    #[arg(required_unless_present_any = ["by", "filter"], allow_hyphen_values = true)]
+    #[arg(required_unless_present_any = ["by", "filter"], allow_hyphen_values = true, value_parser = parse_word)]
     query: Vec<String>,
 }
 
@@ -52,6 +52,14 @@ enum Sort {
     Ascending,
     /// Highest value of --by first
     Descending,
+}
+
+/// Rejects options. Words may start with a hyphen, so clap takes all after the first for words.
+fn parse_word(word: &str) -> Result<String, &'static str> {
+    if word.starts_with("--") || matches!(word, "-c" | "-h" | "-n" | "-o") {
+        return Err("this looks like an option; put options before the words");
+    }
+    Ok(word.to_owned())
 }
 
 fn parse_filter(json: &str) -> anyhow::Result<v1::SearchFilter> {
@@ -164,4 +172,16 @@ pub fn marked(hit: &v1::SearchHit, paint: Paint) -> String {
         hit.snippet.get(at..).unwrap_or_default(),
     ));
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_are_no_words() {
+        assert!(parse_word("--limit").is_err());
+        assert!(parse_word("-o").is_err());
+        assert!(parse_word("-old").is_ok());
+    }
 }
