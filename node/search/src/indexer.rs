@@ -189,7 +189,7 @@ impl Indexer {
         *self.sources.progress.lock() = Progress {
             gaps: self.watermark.gaps.keys().copied().collect(),
             coverage,
-            slots: self.watermark.slot_count(),
+            slots: self.watermark.slots(),
             reindex_error: self.reindex_failure.clone().map(|(_, error)| error),
         };
     }

@@ -75,8 +75,8 @@ struct Progress {
     /// The slots that lack messages.
     gaps: BTreeSet<Slot>,
     coverage: Coverage,
-    /// The number of slots in the index.
-    slots: usize,
+    /// The slots in the index.
+    slots: BTreeSet<Slot>,
     reindex_error: Option<String>,
 }
 
@@ -197,6 +197,11 @@ impl Search {
         self.progress.lock().gaps.clone()
     }
 
+    /// Whether the index has read all these slots. After a restore or a move, that takes a while.
+    pub fn has_indexed(&self, slots: &BTreeSet<Slot>) -> bool {
+        slots.is_subset(&self.progress.lock().slots)
+    }
+
     /// An attribute of the query that the index cannot answer for in the searched slots: this node
     /// does not declare it so, or has not read their old messages yet. The index must be open.
     pub fn unindexed_attribute(
@@ -224,9 +229,10 @@ impl Search {
     pub fn reindexing(&self) -> Option<Reindexing> {
         let progress = self.progress.lock();
         let remaining = progress.coverage.lacking_slots().len();
+        let slots = progress.slots.len();
         (remaining > 0).then(|| Reindexing {
             parts: progress.coverage.lacking_parts(),
-            percent: 100 * progress.slots.saturating_sub(remaining) / progress.slots.max(1),
+            percent: 100 * slots.saturating_sub(remaining) / slots.max(1),
             entries: self.metrics.reindex_entries.get(),
             error: progress.reindex_error.clone(),
         })

@@ -98,11 +98,6 @@ impl IndexWatermark {
         indexed.map(|(slot, _)| Slot(slot as u16)).collect()
     }
 
-    /// The number of slots that have been indexed.
-    pub fn slot_count(&self) -> usize {
-        self.times.iter().flatten().count()
-    }
-
     pub fn encode(&self) -> Bytes {
         let runs = self.times.chunk_by(|one, next| one == next);
         let runs = runs.map(|run| SlotRun {

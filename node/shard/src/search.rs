@@ -53,6 +53,7 @@ impl Replica {
         };
         let is_searched = |slot: Slot| searched.contains(&slot);
         let has_gap = search.slots_with_gaps().into_iter().any(is_searched)
+            || !search.has_indexed(&searched)
             || search.lacks_general_part(is_searched);
         let scope = match (&query.scope, &query.user) {
             (SearchScope::Slots(slots), None) => Ok(Scope::slots(slots.first.0..=slots.last.0)),

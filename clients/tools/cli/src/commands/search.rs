@@ -102,6 +102,12 @@ pub async fn run(
     if output == Output::Json {
         return Ok(output::json(&to_value(&found))?);
     }
+    if found.incomplete {
+        output::line(
+            "Results may be missing: the search timed out, or its index lags or lacks lost \
+             messages. Use more specific words or filters, or try again later.",
+        )?;
+    }
     if found.hits.is_empty() {
         output::line("no messages found")?;
         if arguments.query.iter().any(|part| has_lost_quotes(part)) {
@@ -128,12 +134,6 @@ pub async fn run(
         output::line(&format!(
             "{shown} of {total} results; use --limit to show more"
         ))?;
-    }
-    if found.incomplete {
-        output::line(
-            "Results may be missing: the search timed out, or its index lags or lacks lost \
-             messages. Use more specific words or filters, or try again later.",
-        )?;
     }
     Ok(())
 }
