@@ -104,6 +104,9 @@ fn advice_on(error: &anyhow::Error) -> Option<String> {
         ClientError::Unavailable { message, .. } if message.contains(TLS_ANSWER) => {
             "set --ca (CARILLON_CA) to the file with the cluster's CA certificate"
         }
+        ClientError::Unavailable { message, .. } if message.contains("release reads format") => {
+            "use the release that wrote these backups, or set --store to another place"
+        }
         ClientError::Unavailable { message, .. } if message.contains("cold tier") => {
             "try again later; `carillon admin status` shows the error of the object store"
         }
@@ -116,8 +119,8 @@ fn advice_on(error: &anyhow::Error) -> Option<String> {
         ClientError::FailedPrecondition(rejection)
             if rejection.reason == Reason::SegmentLost.name() =>
         {
-            "ask the operator to run `carillon admin backup repair`; if no backup has the segment, \
-             `carillon admin abandon-segment` turns its messages into deleted ones"
+            "ask the operator to run `carillon admin backup repair --store URL`; if no backup has \
+             the segment, `carillon admin abandon-segment` turns its messages into deleted ones"
         }
         ClientError::FailedPrecondition(rejection)
             if rejection.reason == Reason::SlowMode.name() =>

@@ -420,7 +420,7 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
             lost.len()
         );
         let action = format!(
-            "carillon admin backup repair; if no backup has them: carillon admin abandon-segment {first}"
+            "carillon admin backup repair --store URL; if no backup has them: carillon admin abandon-segment {first}"
         );
         Some(Problem::new(Kind::SegmentLost, Critical, message, &action))
     }
