@@ -139,7 +139,7 @@ impl Replica {
         let Some(range) = range.await.map_err(failed)? else {
             return Ok(back(0));
         };
-        let last = range.last;
+        let (last, location) = (range.last, range.location.clone());
         let read = match &self.services.cold {
             Some(cold) => match cold.read_range(&range).await {
                 Err(error) if error.is_loss() && query.abandon_if_lost => {
@@ -168,6 +168,7 @@ impl Replica {
             conversation,
             last,
             values,
+            location,
         };
         let deadline = Instant::now() + READ_INDEX_TIMEOUT;
         match self.services.router.command(&command, deadline).await {

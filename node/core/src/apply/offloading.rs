@@ -212,9 +212,12 @@ impl Apply for Rehydrate {
             conversation,
             last,
             values,
+            location,
         } = self;
         let keys = ConversationKeys::new(&conversation);
-        let Some(record) = keys.offloaded().get(view, last) else {
+        // Before a late command, the range may have been rehydrated, changed and offloaded again.
+        let record = keys.offloaded().get(view, last);
+        let Some(record) = record.filter(|record| record.location == location) else {
             return Ok(());
         };
         // The proposer has checked the values. Check them again, because a record that does not
@@ -226,7 +229,6 @@ impl Apply for Rehydrate {
                     _ => EditRecord::decode(&value.value).is_ok(),
                 }
         };
-        // A late command may have the values of an earlier, shorter range with the same end.
         let messages = values.iter().filter(|value| value.part == 0).count();
         if messages != record.messages as usize || !values.iter().all(is_good) {
             return Ok(());

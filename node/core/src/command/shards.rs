@@ -106,6 +106,8 @@ pub struct Rehydrate {
     pub last: Seq,
     /// All values of the range.
     pub values: Vec<MessageRangeValue>,
+    /// Where the values were read. The command does nothing if the range is elsewhere now.
+    pub location: SegmentLocation,
 }
 
 /// Makes every replica compute the checksum of its state at this point. Changes nothing.

@@ -168,13 +168,17 @@ fn any_timed_command() -> impl Strategy<Value = Command> {
         (
             any_conversation(),
             any::<u64>(),
-            prop::collection::vec(any_value(), 0..4)
+            prop::collection::vec(any_value(), 0..4),
+            any_location()
         )
-            .prop_map(|(conversation, last, values)| Command::from(Rehydrate {
-                conversation,
-                last: Seq(last),
-                values,
-            })),
+            .prop_map(
+                |(conversation, last, values, location)| Command::from(Rehydrate {
+                    conversation,
+                    last: Seq(last),
+                    values,
+                    location,
+                })
+            ),
         (any::<i64>(), timer).prop_map(|(at, timer)| Command::from(RunTimer {
             at: TimestampMs(at),
             timer,

@@ -75,6 +75,7 @@ impl Driver {
             conversation: of.clone(),
             last,
             values,
+            location: message_range.location,
         });
         assert_eq!((effects.reply, effects.side_effect), (Reply::Done, None));
         assert_eq!(read::offloaded_range_at(&self.view, of, last), None);

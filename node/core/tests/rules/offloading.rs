@@ -89,10 +89,12 @@ impl Chat {
     }
 
     pub fn come_back(&mut self, of: &str, last: Seq, message_range: &MessageRange) {
+        let offloaded = read::offloaded_range_at(&self.view, &conversation(of), last);
         self.apply(Rehydrate {
             conversation: conversation(of),
             last,
             values: message_range.values.clone(),
+            location: offloaded.map_or(location(0), |range| range.location),
         });
     }
 }
@@ -612,4 +614,32 @@ fn page_of_many_ranges_ends_early_and_marks_only_lost_messages() {
         seqs.sort_unstable();
         assert_eq!(seqs, Vec::from_iter(1..=KEPT + 100));
     }
+}
+
+#[test]
+fn late_rehydration_does_not_undo_a_deletion() {
+    let mut chat = Chat::new();
+    chat.write(DIRECT, MESSAGE_RANGE_ENTRIES + KEPT);
+    chat.now.0 += 2 * WEEK_MS;
+    let old = chat.next_offloadable(DIRECT, 0).expect("they are old");
+    assert!(chat.offload(DIRECT, &old, 1));
+    chat.come_back(DIRECT, old.last, &old);
+    chat.apply(ChangeMessage {
+        conversation: conversation(DIRECT),
+        actor: user("al"),
+        seq: Seq(3),
+        content: None,
+        window_ms: u64::MAX,
+    });
+    chat.deliver_all(DIRECT);
+    let new = chat.next_offloadable(DIRECT, 0).expect("they are old");
+    assert_eq!(new.last, old.last);
+    assert!(chat.offload(DIRECT, &new, 2));
+    chat.apply(Rehydrate {
+        conversation: conversation(DIRECT),
+        last: old.last,
+        values: old.values,
+        location: location(1),
+    });
+    assert!(chat.is_cold(DIRECT, 3));
 }

@@ -431,6 +431,7 @@ fn shard_commands() -> Vec<Command> {
                 part: 2,
                 value: "hi".into(),
             }],
+            location: location(),
         }),
         Command::from(Checksum { nonce: 300 }),
         Command::from(Split {
