@@ -51,8 +51,10 @@ pub(super) fn plan(
     }
     let soon = TimestampMs(cx.at.0 + TRIM_EVERY_MS);
     // The timer may wait for the oldest entry to become too old, although there are already too
-    // many entries.
-    let is_late = head.rules.retention.entries > 0 && head.trim_at > soon;
+    // many entries, or an imported message is older.
+    let ends = head.rules.retention.ends(message.at);
+    let is_older = message.countable && ends.is_some_and(|ends| ends < head.trim_at);
+    let is_late = (head.rules.retention.entries > 0 || is_older) && head.trim_at > soon;
     if head.trim_at == TimestampMs(0) || is_late {
         set(view, cx, keys, head, soon);
     }

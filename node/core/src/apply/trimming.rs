@@ -38,6 +38,12 @@ pub(super) fn trim(
         return Ok(());
     };
     offloading::check_not_offloaded(view, &keys, head.trimmed_through.next())?;
+    // System messages before an imported one have the import's date, but must not keep it.
+    let imported = first_imported(view, &keys, &head)?;
+    let ages_from = |seq: Seq, at: TimestampMs| match imported {
+        Some((first, sent_at)) if seq < first => at.min(sent_at),
+        _ => at,
+    };
     view.delete(&keys.trimming(at));
     head.trim_at = TimestampMs(0);
     let retention = head.rules.retention;
@@ -46,7 +52,9 @@ pub(super) fn trim(
     // System messages about trimming do not count, because they would cause more trimming.
     let end = head.retained_through;
     let is_over = |seq: Seq, at: TimestampMs| {
-        let is_too_old = retention.ends(at).is_some_and(|ends| ends <= now);
+        let is_too_old = retention
+            .ends(ages_from(seq, at))
+            .is_some_and(|ends| ends <= now);
         let is_late = now.0 - at.0 >= DEDUP_WINDOW_MIN_MS;
         seq <= processed_through && is_late && (is_too_old || retention.outnumbers(seq, end))
     };
@@ -74,8 +82,14 @@ pub(super) fn trim(
         // Run again at once. The offloaded entries are then rehydrated first.
         None if is_offloaded => Some(now),
         Some(_) if trimmed.len() == TRIM_ENTRIES_MAX => Some(now),
+        // The next entry may be a system message between two imports.
+        Some((seq, _)) if imported.is_some() && seq > first && seq < head.imported_through => {
+            Some(later)
+        }
         Some((seq, _)) if retention.outnumbers(seq, end) => Some(later),
-        Some((_, at)) if retention.days > 0 => retention.ends(at).map(|ends| ends.max(later)),
+        Some((seq, at)) if retention.days > 0 => retention
+            .ends(ages_from(seq, at))
+            .map(|ends| ends.max(later)),
         _ => None,
     };
     if let Some(at) = next {
@@ -114,6 +128,22 @@ pub(super) fn trim(
     cx.save(view, &keys.head(), &head);
     cx.report_stored(conversation, head.last_seq, message);
     Ok(())
+}
+
+/// The first remaining imported message and its time, if the conversation limits the age of entries.
+fn first_imported(
+    view: &impl View,
+    keys: &ConversationKeys<'_>,
+    head: &ConversationHead,
+) -> Result<Option<(Seq, TimestampMs)>, CommandError> {
+    let seqs = (head.trimmed_through.next().0..=head.imported_through.0).map(Seq);
+    for seq in seqs.take_while(|_| head.rules.retention.days > 0) {
+        offloading::check_not_offloaded(view, keys, seq)?;
+        if let Some(message) = keys.messages().get(view, seq).filter(|one| one.countable) {
+            return Ok(Some((seq, message.at)));
+        }
+    }
+    Ok(None)
 }
 
 /// Deletes an entry with all records that belong to it.

@@ -643,3 +643,36 @@ fn late_rehydration_does_not_undo_a_deletion() {
     });
     assert!(chat.is_cold(DIRECT, 3));
 }
+
+#[test]
+fn creation_of_a_group_does_not_keep_older_imported_messages() {
+    let (mut chat, team) = (Chat::new(), conversation("team"));
+    chat.now.0 += 100 * DAY_MS;
+    chat.create("team", "al", &["bo"]);
+    for (seq, age_days) in [(2, 25), (3, 1)] {
+        chat.apply(ImportMessage {
+            conversation: team.clone(),
+            seq: Seq(seq),
+            sender: user("bo"),
+            client_message_id: ClientMessageId::copied(&format!("old{seq}")).expect("a valid id"),
+            sent_at: TimestampMs(chat.now.0 - age_days * DAY_MS),
+            content: Bytes::from_static(b"hello"),
+            edits: None,
+            expiry: None,
+            is_continuation: false,
+        });
+    }
+    let change = SettingsChange {
+        retention_days: Some(30),
+        ..SettingsChange::default()
+    };
+    chat.change_settings("team", change);
+    chat.deliver_all("team");
+    for trimmed in [0, 2] {
+        chat.now.0 += 3 * DAY_MS;
+        for (at, timer) in due_timers(&chat.view, chat.now, 10).timers {
+            chat.apply(RunTimer { at, timer });
+        }
+        assert_eq!(read::trimmed_through(&chat.view, &team), Seq(trimmed));
+    }
+}
