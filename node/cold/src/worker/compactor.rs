@@ -121,8 +121,10 @@ impl Offloader {
         Ok(damaged)
     }
 
-    /// Whether a segment has deleted messages of the shard. Expired messages count only if there
-    /// are many, since some expire every day. The shard refers to `messages` in it. If the sum
+    /// Whether a segment has deleted messages of the shard. Unless an erasure `is_requested`,
+    /// expired messages count only if there are many, since some expire every day.
+    ///
+    /// The shard refers to `messages` in it. If the sum
     /// `of_all_shards` is known, the deleted messages of other shards count, too.
     async fn is_due(
         &self,
@@ -153,14 +155,9 @@ impl Offloader {
                 let has = read::offloaded_to(&reader, conversation, range, segment);
                 let has = has.iter().map(|(_, messages)| messages).sum();
                 let missing = had.messages.saturating_sub(has);
-                let trimmed_through = read::trimmed_through(&reader, conversation);
-                let is_old = if is_requested {
-                    // Other messages of the conversation may have been deleted as well.
-                    trimmed_through >= had.last
-                } else {
-                    trimmed_through >= had.first
-                };
-                if missing > 0 && !is_old {
+                let is_old = read::trimmed_through(&reader, conversation) >= had.first;
+                // Trimmed messages may be those of an erased user.
+                if missing > 0 && (is_requested || !is_old) {
                     return true;
                 }
                 written += had.messages;
