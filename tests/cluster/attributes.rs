@@ -203,5 +203,21 @@ async fn new_declaration_indexes_old_messages_and_sorts_them() -> Result<()> {
     restart(&mut cluster, "keyword", "").await?;
     finds(&al, typed("attr:rank=hi*"), &["high"]).await?;
     assert_rejected(al.call(by_rank("ASCENDING")).await, "INVALID_FILTER");
+
+    // A deleted message is offloaded again before the indexer sees the change.
+    let matches = async |expected: u64| {
+        eventually(FOUND_LIMIT, async || {
+            let total = backend.call(typed("attr:rank=-3")).await?.total;
+            ensure!(total == expected, "{total} messages match");
+            Ok(())
+        })
+        .await
+    };
+    matches(1).await?;
+    restart(&mut cluster, "keyword", "search.read=error").await?;
+    al.delete_message(GROUP, 3).await?;
+    wait_offloaded(&cluster).await?;
+    restart(&mut cluster, "keyword", "").await?;
+    matches(0).await?;
     Ok(())
 }

@@ -447,7 +447,14 @@ impl Indexer {
             has_new.set(has_new.get() || is_new);
             is_new
         };
-        let known = self.read(reader, conversation, Seq(0), Direction::Backward, &is_new)?;
+        let known = self.read(
+            reader,
+            conversation,
+            Seq(0),
+            Direction::Backward,
+            &is_new,
+            runtime,
+        )?;
         // For a new shard, the cold tier has been read before.
         if has_new.get() && since.is_some() {
             self.index_offloaded(reader, conversation, known.next(), runtime)?;
@@ -464,7 +471,14 @@ impl Indexer {
         runtime: &Handle,
     ) -> anyhow::Result<()> {
         self.index_offloaded(reader, conversation, first, runtime)?;
-        self.read(reader, conversation, first, Direction::Forward, &|_| true)?;
+        self.read(
+            reader,
+            conversation,
+            first,
+            Direction::Forward,
+            &|_| true,
+            runtime,
+        )?;
         Ok(())
     }
 
@@ -475,14 +489,27 @@ impl Indexer {
         message: &DeferredMessage,
         runtime: &Handle,
     ) -> anyhow::Result<()> {
-        let (conversation, seq) = (&message.conversation, message.seq);
-        if let Some(record) = read::message(reader, conversation, seq) {
-            self.entry(conversation, seq, &record, Deferral::Never)?;
-            return Ok(());
+        let seqs = BTreeMap::from([(message.seq, Deferral::Never)]);
+        self.messages(reader, &message.conversation, seqs, runtime)
+    }
+
+    /// Reads messages from the state, or else from the cold tier.
+    fn messages(
+        &mut self,
+        reader: &ShardReader,
+        conversation: &ConversationId,
+        seqs: BTreeMap<Seq, Deferral>,
+        runtime: &Handle,
+    ) -> anyhow::Result<()> {
+        let mut ranges: Vec<OffloadedRange> = Vec::new();
+        for (seq, deferral) in seqs {
+            if let Some(record) = read::message(reader, conversation, seq) {
+                self.entry(conversation, seq, &record, deferral)?;
+            } else if ranges.last().is_none_or(|range| range.last < seq) {
+                ranges.extend(read::offloaded_range_at(reader, conversation, seq));
+            }
         }
-        let range = read::next_offloaded_range(reader, conversation, seq);
-        let range = range.filter(|range| range.first <= seq);
-        self.index_ranges(Vec::from_iter(range), runtime)
+        self.index_ranges(ranges, runtime)
     }
 
     /// Reads the offloaded messages of a conversation from an entry on. New entries can be
@@ -494,12 +521,14 @@ impl Indexer {
         mut from: Seq,
         runtime: &Handle,
     ) -> anyhow::Result<()> {
-        let mut ranges = Vec::new();
+        let (first, mut ranges) = (from, Vec::new());
         while let Some(range) = read::next_offloaded_range(reader, conversation, from) {
             from = range.last.next();
             ranges.push(range);
         }
-        self.index_ranges(ranges, runtime)
+        let mut changed = self.index_ranges_where(ranges, &|_| true, runtime)?;
+        changed.retain(|seq, _| *seq < first);
+        self.messages(reader, conversation, changed, runtime)
     }
 
     /// Reads a conversation while `condition` holds. Returns the entry at which it stopped, or 0.
@@ -511,7 +540,8 @@ impl Indexer {
         mut from: Seq,
         direction: Direction,
         condition: &dyn Fn(&MessageRecord) -> bool,
-    ) -> Result<Seq, SearchError> {
+        runtime: &Handle,
+    ) -> anyhow::Result<Seq> {
         let (mut different, mut end) = (BTreeMap::new(), Seq(0));
         let (mut is_trimmed, mut has_system_message) = (false, false);
         'pages: loop {
@@ -544,13 +574,8 @@ impl Indexer {
                 break;
             }
         }
-        for (seq, deferral) in different {
-            // Offloaded messages are read back before they change, so those still in the cold tier
-            // have not changed.
-            if let Some(record) = read::message(reader, conversation, seq) {
-                self.entry(conversation, seq, &record, deferral)?;
-            }
-        }
+        // A changed message may have been offloaded again already.
+        self.messages(reader, conversation, different, runtime)?;
         // No entry announces the trimming of a group without members, so it leaves the index now.
         if has_system_message
             && let Some(head) = ConversationKeys::new(conversation).head().get(reader)
@@ -592,14 +617,17 @@ impl Indexer {
         runtime: &Handle,
     ) -> anyhow::Result<()> {
         self.index_ranges_where(ranges, &|_| true, runtime)
+            .map(drop)
     }
 
+    /// Returns the entries that those in the ranges change.
     fn index_ranges_where(
         &mut self,
         mut ranges: Vec<OffloadedRange>,
         condition: &dyn Fn(&MessageRecord) -> bool,
         runtime: &Handle,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<BTreeMap<Seq, Deferral>> {
+        let mut changed = BTreeMap::new();
         while !ranges.is_empty() {
             let cold = self.sources.cold.clone();
             let cold =
@@ -619,12 +647,14 @@ impl Indexer {
                 for value in values.into_iter().filter(|value| value.part == 0) {
                     let record = MessageRecord::decode(&value.value)?;
                     if condition(&record) {
-                        self.entry(&range.conversation, value.seq, &record, Deferral::Never)?;
+                        let other =
+                            self.entry(&range.conversation, value.seq, &record, Deferral::Never)?;
+                        changed.extend(other.map(|seq| (seq, Deferral::Never)));
                     }
                 }
             }
         }
-        Ok(())
+        Ok(changed)
     }
 
     /// Indexes an entry. Returns the other entry that it changes, if any.
