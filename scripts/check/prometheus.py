@@ -91,7 +91,8 @@ def check_panels():
     for panel in json.loads((FILES / "dashboard.json").read_text())["panels"]:
         for target in panel.get("targets", []):
             query = re.sub(r"\$\w+", ".*", target["expr"].replace("$__rate_interval", "5m"))
-            if re.search(r"carillon_(?!operator_)\w+_bucket", query) or panel["type"] == "stat":
+            # A new cluster has its whole state in memory, so it reads no table file.
+            if re.search(r"carillon_(?!operator_|state_read_)\w+_bucket", query) or panel["type"] == "stat":
                 expect(query)
             else:
                 values(query)
