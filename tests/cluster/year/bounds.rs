@@ -20,8 +20,8 @@ const BLOCK_ENTRIES: u64 = 1_024;
 const TRAILING_ENTRIES: u64 = 2;
 /// A week, and as much again until a timer deletes the records.
 const DEDUP_DAYS: u64 = 14;
-/// The segments of all shards that may be too small to be merged yet.
-const SMALL_SEGMENTS: u64 = 2 * 16;
+/// The segments of all shards that wait for a merge: new ones, and results of earlier merges.
+const SMALL_SEGMENTS: u64 = 2 * (16 + 8);
 /// The size of an offloaded message, with its share of the index.
 const COLD_MESSAGE_BYTES: u64 = 200;
 /// The files of a node with a few megabytes: its log, its tables and its search index.

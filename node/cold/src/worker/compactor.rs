@@ -33,6 +33,18 @@ const SMALL_BYTES: u64 = 1 << 20;
 const SMALL_SEGMENTS_MIN: usize = 16;
 /// Maximum number of segments that are merged at once. Their messages are in the state meanwhile.
 const SMALL_SEGMENTS_TOGETHER: usize = 32;
+/// A segment is merged only if all merged ones together are this many times as large.
+const MERGE_GROWTH_MIN: u64 = 8;
+
+/// Leaves out the segments that are much larger than the others. Otherwise each merge would copy the
+/// result of the last one, and so all old messages of a quiet shard.
+fn retain_similar(by_bytes: &mut Vec<(u64, SegmentId)>) {
+    by_bytes.sort_unstable();
+    let mut sum: u64 = by_bytes.iter().map(|(bytes, _)| bytes).sum();
+    while let Some((bytes, _)) = by_bytes.pop_if(|(bytes, _)| *bytes * MERGE_GROWTH_MIN > sum) {
+        sum -= bytes;
+    }
+}
 
 /// The creation time of a segment, which is the first part of its id.
 fn created_at_ms(segment: SegmentId) -> i64 {
@@ -85,7 +97,7 @@ impl Offloader {
             };
             let rehydrated = match is_due {
                 Ok(false) => {
-                    small.extend((needed.bytes < SMALL_BYTES).then_some(segment));
+                    small.extend((needed.bytes < SMALL_BYTES).then_some((needed.bytes, segment)));
                     continue;
                 }
                 Ok(true) => self.rehydrate_segment(replica, segment).await,
@@ -104,11 +116,12 @@ impl Offloader {
                 }
             }
         }
+        retain_similar(&mut small);
         if small.len() < SMALL_SEGMENTS_MIN {
             return Ok(damaged);
         }
         for together in small.chunks(SMALL_SEGMENTS_TOGETHER) {
-            for segment in together {
+            for (_, segment) in together {
                 if let Err(error) = self.rehydrate_segment(replica, *segment).await {
                     let error = format!("{error:#}");
                     tracing::warn!(shard, %segment, error, "cannot merge small cold tier segment");
@@ -202,5 +215,30 @@ impl Offloader {
             failpoint::hit("cold.rehydrated");
         }
         Ok(ranges.len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn daily_segments_stay_few_and_are_copied_at_most_three_times() {
+        const DAYS: u64 = 1_000;
+        let (mut all, mut copied) = (Vec::new(), 0);
+        for day in 0..DAYS {
+            let id = SegmentId(day.into());
+            all.push((1, id));
+            let mut merged = all.clone();
+            retain_similar(&mut merged);
+            if merged.len() >= SMALL_SEGMENTS_MIN {
+                let bytes: u64 = merged.iter().map(|(bytes, _)| bytes).sum();
+                all.retain(|segment| !merged.contains(segment));
+                all.push((bytes, id));
+                copied += bytes;
+            }
+            assert!(all.len() <= 2 * SMALL_SEGMENTS_MIN, "{all:?}");
+        }
+        assert!(copied <= 3 * DAYS, "{copied}");
     }
 }
