@@ -285,6 +285,9 @@ async fn search_is_incomplete_while_the_index_lags() -> Result<()> {
         })
         .await
     };
+    // An index without a first commit is incomplete at once, whatever its lag.
+    al.send("team", text("first")).await?;
+    finds(&al, "first", &["team/2"]).await?;
     kill_all(&mut cluster, false, "search.commit=error").await?;
     al.send("team", text("note")).await?;
     answers(0, true).await?;
