@@ -159,7 +159,11 @@ def examples() -> Iterator[tuple[str, dict, dict]]:
     for step in STEPS:
         call = next(iter(step))
         described = operation(call)["requestBody"]["content"]["application/json"]["examples"]
-        yield call, described[step.get("name", "basic")]["value"], step
+        request = described[step.get("name", "basic")]["value"]
+        if "send_at_ms" in request:
+            # No fixed date stays within the next year, and a past one sends the message at once.
+            request = request | {"send_at_ms": int(time.time() + 3_600) * 1_000}
+        yield call, request, step
 
 
 def objects(value: object, name: str | None, path: tuple = ()) -> Iterator[tuple[tuple, dict, str]]:
