@@ -531,6 +531,7 @@ impl Node {
             .map(|worker| worker as Arc<dyn ShardObserver>);
         let fanout = Fanout::new(
             config.raft.deferral_interval,
+            config.store.list_cache_bytes(),
             cluster.clone(),
             router.clone(),
             replicas.clone(),

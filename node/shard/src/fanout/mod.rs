@@ -43,9 +43,6 @@ const READ_ONLY_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Maximum number of users in one delivery command, so that a large group does not block a shard.
 const DELIVER_USERS_MAX: usize = 1_000;
 
-/// Approximate maximum number of conversations whose recipients are cached.
-const CACHED_CONVERSATIONS_MAX: usize = 50_000;
-
 /// The fan-out worker of a node.
 pub struct Fanout {
     cluster: Arc<Cluster>,
@@ -56,6 +53,8 @@ pub struct Fanout {
     /// cluster's routing: entries must not overtake those that were grouped by an older routing.
     routing: Mutex<Routing>,
     deferral_interval: Duration,
+    /// The memory for cached recipients.
+    cache_bytes: usize,
     live_usage: LiveUsage,
     /// There is work for a round.
     wake: Notify,
@@ -71,6 +70,7 @@ impl Fanout {
     /// Creates a worker that leads no shard yet. [`Fanout::run`] must run.
     pub fn new(
         deferral_interval: Duration,
+        cache_bytes: usize,
         cluster: Arc<Cluster>,
         router: Arc<Router>,
         replicas: Arc<Replicas>,
@@ -83,6 +83,7 @@ impl Fanout {
             state: Mutex::new(FanoutState::default()),
             routing: Mutex::new(Arc::from([])),
             deferral_interval,
+            cache_bytes,
             live_usage: LiveUsage::default(),
             wake: Notify::new(),
             overdue: Notify::new(),
@@ -280,7 +281,7 @@ impl Fanout {
         let advanced = {
             let mut state = self.state.lock();
             let advanced = state.take_advanced();
-            state.shrink(CACHED_CONVERSATIONS_MAX);
+            state.shrink(self.cache_bytes);
             advanced
         };
         for (shard, conversations) in advanced {

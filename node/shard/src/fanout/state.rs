@@ -30,6 +30,10 @@ const READERS_MAX: usize = 32;
 const CONVERSATIONS_PER_READER: usize = 4;
 /// A full cache of recipients evicts one part in this many.
 const EVICTED_PARTS: usize = 16;
+/// Approximate memory of a cached conversation without its recipients, and of a recipient without the
+/// bytes of its id. Both include spare capacity and the rounding of the allocator.
+const CONVERSATION_BYTES: usize = 512;
+const RECIPIENT_BYTES: usize = 128;
 
 /// The recipients of an entry, by inbox shard.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -37,6 +41,14 @@ pub struct Recipients {
     /// For each shard: its users, and those of them whom the entry removes from the conversation. A
     /// shard with many users has several parts.
     pub shards: Vec<(ShardId, Vec<UserId>, Vec<UserId>)>,
+}
+
+impl Recipients {
+    fn cached_bytes(&self) -> usize {
+        let users = self.shards.iter().flat_map(|(_, users, _)| users);
+        let sizes = users.map(|user| RECIPIENT_BYTES + user.as_bytes().len());
+        CONVERSATION_BYTES + sizes.sum::<usize>()
+    }
 }
 
 /// Reads entries and recipients that are not in memory.
@@ -198,6 +210,8 @@ pub struct FanoutState {
     leader_of: HashSet<ShardId>,
     recovering: HashMap<ShardId, OutboxRecovery>,
     conversations: HashMap<ConversationId, Conversation>,
+    /// At least the memory of the cached recipients. [`Self::shrink`] makes it exact.
+    cached_bytes: usize,
     destinations: BTreeMap<ShardId, Destination>,
     /// The lagging conversations that wait for a reader.
     lagging: VecDeque<ConversationId>,
@@ -375,7 +389,11 @@ impl FanoutState {
             }
         };
         let conversation = match self.conversations.entry(id.clone()) {
-            Entry::Vacant(vacant) => vacant.insert(known_here()),
+            Entry::Vacant(_) => {
+                // The id may be a slice of a log entry, which the cache must not keep.
+                let id = ConversationId::copied(id.as_str()).unwrap_or_else(|_| id.clone());
+                self.conversations.entry(id).or_insert(known_here())
+            }
             Entry::Occupied(occupied) => {
                 let conversation = occupied.into_mut();
                 if conversation.shard != shard {
@@ -427,6 +445,9 @@ impl FanoutState {
         let Some(conversation) = self.conversations.get_mut(id) else {
             return true;
         };
+        if conversation.recipients.is_none() {
+            self.cached_bytes += recipients.cached_bytes();
+        }
         conversation.recipients = is_for_all(record).then(|| recipients.clone());
         conversation.used_at = record.at;
         if is_full {
@@ -615,15 +636,25 @@ impl FanoutState {
         advanced
     }
 
-    /// If there are more than `max` conversations, evicts the recipients of the least recently used
-    /// ones, and removes those of them that are fully delivered.
-    pub fn shrink(&mut self, max: usize) {
-        if self.conversations.len() <= max {
+    /// If the recipients need more than `bytes_max`, evicts those of the least recently used
+    /// conversations, and removes those of them that are fully delivered.
+    pub fn shrink(&mut self, bytes_max: usize) {
+        if self.cached_bytes <= bytes_max {
             return;
         }
-        let mut times = Vec::from_iter(self.conversations.values().map(|one| one.used_at));
-        let evicted = times.len() - max + max / EVICTED_PARTS;
-        let last_evicted = *times.select_nth_unstable(evicted - 1).1;
+        let size =
+            |one: &Conversation| Some((one.used_at, one.recipients.as_ref()?.cached_bytes()));
+        let mut sizes = Vec::from_iter(self.conversations.values().filter_map(size));
+        sizes.sort_unstable();
+        self.cached_bytes = 0;
+        let mut last_evicted = TimestampMs(0);
+        for (used_at, bytes) in sizes.into_iter().rev() {
+            if self.cached_bytes + bytes > bytes_max - bytes_max / EVICTED_PARTS {
+                last_evicted = used_at;
+                break;
+            }
+            self.cached_bytes += bytes;
+        }
         self.conversations.retain(|_, conversation| {
             if conversation.used_at > last_evicted {
                 return true;

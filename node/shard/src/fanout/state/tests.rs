@@ -410,7 +410,7 @@ fn full_cache_keeps_the_recipients_of_recent_conversations() {
             state.store(ShardId(7), &id(number), Seq(seq), &record, &source);
         }
     }
-    state.shrink(32);
+    state.shrink(state.cached_bytes / 40 * 32);
     let is_cached =
         |number: &i64| state.stored(ShardId(7), &id(*number), Seq(3), &record(true), &source);
     assert!((0..40).filter(is_cached).eq(10..40));
