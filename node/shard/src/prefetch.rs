@@ -22,7 +22,7 @@ use crate::subscribers::Subscribers;
 /// Maximum number of threads that fetch for one batch.
 const THREADS_MAX: usize = 32;
 /// Limits the threads that fetch for all shards.
-static THREADS: Semaphore = Semaphore::const_new(4 * THREADS_MAX);
+static THREADS: Semaphore = Semaphore::const_new(2 * THREADS_MAX);
 /// Number of dry runs that take about as long as the quickest slow read.
 const RUNS_PER_SLOW_READ: i64 = 16;
 /// Maximum number of dry runs after the last slow read.

@@ -133,7 +133,9 @@ impl AccountCache {
                 cached.clear();
             }
         }
-        let known = cached.entry(user.clone()).or_insert(CachedAccount {
+        // The id may be a slice of a request, which the cache must not keep.
+        let user = UserId::copied(user.as_str()).unwrap_or_else(|_| user.clone());
+        let known = cached.entry(user).or_insert(CachedAccount {
             at: now,
             changed_at_ms: 0,
             restriction: AccountRestriction::default(),
