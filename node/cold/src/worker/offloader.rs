@@ -163,13 +163,11 @@ impl Offloader {
             };
             let moves = spawn_blocking(move || Vec::from_iter(timers.into_iter().filter_map(next)));
             let (moves, deadline) = (moves.await?, Instant::now() + OFFLOAD_LIMIT);
-            // A timer whose command fails stays due.
-            join_all(
-                moves
-                    .iter()
-                    .map(|command| router.command(command, deadline)),
-            )
-            .await;
+            let moving = moves.iter().map(|one| router.command(one, deadline));
+            if let Some(error) = join_all(moving).await.into_iter().find_map(Result::err) {
+                let shard = replica.shard().0;
+                tracing::warn!(shard, %error, "cannot move offload timers; the next scan will retry");
+            }
         }
         Ok((1..SEGMENT_BYTES_MIN).contains(&total) && due.len() < TIMERS_MAX)
     }
