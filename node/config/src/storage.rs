@@ -71,7 +71,7 @@ pub struct StoreConfig {
     /// Size of the block cache, in bytes. Default: 268435456.
     pub block_cache_bytes: usize,
     /// Size of the caches of recently used records and conversation lists, for all shards together,
-    /// in bytes. Default: 201326592.
+    /// in bytes. The recipients of conversations get a quarter more. Default: 201326592.
     pub shard_cache_bytes: usize,
     /// Maximum write rate of flushes and compactions together, in bytes per second; a twentieth of
     /// it under light load. Default: 320000000.
@@ -93,7 +93,8 @@ pub struct StoreConfig {
 }
 
 impl StoreConfig {
-    /// The part of `shard_cache_bytes` for conversation lists: a quarter.
+    /// The part of `shard_cache_bytes` for conversation lists: a quarter. The lists of recipients get
+    /// as much, in addition.
     #[must_use]
     pub fn list_cache_bytes(&self) -> usize {
         self.shard_cache_bytes / 4

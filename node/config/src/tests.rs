@@ -348,6 +348,7 @@ fn caches_and_streams_fit_under_memory_limit() {
             + store.block_cache_bytes
             + 3 * store.memtable_bytes
             + store.shard_cache_bytes
+            + store.list_cache_bytes()
             + search.expect("configured").memory_bytes
             + clients.sessions_max * (38 << 10);
         // An idle node takes 72 MiB.

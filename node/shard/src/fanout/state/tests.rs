@@ -417,6 +417,16 @@ fn full_cache_keeps_the_recipients_of_recent_conversations() {
 }
 
 #[test]
+fn cache_does_not_keep_the_log_entry_of_an_id() {
+    let (mut state, source) = leading();
+    let entry = Bytes::from(vec![b'g'; 1 << 20]);
+    let id = ConversationId::parse(entry.slice(..4)).expect("an id");
+    state.store(ShardId(7), &id, Seq(1), &record(true), &source);
+    let (cached, _) = state.conversations.get_key_value(&id).expect("cached");
+    assert!(!entry.as_ptr_range().contains(&cached.as_bytes().as_ptr()));
+}
+
+#[test]
 fn blocked_conversation_continues_after_a_reroute_without_a_round() {
     let (mut state, source) = (FanoutState::default(), two_shards());
     let last = u64::from(crate::fanout::batch::BATCH_ITEMS_MAX) + 1;
