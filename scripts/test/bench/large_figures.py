@@ -67,9 +67,11 @@ def steady(report):
         "messages that wait for their inboxes at the end": ["undelivered"],
     }
     thirds = report["thirds"]
+    rates = sorted(window["per_s"] for window in report["windows"])
     return (
-        "For the long load, the capacity of the whole store was "
-        f"{number(report['capacity']['per_s'])} sends/s. The node then got {STEADY_SHARE * 100:.0f} % of that:\n\n"
+        f"Before the long load, the capacity of the whole store was between {number(rates[0])} and "
+        f"{number(rates[-1])} sends/s, with a median of {number(rates[len(rates) // 2])}. "
+        f"The node then got {STEADY_SHARE * 100:.0f} % of the lowest:\n\n"
     ) + table(
         [f"{report['minutes']} minutes at {thirds[0]['rate']:,} sends/s", "first third", "middle third", "last third"],
         [[title, *(cell([third.get(name) for name in names]) for third in thirds)] for title, names in rows.items()],

@@ -91,7 +91,7 @@ def connections(address, count):
             connection.socket.close()
 
 
-def run(opened, users, call, rate, duration_s):
+def run(opened, users, call, rate, duration_s, in_flight):
     """Makes calls as random users: at random times with this rate, or without one as fast as the node answers.
 
     Latency counts from the intended time of a call. A failed call is not repeated.
@@ -103,12 +103,12 @@ def run(opened, users, call, rate, duration_s):
         for connection in opened:
             selector.register(connection.socket, selectors.EVENT_READ, connection)
         while (due < end or busy) and time.monotonic() < end + ANSWER_LIMIT_S:
-            while due <= min(end, now := time.monotonic()) and idle:
+            while due <= min(end, now := time.monotonic()) and len(busy) < in_flight:
                 # In turns, so that the node closes none as idle.
                 busy.add(connection := idle.popleft())
                 connection.begin(call, random.randrange(users), due if rate else now)
                 due = due + random.expovariate(rate) if rate else now
-            for key, _ in selector.select(due - now if due < end and idle else 1):
+            for key, _ in selector.select(due - now if due < end and len(busy) < in_flight else 1):
                 connection = key.data
                 if not (outcome := connection.read()):
                     continue

@@ -26,6 +26,8 @@ SEND_RATE, PAGE_RATE = 200, 100
 CAPACITY_IN_FLIGHT = (128, 512)
 # The long load has this share of the capacity. Its inbox entries expire after this share of its duration.
 STEADY_SHARE, STEADY_TTL_SHARE = 0.7, 1 / 60
+# Its capacity is the lowest of this many windows, which span two compactions of level 0.
+STEADY_CAPACITY_WINDOWS = 16
 OPERATION_LIMIT_S = 3600
 # A node is at rest below this number of cores.
 REST_CORES, REST_WINDOW_S, REST_LIMIT_S = 0.2, 0.5, 600
@@ -91,7 +93,7 @@ class Node:
     def __init__(self, stack, run, store=None, settings=""):
         self.stack, self.run, self.options = stack, run, run.options
         self.cluster = servers.new_cluster(stack, run.options, 1)
-        self.directory = self.cluster.directory
+        self.directory, self.connections_min = self.cluster.directory, 0
         if store:
             self.users = contents(store)["users"]
             copy_store(store, self.directory / "1")
@@ -156,9 +158,10 @@ class Node:
             raise BenchError(f"{pending:.0f} messages are not in their inboxes")
 
     def load(self, call, rate, duration_s, drains=True, in_flight=large_load.CONNECTIONS_MAX):
-        connections = large_load.connections(self.cluster.address(WEB, 1), min(in_flight, rate or in_flight))
+        in_flight = min(in_flight, rate or in_flight)
+        connections = large_load.connections(self.cluster.address(WEB, 1), max(in_flight, self.connections_min))
         with connections as opened, self.measuring() as report:
-            report |= large_load.run(opened, self.users, call, rate, duration_s)
+            report |= large_load.run(opened, self.users, call, rate, duration_s, in_flight)
             report["undelivered"] = self.metrics()["deliveries_pending"]
             if drains:
                 self.cluster.wait_until(self.check_delivered, REST_LIMIT_S)
@@ -253,13 +256,18 @@ def steady_ttl_s(options):
 
 
 def steady(node):
-    """Measures the capacity once new inbox entries expire, and then holds a share of it."""
+    """Measures the capacity that the node always has, and then holds a share of it.
+
+    A node is quicker after its start, while the page cache has most of its memory, and after each compaction.
+    """
     minutes, ttl_s = node.options.endurance_minutes, steady_ttl_s(node.options)
-    node.load(large_load.skewed_send, None, 2 * ttl_s, in_flight=CAPACITY_IN_FLIGHT[0])
-    capacity = node.capacity(large_load.skewed_send, ttl_s)
+    node.connections_min = CAPACITY_IN_FLIGHT[-1]
+    window = functools.partial(node.load, large_load.skewed_send, None, ttl_s, in_flight=CAPACITY_IN_FLIGHT[0])
+    windows = [window() for _ in range(STEADY_CAPACITY_WINDOWS)]
+    capacity = min(windows, key=lambda report: report["per_s"])
     rate = round(STEADY_SHARE * capacity["per_s"])
     thirds = [node.load(large_load.skewed_send, rate, minutes * 60 / 3, drains=False) for _ in range(3)]
-    return {"minutes": minutes, "inbox_ttl_s": ttl_s, "capacity": capacity, "thirds": thirds}
+    return {"minutes": minutes, "inbox_ttl_s": ttl_s, "windows": windows, "thirds": thirds}
 
 
 def measure(run, size, step):
