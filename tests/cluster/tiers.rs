@@ -9,7 +9,7 @@ use carillon_client::admin_proto::{GetTiersRequest, OffloadConversationRequest};
 use carillon_client::{AdminClient, Api, BackendClient, Client, Credentials, Range, text};
 use carillon_proto::v1;
 use carillon_proto::v1::list_messages_request::Start;
-use carillon_tests::harness::{Cluster, ClusterOptions};
+use carillon_tests::harness::{Cluster, ClusterOptions, is_simulated};
 use carillon_tests::{eventually, rpc};
 use tempfile::TempDir;
 use tonic::Code;
@@ -321,7 +321,36 @@ async fn cold_tier_errors_are_reported_and_do_not_stop_chat() -> Result<()> {
         logs.contains("is damaged at byte"),
         "no log names the damaged byte"
     );
+    if is_simulated() {
+        check_retention_passes_lost_ranges(&cluster).await?;
+    }
     Ok(())
+}
+
+async fn check_retention_passes_lost_ranges(cluster: &Cluster) -> Result<()> {
+    // The group's first entry is from today, and no entry is trimmed on its first day.
+    cluster.shift_all_clocks(2 * 86_400_000)?;
+    let al = api(cluster, "al")?;
+    let update = Some(v1::ConversationUpdate {
+        retention_days: Some(1),
+        ..Default::default()
+    });
+    let conversation_id = GROUP.to_owned();
+    eventually(OFFLOAD_LIMIT, async || {
+        let request = v1::UpdateConversationRequest {
+            conversation_id: conversation_id.clone(),
+            update: update.clone(),
+        };
+        Ok(al.call(request).await?)
+    })
+    .await?;
+    eventually(OFFLOAD_LIMIT, async || {
+        let page = al.list_messages(GROUP, Range::after(0).limit(1)).await?;
+        let first = page.messages.first().context("no entry is left")?.seq;
+        ensure!(first > MESSAGES, "the retention has stopped at {first}");
+        Ok(())
+    })
+    .await
 }
 
 pub(super) fn is_unavailable(message: &v1::Message) -> bool {

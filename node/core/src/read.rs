@@ -85,8 +85,8 @@ pub(crate) use self::notifications::{Recipient, is_blocked};
 pub use self::notifications::{UnreadRows, pending_notification, push_targets};
 pub use self::offloading::{
     OffloadCriteria, OffloadTimer, RehydratedRanges, TieredView, conversations, due_offload_timers,
-    each_offloaded, next_offload_timer, next_offloadable, next_offloaded_range, offloaded_range_at,
-    offloaded_through, offloaded_to, segment_uses, tombstones, trimmed_through,
+    each_offloaded, is_past_retention, next_offload_timer, next_offloadable, next_offloaded_range,
+    offloaded_range_at, offloaded_through, offloaded_to, segment_uses, tombstones, trimmed_through,
 };
 pub use self::pages::{
     Changes, PageLimit, PageQuery, PageStart, TimelinePage, VisibleTimeline, changes, entries,

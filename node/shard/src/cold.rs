@@ -130,19 +130,25 @@ impl Replica {
         tiered_answer(&self.reader, &self.shared.lists, &self.services, query).await
     }
 
-    /// Loads an offloaded range back into the shard's state.
+    /// Loads an offloaded range back into the shard's state. A lost range is abandoned on request,
+    /// or once the retention keeps none of its messages: it would stop the trimming of later ones.
     pub(super) async fn rehydrate(&self, query: &query::Rehydrate) -> Result<Answer, AttemptError> {
         let conversation = query.conversation.clone();
         let back = |messages_lost| Answer::of(AnswerKind::Rehydrate(messages_lost));
         let (reader, of, seq) = (self.reader.clone(), conversation.clone(), query.last);
-        let range = tokio::task::spawn_blocking(move || offloaded_range_at(&reader, &of, seq));
-        let Some(range) = range.await.map_err(failed)? else {
+        let now = clock::trusted_now().filter(|_| !clock::is_skewed());
+        let range = tokio::task::spawn_blocking(move || {
+            let range = offloaded_range_at(&reader, &of, seq)?;
+            let is_over = now.is_some_and(|now| read::is_past_retention(&reader, &range, now));
+            Some((range, is_over))
+        });
+        let Some((range, is_over)) = range.await.map_err(failed)? else {
             return Ok(back(0));
         };
         let (last, location) = (range.last, range.location.clone());
         let read = match &self.services.cold {
             Some(cold) => match cold.read_range(&range).await {
-                Err(error) if error.is_loss() && query.abandon_if_lost => {
+                Err(error) if error.is_loss() && (query.abandon_if_lost || is_over) => {
                     let reader = self.reader.clone();
                     let read = move || read::tombstones(&reader, &range, clock::now());
                     let values = tokio::task::spawn_blocking(read).await.map_err(failed)?;

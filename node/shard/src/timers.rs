@@ -10,7 +10,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use carillon_api::error::Failure;
+use carillon_api::error::{Failure, Reason};
 use carillon_clock::{self as clock, grid, now};
 use carillon_core::command::{ChangeFile, ChangeSchedule, RoutedCommand, RunTimer, SendMessageRef};
 use carillon_core::consent::Who;
@@ -22,6 +22,7 @@ use carillon_core::timers::{ScheduleChange, Timer};
 use carillon_core::users::Account;
 use carillon_core::{ClientMessageId, ConversationId, TimestampMs, UserId, read};
 use carillon_media::Files;
+use carillon_process::task;
 use carillon_routing::first_message::FirstMessageRules;
 use carillon_routing::operation::{CommandResult, OperationError};
 use carillon_routing::router::Router;
@@ -41,6 +42,9 @@ const CONCURRENT_MAX: usize = 64;
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Time for which a timer stays claimed after it has failed.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// The same for a timer that needs messages which the cold tier does not return. Each attempt costs a
+/// log entry and a request to the object store, and one segment has many conversations.
+const COLD_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// Timeout for a command of a timer. After that it is retried.
 const SHARD_LIMIT: Duration = Duration::from_secs(10);
 
@@ -120,7 +124,15 @@ impl Timers {
     /// because one with files, or a first message, takes more steps than the next.
     async fn run_in_order(&self, reader: &ShardReader, queues: &SendQueues, claim: Claim) {
         let Some(key) = sender_and_conversation(reader, &claim.job) else {
-            self.run_claim(reader, &claim).await;
+            if let Err(Reason::SegmentLost | Reason::ColdTierUnavailable) =
+                self.run_claim(reader, &claim).await
+            {
+                // In a task of its own, the timer takes no place from the others.
+                task::spawn(async move {
+                    tokio::time::sleep(COLD_RETRY_INTERVAL).await;
+                    drop(claim);
+                });
+            }
             return;
         };
         match queues.lock().entry(key.clone()) {
@@ -128,7 +140,7 @@ impl Timers {
             Entry::Vacant(queue) => queue.insert(VecDeque::new()),
         };
         let mut running = claim;
-        while self.run_claim(reader, &running).await {
+        while self.run_claim(reader, &running).await.is_ok() {
             match queues.lock().get_mut(&key).and_then(VecDeque::pop_front) {
                 Some(next) => running = next,
                 None => break,
@@ -139,14 +151,14 @@ impl Timers {
         queues.lock().remove(&key);
     }
 
-    /// Returns whether the timer has succeeded.
-    async fn run_claim(&self, reader: &ShardReader, claim: &Claim) -> bool {
+    /// Runs a timer, and pauses if it fails.
+    async fn run_claim(&self, reader: &ShardReader, claim: &Claim) -> Result<(), Reason> {
         let Err(error) = self.run_timer(reader, &claim.job).await else {
-            return true;
+            return Ok(());
         };
         tracing::debug!(slot = claim.job.slot.0, %error, "cannot run due timer; will retry");
         tokio::time::sleep(RETRY_INTERVAL).await;
-        false
+        Err(error.reason)
     }
 
     /// Runs one timer.

@@ -79,6 +79,28 @@ pub(super) fn release_message(
     }
 }
 
+/// Removes the uses of messages whose contents are lost. `is_lost` selects them among all uses of
+/// the conversation.
+pub(super) fn release_lost(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    conversation: &ConversationId,
+    is_lost: impl Fn(Seq) -> bool,
+) {
+    let holder = Holder::Conversation(conversation.clone());
+    let uses = SlotKeys(holder.slot()).file_uses(&holder);
+    let mut lost = Vec::new();
+    uses.all().for_each(view, |entry| {
+        let (file, record) = entry.id();
+        if matches!(record, FileUse::Message(seq) if is_lost(seq)) {
+            lost.push((file, record));
+        }
+    });
+    for file_use in lost {
+        set(view, cx, &holder, file_use, false);
+    }
+}
+
 /// Stores or removes the uses of a scheduled message.
 pub(super) fn set_scheduled(
     view: &mut impl View,

@@ -7,7 +7,7 @@
 
 use std::ops::ControlFlow;
 
-use super::{Apply, ApplyContext, DEDUP_WINDOW_MS};
+use super::{Apply, ApplyContext, DEDUP_WINDOW_MS, file_uses};
 use crate::command::{MoveOffloadTimer, Offload, Rehydrate};
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs};
@@ -238,6 +238,16 @@ impl Apply for Rehydrate {
                 None => view.put(&keys.messages().key(value.seq), &value.value),
                 Some(edit) => view.put(&keys.edit_records().key((value.seq, edit)), &value.value),
             }
+        }
+        // The deleted messages that replace a lost range cannot name its files.
+        let is_tombstone = |value: &MessageRangeValue| {
+            let message = MessageRecord::decode(&value.value);
+            message
+                .is_ok_and(|one| one.client_message_id.is_none() && one.changes().deleted.is_some())
+        };
+        if values.iter().all(|one| one.part == 0 && is_tombstone(one)) {
+            let is_lost = |seq| values.binary_search_by_key(&seq, |one| one.seq).is_ok();
+            file_uses::release_lost(view, cx, &conversation, is_lost);
         }
         view.delete(&keys.offloaded().key(last));
         count(view, cx, &conversation, &record, u64::saturating_sub);

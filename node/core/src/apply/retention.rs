@@ -17,7 +17,7 @@ pub(super) const TRIM_EVERY_MS: i64 = 6 * 60 * 60 * 1000;
 
 impl Retention {
     /// When an entry of this time becomes too old; none: never.
-    pub(super) fn ends(self, at: TimestampMs) -> Option<TimestampMs> {
+    pub(crate) fn ends(self, at: TimestampMs) -> Option<TimestampMs> {
         let days = i64::from(self.days);
         (days > 0).then(|| TimestampMs(at.0.saturating_add(days * DAY_MS)))
     }
@@ -33,7 +33,7 @@ impl Retention {
     }
 
     /// Whether an entry must be trimmed, because enough newer ones follow it.
-    pub(super) fn outnumbers(self, seq: Seq, last_seq: Seq) -> bool {
+    pub(crate) fn outnumbers(self, seq: Seq, last_seq: Seq) -> bool {
         self.entries > 0 && seq.0.saturating_add(self.entries.into()) <= last_seq.0
     }
 }

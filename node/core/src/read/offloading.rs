@@ -431,6 +431,22 @@ pub fn tombstones(
     values
 }
 
+/// Whether the retention of its conversation keeps no message of a range.
+pub fn is_past_retention(view: &impl ReadView, range: &OffloadedRange, now: TimestampMs) -> bool {
+    let keys = ConversationKeys::new(&range.conversation);
+    let (head, record) = (
+        keys.head().get(view),
+        keys.offloaded().get(view, range.last),
+    );
+    head.zip(record).is_some_and(|(head, record)| {
+        let retention = head.rules.retention;
+        retention
+            .ends(record.last_at)
+            .is_some_and(|ends| ends <= now)
+            || retention.outnumbers(range.last, head.retained_through)
+    })
+}
+
 /// The first offloaded range that ends at `first` or later.
 pub fn next_offloaded_range(
     view: &impl ReadView,

@@ -359,6 +359,24 @@ fn retention_releases_files_of_offloaded_messages() {
 }
 
 #[test]
+fn abandoned_range_releases_only_its_own_files() {
+    let (mut chat, newer) = (uploaded(), MediaId(2));
+    chat.upload_file(newer);
+    chat.create("team", "al", &["bo"]);
+    let seq = chat.send_file(PHOTO, "team", "al", "m1");
+    chat.write("team", 20);
+    chat.send_file(newer, "team", "al", "m2");
+    chat.settle_files(8 * DAY_MS);
+    let mut range = chat.next_offloadable("team", 0).expect("old messages");
+    assert!(chat.offload("team", &range, 1));
+    let lost = read::offloaded_range_at(&chat.view, &conversation("team"), seq).expect("cold");
+    range.values = read::tombstones(&chat.view, &lost, chat.now);
+    chat.come_back("team", range.last, &range);
+    chat.assert_file_stays(newer);
+    assert!(!chat.file_is_readable(PHOTO));
+}
+
+#[test]
 fn report_keeps_its_files_until_it_is_deleted_or_their_sender_is_erased() {
     for is_erased in [false, true] {
         let (mut chat, avatar) = (uploaded(), MediaId(2));
