@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use carillon_proto::admin::replica_status::Role;
-use carillon_proto::admin::{Event, ProblemKind};
+use carillon_proto::admin::{Event, ProblemKind, UpdateClusterSettingsRequest};
 use carillon_tests::harness::{
     Cluster, ClusterOptions, RESTART_LIMIT, copy_files, require_simulation,
 };
@@ -209,6 +209,62 @@ async fn node_with_damaged_data_is_rebuilt() {
         Ok(())
     });
     run.await;
+}
+
+/// The configuration of the first node names no other node.
+#[tokio::test(flavor = "multi_thread")]
+async fn first_node_of_a_grown_cluster_is_rebuilt_and_creates_no_second_one() -> Result<()> {
+    let mut options = ClusterOptions::default();
+    (options.nodes, options.replication_factor, options.shards) = (1, 1, 1);
+    let mut cluster = Cluster::start(options).await?;
+    let chat = rpc::direct_id("alice", "bob");
+    let say = async |cluster: &Cluster, node: u64, seq: u64| {
+        let address = &cluster.node(node).addresses().client;
+        let (mut alice, _) = Session::open(address, "alice", "phone", None).await?;
+        let sent = alice.say(&chat, &format!("m{seq}"), "hello").await?;
+        ensure!(sent.seq == seq, "message {seq} has the seq {}", sent.seq);
+        anyhow::Ok(())
+    };
+    say(&cluster, 1, 1).await?;
+    cluster.join().await?;
+    cluster.join().await?;
+    let settings = UpdateClusterSettingsRequest {
+        replication_factor: Some(3),
+        ..Default::default()
+    };
+    cluster.update_cluster_settings(settings).await?;
+    let mut first = 1;
+    for (seq, (pattern, runs_init)) in (2..).zip([("", false), ("log", false), ("", true)]) {
+        println!("{pattern:?} is missing; init: {runs_init}");
+        eventually(RESTART_LIMIT, async || {
+            let work = cluster.overview(2).await?.placement;
+            ensure!(work.is_some_and(|work| work.converged), "work remains");
+            Ok(())
+        })
+        .await?;
+        cluster.kill9(first).await?;
+        let data = cluster.node(first).data_dir();
+        Damage::Missing.inflict(data, pattern, data)?;
+        if runs_init {
+            ensure!(cluster.beside(first, &["init"]).await?.status.success());
+        }
+        first = wait_rebuilt(&mut cluster, first).await?;
+        say(&cluster, first, seq).await?;
+    }
+    let again = cluster.beside(first, &["init"]).await?;
+    let error = String::from_utf8_lossy(&again.stderr);
+    ensure!(error.contains("belongs to a cluster already"), "{again:?}");
+
+    // Without any other node, only the command creates a cluster.
+    cluster.kill_all().await?;
+    let data = cluster.node(first).data_dir();
+    Damage::Missing.inflict(data, "", data)?;
+    cluster.spawn(first)?;
+    let ready = cluster.wait_ready(first, Duration::from_secs(10)).await;
+    ensure!(ready.is_err(), "the node has created a cluster");
+    ensure!(cluster.beside(first, &["init"]).await?.status.success());
+    cluster.wait_ready(first, RESTART_LIMIT).await?;
+    say(&cluster, first, 1).await
 }
 
 /// Waits until a node has finished a scrub after a time. Returns its end. Both are in seconds since

@@ -84,6 +84,8 @@ class Node:
         env = {**os.environ, "CARILLON_NODE__CLIENTS__REDIRECTS_PER_S": "0"}
         # A busy machine must not make a node shed load: the clients of the tests do not retry.
         env["CARILLON_NODE__CLIENTS__LOAD_SHEDDING_DELAY"] = "0s"
+        # A node without data creates the cluster.
+        env.setdefault("CARILLON_EXISTING_CLUSTER", "")
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
                 command, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log

@@ -57,7 +57,7 @@ def test_browser_sends_a_picture(tmp_path: pathlib.Path, monkeypatch: pytest.Mon
     trust = [*database, "-A", "-t", "C,,", "-n", "carillon-example", "-i", "local/ca.pem"]
     for command in (["./setup.sh"], [*database, "-N", "--empty-password"], trust):
         subprocess.run(command, cwd=tmp_path, check=True)
-    start_node = '. local/bucket.env && exec "$0" --config node.toml'
+    start_node = '. local/bucket.env && "$0" --config node.toml init && exec "$0" --config node.toml'
     with contextlib.ExitStack() as running:
         for port, command in [(bucket, ["-m", "moto.server", "-p", str(bucket)]), (page, ["app.py"])]:
             running.enter_context(started(tmp_path, sys.executable, *command))

@@ -176,6 +176,7 @@ export class Cluster {
     );
     const log = openSync(`${file}.log`, "a");
     const command = [`${process.env.CARILLON_BIN_DIR}/carillon-node`, "--config", `${file}.toml`];
+    command.push("--existing-cluster=");
     // The node ends with the tests, also if they are killed.
     const child = spawn("setpriv", ["--pdeathsig", "KILL", ...command, ...(secure ? [] : ["--dev"])], {
       stdio: ["ignore", log, log],

@@ -3,14 +3,15 @@
 //! A data directory has a random identity, created with it. A cluster has an id, created at its
 //! first start. Both are durable before anything depends on them.
 //!
-//! The initial peer with the smallest id creates the cluster, once all initial peers answer and
-//! belong to no cluster. The other peers adopt the cluster if it knows their identity. So a node
+//! The initial peer with the smallest id creates the cluster on request, once all initial peers answer
+//! and belong to no cluster. The other peers adopt the cluster if it knows their identity. So a node
 //! that returns with an empty disk cannot use its old id: it has lost its vote and its log, so its
-//! answers are unsafe.
+//! answers are unsafe. Nor does it create a second cluster: the request was on that disk.
 //!
 //! Owner of the state: the node's meta records in the state store.
 
 mod error;
+pub mod files;
 mod records;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,6 +51,10 @@ const IDENTITY_KEY: &str = "carillon-identity";
 /// The metadata key of a calling node: its cluster.
 const CLUSTER_KEY: &str = "carillon-cluster";
 
+/// Why a node without a cluster is not ready.
+pub const NO_CLUSTER: &str = "waiting for the initial peers to create the cluster; to create a new \
+    one, run `carillon-node init` once for the peer with the smallest id";
+
 /// Interval between rounds of asking the initial peers.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout of each call.
@@ -62,6 +67,9 @@ const LATE_ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 const DUPLICATE_WAIT_MAX: Duration = Duration::from_secs(15);
 /// Interval between log lines about missing peers.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a node listens before it follows `carillon-node init`. The nodes of an existing cluster
+/// call a missing node every 2 s, so this shows a mistaken request.
+const LISTEN_BEFORE_CREATION: Duration = Duration::from_secs(5);
 
 /// The identity of this node and of its cluster.
 pub struct Identity {
@@ -73,6 +81,9 @@ pub struct Identity {
     /// The addresses in `[join]`.
     join_peers: Vec<String>,
     moved: MovedNodes,
+    /// While this node belongs to no cluster: the address of the last caller from a cluster of its
+    /// name.
+    caller_address: RwLock<Option<String>>,
     dialer: Dialer,
     store: Store,
     cluster_id: RwLock<Option<String>>,
@@ -121,6 +132,7 @@ impl Identity {
                 .flat_map(|join| join.peers.clone())
                 .collect(),
             moved: MovedNodes::default(),
+            caller_address: RwLock::default(),
             dialer,
             store,
             cluster_id: RwLock::new(cluster_id),
@@ -203,6 +215,10 @@ impl Identity {
         if !is_connected {
             self.moved
                 .learn(NodeId(caller.node_id), &caller.identity, metadata, meta);
+        }
+        let is_member = !caller.cluster_id.is_empty() && caller.cluster_name == self.cluster_name;
+        if is_member && self.cluster_id().is_none() {
+            *self.caller_address.write() = moved::announced(metadata).map(str::to_owned);
         }
         let mut response = Response::new(self.identify(caller, meta));
         moved::announce(&self.own, response.metadata_mut());
@@ -294,16 +310,23 @@ impl Identity {
     }
 
     /// Waits until this node belongs to a cluster: the one in its data directory, or the one that
-    /// the initial peers create together.
+    /// the initial peers create together. They create one after [`files::request_creation`], or if
+    /// a supervisor knows that it `is_new`.
     ///
     /// # Errors
     /// When this node cannot be in the cluster, for example because it has lost its disk.
-    pub async fn wait_for_cluster(&self, config: &Config) -> Result<(), IdentityError> {
+    pub async fn wait_for_cluster(
+        &self,
+        config: &Config,
+        is_new: bool,
+    ) -> Result<(), IdentityError> {
         if self.cluster_id().is_some() {
             return Ok(());
         }
-        let mut reported = Instant::now();
+        let began = Instant::now();
+        let mut reported = began;
         loop {
+            self.check_with_caller(config).await?;
             let mut fresh = vec![self.own.clone()];
             let mut version = self.supported.max;
             let mut missing = Vec::new();
@@ -344,7 +367,10 @@ impl Identity {
                 }
             }
             let creator = self.peers.keys().next() == Some(&self.own.node_id);
-            if creator && fresh.len() == config.initial_peers.len() {
+            let is_requested = is_new
+                || (began.elapsed() >= LISTEN_BEFORE_CREATION
+                    && files::is_creation_requested(&config.data_dir));
+            if creator && is_requested && fresh.len() == config.initial_peers.len() {
                 let cluster = random_id();
                 tracing::info!(cluster, nodes = fresh.len(), "creating a new cluster");
                 fresh.sort_by_key(|node| node.node_id);
@@ -353,13 +379,37 @@ impl Identity {
             }
             if reported.elapsed() >= REPORT_INTERVAL {
                 reported = Instant::now();
-                tracing::info!(
-                    ?missing,
-                    "waiting for the initial peers to create the cluster"
-                );
+                tracing::info!(?missing, "{NO_CLUSTER}");
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Asks the last caller whether its cluster knows this node with another data directory. The
+    /// configuration names no other node if the cluster has grown from this one.
+    async fn check_with_caller(&self, config: &Config) -> Result<(), IdentityError> {
+        let Some(address) = self.caller_address.write().take() else {
+            return Ok(());
+        };
+        let Some(answer) = self.identify_peer(&address).await else {
+            return Ok(());
+        };
+        let checked = self.check_id_is_unused(&answer);
+        if checked.is_err() {
+            files::write_peers(&config.data_dir, &[address]).map_err(IdentityError::Peers)?;
+        }
+        checked
+    }
+
+    /// Checks that the cluster of a peer has had no other data directory under this node's id.
+    fn check_id_is_unused(&self, answer: &IdentifyResponse) -> Result<(), IdentityError> {
+        let known = &answer.known_identity;
+        let was_used = answer.removed || !known.is_empty() && *known != self.own.identity;
+        if was_used && answer.cluster_name == self.cluster_name {
+            let (node, cluster) = (self.own.node_id.0, answer.cluster_id.clone());
+            return Err(IdentityError::LostDisk { node, cluster });
+        }
+        Ok(())
     }
 
     /// Asks the known peers whether this process may take part as its node. Without an answer it
@@ -411,13 +461,7 @@ impl Identity {
         let answer = response.get_ref();
         let (node, peer) = (self.own.node_id.0, answer.node_id);
         let Some(cluster) = self.cluster_id() else {
-            let known = &answer.known_identity;
-            let was_used = answer.removed || !known.is_empty() && *known != self.own.identity;
-            if was_used && answer.cluster_name == self.cluster_name {
-                let cluster = answer.cluster_id.clone();
-                return Err(IdentityError::LostDisk { node, cluster });
-            }
-            return Ok(());
+            return self.check_id_is_unused(answer);
         };
         if answer.removed {
             let directory = config.data_dir.display().to_string();

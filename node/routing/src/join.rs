@@ -21,7 +21,7 @@ use tonic::{Code, Status};
 
 use crate::dial::Dialer;
 use crate::identity::{
-    IdentityError, contact, data_identity, data_node, random_id, store_join_result,
+    IdentityError, contact, data_identity, data_node, files, random_id, store_join_result,
     store_replacement,
 };
 
@@ -52,7 +52,7 @@ pub enum JoinError {
     )]
     Undecided,
     /// The node is the only one of its cluster.
-    #[error("the configuration names no other node")]
+    #[error("neither the configuration nor the data directory names another node")]
     NoPeers,
     /// The data directory cannot store the answer.
     #[error(transparent)]
@@ -112,6 +112,9 @@ pub async fn join_as_replacement(
     let initial = initial.filter(|peer| peer.node_id != config.node_id);
     let mut peers: Vec<_> = initial.map(|peer| peer.peer_address.clone()).collect();
     peers.extend(config.join.iter().flat_map(|join| join.peers.clone()));
+    peers.extend(files::read_peers(&config.data_dir).unwrap_or_default());
+    peers.sort_unstable();
+    peers.dedup();
     if peers.is_empty() {
         return Err(JoinError::NoPeers);
     }

@@ -41,9 +41,7 @@ impl MovedNodes {
     /// Records the address in a node's metadata, if the registry has the node with this identity.
     pub(crate) fn learn(&self, node: NodeId, identity: &str, from: &MetadataMap, meta: &MetaState) {
         let known = meta.map.node(node).filter(|node| node.identity == identity);
-        let address = from.get(ADDRESS_KEY).and_then(|value| value.to_str().ok());
-        let address = address.filter(|address| address.len() <= NODE_TEXT_BYTES_MAX);
-        let Some((known, address)) = known.zip(address) else {
+        let Some((known, address)) = known.zip(announced(from)) else {
             return;
         };
         if self.address(known) != address {
@@ -62,4 +60,10 @@ pub(crate) fn announce(own: &NodeInfo, metadata: &mut MetadataMap) {
     if let Ok(address) = own.peer_address.parse() {
         metadata.insert(ADDRESS_KEY, address);
     }
+}
+
+/// The address that a node has added to its metadata.
+pub(crate) fn announced(metadata: &MetadataMap) -> Option<&str> {
+    let address = metadata.get(ADDRESS_KEY)?.to_str().ok();
+    address.filter(|address| address.len() <= NODE_TEXT_BYTES_MAX)
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use carillon_config::{Config, ConfigError, LogFormat, Logging, Mode};
-use carillon_node::node::{DamagePolicy, ExitReason, check_issuers, is_new_data_dir};
+use carillon_node::node::{DamagePolicy, ExitReason, KnownCluster, check_issuers, is_new_data_dir};
 use carillon_node::probe::ProbeKind;
 use carillon_process::stderr::{self, Stderr};
 use clap::{Parser, Subcommand};
@@ -65,9 +65,10 @@ struct Arguments {
     /// rebuild the data: see "Damaged data" in docs/operate/damaged-data.md.
     #[arg(long, env = "CARILLON_ACCEPT_DATA_LOSS")]
     accept_data_loss: bool,
-    /// ID of the cluster, once it exists: create no other one
+    /// ID of the cluster; for supervisors that remember it
     ///
-    /// A node of initial_peers with an empty data directory then exits, unless a peer rebuilds it.
+    /// An empty ID says that no cluster exists yet, and replaces `init`. With another ID, a node of
+    /// initial_peers with an empty data directory exits, unless a peer rebuilds it.
     #[arg(long, value_name = "ID", env = "CARILLON_EXISTING_CLUSTER")]
     existing_cluster: Option<String>,
     #[command(subcommand)]
@@ -77,6 +78,11 @@ struct Arguments {
 /// Commands for the node that runs with the same configuration.
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Create a new cluster
+    ///
+    /// Run it once, for the node of initial_peers with the smallest ID, before or after its start.
+    /// A node that has lost its data needs no command: its cluster rebuilds it.
+    Init,
     /// Check liveness or readiness
     Probe {
         /// What to check
@@ -98,7 +104,11 @@ fn main() -> anyhow::Result<ExitCode> {
         Mode::Production
     };
     // The variable of a Pod is empty until the operator knows the ID.
-    let existing_cluster = arguments.existing_cluster.filter(|id| !id.is_empty());
+    let known = match arguments.existing_cluster {
+        None => KnownCluster::Unknown,
+        Some(id) if id.is_empty() => KnownCluster::New,
+        Some(id) => KnownCluster::Existing(id),
+    };
     if arguments.check || arguments.check_stores || arguments.check_restore {
         let config = Config::load(&arguments.config, mode)?;
         carillon_objects::set_encryption(&config);
@@ -114,7 +124,9 @@ fn main() -> anyhow::Result<ExitCode> {
         let providers = providers.context("configuration section [push]")?;
         let condition = match config.validate_new_cluster() {
             Ok(()) => String::new(),
-            Err(error) if existing_cluster.is_none() && is_new_data_dir(&config) => {
+            Err(error)
+                if !matches!(known, KnownCluster::Existing(_)) && is_new_data_dir(&config) =>
+            {
                 return Err(error.into());
             }
             // A start that has failed leaves files, too.
@@ -152,13 +164,22 @@ fn main() -> anyhow::Result<ExitCode> {
             } else {
                 DamagePolicy::Rebuild
             };
-            let code = run(config, policy, existing_cluster).unwrap_or_else(|error| {
+            let code = run(config, policy, known).unwrap_or_else(|error| {
                 carillon_process::exit::report_disks();
                 stderr::print(format!("Error: {error:?}"));
                 ExitCode::FAILURE
             });
             stderr::flush();
             Ok(code)
+        }
+        Some(Command::Init) => {
+            carillon_node::permissions::set_umask();
+            carillon_node::node::init(&config)?;
+            println!(
+                "node {} creates the cluster as soon as all initial peers run",
+                config.node_id
+            );
+            Ok(ExitCode::SUCCESS)
         }
         Some(Command::Probe { kind }) => {
             println!("{}", carillon_node::probe::ask(&config, kind)?);
@@ -219,11 +240,7 @@ fn load_when_zone_is_known(path: &Path, mode: Mode) -> anyhow::Result<Config> {
 }
 
 /// Runs the node until it receives SIGTERM or SIGINT, or must restart.
-fn run(
-    config: Config,
-    policy: DamagePolicy,
-    existing_cluster: Option<String>,
-) -> anyhow::Result<ExitCode> {
+fn run(config: Config, policy: DamagePolicy, known: KnownCluster) -> anyhow::Result<ExitCode> {
     start_logging(&config.logging)?;
     carillon_node::permissions::set_umask();
     carillon_node::os_limits::raise()?;
@@ -263,7 +280,7 @@ fn run(
                 _ = interrupt.recv() => {}
             }
         };
-        carillon_node::node::run(config, policy, existing_cluster, Box::pin(stop)).await
+        carillon_node::node::run(config, policy, known, Box::pin(stop)).await
     })?;
     // All acknowledged writes are durable, so remaining tasks can be dropped.
     runtime.shutdown_background();

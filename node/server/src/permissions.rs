@@ -9,6 +9,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 
+use carillon_routing::identity::files;
 use rustix::fs::Mode;
 use rustix::process::geteuid;
 
@@ -50,6 +51,7 @@ pub(crate) fn create_private(directory: &Path) -> io::Result<()> {
         if OWN_DIRECTORIES
             .iter()
             .chain(&OWN_FILES)
+            .chain(&files::NAMES)
             .any(|own| name == *own)
         {
             pending.push(directory.join(name));

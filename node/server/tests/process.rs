@@ -59,7 +59,8 @@ impl Machine {
 
     /// Starts the node after a shell command. No process reads its standard error.
     fn start(&self, before: &str) -> Process {
-        let script = format!("{before} && exec \"$0\" --dev --config node.toml");
+        let script =
+            format!("{before} && exec \"$0\" --dev --config node.toml --existing-cluster=");
         let mut command = Command::new("bash");
         command.args(["-c", &script, PROGRAM]);
         command.current_dir(&self.directory).stderr(Stdio::piped());

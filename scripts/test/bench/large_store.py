@@ -106,7 +106,7 @@ class Node:
         config.write_text(servers.node_toml(self.cluster, number) + settings + "[search]\nenabled = false\n")
         log.unlink(missing_ok=True)
         command = self.stack.enter_context(memory_limit(self.options.large_memory << 20))
-        command += [self.options.binaries / "carillon-node", "--config", config, "--dev"]
+        command += [self.options.binaries / "carillon-node", "--config", config, "--dev", servers.NEW_CLUSTER]
         process = servers.process(command, log, servers.ENVIRONMENT | servers.NODE_SETTINGS)
         self.cluster.servers[log] = self.stack.enter_context(process)
         self.cluster.wait_until(lambda: self.cluster.get(number, "/readyz"))

@@ -21,6 +21,8 @@ SHARDS_PER_NODE = 2
 # The settings of the caller's own cluster must not reach the benchmark's.
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith("CARILLON_")}
 NODE_SETTINGS = {name: value for name, value in os.environ.items() if name.startswith("CARILLON_NODE__")}
+# Each measurement creates its cluster.
+NEW_CLUSTER = "--existing-cluster="
 
 
 class BenchError(Exception):
@@ -181,7 +183,7 @@ def carillon(options, node, size=3, tls=False, settings=""):
         for number in cluster.numbers:
             config = directory / f"{number}.toml"
             config.write_text(node_toml(cluster, number) + initial_peers(cluster, size * SHARDS_PER_NODE) + settings)
-            command = [node, "--config", config, *([] if tls else ["--dev"])]
+            command = [node, "--config", config, NEW_CLUSTER, *([] if tls else ["--dev"])]
             cluster.start(stack, number, command, ENVIRONMENT | NODE_SETTINGS)
 
         def check_leaders():

@@ -157,6 +157,8 @@ pub struct Cluster {
     options: ClusterOptions,
     mounts: Vec<PathBuf>,
     volumes: BTreeMap<u64, Volume>,
+    /// A node has had data of the cluster, so no later start may create one.
+    exists: bool,
     // Dropped after the processes have exited.
     dir: tempfile::TempDir,
 }
@@ -191,6 +193,7 @@ impl Cluster {
             removed_logs: Vec::new(),
             mounts: Vec::new(),
             volumes: BTreeMap::new(),
+            exists: false,
             dir,
         };
         cluster.assign_addresses()?;
@@ -328,6 +331,11 @@ impl Cluster {
         if !(is_simulated() || is_configured || self.options.has_retrying_clients) {
             all.entry(LOAD_SHEDDING_DELAY.to_owned())
                 .or_insert_with(|| "0s".to_owned());
+        }
+        let has_cluster = |node: &Node| node.data_dir.join("peers").exists();
+        self.exists |= self.nodes.iter().any(has_cluster);
+        if !self.exists {
+            all.insert("CARILLON_EXISTING_CLUSTER".to_owned(), String::new());
         }
         all.extend(own.env);
         let all: Vec<(String, String)> = all.into_iter().collect();

@@ -83,6 +83,9 @@ pub enum IdentityError {
         /// The configured node id.
         expected: u64,
     },
+    /// The file with the addresses of other nodes cannot be written.
+    #[error("cannot store the addresses of other nodes in data_dir; check its disk")]
+    Peers(#[source] std::io::Error),
     /// The state store failed.
     #[error(transparent)]
     Store(#[from] carillon_store::StoreError),

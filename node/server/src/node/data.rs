@@ -18,8 +18,9 @@ use carillon_process::damage::Damage;
 use carillon_process::exit::{die, die_damaged};
 use carillon_process::task;
 use carillon_raft::GroupError;
+use carillon_routing::cluster::Cluster;
 use carillon_routing::dial::Dialer;
-use carillon_routing::identity::{Identity, IdentityError, successor};
+use carillon_routing::identity::{Identity, IdentityError, files, successor};
 use carillon_routing::join::{join, join_as_replacement};
 use carillon_routing::watermarks::{WatermarkError, Watermarks};
 use carillon_shard::flush::NodeLog;
@@ -33,6 +34,8 @@ const WARM_REWRITTEN_AFTER: Duration = Duration::from_secs(3 * 24 * 60 * 60);
 const STATE: &str = "state";
 /// Interval at which a running node checks that its files exist.
 const DELETION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of nodes whose addresses a node saves.
+const SAVED_PEERS_MAX: usize = 16;
 
 /// What a node does with data that is older than what it has confirmed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +44,17 @@ pub enum DamagePolicy {
     Rebuild,
     /// It uses all data that it can open. Acknowledged messages may be lost.
     AcceptDataLoss,
+}
+
+/// What the supervisor of a node knows about its cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum KnownCluster {
+    /// Nothing. Only `carillon-node init` lets the node create a cluster.
+    Unknown,
+    /// The cluster does not exist yet, so the node creates it.
+    New,
+    /// The cluster with this id exists.
+    Existing(String),
 }
 
 /// The checked data of a node.
@@ -55,6 +69,55 @@ pub(super) struct NodeData {
 /// Whether no node has opened the data directory yet.
 pub fn is_new_data_dir(config: &Config) -> bool {
     matches!(config.data_dir.join(STATE).try_exists(), Ok(false))
+}
+
+/// Lets the node of this configuration create a cluster once. It may run already.
+///
+/// # Errors
+/// When another node creates the cluster, this one belongs to a cluster, or its disk fails.
+pub fn init(config: &Config) -> anyhow::Result<()> {
+    let creator = config.initial_peers.iter().map(|peer| peer.node_id).min();
+    let creator = creator.context("a node with [join] creates no cluster; just start it")?;
+    anyhow::ensure!(
+        creator == config.node_id,
+        "node {creator} creates the cluster, because it has the smallest id; run this for that node"
+    );
+    config.validate_new_cluster()?;
+    let data = &config.data_dir;
+    let requested =
+        carillon_log::directory::create(data).and_then(|()| files::request_creation(data));
+    anyhow::ensure!(
+        requested.with_context(|| format!("cannot write to data_dir {}", data.display()))?,
+        "the node in {} belongs to a cluster already; just start it",
+        data.display()
+    );
+    Ok(())
+}
+
+/// Keeps the addresses of other nodes in the data directory, until the node stops. A rebuild needs
+/// them, because the nodes of the configuration may be gone.
+pub(super) async fn save_peers(cluster: Arc<Cluster>, data_dir: PathBuf) {
+    let (mut changes, mut saved) = (cluster.watch_meta(), None);
+    loop {
+        let meta = changes.borrow_and_update().clone();
+        let own = meta.map.node(cluster.me()).map(|node| &node.peer_address);
+        let addresses = meta.map.nodes.iter().rev().map(|node| &node.peer_address);
+        let others = addresses.filter(|address| Some(*address) != own);
+        let others = Vec::from_iter(others.take(SAVED_PEERS_MAX).cloned());
+        if own.is_some() && saved.as_ref() != Some(&others) {
+            let (data_dir, addresses) = (data_dir.clone(), others.clone());
+            match task::run_blocking(move || files::write_peers(&data_dir, &addresses)).await {
+                Ok(Ok(())) => saved = Some(others),
+                Ok(Err(error)) => {
+                    tracing::warn!(%error, "cannot save the addresses of other nodes")
+                }
+                Err(_) => return,
+            }
+        }
+        if changes.changed().await.is_err() {
+            return;
+        }
+    }
 }
 
 /// Opens the data, or replaces it if it is damaged. Sets the node's id in `config`.

@@ -101,7 +101,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::node::controller::NodeLiveness;
 use crate::node::data::NodeData;
-pub use crate::node::data::{DamagePolicy, is_new_data_dir};
+pub use crate::node::data::{DamagePolicy, KnownCluster, init, is_new_data_dir};
 use crate::node::history::History;
 use crate::node::local::LocalReplicas;
 use crate::node::problems::ProblemState;
@@ -241,23 +241,22 @@ impl GroupRegistry for Groups {
     }
 }
 
-/// Runs a node until `stop` resolves or an operator requests a restart. With the ID of an
-/// `existing_cluster`, the node creates no cluster.
+/// Runs a node until `stop` resolves or an operator requests a restart.
 ///
 /// Boxed, so that the node is compiled in this crate, and not again in each caller.
 pub fn run(
     config: Config,
     policy: DamagePolicy,
-    existing_cluster: Option<String>,
+    known: KnownCluster,
     stop: LocalBoxFuture<'static, ()>,
 ) -> LocalBoxFuture<'static, anyhow::Result<ExitReason>> {
-    Box::pin(run_until(config, policy, existing_cluster, stop))
+    Box::pin(run_until(config, policy, known, stop))
 }
 
 async fn run_until(
     mut config: Config,
     policy: DamagePolicy,
-    existing_cluster: Option<String>,
+    known: KnownCluster,
     mut stop: LocalBoxFuture<'static, ()>,
 ) -> anyhow::Result<ExitReason> {
     // Bind the ports first, so that a port in use is an error before anything else happens.
@@ -287,7 +286,7 @@ async fn run_until(
         never = close_connections(&peer_listener) => match never {},
         () = &mut stop => return Ok(ExitReason::Stopped),
     };
-    if let Some(cluster) = existing_cluster.filter(|_| data.identity.cluster_id().is_none()) {
+    if let (KnownCluster::Existing(cluster), None) = (&known, data.identity.cluster_id()) {
         // The operator recognizes the beginning of this text.
         anyhow::bail!(
             "the data directory is empty, and no node of cluster {cluster} has offered to rebuild \
@@ -319,8 +318,9 @@ async fn run_until(
     task::spawn(serve_peers(node.clone(), peers.clone(), peer_listener));
     task::spawn(http::serve(http_listener, node.clone()));
     task::spawn(http::serve_probe_socket(probe_listener, node.clone()));
+    let is_new = known == KnownCluster::New;
     tokio::select! {
-        joined = node.identity.wait_for_cluster(&node.config) => match joined {
+        joined = node.identity.wait_for_cluster(&node.config, is_new) => match joined {
             Err(error) if error.is_damage() => data::die_of(&error.into()),
             joined => joined?,
         },
@@ -332,6 +332,10 @@ async fn run_until(
     if let Err(error) = node.start_meta().await {
         data::die_of(&error);
     }
+    task::spawn(data::save_peers(
+        node.cluster().clone(),
+        node.config.data_dir.clone(),
+    ));
     task::spawn(peers.clone().watch_nodes());
     task::spawn(peers.clone().find_moved_nodes());
     task::spawn(peers.clone().compare_clocks());

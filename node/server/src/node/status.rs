@@ -18,6 +18,7 @@ use carillon_proto::internal::{
 use carillon_proto::twin;
 use carillon_raft::{LinkStats, RaftReplica, Role};
 use carillon_routing::convert::{log_position_to_proto, replica_to_proto};
+use carillon_routing::identity::NO_CLUSTER;
 use carillon_shard::snapshot::merge_state_to_proto;
 use carillon_shard::{Replica, flush};
 use carillon_telemetry::metrics::MetricValues;
@@ -54,7 +55,7 @@ impl Node {
             return Some("stopping".to_owned());
         }
         let Some(cluster) = self.identity.cluster_id() else {
-            return Some("waiting for the initial peers to create the cluster".to_owned());
+            return Some(NO_CLUSTER.to_owned());
         };
         let meta = self.cluster().meta();
         if meta.map.shards.is_empty() {

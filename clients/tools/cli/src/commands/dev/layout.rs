@@ -85,6 +85,13 @@ impl NodePlan {
     pub fn log_path(&self) -> PathBuf {
         self.dir.join("node.log")
     }
+
+    /// Whether this node, or one beside it, has data of a cluster.
+    pub fn has_cluster(&self) -> bool {
+        let beside = self.dir.parent().and_then(|dir| fs::read_dir(dir).ok());
+        let mut nodes = beside.into_iter().flatten().flatten();
+        nodes.any(|node| node.path().join("peers").exists())
+    }
 }
 
 /// The node's configuration file. The server documents the fields.

@@ -201,6 +201,9 @@ fn spawn(binary: &Path, plan: &NodePlan) -> anyhow::Result<RunningNode> {
         .stderr(errors)
         // Ctrl-C in the terminal must only reach this process, which then stops the nodes.
         .process_group(0);
+    if !plan.has_cluster() {
+        command.env("CARILLON_EXISTING_CLUSTER", "");
+    }
     stop_with_parent(&mut command);
     let child = Command::from(command)
         .kill_on_drop(true)

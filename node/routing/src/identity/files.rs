@@ -1,0 +1,55 @@
+//! The files of a data directory that tie it to a cluster. They are outside the state store, because
+//! a command writes one while the node runs, and a node with a damaged store needs the other.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::Path;
+
+use carillon_log::directory;
+
+/// An empty file, which lets the node create a cluster once.
+const INIT: &str = "init";
+/// The peer addresses of other nodes of the cluster, one on each line.
+const PEERS: &str = "peers";
+const NEW_PEERS: &str = "peers.new";
+/// The names of all these files.
+pub const NAMES: [&str; 3] = [INIT, PEERS, NEW_PEERS];
+
+/// Lets the node create a cluster once. Returns false if it belongs to one.
+///
+/// # Errors
+/// When the operating system reports an error.
+pub fn request_creation(data_dir: &Path) -> io::Result<bool> {
+    if data_dir.join(PEERS).try_exists()? {
+        return Ok(false);
+    }
+    File::create(data_dir.join(INIT))?.sync_all()?;
+    directory::sync(data_dir).map(|()| true)
+}
+
+/// Whether [`request_creation`] has run since the node last belonged to a cluster.
+pub fn is_creation_requested(data_dir: &Path) -> bool {
+    data_dir.join(INIT).exists()
+}
+
+/// Records that the node belongs to a cluster, whose other nodes have these addresses.
+///
+/// # Errors
+/// When the operating system reports an error.
+pub fn write_peers(data_dir: &Path, addresses: &[String]) -> io::Result<()> {
+    match fs::remove_file(data_dir.join(INIT)) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+    let mut file = File::create(data_dir.join(NEW_PEERS))?;
+    file.write_all(addresses.join("\n").as_bytes())?;
+    file.sync_all()?;
+    fs::rename(data_dir.join(NEW_PEERS), data_dir.join(PEERS))?;
+    directory::sync(data_dir)
+}
+
+/// The addresses of the last [`write_peers`]; `None` if the file is missing or damaged.
+pub fn read_peers(data_dir: &Path) -> Option<Vec<String>> {
+    let text = fs::read_to_string(data_dir.join(PEERS)).ok()?;
+    Some(text.lines().map(str::to_owned).collect())
+}
