@@ -1,6 +1,7 @@
 //! A standby cluster replicates another cluster from its log archive within seconds, and serves
 //! reads. A switchover loses nothing, and a failover only what came after its last checkpoint.
 
+mod claims;
 mod figures;
 
 use std::time::Duration;
@@ -124,6 +125,7 @@ async fn check_read_only(standby: &Cluster) -> Result<()> {
             "{address} accepts writes"
         );
     }
+    claims::check_web_port(standby, 503).await?;
     check_unread_counts(standby).await
 }
 
@@ -260,8 +262,8 @@ async fn switch_over(source: &Cluster, standby: &mut Cluster) -> Result<()> {
     let (ids, expected) = (Vec::from_iter(ids), acknowledged.iter().map(String::as_str));
     let expected = Vec::from_iter(expected.chain(["first"]));
     ensure!(ids == expected, "{ids:?} are not {expected:?}");
-    ensure!(!send(&old[0], "late").await?, "both clusters accept writes");
-    Ok(())
+    claims::check_replaced(source).await?;
+    claims::check_web_port(standby, 200).await
 }
 
 /// Gives Eva a target and a message. Its notification stays pending, because the provider fails.

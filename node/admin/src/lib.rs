@@ -325,9 +325,17 @@ impl AdminService {
             standby_deleted,
             at: now(),
         };
+        if standby_deleted && let Err(error) = carillon_backup::delete_claim(&self.context).await {
+            let error = format!("{error:#}");
+            tracing::warn!(
+                error,
+                "cannot delete the claim; the cluster stops again when it reads it"
+            );
+        }
         let changed = self.meta_as_caller(cancel(false)).await?;
         let mut claim_ignored = changed && standby_deleted;
-        if force && !roles::gets_claim(&self.context.cluster).await {
+        let awaits_store = self.context.archive.claim_error().is_some();
+        if force && (awaits_store || !roles::gets_claim(&self.context.cluster).await) {
             // The meta group rejects this if it knows of a standby's claim.
             claim_ignored |= self.meta_as_caller(cancel(true)).await?;
         }

@@ -67,7 +67,10 @@ impl AdminService {
                 Vec::new()
             },
             standby: meta.standby.as_ref().map(standby_to_proto),
-            promotion: meta.promotion.as_ref().map(promotion_to_proto),
+            promotion: meta
+                .promotion
+                .as_ref()
+                .map(|one| promotion_to_proto(one, meta.claims)),
             demotion: meta.demotion.as_ref().map(demotion_to_proto),
             kubernetes: meta.manager.as_ref().and_then(|manager| {
                 let resource = manager.name.strip_prefix(KUBERNETES_MANAGER_PREFIX)?;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use carillon_api::error::{Failure, Reason};
 use carillon_control::map::{
-    Demotion, DemotionStep, MetaState, Promotion, PromotionMode, Standby, StandbyStep,
+    Claims, Demotion, DemotionStep, MetaState, Promotion, PromotionMode, Standby, StandbyStep,
 };
 use carillon_proto::admin as proto;
 use carillon_routing::cluster::Cluster;
@@ -42,7 +42,9 @@ pub(super) async fn gets_claim(cluster: &Cluster) -> bool {
     let _ = timeout(CLAIM_TIMEOUT, answered).await;
     !matches!(
         step(&cluster.meta()),
-        Some(DemotionStep::Cancelling | DemotionStep::Replaced { .. })
+        Some(
+            DemotionStep::Cancelling | DemotionStep::Fencing { .. } | DemotionStep::Replaced { .. }
+        )
     )
 }
 
@@ -70,11 +72,12 @@ pub(super) fn standby_to_proto(standby: &Standby) -> proto::Standby {
     }
 }
 
-pub(super) fn promotion_to_proto(promotion: &Promotion) -> proto::Promotion {
+pub(super) fn promotion_to_proto(promotion: &Promotion, claims: Claims) -> proto::Promotion {
     proto::Promotion {
         source_cluster_id: promotion.source_cluster_id.clone(),
         replicated_through_ms: promotion.replayed_through.0,
         lossless: promotion.history_generation.is_some(),
+        claimed: claims.is_source_claimed,
     }
 }
 
@@ -82,7 +85,7 @@ pub(super) fn demotion_to_proto(demotion: &Demotion) -> proto::Demotion {
     let (phase, successor) = match &demotion.step {
         DemotionStep::Stopping | DemotionStep::Archiving => (proto::DemotionPhase::Demoting, ""),
         DemotionStep::Demoted => (proto::DemotionPhase::Demoted, ""),
-        DemotionStep::Replaced { cluster_id } => {
+        DemotionStep::Fencing { cluster_id } | DemotionStep::Replaced { cluster_id } => {
             (proto::DemotionPhase::Replaced, cluster_id.as_str())
         }
         DemotionStep::Cancelling | DemotionStep::Resuming => (proto::DemotionPhase::Resuming, ""),

@@ -117,6 +117,14 @@ impl Failure {
         )
     }
 
+    /// UNAVAILABLE: a standby has taken over from this cluster.
+    pub fn replaced() -> Self {
+        Self::new(
+            Reason::Standby,
+            "another cluster has replaced this one, and has the newer messages; use the primary cluster",
+        )
+    }
+
     /// UNAVAILABLE: this cluster is a standby that lacks the data for a read.
     pub fn standby_behind() -> Self {
         Self::new(

@@ -62,6 +62,10 @@ pub struct Archive {
     pub(super) role_steps: FailureStreak,
     /// Why a new standby has not found its source yet.
     pub(super) source_error: Mutex<Option<String>>,
+    /// Why this node cannot read whether a standby has taken over, while its replicas wait for that.
+    pub(super) claim_error: Mutex<Option<String>>,
+    /// The attempts of a standby to tell its source of itself.
+    pub(super) registration: FailureStreak,
     /// The callers that wait for a checkpoint which has not begun.
     pub(super) requests: Mutex<Vec<oneshot::Sender<Result<(), String>>>>,
     pub(super) requested: Notify,
@@ -81,6 +85,8 @@ impl Archive {
             base_backups: FailureStreak::default(),
             role_steps: FailureStreak::default(),
             source_error: Mutex::default(),
+            claim_error: Mutex::default(),
+            registration: FailureStreak::default(),
             requests: Mutex::default(),
             requested: Notify::new(),
         })
@@ -116,6 +122,16 @@ impl Archive {
     /// Why this node cannot create a standby, from the first attempt on.
     pub fn source_error(&self) -> Option<String> {
         self.source_error.lock().clone()
+    }
+
+    /// Why this node cannot read whether a standby has taken over, while its replicas wait for that.
+    pub fn claim_error(&self) -> Option<String> {
+        self.claim_error.lock().clone()
+    }
+
+    /// The last error, if this standby cannot write to the store of its source.
+    pub fn registration_error(&self) -> Option<String> {
+        self.registration.error()
     }
 
     /// Whether checkpoints have been failing for some seconds.

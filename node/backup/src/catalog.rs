@@ -12,7 +12,7 @@ use object_store::{ObjectMeta, ObjectStoreExt as _};
 
 use crate::verifier::files_of;
 use crate::{
-    BackupStore, DELETED, DEMOTIONS, HEARTBEAT_TIMEOUT, IN_PROGRESS, LOG, MANIFEST, VERIFIED,
+    BackupStore, CLAIMS, DELETED, HEARTBEAT_TIMEOUT, IN_PROGRESS, LOG, MANIFEST, VERIFIED,
     Verification,
 };
 
@@ -179,7 +179,7 @@ impl BackupStore {
                 }
             }
         }
-        let permanent = [DELETED, DEMOTIONS].map(|directory| self.path(&[cluster, directory]));
+        let permanent = [DELETED, CLAIMS].map(|directory| self.path(&[cluster, directory]));
         // Keep the log archive from the oldest remaining base backup on.
         let log = self.path(&[cluster, LOG]);
         let checkpoint_ms = |file: &ObjectMeta| {

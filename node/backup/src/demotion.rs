@@ -11,7 +11,7 @@ use carillon_core::command::RoleStep;
 use carillon_core::records::ShardClock;
 use carillon_log::failpoint;
 
-use crate::role_steps::{propose, run_in_all};
+use crate::role_steps::{Subject, propose, run_in_all};
 use crate::{BackupStore, NodeContext};
 
 /// Executes the current step, and advances the demotion if the step is done.
@@ -21,6 +21,7 @@ pub(super) async fn advance(
     demotion: &Demotion,
 ) -> anyhow::Result<()> {
     let (router, me) = (&context.router, meta.cluster_id.as_str());
+    let subject = Subject::Demotion(demotion.id);
     let step = match &demotion.step {
         DemotionStep::Stopping => {
             run_in_all(router, meta, |_| RoleStep::Demote).await?;
@@ -31,13 +32,18 @@ pub(super) async fn advance(
             context.archive.checkpoint_now().await?;
             Some(DemotionStep::Demoted)
         }
-        DemotionStep::Demoted => match archive_store(context)?.claimant(me, demotion.id).await? {
+        DemotionStep::Demoted => match archive_store(context)?.claimant(me, subject).await? {
             Some(cluster_id) => Some(DemotionStep::Replaced { cluster_id }),
             None => return Ok(()),
         },
+        DemotionStep::Fencing { cluster_id } => {
+            run_in_all(router, meta, |_| RoleStep::Demote).await?;
+            let cluster_id = cluster_id.clone();
+            Some(DemotionStep::Replaced { cluster_id })
+        }
         DemotionStep::Replaced { .. } => return Ok(()),
         DemotionStep::Cancelling => {
-            let cluster_id = archive_store(context)?.claim(me, demotion.id, me).await?;
+            let cluster_id = archive_store(context)?.claim(me, subject, me).await?;
             Some(if cluster_id == me {
                 DemotionStep::Resuming
             } else {
@@ -56,7 +62,7 @@ pub(super) async fn advance(
     propose(router, UpdateDemotion { epoch, step, at }).await
 }
 
-fn archive_store(context: &NodeContext) -> anyhow::Result<BackupStore> {
+pub(super) fn archive_store(context: &NodeContext) -> anyhow::Result<BackupStore> {
     let store = context.archive.store.as_deref();
     let store = store.context("the leader of the meta group has no [log_archive]: configure it")?;
     context.archive.backup_store(store)

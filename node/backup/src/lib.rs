@@ -13,7 +13,8 @@
 //!
 //! A standby replays the archive of another cluster until it is promoted ([`standby`],
 //! [`source_files`]). For a switchover that cluster is demoted first ([`demotion`]). The leader of
-//! the meta group runs both ([`roles`]) through commands to the shards ([`role_steps`]).
+//! the meta group runs both ([`roles`]) through commands to the shards ([`role_steps`]). Each
+//! promotion stops the former primary by a file in the archive's store ([`claims`]).
 //!
 //! Has no state. Invariants: a backup gets a manifest only when all files that it refers to exist;
 //! files that a manifest refers to are not deleted, nor is any file during a backup; the name of a
@@ -21,6 +22,7 @@
 
 mod archive;
 mod catalog;
+mod claims;
 mod copier;
 mod demotion;
 mod log_archiver;
@@ -58,6 +60,7 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::archive::Archive;
 pub use crate::catalog::{BackupInfo, DeletionResult};
+pub use crate::claims::{confirm_role, delete_claim};
 pub use crate::log_archiver::{RecoveryWindow, run_log_archiver};
 pub use crate::maker::{BackupCreation, BackupRequest, make};
 pub use crate::participant::take_part;
@@ -75,8 +78,8 @@ const VERIFIED: &str = "verification.json";
 const DAMAGED: &str = "damaged";
 /// The directory with an empty file for each deleted backup. No backup can have this name.
 const DELETED: &str = "_deleted";
-/// The directory with the claim of each demotion's final checkpoints. No backup can have this name.
-const DEMOTIONS: &str = "_demotions";
+/// The directory with the claims that decide which cluster continues. No backup can have this name.
+const CLAIMS: &str = "_claims";
 const SLOTS: &str = "slots";
 const STATE: &str = "state";
 const SEGMENTS: &str = "segments";

@@ -1,7 +1,6 @@
-//! What standbys and demotions share: steps in the shards, and the claim of a final checkpoint.
+//! What standbys and demotions share: steps in the shards, and the files of claims.
 //!
-//! Has no state. Invariant: the claim of a demotion is written once, so only one cluster continues
-//! after it.
+//! Has no state. Invariant: a claim is written once, so only one cluster gets it.
 
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ use object_store::PutMode;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::{BackupStore, DEMOTIONS};
+use crate::{BackupStore, CLAIMS};
 
 /// Timeout of one command to a shard or the meta group.
 pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
@@ -80,34 +79,50 @@ pub(super) async fn propose(router: &Router, command: impl TypedMetaCommand) -> 
 /// The content of a claim's file.
 #[derive(Deserialize, Serialize)]
 struct Claim {
-    /// The cluster that accepts writes after the demotion: a standby, or the demoted one.
+    /// The cluster that has written it.
     cluster_id: String,
 }
 
+/// What can be claimed of a cluster.
+#[derive(Clone, Copy)]
+pub(super) enum Subject {
+    /// The final checkpoints of a demotion. A standby claims them, or the demoted cluster.
+    Demotion(RoleEpoch),
+    /// Its role as the primary.
+    Primary,
+    /// To be its first standby.
+    Standby,
+}
+
 impl BackupStore {
-    fn claim_path(&self, cluster: &str, demotion: RoleEpoch) -> object_store::path::Path {
-        self.path(&[cluster, DEMOTIONS, &format!("{}.json", demotion.0)])
+    pub(super) fn claim_path(&self, cluster: &str, subject: Subject) -> object_store::path::Path {
+        let name = match subject {
+            Subject::Demotion(demotion) => format!("{}.json", demotion.0),
+            Subject::Primary => "primary.json".to_owned(),
+            Subject::Standby => "standby.json".to_owned(),
+        };
+        self.path(&[cluster, CLAIMS, &name])
     }
 
-    /// The cluster that has claimed the final checkpoints of a demotion of `cluster`.
+    /// The cluster that has claimed a subject of `cluster`.
     pub(super) async fn claimant(
         &self,
         cluster: &str,
-        demotion: RoleEpoch,
+        subject: Subject,
     ) -> anyhow::Result<Option<String>> {
-        let path = self.claim_path(cluster, demotion);
+        let path = self.claim_path(cluster, subject);
         let claim: Option<Claim> = self.read_json(&path).await?;
         Ok(claim.map(|claim| claim.cluster_id))
     }
 
-    /// Claims these checkpoints for the cluster `me`. Returns the cluster whose claim came first.
+    /// Claims a subject of `cluster` for the cluster `me`. Returns the cluster whose claim came first.
     pub(super) async fn claim(
         &self,
         cluster: &str,
-        demotion: RoleEpoch,
+        subject: Subject,
         me: &str,
     ) -> anyhow::Result<String> {
-        let path = self.claim_path(cluster, demotion);
+        let path = self.claim_path(cluster, subject);
         let cluster_id = me.to_owned();
         let bytes = serde_json::to_vec_pretty(&Claim { cluster_id })?;
         let once = PutMode::Create.into();
@@ -115,7 +130,7 @@ impl BackupStore {
             Ok(_) => Ok(me.to_owned()),
             // A retry of the write finds the file, too.
             Err(object_store::Error::AlreadyExists { .. }) => {
-                let first = self.claimant(cluster, demotion).await?;
+                let first = self.claimant(cluster, subject).await?;
                 first.with_context(|| format!("{path} is being written"))
             }
             Err(error) => Err(error).with_context(|| format!("cannot write {path}")),

@@ -13,14 +13,14 @@ use tokio::time::{sleep, timeout};
 
 use crate::resolver::configured_backup;
 use crate::standby::{FailoverTimer, Follower};
-use crate::{BackupStore, NodeContext, demotion};
+use crate::{BackupStore, NodeContext, claims, demotion};
 
 /// Interval between checks of the archive and of the leadership, and between the first retries.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay before a retry of a step that keeps failing.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Maximum length of a shown error, in characters. Object stores may answer with whole pages.
-const ERROR_CHARS_MAX: usize = 1_024;
+pub(super) const ERROR_CHARS_MAX: usize = 1_024;
 
 /// Waits until the configured archive has a base backup. Returns it with the slots of its shards,
 /// with which the standby is created.
@@ -79,9 +79,21 @@ fn record<T>(context: &NodeContext, result: &anyhow::Result<T>) -> Duration {
     streak.error().map_or(CHECK_INTERVAL, |_| RETRY_DELAY)
 }
 
-/// Runs standbys and demotions, and exports the lag of a standby, until the node stops.
+/// Runs standbys and demotions, follows the claims, and exports the lag of a standby, until the node
+/// stops.
 pub async fn run_roles(context: NodeContext) {
-    tokio::join!(run_steps(&context), export_lag(&context));
+    tokio::join!(
+        run_steps(&context),
+        claims::watch_own(&context),
+        claims::tell_source(&context),
+        export_lag(&context)
+    );
+}
+
+/// Whether this node leads the meta group.
+pub(super) fn is_leader(context: &NodeContext) -> bool {
+    let group = context.replicas.get(META_SHARD);
+    group.is_some_and(|group| group.is_leader())
 }
 
 async fn run_steps(context: &NodeContext) {
@@ -89,9 +101,7 @@ async fn run_steps(context: &NodeContext) {
     let mut timer = FailoverTimer::default();
     loop {
         let meta = changes.borrow_and_update().clone();
-        let group = context.replicas.get(META_SHARD);
-        let is_leader = group.is_some_and(|group| group.is_leader());
-        if !is_leader || !meta.is_read_only() {
+        if !is_leader(context) || !meta.is_read_only() {
             timer = FailoverTimer::default();
             if meta.exists() {
                 context.archive.role_steps.end();
@@ -127,7 +137,7 @@ async fn run_step(
     }
 }
 
-async fn until_next_step(context: &NodeContext, meta: &MetaState) {
+pub(super) async fn until_next_step(context: &NodeContext, meta: &MetaState) {
     let mut changes = context.cluster.watch_meta();
     let next = changes.wait_for(|now| now.role_epoch != meta.role_epoch);
     // This fails only without a sender, and the cluster has it.

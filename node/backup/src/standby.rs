@@ -33,9 +33,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::log_archiver::name_of;
 use crate::resolver::check;
-use crate::role_steps::{COMMAND_TIMEOUT, NeedsBackup, propose, run_in_all, run_in_shard};
+use crate::role_steps::{COMMAND_TIMEOUT, NeedsBackup, Subject, propose, run_in_all, run_in_shard};
 use crate::source_files::copy_on_next_node;
-use crate::{BackupStore, NodeContext};
+use crate::{BackupStore, NodeContext, claims};
 
 /// Maximum number of checkpoints in a round.
 const ROUND_CHECKPOINTS_MAX: usize = 64;
@@ -428,7 +428,7 @@ impl<'a> Follower<'a> {
         let me = self.meta.cluster_id.as_str();
         let claimant = self
             .backup_store()?
-            .claim(self.source, demotion, me)
+            .claim(self.source, Subject::Demotion(demotion), me)
             .await?;
         if claimant == me {
             failpoint::hit("standby.claimed");
@@ -443,6 +443,7 @@ impl<'a> Follower<'a> {
 
     async fn promote(&self) -> anyhow::Result<Next> {
         let (router, meta) = (&self.context.router, self.meta);
+        claims::claim_before_promotion(self.context, meta, self.standby).await?;
         // The ids of the shards here may be those of other shards of the source. With one clock for
         // all, no message id is used twice.
         let clock = run_in_all(router, meta, |_| RoleStep::Discard { from: Bytes::new() }).await?;

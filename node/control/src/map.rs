@@ -57,7 +57,7 @@ pub use self::command::{
     SetPreferredLeaders, StartMerge, StartMove, StartSplit, TypedMetaCommand,
     UpdateClusterSettings, UpdateNode, UpdateStandby, WithActor,
 };
-pub use self::command::{CancelDemotion, Demote, UpdateDemotion};
+pub use self::command::{CancelDemotion, Demote, FoundClaim, RecordClaim, UpdateDemotion};
 pub use self::error::MetaCommandError;
 pub use self::events::{ACTOR_BYTES_MAX, Actor, ClusterEvent, ClusterEventKind, EVENTS_MAX};
 pub use self::filters::PublishFilters;
@@ -70,7 +70,7 @@ pub use self::registry::{
 };
 pub use self::reply::{ClusterCreated, MetaReply, MetaStateUpdated, MoveStarted, NodeJoined};
 pub use self::roles::{
-    Demotion, DemotionStep, Promotion, PromotionMode, RoleError, SourceCheckpoint, Standby,
+    Claims, Demotion, DemotionStep, Promotion, PromotionMode, RoleError, SourceCheckpoint, Standby,
     StandbyStep,
 };
 pub use self::rules::{

@@ -317,8 +317,12 @@ impl Gateway {
     }
 
     /// Rejects the calls that this cluster cannot answer while it is a standby or demoted.
-    fn check_standby(&self, method: Option<&Method>) -> Result<(), Failure> {
+    fn check_standby(&self, method: Option<&Method>, is_user: bool) -> Result<(), Failure> {
         let meta = self.cluster.meta();
+        // Backends still read, to export the changes that a failover has lost.
+        if is_user && meta.replaced_by().is_some() {
+            return Err(Failure::replaced());
+        }
         if meta.is_read_only() && !method.is_some_and(Method::works_on_standby) {
             return Err(Failure::standby());
         }
@@ -374,6 +378,12 @@ impl Gateway {
     /// The records of uploaded files.
     pub fn files(&self) -> &Files {
         &self.intake.files
+    }
+
+    /// Whether load balancers should send clients to this node, if it is ready: it is not drained, and
+    /// its cluster is the primary.
+    pub fn accepts_clients(&self) -> bool {
+        !self.sessions.is_draining() && !self.cluster.meta().is_read_only()
     }
 
     /// The sessions of this node.

@@ -244,7 +244,7 @@ impl Dispatcher {
             rejections::record_unadmitted(Some(&caller), request, &failure);
             return Err(failure.into());
         }
-        gateway.check_standby(method)?;
+        gateway.check_standby(method, false)?;
         history::check_header(&gateway.cluster, request.headers())?;
         Ok((caller, None))
     }
@@ -255,7 +255,8 @@ impl Dispatcher {
         let admitted = self.gateway.overload.admit(|| class(method));
         let admitted = admitted.and_then(|()| {
             let caller = self.authorize_chat(method, request)?;
-            self.gateway.check_standby(method)?;
+            let is_user = matches!(caller, Caller::User(_) | Caller::Anyone);
+            self.gateway.check_standby(method, is_user)?;
             history::check_header(&self.gateway.cluster, request.headers())?;
             self.acquire_quota(method, &caller, request)?;
             let meter = self.gateway.admission.meter(&caller, request.headers());

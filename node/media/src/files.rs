@@ -355,6 +355,7 @@ mod tests {
         assert!(!owns_store(&meta, false));
         assert!(owns_store(&meta, true));
         meta.promotion = Some(Promotion {
+            store: "s3://chat".to_owned(),
             source_cluster_id: "source".to_owned(),
             replayed_through: TimestampMs(1),
             history_generation: None,

@@ -110,7 +110,7 @@ fn advice_on(error: &anyhow::Error) -> Option<String> {
         ClientError::Unavailable { message, .. } if message.contains("cold tier") => {
             "try again later; `carillon admin status` shows the error of the object store"
         }
-        ClientError::Unavailable { message, .. } if message.contains("standby or demoted") => {
+        ClientError::Unavailable { message, .. } if message.contains("use the primary cluster") => {
             "set --endpoint to the primary cluster; `carillon admin status` shows this one's role"
         }
         ClientError::Unavailable { message, .. } if message.contains("this standby") => {

@@ -14,7 +14,9 @@
 //! CLUSTER/_log/DAY/AT/checkpoint.json   a Checkpoint: the shards' positions, and the log files
 //! CLUSTER/_log/DAY/AT/77b2…             a chunk: log entries since the previous checkpoint
 //! CLUSTER/_log/segments/0191…           a cold tier segment that was created since
-//! CLUSTER/_demotions/ID.json            the cluster that continues after a final checkpoint
+//! CLUSTER/_claims/ID.json               the cluster that continues after a final checkpoint
+//! CLUSTER/_claims/primary.json          the promoted standby that has replaced the cluster
+//! CLUSTER/_claims/standby.json          the first standby of the cluster
 //! ```
 //!
 //! A later backup refers to unchanged chunks and segments of earlier backups. For a changed chunk

@@ -125,6 +125,7 @@ fn apply(state: &mut MetaState, command: MetaCommand) -> Result<MetaReply, MetaC
         MetaCommand::Demote(command) => execute(state, command, roles::demote),
         MetaCommand::CancelDemotion(command) => execute(state, command, roles::cancel_demotion),
         MetaCommand::UpdateDemotion(command) => execute(state, command, roles::update_demotion),
+        MetaCommand::RecordClaim(command) => execute(state, command, roles::record_claim),
         MetaCommand::FinalizeUpgrade(command) => execute(state, command, finalize_upgrade),
         MetaCommand::WithActor(command) => apply_with_actor(state, command),
     }
@@ -240,6 +241,7 @@ fn initial_state(command: CreateCluster) -> Result<MetaState, MetaCommandError> 
         restored_from: command.restored_from.filter(|from| !from.is_standby),
         promotion: None,
         demotion: None,
+        claims: super::Claims::default(),
         role_epoch: RoleEpoch::default(),
         node_states: active.collect(),
         drains: BTreeMap::new(),

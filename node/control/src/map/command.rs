@@ -12,7 +12,9 @@ pub use self::cluster::{
     UpdateClusterSettings,
 };
 pub use self::nodes::{JoinNode, RemoveNode, SetNodeState, UpdateNode};
-pub use self::roles::{CancelDemotion, Demote, Promote, UpdateDemotion, UpdateStandby};
+pub use self::roles::{
+    CancelDemotion, Demote, FoundClaim, Promote, RecordClaim, UpdateDemotion, UpdateStandby,
+};
 pub use self::shards::{
     BeginVoterChange, CancelMerge, CancelMove, CommitMerge, FinishMerge, FinishMergeCancel,
     FinishMove, FinishMoveCancel, FinishRecovery, FinishSplit, PrepareMerge, RecoverShard,
@@ -128,6 +130,9 @@ pub enum MetaCommand {
     /// See [`UpdateDemotion`].
     #[codec(tag = 42)]
     UpdateDemotion(UpdateDemotion),
+    /// See [`RecordClaim`].
+    #[codec(tag = 44)]
+    RecordClaim(RecordClaim),
     /// See [`FinalizeUpgrade`].
     #[codec(tag = 27)]
     FinalizeUpgrade(FinalizeUpgrade),
@@ -224,6 +229,7 @@ replies! {
     Demote -> MetaStateUpdated;
     CancelDemotion -> MetaStateUpdated;
     UpdateDemotion -> MetaStateUpdated;
+    RecordClaim -> MetaStateUpdated;
     FinalizeUpgrade -> MetaStateUpdated;
     RecordRewind -> MetaStateUpdated;
     AdvanceReferenceRebuild -> MetaStateUpdated;

@@ -186,6 +186,12 @@ pub enum ClusterEventKind {
         /// The operator forced it.
         forced: bool,
     },
+    /// The cluster has read the claim of a promoted standby, and stops.
+    #[codec(tag = 34)]
+    Replaced {
+        /// The id of that cluster.
+        cluster_id: String,
+    },
     /// The cluster settings changed.
     #[codec(tag = 14)]
     ClusterSettingsChanged,
@@ -352,6 +358,9 @@ impl fmt::Display for ClusterEventKind {
             ClusterEventKind::DemotionCancelled { forced } => {
                 let forced = if *forced { ", forced" } else { "" };
                 write!(f, "the cancellation of the demotion was requested{forced}")
+            }
+            ClusterEventKind::Replaced { cluster_id } => {
+                write!(f, "cluster {cluster_id} has taken over")
             }
             ClusterEventKind::ClusterSettingsChanged => f.write_str("the cluster settings changed"),
             ClusterEventKind::JoinTokenRotated => f.write_str("the join token was changed"),

@@ -136,6 +136,8 @@ impl fmt::Display for PromotionMode {
 /// The completed promotion of a former standby.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct Promotion {
+    /// The URL of the object store with the source's archive.
+    pub store: String,
     /// The id of the source.
     pub source_cluster_id: String,
     /// The cluster has the source's changes through this time.
@@ -146,7 +148,18 @@ pub struct Promotion {
     pub rewound_at: TimestampMs,
 }
 
-/// A cluster stops its writes, so that a standby can take over without a loss.
+/// What a cluster knows of the claims in the stores of archives.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
+pub struct Claims {
+    /// A standby has followed this cluster, and may have taken over while all nodes were down.
+    pub has_had_standby: bool,
+    /// The store of the source says which cluster has taken over. Until then the source may accept
+    /// writes, too.
+    pub is_source_claimed: bool,
+}
+
+/// A cluster stops its writes, so that a standby can take over without a loss, or because one has
+/// taken over.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct Demotion {
     /// The epoch in which it began. Its final checkpoints name it.
@@ -167,7 +180,7 @@ pub enum DemotionStep {
     /// The archive has a final checkpoint.
     #[codec(tag = 3)]
     Demoted,
-    /// A standby has claimed the final checkpoint.
+    /// A standby has claimed the final checkpoint, or the role of the primary.
     #[codec(tag = 4)]
     Replaced {
         /// The id of that cluster.
@@ -179,9 +192,25 @@ pub enum DemotionStep {
     /// The shards accept writes again.
     #[codec(tag = 6)]
     Resuming,
+    /// A standby has claimed the role of the primary, and the shards stop accepting writes.
+    #[codec(tag = 7)]
+    Fencing {
+        /// The id of that cluster.
+        cluster_id: String,
+    },
 }
 
 impl Demotion {
+    /// The id of the cluster that has taken over, if one has.
+    pub fn replaced_by(&self) -> Option<&str> {
+        match &self.step {
+            DemotionStep::Replaced { cluster_id } | DemotionStep::Fencing { cluster_id } => {
+                Some(cluster_id)
+            }
+            _ => None,
+        }
+    }
+
     /// Whether a checkpoint that begins now is final.
     pub fn is_final(&self) -> bool {
         matches!(self.step, DemotionStep::Archiving | DemotionStep::Demoted)

@@ -15,7 +15,7 @@ use super::merges::Merge;
 use super::moves::{Move, MoveId, MoveReason, MoveStep};
 use super::recovery::Recovery;
 use super::registry::{DrainStart, JoinToken, NodeState};
-use super::roles::{Demotion, Promotion, Standby};
+use super::roles::{Claims, Demotion, Promotion, Standby};
 use super::rules::PlacementRules;
 use super::settings::{ClusterSetting, ClusterSettings, Manager};
 use super::splits::Split;
@@ -44,6 +44,8 @@ pub struct MetaState {
     pub promotion: Option<Promotion>,
     /// Set from the start of a demotion until it is cancelled.
     pub demotion: Option<Demotion>,
+    /// What is known of the claims that decide which cluster is the primary.
+    pub claims: Claims,
     /// The epoch of the current step of the standby or the demotion.
     pub role_epoch: RoleEpoch,
     /// The token that nodes need to join.
@@ -122,6 +124,11 @@ impl MetaState {
     /// choose its own splits and merges.
     pub fn is_read_only(&self) -> bool {
         self.is_standby() || self.demotion.is_some()
+    }
+
+    /// The id of the cluster that has taken over from this one, if one has.
+    pub fn replaced_by(&self) -> Option<&str> {
+        self.demotion.as_ref()?.replaced_by()
     }
 
     /// The time through which the shards refer to all segments that they will need. A standby

@@ -3,9 +3,10 @@
 use carillon_control::controller::{Step, plan};
 use carillon_control::map::{
     AdvanceReferenceRebuild, CancelDemotion, CommitMerge, Demote, DemotionStep, FinishMerge,
-    FinishSplit, MetaCommand, MetaReply, MetaState, NodeState, PlacementRule, PrepareMerge,
-    Promote, PromotionMode, PublishFilters, RecordRewind, SourceCheckpoint, SplitReason, Standby,
-    StandbyStep, StartSplit, UpdateDemotion, UpdateStandby, apply_meta,
+    FinishSplit, FoundClaim, MetaCommand, MetaReply, MetaState, NodeState, PlacementRule,
+    PrepareMerge, Promote, PromotionMode, PublishFilters, RecordClaim, RecordRewind,
+    SourceCheckpoint, SplitReason, Standby, StandbyStep, StartSplit, UpdateDemotion, UpdateStandby,
+    apply_meta,
 };
 use carillon_core::records::{FiltersRecord, RoleEpoch, SourcePosition};
 use carillon_core::{NodeId, ShardId, Slot, SlotRange, TimestampMs};
@@ -221,6 +222,28 @@ fn demotion_with_a_final_checkpoint_is_cancelled_only_with_the_claim() {
     };
     assert!(accepts(&mut state, deleted));
     assert_eq!(step(&state), Some(DemotionStep::Resuming));
+}
+
+#[test]
+fn successor_stops_a_primary_unless_its_claim_was_overruled_since() {
+    let mut state = cluster(3, 2, 3);
+    let cluster_id = "standby".to_owned();
+    let found = RecordClaim {
+        epoch: state.role_epoch,
+        claim: FoundClaim::Successor { cluster_id },
+        at: AT,
+    };
+    let cancel = |standby_deleted| CancelDemotion {
+        forced: true,
+        standby_deleted,
+        at: AT,
+    };
+    assert!(accepts(&mut state, found.clone()));
+    assert!(state.is_read_only() && state.replaced_by() == Some("standby"));
+    assert!(!accepts(&mut state, cancel(false)));
+    assert!(accepts(&mut state, cancel(true)));
+    assert!(!accepts(&mut state, found));
+    assert_eq!(state.replaced_by(), None);
 }
 
 fn isolate_a_user(state: &mut MetaState) {

@@ -11,8 +11,8 @@ use carillon_control::map::{
     UpdateStandby, WithActor,
 };
 use carillon_control::map::{
-    AdvanceReferenceRebuild, CancelDemotion, Demote, DemotionStep, PromotionMode, StandbyStep,
-    UpdateDemotion,
+    AdvanceReferenceRebuild, CancelDemotion, Demote, DemotionStep, FoundClaim, PromotionMode,
+    RecordClaim, StandbyStep, UpdateDemotion,
 };
 use carillon_control::placement::Zone;
 use carillon_core::ids::{Epoch, LogPosition, NodeId, ReplicaId, ShardId, Slot, TimestampMs};
@@ -191,6 +191,11 @@ fn commands() -> Vec<MetaCommand> {
         MetaCommand::UpdateDemotion(UpdateDemotion {
             epoch: RoleEpoch(300),
             step: Some(DemotionStep::Demoted),
+            at,
+        }),
+        MetaCommand::RecordClaim(RecordClaim {
+            epoch: RoleEpoch(300),
+            claim: FoundClaim::OfSource,
             at,
         }),
         MetaCommand::FinalizeUpgrade(FinalizeUpgrade {

@@ -1,8 +1,8 @@
 //! Standbys, promotions and demotions.
 
 use carillon_control::map::{
-    Demotion, DemotionStep, Promotion, PromotionMode, RoleError, SourceCheckpoint, Standby,
-    StandbyStep,
+    Demotion, DemotionStep, FoundClaim, Promotion, PromotionMode, RoleError, SourceCheckpoint,
+    Standby, StandbyStep,
 };
 use carillon_core::ids::{ShardId, Slot, SlotRange, TimestampMs};
 use carillon_core::records::{RoleEpoch, SourcePosition};
@@ -37,6 +37,7 @@ pub fn standby() -> Standby {
 
 pub fn promotion() -> Promotion {
     Promotion {
+        store: "s3://source".to_owned(),
         source_cluster_id: "c3".to_owned(),
         replayed_through: TimestampMs(404),
         history_generation: Some("c3-0".to_owned()),
@@ -79,6 +80,16 @@ pub fn add(forms: &mut Forms) {
         },
         DemotionStep::Cancelling,
         DemotionStep::Resuming,
+        DemotionStep::Fencing {
+            cluster_id: cluster_id(),
+        },
+    ]);
+    forms.add_variants(&[
+        FoundClaim::Standby,
+        FoundClaim::OfSource,
+        FoundClaim::Successor {
+            cluster_id: cluster_id(),
+        },
     ]);
     forms.add_variants(&[
         RoleError::NotStandby,

@@ -1,9 +1,9 @@
 //! The state of the meta group.
 
 use carillon_control::map::{
-    Actor, Canary, ClusterEvent, ClusterEventKind, ClusterSetting, ClusterSettings, ClusterVersion,
-    DrainStart, JoinToken, Manager, Merge, MergeReason, MergeStep, MetaState, Move, MoveId,
-    MoveReason, MoveStep, NodeInfo, NodeState, PlacementRule, PlacementRules, Recovery,
+    Actor, Canary, Claims, ClusterEvent, ClusterEventKind, ClusterSetting, ClusterSettings,
+    ClusterVersion, DrainStart, JoinToken, Manager, Merge, MergeReason, MergeStep, MetaState, Move,
+    MoveId, MoveReason, MoveStep, NodeInfo, NodeState, PlacementRule, PlacementRules, Recovery,
     RestoredFrom, RuleSubject, ShardDescriptor, ShardMap, Split, SplitReason,
 };
 use carillon_control::placement::Zone;
@@ -206,6 +206,10 @@ fn state(map: ShardMap) -> MetaState {
         standby: Some(roles::standby()),
         promotion: Some(roles::promotion()),
         demotion: Some(roles::demotion()),
+        claims: Claims {
+            has_had_standby: true,
+            is_source_claimed: false,
+        },
         role_epoch: RoleEpoch(778),
         join_token: JoinToken("secret".to_owned()),
         replicas_reached: 3,
@@ -329,6 +333,9 @@ fn events() -> Vec<ClusterEventKind> {
         ClusterEventKind::Promoted { is_lossless: true },
         ClusterEventKind::DemotionStarted,
         ClusterEventKind::DemotionCancelled { forced: true },
+        ClusterEventKind::Replaced {
+            cluster_id: "c2".to_owned(),
+        },
         ClusterEventKind::ClusterSettingsChanged,
         ClusterEventKind::JoinTokenRotated,
         ClusterEventKind::CanaryChanged {

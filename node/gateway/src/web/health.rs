@@ -7,18 +7,18 @@ use axum::routing::any;
 use http::StatusCode;
 use tokio::sync::watch;
 
-use crate::session::SessionTable;
+use crate::Gateway;
 
 /// Routes that answer 200 while the node accepts new clients, and else 503. `/` is among them
 /// unless the demo page is there, because most load balancers check it by default.
 pub(super) fn routes(
-    sessions: Arc<SessionTable>,
+    gateway: Arc<Gateway>,
     ready: watch::Receiver<bool>,
     has_page: bool,
 ) -> Router {
     // The answer has no reason, because the caller needs no credential.
     let check = any(async move || {
-        if *ready.borrow() && !sessions.is_draining() {
+        if *ready.borrow() && gateway.accepts_clients() {
             (StatusCode::OK, "ready\n")
         } else {
             (StatusCode::SERVICE_UNAVAILABLE, "not ready\n")

@@ -85,7 +85,7 @@ pub async fn serve(
 ) -> std::io::Result<()> {
     let admission = gateway.admission();
     let origins_are_local = origins.local();
-    let health = health::routes(gateway.sessions.clone(), ready, origins_are_local);
+    let health = health::routes(gateway.clone(), ready, origins_are_local);
     let web = Web::new(gateway, origins);
     let origins = web.origins.clone();
     let allowed = AllowOrigin::predicate(move |origin, _| origins.has(origin));

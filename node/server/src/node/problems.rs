@@ -296,6 +296,20 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
                 "check restore.store and restore.backup, and that the source writes its [log_archive] there",
             )
         });
+        let claim = self.archive.claim_error().map(|error| {
+            Problem::new(
+                Kind::ClusterNotStarted,
+                Critical,
+                format!("node {node} waits to read whether a standby has taken over: {error}"),
+                "restore the access to the archive's store; or check that no standby was promoted, and run: carillon admin demote --cancel --force",
+            )
+        });
+        let registration = self.archive.registration_error().map(|error| {
+            warning(
+                Kind::StandbyLagging,
+                "give the standby write access to the archive's store",
+            )(format!("a failover could not stop the source: {error}"))
+        });
         let search = self.services.search.as_ref().map(|search| search.lag());
         let search = search.filter(|lag| *lag > LAG_MAX).map(|lag| {
             format!(
@@ -319,7 +333,7 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
             archive.map(warning(Kind::ArchiveLagging, check_store)),
             cold.map(|error| format!("the cold tier fails: {error}"))
                 .map(warning(Kind::ColdTierFailing, check_store)),
-            source.or(role),
+            source.or(claim).or(role).or(registration),
             search.map(warning(
                 Kind::SearchIndexLagging,
                 "read the node's log; a new index needs time and CPU",

@@ -179,7 +179,7 @@ impl Node {
 
     /// Starts and deletes replicas whenever the map or the moves change.
     pub(super) async fn watch_shard_map(self: Arc<Self>) {
-        self.confirm_map().await;
+        self.confirm_map_and_role().await;
         let mut changes = self.cluster().watch_meta();
         loop {
             let meta = changes.borrow_and_update().clone();
@@ -200,17 +200,23 @@ impl Node {
         }
     }
 
-    /// Waits until this node has a map that the meta group confirmed after this process started. A
-    /// disk without replicas needs no confirmation, because nothing could start wrongly.
-    async fn confirm_map(&self) {
-        let replicas = self.local.all();
-        if replicas
-            .values()
-            .all(|local| local.state == LocalReplicaState::Gone)
-        {
-            self.confirmed.store(true, Ordering::Release);
-            return;
+    /// Waits until replicas may start. Without a log archive, a disk without replicas needs no
+    /// confirmation, because nothing could start wrongly.
+    async fn confirm_map_and_role(&self) {
+        let is_gone = |local: &LocalReplica| local.state == LocalReplicaState::Gone;
+        if self.archive.store().is_some() {
+            self.confirm_map().await;
+            carillon_backup::confirm_role(&self.node_context()).await;
+            // Another node may run its replicas because it knows that the cluster is replaced.
+            self.confirm_map().await;
+        } else if !self.local.all().values().all(is_gone) {
+            self.confirm_map().await;
         }
+        self.confirmed.store(true, Ordering::Release);
+    }
+
+    /// Waits until this node has a map that the meta group has confirmed after this call began.
+    async fn confirm_map(&self) {
         loop {
             let meta = self.cluster().meta();
             if let Some(node) = self.identity.registered(&meta) {
@@ -224,7 +230,6 @@ impl Node {
                     let mut known = self.cluster().watch_meta();
                     // An error only means that the node is stopping.
                     let _ = known.wait_for(|meta| meta.map.epoch >= epoch).await;
-                    self.confirmed.store(true, Ordering::Release);
                     return;
                 }
             }

@@ -302,8 +302,9 @@ fn add_common(node: &Arc<Node>, routes: &mut RoutesBuilder, services: &[&'static
     routes.add_service(AuthenticatedService::new(v1alpha, node.security.clone()));
 }
 
-/// Reports the health of a port's services. A drained node sends load balancers away from the
-/// services for clients, as at the web port. Operators still need its admin API.
+/// Reports the health of a port's services. A drained node, or one of a cluster that is not the
+/// primary, sends load balancers away from the services for clients, as at the web port. Operators
+/// still need its admin API.
 async fn report_health(
     node: Arc<Node>,
     reporter: tonic_health::server::HealthReporter,
@@ -316,7 +317,9 @@ async fn report_health(
             *ready.borrow_and_update(),
             node.gateway.sessions().is_draining(),
         );
-        let serves = |service: &str| is_ready && (service == ADMIN || !is_draining);
+        let is_read_only = node.cluster().meta().is_read_only();
+        let takes_clients = !is_draining && !is_read_only;
+        let serves = |service: &str| is_ready && (service == ADMIN || takes_clients);
         // The empty name stands for the whole port.
         let port = ("", services.iter().copied().all(serves));
         let each = services.iter().map(|service| (*service, serves(service)));
@@ -332,6 +335,7 @@ async fn report_health(
         tokio::select! {
             changed = ready.changed() => if changed.is_err() { return },
             () = node.gateway.sessions().wait_for_draining(!is_draining) => {}
+            () = node.cluster().until_read_only(!is_read_only) => {}
         }
     }
 }

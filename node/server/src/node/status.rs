@@ -65,6 +65,11 @@ impl Node {
         if meta.lacks_filters() && !meta.is_read_only() {
             return Some("waiting for the restored filters in the shard of slot 0".to_owned());
         }
+        if let Some(error) = self.archive.claim_error() {
+            return Some(format!(
+                "waiting to read whether a standby has taken over: {error}"
+            ));
+        }
         if !self.confirmed.load(Ordering::Acquire) {
             return Some("waiting for the meta group to confirm the shard map".to_owned());
         }

@@ -4,7 +4,8 @@ use carillon_core::ids::{Slot, TimestampMs};
 use carillon_core::records::RoleEpoch;
 
 use crate::map::command::{
-    CancelDemotion, Demote, Promote, RestoredFrom, UpdateDemotion, UpdateStandby,
+    CancelDemotion, Demote, FoundClaim, Promote, RecordClaim, RestoredFrom, UpdateDemotion,
+    UpdateStandby,
 };
 use crate::map::error::MetaCommandError;
 use crate::map::events::ClusterEventKind;
@@ -126,6 +127,7 @@ fn finish_promotion(state: &mut MetaState, standby: Standby, at: TimestampMs) ->
     let is_lossless = is_lossless && standby.rewound_at == state.rewound_at;
     state.standby = None;
     state.promotion = Some(Promotion {
+        store: standby.store,
         source_cluster_id: standby.source_cluster_id,
         replayed_through,
         history_generation: is_lossless.then_some(standby.position.history_generation),
@@ -183,6 +185,11 @@ pub(super) fn cancel_demotion(state: &mut MetaState, command: CancelDemotion) ->
         at,
     } = command;
     let step = match state.demotion.as_ref().map(|demotion| &demotion.step) {
+        // The new epoch ends the wait of nodes that cannot read the claim after their start.
+        None if forced && !state.is_standby() => {
+            state.record(at, ClusterEventKind::DemotionCancelled { forced });
+            return Ok(set_demotion_step(state, None, at));
+        }
         None | Some(DemotionStep::Resuming) => return Ok(state.updated(false)),
         // There is no final checkpoint yet that a standby could claim.
         Some(DemotionStep::Stopping) => DemotionStep::Resuming,
@@ -190,7 +197,7 @@ pub(super) fn cancel_demotion(state: &mut MetaState, command: CancelDemotion) ->
         Some(DemotionStep::Cancelling) if forced => DemotionStep::Resuming,
         Some(DemotionStep::Archiving | DemotionStep::Demoted) => DemotionStep::Cancelling,
         Some(DemotionStep::Cancelling) => return Ok(state.updated(false)),
-        Some(DemotionStep::Replaced { cluster_id }) => {
+        Some(DemotionStep::Replaced { cluster_id } | DemotionStep::Fencing { cluster_id }) => {
             let cluster_id = cluster_id.clone();
             return Err(RoleError::Replaced { cluster_id }.into());
         }
@@ -201,13 +208,16 @@ pub(super) fn cancel_demotion(state: &mut MetaState, command: CancelDemotion) ->
 }
 
 pub(super) fn update_demotion(state: &mut MetaState, command: UpdateDemotion) -> Updated {
-    use DemotionStep::{Archiving, Cancelling, Demoted, Replaced, Resuming, Stopping};
+    use DemotionStep::{Archiving, Cancelling, Demoted, Fencing, Replaced, Resuming, Stopping};
     let current = state.demotion.as_ref().map(|demotion| &demotion.step);
     let is_allowed = matches!(
         (current, &command.step),
         (Some(Stopping), Some(Archiving))
             | (Some(Archiving), Some(Demoted))
-            | (Some(Demoted | Cancelling), Some(Replaced { .. }))
+            | (
+                Some(Demoted | Cancelling | Fencing { .. }),
+                Some(Replaced { .. })
+            )
             | (Some(Cancelling), Some(Resuming))
             | (Some(Resuming), None)
     );
@@ -215,6 +225,39 @@ pub(super) fn update_demotion(state: &mut MetaState, command: UpdateDemotion) ->
         return Err(RoleError::OtherStep.into());
     }
     Ok(set_demotion_step(state, command.step, command.at))
+}
+
+pub(super) fn record_claim(state: &mut MetaState, command: RecordClaim) -> Updated {
+    let RecordClaim { epoch, claim, at } = command;
+    if epoch != state.role_epoch {
+        return Err(RoleError::OtherStep.into());
+    }
+    let known = match claim {
+        FoundClaim::Standby => &mut state.claims.has_had_standby,
+        FoundClaim::OfSource => &mut state.claims.is_source_claimed,
+        FoundClaim::Successor { .. } if state.is_standby() => {
+            return Err(RoleError::IsStandby.into());
+        }
+        FoundClaim::Successor { .. } if state.replaced_by().is_some() => {
+            return Ok(state.updated(false));
+        }
+        FoundClaim::Successor { cluster_id } => {
+            let step = DemotionStep::Fencing {
+                cluster_id: cluster_id.clone(),
+            };
+            let id = next_role_epoch(state, at);
+            state.demotion = Some(Demotion { id, step });
+            state.claims.has_had_standby = true;
+            state.record(at, ClusterEventKind::Replaced { cluster_id });
+            state.next_epoch();
+            return Ok(state.updated(true));
+        }
+    };
+    let is_new = !std::mem::replace(known, true);
+    if is_new {
+        state.next_epoch();
+    }
+    Ok(state.updated(is_new))
 }
 
 /// Advances the demotion, or ends it.

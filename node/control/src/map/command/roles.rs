@@ -56,3 +56,31 @@ pub struct UpdateDemotion {
     /// The proposer's clock.
     pub at: TimestampMs,
 }
+
+/// Records what the store of an archive has.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct RecordClaim {
+    /// The epoch in which the proposer began to read. A demotion may have been cancelled since.
+    pub epoch: RoleEpoch,
+    /// What it has found.
+    pub claim: FoundClaim,
+    /// The proposer's clock.
+    pub at: TimestampMs,
+}
+
+/// A file in the store of an archive.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub enum FoundClaim {
+    /// A standby follows this cluster.
+    #[codec(tag = 1)]
+    Standby,
+    /// The role of this cluster's source is claimed.
+    #[codec(tag = 2)]
+    OfSource,
+    /// Another cluster has the role of the primary.
+    #[codec(tag = 3)]
+    Successor {
+        /// Its id.
+        cluster_id: String,
+    },
+}

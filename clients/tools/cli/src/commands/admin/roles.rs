@@ -26,7 +26,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 pub struct PromoteArguments {
     /// Do not wait for a final checkpoint; may lose data
     ///
-    /// Use it when the source is lost. Make sure that it no longer serves clients.
+    /// Use it when the source is lost. The source stops as soon as it can read the archive's store.
     #[arg(long)]
     pub failover: bool,
     /// Cancel a promotion that still waits
@@ -41,7 +41,8 @@ pub struct DemoteArguments {
     cancel: bool,
     /// Cancel even if the archive's store is unreachable
     ///
-    /// Both clusters may then accept writes. Cancel the promotion of each standby first.
+    /// Also starts a cluster that waits for that store. Two clusters may then accept writes, so
+    /// cancel the promotion of each standby first.
     #[arg(long, requires = "cancel")]
     pub force: bool,
     /// Cancel although a standby has taken over
@@ -90,7 +91,7 @@ fn demotion_line(demotion: &proto::Demotion) -> String {
             "demoted: accepts no writes; run `carillon admin promote` on the standby".to_owned()
         }
         DemotionPhase::Replaced => format!(
-            "demoted: cluster {} has taken over",
+            "replaced: cluster {} has taken over",
             printable(&demotion.replaced_by_cluster_id)
         ),
         DemotionPhase::Resuming => "demoted: the demotion is being cancelled".to_owned(),
@@ -103,8 +104,13 @@ fn promotion_line(promotion: &proto::Promotion) -> String {
     } else {
         "its later changes are lost"
     };
+    let warning = if promotion.claimed || promotion.lossless {
+        ""
+    } else {
+        "; its store does not answer, so keep that cluster off"
+    };
     format!(
-        "primary: has taken over from cluster {} as of {}; {loss}",
+        "primary: has taken over from cluster {} as of {}; {loss}{warning}",
         printable(&promotion.source_cluster_id),
         format::format_time(promotion.replicated_through_ms)
     )
@@ -188,8 +194,8 @@ async fn cancel_demotion(admin: &AdminClient, arguments: &DemoteArguments) -> an
             "the changes in the cluster that had taken over are lost; if it still runs, both \
              clusters accept writes"
         } else {
-            "the archive's store has not said whether a standby has taken over; if one has or \
-             does later, both clusters accept writes"
+            "the archive's store has not said whether a standby has taken over; if one has, both \
+             clusters accept writes until the store answers"
         };
         warn(&[warning.to_owned()])?;
     }

@@ -1,0 +1,236 @@
+//! Keeps a cluster and its standbys to one primary, by two files in the store of its archive.
+//!
+//! A standby says there that it exists, and claims the role of the primary when it is promoted. The
+//! source reads that claim while it runs, and before its replicas start.
+//!
+//! Has no state: the meta group records what was found. Invariant: an outage of the store stops
+//! neither a running primary nor a failover.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use carillon_clock::{grid, now};
+use carillon_control::map::{FoundClaim, MetaState, RecordClaim, Standby};
+use tokio::time::{sleep, timeout};
+
+use crate::demotion::archive_store;
+use crate::role_steps::{Subject, propose};
+use crate::roles::{ERROR_CHARS_MAX, is_leader, until_next_step};
+use crate::{BackupStore, NodeContext};
+
+/// Interval at which a cluster that has had a standby reads the claim. For this long it may accept
+/// writes after a failover.
+const CLAIM_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which other clusters look for a standby, and a standby retries its writes.
+const STANDBY_INTERVAL: Duration = Duration::from_secs(5);
+/// Time limit of an attempt to read or write a claim.
+const STORE_TIMEOUT: Duration = Duration::from_secs(3);
+
+async fn in_time<T>(request: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    let answer = timeout(STORE_TIMEOUT, request).await;
+    answer.with_context(|| format!("the store has not answered within {STORE_TIMEOUT:?}"))?
+}
+
+async fn record(context: &NodeContext, meta: &MetaState, claim: FoundClaim) -> anyhow::Result<()> {
+    let (epoch, at) = (meta.role_epoch, now());
+    propose(&context.router, RecordClaim { epoch, claim, at }).await
+}
+
+/// Waits until this node may start its replicas: no standby has taken over while all nodes were
+/// down, or the cluster knows that it is not the primary. The meta state must be current.
+pub async fn confirm_role(context: &NodeContext) {
+    let meta = context.cluster.meta();
+    if !meta.is_read_only() {
+        tokio::select! {
+            () = until_unclaimed(context, &meta) => {}
+            () = until_other_node_runs(context) => {}
+            // The cluster was replaced, or an operator has ended the wait.
+            () = until_next_step(context, &meta) => {}
+        }
+    }
+    *context.archive.claim_error.lock() = None;
+}
+
+async fn until_unclaimed(context: &NodeContext, meta: &MetaState) {
+    let read = async || {
+        let (store, me) = (archive_store(context)?, meta.cluster_id.as_str());
+        let successor = store.claimant(me, Subject::Primary).await?;
+        // A disk that is not mounted has no claim, either.
+        let is_empty = successor.is_none() && store.directories(&[me]).await?.is_empty();
+        ensure!(!is_empty, "the store has no files of cluster {me}");
+        Ok(successor)
+    };
+    loop {
+        let error = match in_time(read()).await {
+            Ok(None) => return,
+            Ok(Some(cluster_id)) => {
+                let recorded = record(context, meta, FoundClaim::Successor { cluster_id });
+                recorded.await.err()
+            }
+            Err(_) if !meta.claims.has_had_standby => return,
+            Err(error) => Some(error),
+        };
+        let error = error.map(|error| format!("{error:#}").chars().take(ERROR_CHARS_MAX).collect());
+        *context.archive.claim_error.lock() = error;
+        sleep(CLAIM_INTERVAL).await;
+    }
+}
+
+/// Returns when another node runs replicas, which it does only after [`confirm_role`].
+async fn until_other_node_runs(context: &NodeContext) {
+    loop {
+        let statuses = context.calls.statuses().await;
+        let mut nodes = statuses.values().flatten().flat_map(|status| &status.node);
+        if nodes.any(|node| node.replicas > 0) {
+            return;
+        }
+        sleep(CLAIM_INTERVAL).await;
+    }
+}
+
+/// Stops this cluster when a standby claims its role. Runs until the node stops.
+pub(super) async fn watch_own(context: &NodeContext) {
+    while context.archive.store.is_some() {
+        let meta = context.cluster.meta();
+        let may_be_replaced = meta.exists() && !meta.is_standby() && meta.replaced_by().is_none();
+        // The problems of the archive show the errors of its store.
+        if may_be_replaced
+            && is_leader(context)
+            && let Err(error) = read_own(context, &meta).await
+        {
+            tracing::debug!(error = %format!("{error:#}"), "cannot read the claims; will retry");
+        }
+        let has_had_standby = context.cluster.meta().claims.has_had_standby;
+        grid::sleep(if has_had_standby {
+            CLAIM_INTERVAL
+        } else {
+            STANDBY_INTERVAL
+        })
+        .await;
+    }
+}
+
+async fn read_own(context: &NodeContext, meta: &MetaState) -> anyhow::Result<()> {
+    let (store, me) = (archive_store(context)?, meta.cluster_id.as_str());
+    if let Some(cluster_id) = in_time(store.claimant(me, Subject::Primary)).await? {
+        tracing::warn!(
+            cluster_id,
+            "another cluster has taken over; this one stops serving"
+        );
+        return record(context, meta, FoundClaim::Successor { cluster_id }).await;
+    }
+    if !meta.claims.has_had_standby
+        && in_time(store.claimant(me, Subject::Standby))
+            .await?
+            .is_some()
+    {
+        record(context, meta, FoundClaim::Standby).await?;
+    }
+    Ok(())
+}
+
+/// Deletes the claim of the cluster that has replaced this one, so that a later standby can take
+/// over.
+///
+/// # Errors
+/// When this node has no log archive, or its store does not answer.
+pub async fn delete_claim(context: &NodeContext) -> anyhow::Result<()> {
+    let store = archive_store(context)?;
+    let path = store.claim_path(&context.cluster.meta().cluster_id, Subject::Primary);
+    in_time(store.remove(&path)).await
+}
+
+/// Claims the role of a standby's source, unless the store does not answer.
+///
+/// # Errors
+/// When another standby has taken over.
+pub(super) async fn claim_before_promotion(
+    context: &NodeContext,
+    meta: &MetaState,
+    standby: &Standby,
+) -> anyhow::Result<()> {
+    let (source, me) = (&standby.source_cluster_id, &meta.cluster_id);
+    let claimed = in_time(async {
+        let store = context.archive.backup_store(&standby.store)?;
+        let first = store.claim(source, Subject::Primary, me).await?;
+        Ok((first, store.claim_path(source, Subject::Primary)))
+    });
+    match claimed.await {
+        Ok((first, path)) => {
+            ensure!(
+                first == *me,
+                "cluster {first} has taken over from the source already; create this cluster again as \
+                 its standby. If that cluster is lost for good, delete {path} in the archive's store"
+            );
+            record(context, meta, FoundClaim::OfSource).await
+        }
+        Err(error) => {
+            let error = format!("{error:#}");
+            tracing::warn!(
+                error,
+                "cannot claim the role of the source; make sure that it is off"
+            );
+            Ok(())
+        }
+    }
+}
+
+/// Tells the source that this standby exists, and that it has taken over if the store did not answer
+/// at the promotion. Returns when both are done.
+pub(super) async fn tell_source(context: &NodeContext) {
+    let mut changes = context.cluster.watch_meta();
+    // This fails only without a sender, and the cluster has it.
+    let _ = changes.wait_for(|meta| meta.exists()).await;
+    // Not the store of the archive, whose cache has this cluster's own after the promotion.
+    let (mut store, mut is_registered) = (None::<BackupStore>, false);
+    loop {
+        let meta = context.cluster.meta();
+        let (url, source, subject) = match (&meta.standby, &meta.promotion) {
+            _ if meta.claims.is_source_claimed => break,
+            (Some(one), _) => (&one.store, &one.source_cluster_id, Subject::Standby),
+            (None, Some(one)) => (&one.store, &one.source_cluster_id, Subject::Primary),
+            (None, None) => break,
+        };
+        let is_standby = meta.is_standby();
+        let mut told = Ok(());
+        if is_leader(context) && !(is_standby && is_registered) {
+            told = async {
+                let open = store.take().map_or_else(|| BackupStore::open(url), Ok)?;
+                let claim = store.insert(open).claim(source, subject, &meta.cluster_id);
+                let first = in_time(claim).await?;
+                is_registered = true;
+                if is_standby {
+                    Ok(())
+                } else {
+                    record_late_claim(context, &meta, first).await
+                }
+            }
+            .await;
+        }
+        context
+            .archive
+            .registration
+            .record(&if is_standby { told } else { Ok(()) });
+        let interval = if is_leader(context) {
+            STANDBY_INTERVAL
+        } else {
+            CLAIM_INTERVAL
+        };
+        grid::sleep(interval).await;
+    }
+    context.archive.registration.end();
+}
+
+/// Of two standbys that were promoted during an outage, the one with the `first` claim continues.
+async fn record_late_claim(
+    context: &NodeContext,
+    meta: &MetaState,
+    first: String,
+) -> anyhow::Result<()> {
+    let claim = if first == meta.cluster_id || meta.replaced_by().is_some() {
+        FoundClaim::OfSource
+    } else {
+        FoundClaim::Successor { cluster_id: first }
+    };
+    record(context, meta, claim).await
+}

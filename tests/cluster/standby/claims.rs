@@ -1,0 +1,197 @@
+//! After a failover there is one primary, wherever the claim can be read.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use carillon_client::admin_proto::{
+    CancelDemotionRequest, DemotionPhase, PromoteRequest, PromotionMode,
+};
+use carillon_tests::harness::{Cluster, ClusterOptions, http_get};
+use carillon_tests::{eventually, rpc};
+use tempfile::TempDir;
+use tokio::time::sleep;
+use tonic::Code;
+
+use super::{ROLE_LIMIT, catch_up, promote_standby, send, wait_demotion};
+use crate::archive::{archived, archived_since, restored};
+use crate::backup::{create_groups, group};
+use crate::tiers::admin;
+
+/// Longer than a source needs to find its standby, and a node to start.
+const QUIET: Duration = Duration::from_secs(12);
+
+/// Checks what each node tells load balancers. Its supervisor is told that it is ready.
+pub(super) async fn check_web_port(cluster: &Cluster, expected: u16) -> Result<()> {
+    cluster.wait_all_ready(ROLE_LIMIT).await?;
+    for id in cluster.node_ids() {
+        let address = &cluster.node(id).addresses().web;
+        let (code, _) = http_get(address, "/readyz", rpc::CALL_LIMIT).await?;
+        ensure!(code == expected, "node {id} answers {code}");
+    }
+    Ok(())
+}
+
+/// Checks that no node lets a user write, or read the outdated history.
+pub(super) async fn check_replaced(cluster: &Cluster) -> Result<()> {
+    wait_demotion(&admin(cluster)?, Some(DemotionPhase::Replaced)).await?;
+    for address in cluster.client_addresses() {
+        ensure!(
+            !send(&address, "late").await?,
+            "both clusters accept writes"
+        );
+        let request = rpc::as_user("ann", rpc::list_request(&group("ann"), None));
+        let page = rpc::chat(&address)?.list_messages(request).await;
+        rpc::assert_rejected(page, Code::Unavailable, "STANDBY");
+    }
+    check_web_port(cluster, 503).await
+}
+
+/// A source with three nodes, and the store of its archive.
+struct Source {
+    cluster: Cluster,
+    store: TempDir,
+    cold_stores: Vec<TempDir>,
+    /// Has the files of `store` during an outage.
+    away: TempDir,
+}
+
+impl Source {
+    async fn start() -> Result<Self> {
+        let (store, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        let options = ClusterOptions {
+            shards: 1,
+            ..archived(&store, &cold)
+        };
+        let cluster = Cluster::start(options).await?;
+        create_groups(&cluster).await?;
+        archived_since(&admin(&cluster)?, &store, 0).await?;
+        Ok(Self {
+            cluster,
+            store,
+            cold_stores: vec![cold],
+            away: tempfile::tempdir()?,
+        })
+    }
+
+    async fn add_standby(&mut self) -> Result<Cluster> {
+        let cold = tempfile::tempdir()?;
+        let mut options = restored(&self.store, &cold, "standby = true");
+        (options.nodes, options.replication_factor) = (1, 1);
+        self.cold_stores.push(cold);
+        let mut standby = Cluster::unstarted(options)?;
+        standby.spawn_all()?;
+        catch_up(&self.cluster, &standby, &self.store).await?;
+        sleep(QUIET).await;
+        Ok(standby)
+    }
+
+    /// Replaces the directory of the store by a file, so that reads and writes fail.
+    fn begin_outage(&self) -> Result<()> {
+        std::fs::rename(self.store.path(), self.away.path().join("store"))?;
+        Ok(std::fs::write(self.store.path(), "")?)
+    }
+
+    fn end_outage(&self) -> Result<()> {
+        std::fs::remove_file(self.store.path())?;
+        Ok(std::fs::rename(
+            self.away.path().join("store"),
+            self.store.path(),
+        )?)
+    }
+
+    async fn wait_writable(&self, id: &str) -> Result<()> {
+        let address = &self.cluster.client_addresses()[0];
+        eventually(ROLE_LIMIT, async || {
+            let request = rpc::send_request(&group("ann"), id, rpc::text("hello"));
+            rpc::chat(address)?
+                .send_message(rpc::as_user("ann", request))
+                .await?;
+            Ok(())
+        })
+        .await
+    }
+
+    async fn force(&self, standby_deleted: bool) -> Result<()> {
+        let request = CancelDemotionRequest {
+            force: true,
+            standby_deleted,
+        };
+        ensure!(admin(&self.cluster)?.call(request).await?.claim_ignored);
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn source_that_starts_after_a_failover_accepts_no_write() -> Result<()> {
+    let mut source = Source::start().await?;
+    let (first, second) = (source.add_standby().await?, source.add_standby().await?);
+    source.cluster.kill_all().await?;
+    promote_standby(&first).await?;
+    ensure!(send(&first.client_addresses()[0], "first").await?);
+
+    source.cluster.spawn_all()?;
+    let address = &source.cluster.client_addresses()[0];
+    eventually(ROLE_LIMIT, async || {
+        let request = rpc::send_request(&group("ann"), "early", rpc::text("hello"));
+        let sent = rpc::chat(address)?
+            .send_message(rpc::as_user("ann", request))
+            .await;
+        let status = sent.expect_err("both clusters accept writes");
+        ensure!(
+            status.message().contains("has replaced this one"),
+            "{status}"
+        );
+        Ok(())
+    })
+    .await?;
+    check_replaced(&source.cluster).await?;
+
+    let mode = PromotionMode::Failover.into();
+    admin(&second)?.call(PromoteRequest { mode }).await?;
+    second
+        .wait_problem(|problem| problem.message.contains("has taken over from the source"))
+        .await?;
+    ensure!(!send(&second.client_addresses()[0], "second").await?);
+
+    drop((first, second));
+    source.force(true).await?;
+    source.wait_writable("again").await?;
+    sleep(QUIET).await;
+    ensure!(
+        send(address, "still").await?,
+        "the deleted cluster has stopped its source"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn outage_of_the_store_stops_only_a_source_whose_nodes_were_all_down() -> Result<()> {
+    let mut source = Source::start().await?;
+    let standby = source.add_standby().await?;
+    source.begin_outage()?;
+    for id in source.cluster.node_ids() {
+        source.cluster.kill9(id).await?;
+        source.cluster.restart(id).await?;
+    }
+    source.wait_writable("rolled").await?;
+
+    source.cluster.kill_all().await?;
+    source.cluster.spawn_all()?;
+    let ready = source.cluster.wait_ready(1, QUIET).await;
+    ensure!(ready.is_err(), "the source has not waited for the claim");
+    source
+        .cluster
+        .wait_problem(|problem| problem.message.contains("whether a standby has taken over"))
+        .await?;
+    source.force(false).await?;
+    source.wait_writable("forced").await?;
+
+    // The running source stops as soon as the store has the claim.
+    ensure!(!promote_standby(&standby).await?.claimed);
+    ensure!(send(&standby.client_addresses()[0], "first").await?);
+    source.end_outage()?;
+    check_replaced(&source.cluster).await?;
+    let promotion = admin(&standby)?.get_cluster().await?.promotion;
+    ensure!(promotion.is_some_and(|promotion| promotion.claimed));
+    Ok(())
+}
