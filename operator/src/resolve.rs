@@ -7,7 +7,7 @@ use carillon_crds::duration::Duration;
 use carillon_crds::{ImCluster, ImClusterSpec, quantity};
 use carillon_operator_plan::{
     CanaryClients, DesiredState, MemberName, Placement, Places, Preflight, Promotion, Replacement,
-    Rule, ShardSettings, Size, Subject, UpdateStrategy, versions,
+    Revision, Rule, ShardSettings, Size, Subject, UpdateStrategy, versions,
 };
 use carillon_proto::twin;
 
@@ -158,6 +158,10 @@ pub fn desired(
             .and_then(|grow| quantity::bytes(&grow.max_size)),
     };
     let (storage, warm) = (&spec.storage, spec.storage.warm.as_ref());
+    let status = context.cluster.status.as_ref();
+    let rolled_out = status
+        .into_iter()
+        .flat_map(|status| &status.rolled_out_revisions);
     DesiredState {
         cluster: context.name.to_owned(),
         nodes: spec.nodes,
@@ -165,6 +169,7 @@ pub fn desired(
         placement: placement(context),
         revision: pod::revision(context, files),
         tolerated: BTreeSet::new(),
+        rolled_out: rolled_out.cloned().map(Revision).collect(),
         volume: size(&storage.size, &storage.auto_grow),
         warm: warm.map(|warm| size(&warm.size, &warm.auto_grow)),
         candidates: candidates

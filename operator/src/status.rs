@@ -20,7 +20,7 @@ use carillon_crds::cluster::{
 use carillon_crds::quantity;
 use carillon_operator_plan::{
     Blocker, BlockerKind, DesiredState, Member, MemberDisposition, Members, NodeState,
-    ObservedState, OperationKind, Plan,
+    ObservedState, OperationKind, Plan, rolled_out,
 };
 use carillon_proto::twin;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -157,6 +157,10 @@ pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
         cold_store: facts.cold_store.clone(),
         last_valid_spec: Some(facts.valid_spec.clone()),
         last_good_spec: facts.good_spec.clone(),
+        rolled_out_revisions: rolled_out(facts.desired, facts.observed)
+            .into_iter()
+            .map(|revision| revision.0)
+            .collect(),
         conditions: conditions(facts, &members, &problems, &before.conditions),
         problems,
         problems_time,

@@ -109,7 +109,7 @@ pub struct UpdateStrategy {
     #[schemars(regex(pattern = DURATION_PATTERN), length(max = 24))]
     pub min_ready_duration: Duration,
     /// Changes one node first and observes it. If unset, the rollout does not pause after the first
-    /// node.
+    /// node. A rollback never does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<Canary>,
     /// When the nodes may restart for a change that comes from an upgrade of the operator. If

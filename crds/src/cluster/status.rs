@@ -127,6 +127,10 @@ pub struct ImClusterStatus {
     /// passed the preflight.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_good_spec: Option<String>,
+    /// The last four revisions of Pods that all members have run, oldest first. A return to one of
+    /// them is a rollback, and waits for no canary.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rolled_out_revisions: Vec<String>,
     /// Ready: everything matches the spec. Available: each shard has just shown a quorum.
     /// Progressing: a change is in progress. Degraded: a member is missing, or there is a problem
     /// that is more severe than Info. Reconciling and Stalled are for GitOps tools. The others are

@@ -4,15 +4,38 @@
 //! Invariants:
 //! * A canary with clients expires at the end of its soak, so it does not depend on the operator.
 //! * The operator clears only a canary that it has set.
+//! * A rollback has no canary.
 
 use crate::desired::DesiredState;
 use crate::members::{Member, Members};
-use crate::observed::{Canary, CanaryClients, ClusterObservation, ObservedState};
+use crate::observed::{Canary, CanaryClients, ClusterObservation, ObservedState, Revision};
 use crate::rolling_update::{fails_its_clients, soaking};
 use crate::steps::{BlockerKind, Plan, Step};
 
 /// How long clients stay away from a failed member, in seconds. The operator then renews this.
 const FAILED_DURATION_S: u32 = 86_400;
+/// Number of revisions that the status keeps for rollbacks.
+const ROLLED_OUT_MAX: usize = 4;
+
+/// Returns the last revisions that all members have run, oldest first, for the status. A return to
+/// one of them is a rollback. A complete rollback drops the later ones, so they get a canary again.
+pub fn rolled_out(desired: &DesiredState, observed: &ObservedState) -> Vec<Revision> {
+    let mut all = desired.rolled_out.clone();
+    let (pods, mut names) = (&observed.pods, observed.claims.keys());
+    let Some(ready) = pods.values().find(|pod| pod.ready_since_s.is_some()) else {
+        return all;
+    };
+    // The Pod of a canary may be the last one that a hibernation stops.
+    let is_complete = names.all(|name| pods.contains_key(name))
+        && pods.values().all(|pod| pod.revision == ready.revision);
+    if is_complete {
+        match all.iter().position(|known| *known == ready.revision) {
+            Some(index) => all.truncate(index + 1),
+            None => all.push(ready.revision.clone()),
+        }
+    }
+    all.split_off(all.len().saturating_sub(ROLLED_OUT_MAX))
+}
 
 /// Runs before the member returns to service, so that no other client reaches it first.
 pub fn plan(
@@ -45,11 +68,11 @@ fn has_failed(member: &Member<'_>) -> bool {
 /// The step that sets the canary, if one soaks or has failed.
 fn step(desired: &DesiredState, observed: &ObservedState, members: &Members<'_>) -> Option<Step> {
     let clients = desired.update_strategy.canary_clients.as_ref()?;
-    let soak_s = desired.update_strategy.soak_s?;
+    let soak_s = desired.soak_s()?;
     let running = members.staying().filter(|member| member.pod.is_some());
     let (outdated, changed): (Vec<&Member<'_>>, Vec<&Member<'_>>) =
         running.partition(|member| member.outdated(desired));
-    // In a rollback most members have the spec already, and none of them is a canary.
+    // Once most members have the spec, none of them is a canary.
     let is_first = changed.len() <= outdated.len();
     let (blocker, _) = soaking(desired, observed, members).filter(|_| is_first)?;
     // A failed Pod counts as soaking again whenever it was not ready.

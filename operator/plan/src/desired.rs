@@ -21,6 +21,8 @@ pub struct DesiredState {
     /// Other revisions that match the spec, too: an earlier operator has built them. Their Pods
     /// are not outdated while they run.
     pub tolerated: BTreeSet<Revision>,
+    /// The last result of [`rolled_out`](crate::rolled_out).
+    pub rolled_out: Vec<Revision>,
     /// Size of the data volume of each member.
     pub volume: Size,
     /// Size of the second volume of each member, if there is one.
@@ -94,6 +96,13 @@ impl DesiredState {
         let cluster = observed.cluster.as_ref();
         let current = cluster.map_or(0, |cluster| cluster.settings.replication_factor);
         self.replication_factor.max(current)
+    }
+
+    /// How long the first changed member soaks. A rollback has no canary.
+    pub(crate) fn soak_s(&self) -> Option<u64> {
+        let matches = |known: &Revision| *known == self.revision || self.tolerated.contains(known);
+        let is_rollback = self.rolled_out.iter().any(matches);
+        self.update_strategy.soak_s.filter(|_| !is_rollback)
     }
 
     /// Whether the plan only stops the Pods, or has stopped them, for a hibernation.

@@ -43,6 +43,7 @@ pub mod versions;
 pub mod volume_sets;
 mod volumes;
 
+pub use canary::rolled_out;
 pub use desired::{DesiredState, Placement, Places, Preflight, Replacement, Size, UpdateStrategy};
 pub use members::{Member, MemberDisposition, Members, MoveReason};
 pub use observed::{

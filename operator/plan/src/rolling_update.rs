@@ -346,7 +346,7 @@ pub fn soaking(
             let reason = format!("{} must be ready for {min_ready_s} s", member.name);
             return Some((BlockerKind::Soaking, reason));
         }
-        if desired.update_strategy.soak_s.is_some() && member.node.is_some_and(fails_its_clients) {
+        if desired.soak_s().is_some() && member.node.is_some_and(fails_its_clients) {
             let reason = format!(
                 "more than {CANARY_FAILED_PERCENT} % of the client requests to {} fail; correct \
                  the spec",
@@ -356,7 +356,7 @@ pub fn soaking(
         }
         soaked = soaked.max(Some((pod.restarts == 0, ready_s)));
     }
-    let soak_s = desired.update_strategy.soak_s?;
+    let soak_s = desired.soak_s()?;
     match soaked? {
         (false, _) => Some((
             BlockerKind::CanaryFailed,

@@ -62,6 +62,7 @@ pub fn desired(nodes: u32) -> DesiredState {
         hibernated: false,
         unsupported_upgrade: None,
         tolerated: Default::default(),
+        rolled_out: Vec::new(),
         preflight: Preflight::Passed,
     }
 }

@@ -173,6 +173,28 @@ fn first_changed_member_is_the_canary_until_its_soak_ends_without_an_operator() 
     }
 }
 
+#[test]
+fn rollback_ends_without_a_soak_when_all_containers_have_restarted() {
+    for seed in seeds().into_iter().step_by(PRUNING_STEP) {
+        println!("seed {seed}");
+        let mut world = World::new(seed, WrongPlan::None);
+        (world.desired.nodes, world.desired.replication_factor) = (3, 3);
+        invariants::convergence::check(&mut world);
+        world.pods.values_mut().for_each(|pod| pod.restarts = 1);
+        world.desired.update_strategy.soak_s = Some(86_400);
+        let old = std::mem::replace(&mut world.desired.revision, Revision("good-1".to_owned()));
+        let end_s = world.now_s + TROUBLED_TICKS;
+        while world.canary().is_none() {
+            assert!(world.now_s < end_s, "no canary\n{}", world.told());
+            world.tick();
+        }
+        // The canary returns to service.
+        (0..30).for_each(|_| world.tick());
+        world.desired.revision = old;
+        invariants::convergence::check(&mut world);
+    }
+}
+
 thread_local! {
     /// Suppresses the output of expected panics in this thread.
     static QUIET: Cell<bool> = const { Cell::new(false) };

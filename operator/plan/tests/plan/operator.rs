@@ -3,7 +3,7 @@
 
 use carillon_operator_plan::{
     Canary, Capacity, DesiredState, HostName, MemberName, Members, MoveReason, NodeState,
-    ObservedState, Plan, Preflight, Step, Uid, Volume, WarmClaim, plan,
+    ObservedState, Plan, Preflight, Step, Uid, Volume, WarmClaim, plan, rolled_out,
 };
 
 use crate::invariants;
@@ -45,6 +45,7 @@ pub fn reconcile(world: &mut World) {
         }
     }
     store_rule_members(world);
+    world.desired.rolled_out = rolled_out(&desired, &observed);
 }
 
 /// Writes that part of the status. An operator that has stopped after a step does not.

@@ -110,6 +110,7 @@ impl World {
                 hibernated: false,
                 unsupported_upgrade: None,
                 tolerated: Default::default(),
+                rolled_out: Vec::new(),
                 preflight: Preflight::Passed,
             },
             last_good: Revision("good-0".to_owned()),

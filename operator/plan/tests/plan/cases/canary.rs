@@ -1,10 +1,11 @@
-//! The clients of a canary.
+//! The clients of a canary, and rollbacks.
 
 use carillon_operator_plan::{
-    Canary, CanaryClients, DesiredState, NodeId, ObservedState, Revision, Step, plan,
+    BlockerKind, Canary, CanaryClients, DesiredState, NodeId, NodeState, ObservedState, Revision,
+    Step, plan, rolled_out,
 };
 
-use super::{NOW_S, desired, member, observed, of, pod_of};
+use super::{NOW_S, desired, is_blocked_by, member, observed, of, pod_of, set_state};
 
 fn clients() -> CanaryClients {
     CanaryClients {
@@ -93,4 +94,108 @@ fn canary_is_cleared_after_its_soak_or_a_rollback() {
             assert_eq!(clears, is_managed, "change {number}: {steps:?}");
         }
     }
+}
+
+fn revision(name: &str) -> Revision {
+    Revision(name.to_owned())
+}
+
+/// Members with these revisions, and the status after the operator has seen them.
+fn run(wanted: &mut DesiredState, revisions: &[&str]) -> ObservedState {
+    let mut seen = observed(wanted.nodes);
+    for (pod, name) in seen.pods.values_mut().zip(revisions) {
+        pod.revision = revision(name);
+        pod.ready_since_s = Some(NOW_S - 60);
+    }
+    wanted.rolled_out = rolled_out(wanted, &seen);
+    seen
+}
+
+fn careful(nodes: u32) -> DesiredState {
+    DesiredState {
+        update_strategy: soaking().0.update_strategy,
+        ..desired(nodes)
+    }
+}
+
+#[test]
+fn rollback_waits_for_no_canary_at_any_stage() {
+    let troubles: [fn(&mut ObservedState, u32); 3] = [
+        |_, _| (),
+        |seen, index| pod_of(seen, index).restarts = 1,
+        |seen, index| of(seen, index).requests_failed = 600,
+    ];
+    for nodes in [2, 3, 5] {
+        for upgraded in 1..=nodes {
+            for (number, trouble) in troubles.into_iter().enumerate() {
+                let mut wanted = careful(nodes);
+                let mut revisions = vec!["old"; nodes as usize];
+                run(&mut wanted, &revisions);
+                revisions[..upgraded as usize].fill("new");
+                run(&mut wanted, &revisions);
+                wanted.revision = revision("old");
+                for left in (0..upgraded as usize).rev() {
+                    let mut seen = run(&mut wanted, &revisions);
+                    (0..nodes).for_each(|index| trouble(&mut seen, index));
+                    let plan = plan(&wanted, &seen);
+                    assert!(
+                        matches!(
+                            plan.steps[..],
+                            [Step::SetNodeState {
+                                state: NodeState::Draining,
+                                ..
+                            }]
+                        ),
+                        "trouble {number}, {revisions:?}: {plan:?}"
+                    );
+                    revisions[left] = "old";
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn rollback_waits_for_no_canary_when_an_earlier_operator_built_the_pods() {
+    let mut wanted = careful(3);
+    run(&mut wanted, &["old"; 3]);
+    let mut seen = run(&mut wanted, &["old", "new", "old"]);
+    seen.pods.values_mut().for_each(|pod| pod.restarts = 1);
+    (wanted.revision, wanted.tolerated) = (revision("rebuilt"), [revision("old")].into());
+    let steps = plan(&wanted, &seen).steps;
+    assert_eq!(steps, [set_state(1, NodeState::Draining)]);
+}
+
+#[test]
+fn revision_gets_a_canary_unless_all_members_have_run_it() {
+    let (old, first) = (["old"; 3], ["old", "new", "old"]);
+    // A first attempt, a corrected spec, a second attempt, and one after a complete rollback.
+    for history in [
+        vec![old],
+        vec![old, ["old", "bad", "old"]],
+        vec![old, first, old],
+        vec![old, ["new"; 3], old],
+    ] {
+        let mut wanted = careful(3);
+        for revisions in &history {
+            run(&mut wanted, revisions);
+        }
+        let mut seen = run(&mut wanted, &first);
+        let waits = |seen: &ObservedState, kind| is_blocked_by(&plan(&wanted, seen), kind);
+        assert!(waits(&seen, BlockerKind::Soaking), "{history:?}");
+        pod_of(&mut seen, 1).restarts = 1;
+        assert!(waits(&seen, BlockerKind::CanaryFailed), "{history:?}");
+    }
+}
+
+#[test]
+fn status_keeps_few_revisions_and_none_of_a_canary_that_runs_alone() {
+    let mut wanted = careful(3);
+    for name in ["a", "b", "c", "d", "e"] {
+        run(&mut wanted, &[name; 3]);
+    }
+    let mut seen = run(&mut wanted, &["e", "new", "e"]);
+    seen.pods.retain(|name, _| *name == member(1));
+    let kept = ["b", "c", "d", "e"].map(revision);
+    assert_eq!(rolled_out(&wanted, &seen), kept);
 }
