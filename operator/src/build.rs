@@ -62,6 +62,9 @@ pub const MANAGED_BY_LABEL: &str = "app.kubernetes.io/managed-by";
 pub const MEMBER_LABEL: &str = "carillon.dev/member";
 pub const REVISION_ANNOTATION: &str = "carillon.dev/revision";
 pub const VERSION_ANNOTATION: &str = "carillon.dev/version";
+/// On a Pod: the image that the operator has asked for. An admission webhook may rewrite the
+/// container's.
+pub const IMAGE_ANNOTATION: &str = "carillon.dev/image";
 /// "bootstrap" or "join": how the node starts if its volume is empty.
 pub const START_ANNOTATION: &str = "carillon.dev/start";
 /// On a claim: the ID of the node whose data it has, and the cluster.
@@ -72,6 +75,8 @@ pub const CLUSTER_ID_ANNOTATION: &str = "carillon.dev/cluster-id";
 pub const WARM_ANNOTATION: &str = "carillon.dev/warm-volume";
 /// On a claim: `spec.nodePool` at its creation.
 pub const NODE_POOL_ANNOTATION: &str = "carillon.dev/node-pool";
+/// On a claim: the storage class that the operator has asked for, as with [`IMAGE_ANNOTATION`].
+pub const STORAGE_CLASS_ANNOTATION: &str = "carillon.dev/storage-class";
 /// On a claim: the keys of its labels and annotations that come from `spec.storage`, as JSON.
 pub const SPEC_KEYS_ANNOTATION: &str = "carillon.dev/spec-keys";
 /// On a Pod: it may run only in a place that no other member has.

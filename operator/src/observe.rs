@@ -1,5 +1,8 @@
 //! Converts the Kubernetes objects of one ImCluster into the input of a plan. Pure: the
 //! caller knows whether the objects come from a cache or from the API server.
+//!
+//! Invariant: what the operator has asked for comes from its annotations. Others may have changed
+//! the spec of a Pod or a claim.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -16,10 +19,11 @@ use carillon_operator_plan::{self as plan, HostName, MemberName, NodeId, Revisio
 
 use crate::build::kinds::{CLAIM, Kind, POD};
 use crate::build::{
-    CLUSTER_ID_ANNOTATION, LEAVING_LABEL, NEW_PLACE_ANNOTATION, NODE_ANNOTATION, NODE_CONTAINER,
-    NODE_POOL_ANNOTATION, PREFLIGHT_LABEL, RELEASED_ANNOTATION, REPLACES_ANNOTATION,
-    RESTORE_ANNOTATION, REVISION_ANNOTATION, SPEC_ANNOTATION, START_ANNOTATION, VERSION_ANNOTATION,
-    WARM_ANNOTATION, names, pod, restore_in_place,
+    CLUSTER_ID_ANNOTATION, IMAGE_ANNOTATION, LEAVING_LABEL, NEW_PLACE_ANNOTATION, NODE_ANNOTATION,
+    NODE_CONTAINER, NODE_POOL_ANNOTATION, PREFLIGHT_LABEL, RELEASED_ANNOTATION,
+    REPLACES_ANNOTATION, RESTORE_ANNOTATION, REVISION_ANNOTATION, SPEC_ANNOTATION,
+    START_ANNOTATION, STORAGE_CLASS_ANNOTATION, VERSION_ANNOTATION, WARM_ANNOTATION, names, pod,
+    restore_in_place,
 };
 use crate::cluster::Endpoint;
 use crate::ownership::{self, Ownership};
@@ -70,7 +74,7 @@ pub struct Kubernetes {
     pub selection: Selection,
     pub inactive: plan::Inactive,
     pub endpoints: Vec<Endpoint>,
-    /// Releases and images of the Pods.
+    /// The releases and images that the Pods were built with.
     pub running: Vec<(String, String)>,
     /// How the containers that have restarted ended the last time, human-readable.
     pub last_exits: BTreeMap<MemberName, String>,
@@ -145,17 +149,17 @@ pub fn parse(owner: &ImCluster, objects: &Objects) -> Kubernetes {
         if let Some(endpoint) = endpoint(namespace, &member, pod) {
             kubernetes.endpoints.push(endpoint);
         }
-        if let Some(version) = pod.annotations().get(VERSION_ANNOTATION) {
-            kubernetes.running.push((version.clone(), image(pod)));
-        }
+        let with_image = |key: &str| {
+            let annotation = |key: &str| pod.annotations().get(key).cloned();
+            annotation(key).zip(annotation(IMAGE_ANNOTATION))
+        };
+        kubernetes.running.extend(with_image(VERSION_ANNOTATION));
         if let Some(exit) = last_exit(pod) {
             kubernetes.last_exits.insert(member.clone(), exit);
         }
         let parsed = parse_pod(pod);
-        if let Some(spec) = pod.annotations().get(SPEC_ANNOTATION) {
-            kubernetes
-                .specs
-                .insert(parsed.revision.clone(), (spec.clone(), image(pod)));
+        if let Some(spec) = with_image(SPEC_ANNOTATION) {
+            kubernetes.specs.insert(parsed.revision.clone(), spec);
         }
         kubernetes.pods.insert(member, parsed);
     }
@@ -245,7 +249,9 @@ fn has_other_class(cluster: &ImCluster, claim: &PersistentVolumeClaim, volume: V
         .spec
         .as_ref()
         .and_then(|spec| spec.storage_class_name.as_ref());
-    pod::storage_class(cluster, volume).is_some_and(|class| Some(class) != actual)
+    let requested = claim.annotations().get(STORAGE_CLASS_ANNOTATION);
+    pod::storage_class(cluster, volume)
+        .is_some_and(|class| Some(class) != actual && Some(class) != requested)
 }
 
 /// Returns the member that an object of the ImCluster belongs to.
@@ -268,12 +274,6 @@ fn endpoint(namespace: &str, member: &MemberName, pod: &Pod) -> Option<Endpoint>
         address,
         host: names::host(member.as_str(), namespace),
     })
-}
-
-fn image(pod: &Pod) -> String {
-    let mut containers = pod.spec.iter().flat_map(|spec| &spec.containers);
-    let node = containers.find(|container| container.name == NODE_CONTAINER);
-    node.and_then(|node| node.image.clone()).unwrap_or_default()
 }
 
 /// Returns the hash at the end of the name of the configuration that the Pod mounts.

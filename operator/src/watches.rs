@@ -11,7 +11,7 @@ use std::sync::Arc;
 use carillon_crds::limits::SPEC_BYTES_MAX;
 use futures_util::StreamExt;
 use k8s_openapi::api::core::v1::{
-    Container, Node, NodeCondition, NodeSpec, NodeStatus, PersistentVolumeClaim, Pod, PodSpec,
+    Node, NodeCondition, NodeSpec, NodeStatus, PersistentVolumeClaim, Pod, PodSpec,
 };
 use kube::api::{ListParams, ObjectMeta};
 use kube::core::{DynamicObject, PartialObjectMeta};
@@ -23,7 +23,7 @@ use serde::de::DeserializeOwned;
 use tokio_util::sync::CancellationToken;
 
 use crate::build::kinds::Kind;
-use crate::build::{CLUSTER_LABEL, NODE_CONTAINER, SPEC_ANNOTATION, SPEC_KEYS_ANNOTATION};
+use crate::build::{CLUSTER_LABEL, SPEC_ANNOTATION, SPEC_KEYS_ANNOTATION};
 use crate::known::ObjectVersions;
 use crate::queue::{Key, key};
 use crate::telemetry::Telemetry;
@@ -130,24 +130,14 @@ pub fn trim_host(host: &mut Node) {
     };
 }
 
-/// Keeps the Kubernetes node, the node's image and its ConfigMap of a Pod's spec.
+/// Keeps the Kubernetes node and the ConfigMap of a Pod's spec.
 pub fn trim_pod(pod: &mut Pod) {
     trim_metadata(pod);
     let spec = pod.spec.take().unwrap_or_default();
-    let node = spec
-        .containers
-        .iter()
-        .filter(|container| container.name == NODE_CONTAINER);
-    let containers = node.map(|container| Container {
-        name: container.name.clone(),
-        image: container.image.clone(),
-        ..Container::default()
-    });
     let volumes = spec.volumes.iter().flatten();
     let config_maps = volumes.filter(|volume| volume.name == "config");
     pod.spec = Some(PodSpec {
         node_name: spec.node_name.clone(),
-        containers: containers.collect(),
         volumes: Some(config_maps.cloned().collect::<Box<[_]>>().into()),
         ..PodSpec::default()
     });

@@ -44,7 +44,7 @@ pub struct ImClusterStatus {
     /// no node answers: the last one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub current_version: Option<String>,
-    /// Image of that release, as the nodes run it.
+    /// Image of that release, as the operator has requested it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub current_image: Option<String>,
     /// Release that the rollout leads to.

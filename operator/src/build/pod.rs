@@ -13,11 +13,11 @@ use super::config::{
 use super::kinds::{CLAIM, Object, POD};
 use super::{
     ADMIN_PORT, CLIENT_PORT, CLUSTER_ID_ANNOTATION, CLUSTER_LABEL, CONSOLE_PORT, Context,
-    FIELD_MANAGER, HTTP_PORT, LEAVING_LABEL, MANAGED_BY_LABEL, MEMBER_LABEL, NODE_CONTAINER,
-    NODE_POOL_ANNOTATION, PEER_PORT, PLACEMENT_ANNOTATION, PREFLIGHT_LABEL, RESTORE_ANNOTATION,
-    REVISION_ANNOTATION, SECRET_MODE, SPEC_ANNOTATION, START_ANNOTATION, VERSION_ANNOTATION,
-    WEB_PORT, ZONE_KEY_ANNOTATION, auth, claim_metadata, console, names, push, secret_volume,
-    stores,
+    FIELD_MANAGER, HTTP_PORT, IMAGE_ANNOTATION, LEAVING_LABEL, MANAGED_BY_LABEL, MEMBER_LABEL,
+    NODE_CONTAINER, NODE_POOL_ANNOTATION, PEER_PORT, PLACEMENT_ANNOTATION, PREFLIGHT_LABEL,
+    RESTORE_ANNOTATION, REVISION_ANNOTATION, SECRET_MODE, SPEC_ANNOTATION, START_ANNOTATION,
+    STORAGE_CLASS_ANNOTATION, VERSION_ANNOTATION, WEB_PORT, ZONE_KEY_ANNOTATION, auth,
+    claim_metadata, console, names, push, secret_volume, stores,
 };
 
 /// The container of `kubectl logs` and `kubectl exec`.
@@ -75,6 +75,7 @@ pub fn pod(context: &Context<'_>, files: &NodeFiles, member: &MemberName, start:
     metadata["annotations"][DEFAULT_CONTAINER_ANNOTATION] = json!(NODE_CONTAINER);
     metadata["annotations"][REVISION_ANNOTATION] = json!(revision(context, files).0);
     metadata["annotations"][VERSION_ANNOTATION] = json!(context.version);
+    metadata["annotations"][IMAGE_ANNOTATION] = json!(context.image);
     metadata["annotations"][SPEC_ANNOTATION] = json!(effective_spec(context));
     metadata["annotations"][ZONE_KEY_ANNOTATION] = json!(context.cluster.spec.topology.zone_key);
     metadata["annotations"][START_ANNOTATION] = json!(match start {
@@ -572,6 +573,7 @@ pub fn claim(context: &Context<'_>, member: &MemberName, volume: Volume, bytes: 
     });
     if let Some(class) = storage_class(context.cluster, volume) {
         spec["storageClassName"] = json!(class);
+        metadata["annotations"][STORAGE_CLASS_ANNOTATION] = json!(class);
     }
     Object::new(CLAIM, name, metadata, json!({"spec": spec}))
 }

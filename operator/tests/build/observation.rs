@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
-use carillon_operator::build::{CLUSTER_ID_ANNOTATION, REPLACES_ANNOTATION, pod, restore_in_place};
+use carillon_operator::build::{
+    CLUSTER_ID_ANNOTATION, Context, REPLACES_ANNOTATION, pod, restore_in_place,
+};
 use carillon_operator::observe::{self, Objects};
+use carillon_operator::resolve::{self, NodeImages};
 use carillon_operator_plan::{MemberName, Start, Volume};
 use serde_json::{Value, json};
 
@@ -32,6 +35,50 @@ fn sidecars_and_copies_of_a_pod_are_not_the_node() {
     assert_eq!(seen.running, [("0.3.0".to_owned(), context.image)]);
     assert_eq!(seen.pods[&member].restarts, 1);
     assert_eq!(seen.last_exits[&member], "OOMKilled (exit code 137)");
+}
+
+#[test]
+fn rejected_upgrade_restarts_no_member_whose_image_a_webhook_has_rewritten() {
+    let (old, member) = (cluster(|_| ()), MemberName::new("chat", 0));
+    let built = context(&old);
+    let mut pod = pod::pod(&built, &files(&built), &member, &Start::Join).body;
+    pod["spec"]["containers"][0]["image"] = json!("mirror.example.com/carillon-node:0.3.0");
+    let objects = Objects {
+        pods: vec![Arc::new(serde_json::from_value(pod).expect("a Pod"))],
+        ..Objects::default()
+    };
+    let new = cluster(|object| object["spec"]["version"] = json!("0.9.0"));
+    let seen = observe::parse(&new, &objects);
+    let target = resolve::target(&new, &NodeImages::default(), &seen.running, Some(1));
+    assert!(target.unsupported_upgrade.is_some(), "{target:?}");
+    let kept = Context {
+        version: target.version,
+        image: target.image,
+        ..context(&new)
+    };
+    let revision = pod::revision(&kept, &files(&kept));
+    assert_eq!(revision, seen.pods[&member].revision);
+    // The status and the last good spec get this image.
+    assert_eq!(seen.specs[&revision].1, built.image);
+}
+
+#[test]
+fn member_stays_when_a_webhook_has_rewritten_its_storage_class() {
+    let (old, member) = (cluster(|_| ()), MemberName::new("chat", 0));
+    let claims = [Volume::Data, Volume::Warm].map(|volume| {
+        let mut claim = pod::claim(&context(&old), &member, volume, 1 << 30).body;
+        claim["spec"]["storageClassName"] = json!("encrypted");
+        Arc::new(serde_json::from_value(claim).expect("a claim"))
+    });
+    let objects = Objects {
+        claims: claims.into(),
+        ..Objects::default()
+    };
+    for (class, moves) in [("fast", false), ("encrypted", false), ("faster", true)] {
+        let new = cluster(|object| object["spec"]["storage"]["className"] = json!(class));
+        let seen = observe::parse(&new, &objects);
+        assert_eq!(seen.claims[&member].is_superseded, moves, "{class}");
+    }
 }
 
 #[test]
