@@ -1,6 +1,7 @@
 //! The rules of an [`ImCluster`] in Rust, equal to the CEL rules of the schema. They apply to
 //! objects that were stored before a rule existed. Of the rules about changes, only those that one
-//! object shows are here. CEL cannot check schedules and the parts of a Pod; only this module does.
+//! object shows are here. Only this module checks schedules, the parts of a Pod, and the role during
+//! a restore in place.
 //!
 //! `tests/rules.rs` checks that both give the same results.
 
@@ -10,7 +11,7 @@ use std::time::Duration;
 use crate::ImCluster;
 use crate::cluster::change::RESERVED_CLAIM_PREFIXES;
 use crate::cluster::{
-    Auth, Console, Media, Placement, Push, ServiceType, Storage, Tls, TlsMode, WebhookEvent,
+    Auth, Console, Media, Placement, Push, Role, ServiceType, Storage, Tls, TlsMode, WebhookEvent,
 };
 use crate::limits::{
     ARCHIVE_INTERVAL_MIN, NAME_BYTES_MAX, NODES_MAX, OFFLOAD_AFTER_MIN, OVERLAP_MAX,
@@ -199,28 +200,21 @@ pub fn validate(cluster: &ImCluster) -> Vec<ValidationError> {
             "must be at least 1s",
         );
     }
-    if let Some(restore) = &spec.restore {
+    if spec.role == Role::Standby {
         check(
-            restore.target_time.is_none() || !restore.standby,
-            "spec.restore.targetTime",
-            "cannot be set together with spec.restore.standby: a standby always follows the newest state",
+            spec.restore.is_some() || archive.is_some_and(|backups| backups.log_archive.is_some()),
+            "spec.role",
+            "Standby needs spec.restore for a new standby, or spec.backups.logArchive for a demotion",
         );
+        let (restore, status) = (spec.restore.as_ref(), cluster.status.as_ref());
+        let replaced = restore.and_then(|restore| restore.replaces_cluster.as_ref());
+        let id = status.and_then(|status| status.cluster_id.as_ref());
         check(
-            restore.replaces_cluster.is_none() || !restore.standby,
-            "spec.restore.replacesCluster",
-            "cannot be set together with spec.restore.standby: create a new cluster for a standby",
+            replaced.is_none() || replaced != id,
+            "spec.role",
+            "must be Primary during a restore in place: create a new cluster for a standby",
         );
     }
-    check(
-        spec.promotion.is_none() || spec.restore.as_ref().is_some_and(|restore| restore.standby),
-        "spec.promotion",
-        "needs spec.restore.standby: set it on the standby",
-    );
-    check(
-        !spec.demoted || archive.is_some_and(|backups| backups.log_archive.is_some()),
-        "spec.demoted",
-        "needs spec.backups.logArchive: a standby takes over from the log archive",
-    );
     let after = Duration::from(spec.failure_replacement.after);
     check(
         (REPLACEMENT_AFTER_MIN..=REPLACEMENT_AFTER_MAX).contains(&after),

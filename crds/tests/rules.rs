@@ -343,24 +343,9 @@ fn cel_and_rust_rules_reject_the_same_objects() {
             "spec.backups.logArchive.interval must be",
         ),
         (
-            vec![(
-                "spec/restore",
-                json!({"store": "s3://backups", "targetTime": "2026-12-31T23:59:59Z", "standby": true}),
-            )],
-            "spec.restore.targetTime cannot be set together with",
+            vec![("spec/role", json!("Standby"))],
+            "spec.role Standby needs",
         ),
-        (
-            vec![(
-                "spec/restore",
-                json!({"store": "s3://backups", "replacesCluster": "a", "standby": true}),
-            )],
-            "spec.restore.replacesCluster cannot be set together with",
-        ),
-        (
-            vec![("spec/promotion", json!("Failover"))],
-            "spec.promotion needs",
-        ),
-        (vec![("spec/demoted", json!(true))], "spec.demoted needs"),
         (
             vec![("spec/failureReplacement", json!({"after": "10s"}))],
             "spec.failureReplacement.after must be",
@@ -589,6 +574,50 @@ fn restore_in_place_needs_the_id_of_the_cluster() {
             is_accepted,
             "{id:?}: {before} to {after}: {violated:?}"
         );
+    }
+}
+
+#[test]
+fn role_cannot_change_while_the_first_members_may_start_from_a_backup() {
+    let restore = json!({"store": "s3://backups"});
+    // The ID in the status, the old and the new role, whether the change is accepted.
+    for (id, before, after, is_accepted) in [
+        (None, "Standby", "Standby", true),
+        (None, "Standby", "Primary", false),
+        (None, "Standby", "PrimaryByFailover", false),
+        (None, "Primary", "Standby", false),
+        (None, "PrimaryByFailover", "Standby", true),
+        (Some("a"), "Standby", "PrimaryByFailover", true),
+        (Some("a"), "Primary", "Standby", true),
+    ] {
+        let [old, new] = [before, after].map(|role| {
+            with(&[
+                ("spec/role", json!(role)),
+                ("spec/restore", restore.clone()),
+                ("status", json!({"clusterId": id})),
+            ])
+        });
+        let violated = violations(&new, Some(&old));
+        assert_eq!(
+            violated.is_empty(),
+            is_accepted,
+            "{id:?}: {before} to {after}: {violated:?}"
+        );
+    }
+}
+
+#[test]
+fn cluster_can_be_demoted_after_its_restore_in_place_but_not_during_it() {
+    let time = "2026-12-31T23:59:59Z";
+    let restore = json!({"store": "s3://backups", "replacesCluster": "a", "targetTime": time});
+    for (id, is_valid) in [("a", false), ("b", true)] {
+        let object = with(&[
+            ("spec/role", json!("Standby")),
+            ("spec/restore", restore.clone()),
+            ("status", json!({"clusterId": id})),
+        ]);
+        let typed = serde_json::from_value(object).expect("valid ImCluster");
+        assert_eq!(validate(&typed).is_empty(), is_valid, "{id}");
     }
 }
 

@@ -181,10 +181,10 @@ fn event_of(step: &Step) -> Option<StepEvent<'_>> {
         }
         Step::ChangeRole(change) => {
             let (reason, note) = match change {
-                RoleChange::Promote(_) => ("PromotionRequested", "spec.promotion is set"),
-                RoleChange::CancelPromotion => ("PromotionCancelled", "spec.promotion is not set"),
-                RoleChange::Demote => ("DemotionStarted", "spec.demoted is true"),
-                RoleChange::CancelDemotion => ("DemotionCancelled", "spec.demoted is not true"),
+                RoleChange::Promote(_) => ("PromotionRequested", "spec.role asks for a primary"),
+                RoleChange::CancelPromotion => ("PromotionCancelled", "spec.role is Standby"),
+                RoleChange::Demote => ("DemotionStarted", "spec.role is Standby"),
+                RoleChange::CancelDemotion => ("DemotionCancelled", "spec.role asks for a primary"),
             };
             (reason, None, note.to_owned())
         }

@@ -6,8 +6,8 @@ use carillon_crds::cluster::{AutoGrow, Canary, PlacementRule};
 use carillon_crds::duration::Duration;
 use carillon_crds::{ImCluster, ImClusterSpec, quantity};
 use carillon_operator_plan::{
-    CanaryClients, DesiredState, MemberName, Placement, Places, Preflight, Promotion, Replacement,
-    Revision, Rule, ShardSettings, Size, Subject, UpdateStrategy, versions,
+    CanaryClients, DesiredState, MemberName, Placement, Places, Preflight, Replacement, Revision,
+    Role, Rule, ShardSettings, Size, Subject, UpdateStrategy, versions,
 };
 use carillon_proto::twin;
 
@@ -202,12 +202,10 @@ pub fn desired(
         paused: spec.paused,
         hibernated: spec.hibernated,
         restores: spec.restore.is_some(),
-        promotion: spec.promotion.map(|promotion| {
-            twin!(promotion, carillon_crds::cluster::Promotion => Promotion {
-                Switchover, Failover,
-            })
+        role: twin!(spec.role, carillon_crds::cluster::Role => Role {
+            Primary, Standby, PrimaryByFailover,
         }),
-        demoted: spec.demoted,
+        was_standby: status.is_some_and(|status| status.was_standby),
         unsupported_upgrade: unsupported_upgrade.or_else(|| files.unsupported_field.clone()),
         preflight: Preflight::Passed,
     }

@@ -63,13 +63,16 @@ pub fn read_only(role: &ClusterRole) -> Option<(&'static str, &'static str)> {
         ClusterRole::Primary => None,
         ClusterRole::Standby { .. } | ClusterRole::Promoting => Some((
             "Standby",
-            "the cluster replicates another one, and accepts no writes until spec.promotion is set",
+            "the cluster replicates another one, and accepts no writes until it is promoted",
         )),
         ClusterRole::Demoting | ClusterRole::Demoted | ClusterRole::Resuming => Some((
             "Demoted",
             "the cluster accepts no writes, so that a standby can take over",
         )),
-        ClusterRole::Replaced { .. } => Some(("Demoted", "a standby has taken over")),
+        ClusterRole::Replaced { .. } => Some((
+            "Replaced",
+            "a standby has taken over, so this cluster accepts no writes again",
+        )),
     }
 }
 

@@ -20,7 +20,7 @@ use carillon_crds::cluster::{
 use carillon_crds::quantity;
 use carillon_operator_plan::{
     Blocker, BlockerKind, DesiredState, Member, MemberDisposition, Members, NodeState,
-    ObservedState, OperationKind, Plan, rolled_out,
+    ObservedState, OperationKind, Plan, rolled_out, was_standby,
 };
 use carillon_proto::twin;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -148,6 +148,7 @@ pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
         warm_volume_size: warm_volume_bytes.map(quantity::text),
         backups: facts.backups.clone(),
         role,
+        was_standby: was_standby(facts.desired, facts.observed),
         standby,
         certificates: facts
             .certificates
@@ -373,7 +374,7 @@ fn ready(facts: &Facts<'_>) -> ConditionState {
     }
 }
 
-/// Returns the reason and the message for a standby or a demoted cluster.
+/// Returns the reason and the message for a standby, a demoted or a replaced cluster.
 fn read_only(facts: &Facts<'_>) -> Option<(&'static str, &'static str)> {
     roles::read_only(&facts.observed.cluster.as_ref().ok()?.role)
 }

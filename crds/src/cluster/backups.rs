@@ -88,12 +88,9 @@ pub(super) const RESTORE_CHANGE_RULE: &str = concat!(
 );
 
 /// The backup from which the cluster starts. The nodes are ready once they have restored all of it.
-/// For an existing cluster, it needs replacesCluster.
+/// For an existing cluster, it needs replacesCluster. A new cluster with the role Standby replicates
+/// the log archive of this store instead.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
-#[x_kube(
-    validation = Rule::new("!(has(self.replacesCluster) && has(self.standby) && self.standby)").message("spec.restore.replacesCluster cannot be set together with spec.restore.standby: create a new cluster for a standby"),
-    validation = Rule::new("!(has(self.targetTime) && has(self.standby) && self.standby)").message("spec.restore.targetTime cannot be set together with spec.restore.standby: a standby always follows the newest state")
-)]
 #[serde(rename_all = "camelCase")]
 pub struct Restore {
     /// Bucket and prefix of the backups: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or
@@ -112,7 +109,7 @@ pub struct Restore {
     )]
     pub backup: Option<String>,
     /// Point in time to restore, such as 2026-12-31T23:59:59Z. Requires a log archive in the store.
-    /// If unset: the time of the backup.
+    /// If unset: the time of the backup. Leave it unset for a new standby.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(
         regex(pattern = r"^\d{4}-\d{2}-\d{2}T\d{2}:\d{2}:\d{2}(\.\d{1,9})?Z$"),
@@ -126,15 +123,20 @@ pub struct Restore {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub replaces_cluster: Option<String>,
-    /// Makes this cluster a standby: it replicates the cluster of the log archive, its source, until
-    /// you set spec.promotion. It has the shards of the source.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub standby: bool,
 }
 
-/// How a standby is promoted.
-#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Promotion {
-    Switchover,
-    Failover,
+/// When `spec.role` may change. The role decides whether the first members restore a backup or
+/// become a standby, and they must agree. With `PrimaryByFailover`, none of them has started.
+pub(super) const ROLE_CHANGE_RULE: &str = concat!(
+    "self.spec.role == oldSelf.spec.role || (has(oldSelf.status) && has(oldSelf.status.clusterId))",
+    " || !has(oldSelf.spec.restore) || oldSelf.spec.role == 'PrimaryByFailover'",
+);
+
+/// Whether a cluster should accept writes.
+#[derive(JsonSchema, Serialize, Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Role {
+    #[default]
+    Primary,
+    Standby,
+    PrimaryByFailover,
 }

@@ -7,7 +7,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
-use super::backups::{Backups, Promotion, RESTORE_CHANGE_RULE, Restore};
+use super::backups::{Backups, RESTORE_CHANGE_RULE, ROLE_CHANGE_RULE, Restore, Role};
 use super::change::{DeletionPolicy, FailureReplacement, ScaleIn, Storage, UpdateStrategy};
 use super::cold::{COLD_CHANGE_RULE, ColdTier};
 use super::console::Console;
@@ -54,14 +54,14 @@ use crate::limits::{NAME_BYTES_MAX, NODES_MAX};
     validation = Rule::new("!has(self.spec.tls) || !has(self.spec.tls.secret) || self.spec.tls.secret.name != self.metadata.name + '-ca'").message("spec.tls.secret.name must not be the name of the ImCluster and -ca: the operator stores its own CA there"),
     validation = Rule::new("!has(self.spec.scaleIn) || self.spec.scaleIn.candidates.all(name, name.startsWith(self.metadata.name + '-'))").message("spec.scaleIn.candidates must be names of members: the name of the ImCluster, '-' and a number"),
     validation = Rule::new(RESTORE_CHANGE_RULE).message("spec.restore can be added or changed only with spec.restore.replacesCluster set to status.clusterId: a restore in place deletes all data of that cluster when the restored one serves"),
+    validation = Rule::new(ROLE_CHANGE_RULE).message("spec.role cannot be changed while the cluster is being created from spec.restore; wait for status.clusterId, or delete it and create it again"),
     validation = Rule::new(REPLICATION_FACTOR_CHANGE_RULE).message("spec.replicationFactor cannot be changed while the cluster is being created or restored; wait until it is Ready, or delete it and create it again"),
     validation = Rule::new(COLD_CHANGE_RULE).message("spec.cold.store cannot be changed or removed once a member has used it (status.coldStore): it has the only copy of old messages"),
     validation = Rule::new("quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.volumeSize)) >= 0)").message("spec.storage.size must not shrink below status.volumeSize: Kubernetes cannot shrink volumes"),
     validation = Rule::new("!has(self.spec.storage.warm) || !has(oldSelf.spec.storage.warm) || quantity(self.spec.storage.warm.size).compareTo(quantity(oldSelf.spec.storage.warm.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.warmVolumeSize) && quantity(self.spec.storage.warm.size).compareTo(quantity(oldSelf.status.warmVolumeSize)) >= 0)").message("spec.storage.warm.size must not shrink below status.warmVolumeSize: Kubernetes cannot shrink volumes")
 )]
 #[x_kube(
-    validation = Rule::new("!has(self.promotion) || (has(self.restore) && has(self.restore.standby) && self.restore.standby)").message("spec.promotion needs spec.restore.standby: set it on the standby"),
-    validation = Rule::new("!has(self.demoted) || !self.demoted || (has(self.backups) && has(self.backups.logArchive))").message("spec.demoted needs spec.backups.logArchive: a standby takes over from the log archive"),
+    validation = Rule::new("self.role != 'Standby' || has(self.restore) || (has(self.backups) && has(self.backups.logArchive))").message("spec.role Standby needs spec.restore for a new standby, or spec.backups.logArchive for a demotion"),
     validation = Rule::new("has(self.push) || !has(self.webhooks) || !('NotificationCreated' in self.webhooks.events)").message("spec.webhooks.events: NotificationCreated needs spec.push, which may be {}"),
     validation = Rule::new("self.nodes >= self.replicationFactor").message("spec.nodes must be at least spec.replicationFactor: each replica of a shard needs its own node"),
     validation = Rule::new("!has(self.shards) || !has(self.placement) || !has(self.placement.splitting) || !has(self.placement.splitting.maxShards) || self.shards <= self.placement.splitting.maxShards").message("spec.placement.splitting.maxShards must be at least spec.shards")
@@ -158,15 +158,13 @@ pub struct ImClusterSpec {
     /// Backup from which the cluster starts. If unset, it starts empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<Restore>,
-    /// Promotes a standby. Switchover: waits until the source is demoted, and loses nothing; until
-    /// then you can remove the field. Failover: does not wait, and LOSES what the standby cannot get
-    /// from the log archive. It has no effect on a promoted cluster.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub promotion: Option<Promotion>,
-    /// Stops all writes, so that a standby can take over in a switchover. Until one has, you can set
-    /// it back.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub demoted: bool,
+    /// Primary: the cluster accepts writes. A standby first waits until its source is demoted, and
+    /// loses nothing. PrimaryByFailover: the same, but a standby does not wait, and LOSES what it
+    /// cannot get from the log archive. Standby: a new cluster replicates the source in spec.restore,
+    /// and a primary is demoted. You can set the role back until a standby has taken over, but
+    /// cannot cancel a failover. A change restarts no node.
+    #[serde(default)]
+    pub role: Role,
     /// How changes reach the nodes.
     #[serde(default)]
     pub update_strategy: UpdateStrategy,

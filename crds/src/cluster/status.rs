@@ -103,10 +103,14 @@ pub struct ImClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backups: Option<BackupsStatus>,
     /// Primary: accepts writes. Standby, Promoting: replicates another cluster. Demoting, Demoted:
-    /// accepts no writes, for a switchover. Replaced: a standby has taken over. Resuming: the
-    /// demotion is being cancelled.
+    /// accepts no writes, for a switchover. Replaced: a standby has taken over, whatever spec.role
+    /// says. Resuming: the demotion is being cancelled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<RoleStatus>,
+    /// True for a standby, and after its promotion until spec.role is no longer Standby. Meanwhile
+    /// the operator does not demote the cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_standby: bool,
     /// The progress of a standby. The operator renews it once a minute.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standby: Option<StandbyStatus>,

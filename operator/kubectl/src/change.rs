@@ -4,6 +4,7 @@
 use std::process::ExitCode;
 
 use carillon_crds::backup::BackupPhase;
+use carillon_crds::cluster::{Role, RoleStatus};
 use carillon_crds::{ImBackup, ImCluster};
 use clap::Args;
 use kube::api::{Patch, PatchParams};
@@ -146,10 +147,9 @@ pub(super) async fn restore(
         "backup": stored_name,
         "replacesCluster": id,
         "targetTime": null,
-        "standby": null,
     });
     let (spec, what) = (
-        json!({"restore": restore, "promotion": null, "demoted": null}),
+        json!({"restore": restore, "role": Role::Primary}),
         format!("restoring {backup} into {name}"),
     );
     change(connection, name, spec, &what, &arguments.wait, output).await
@@ -197,40 +197,66 @@ pub(super) async fn upgrade(
     change(connection, name, spec, &what, &arguments.wait, output).await
 }
 
-/// Sets or removes `spec.promotion`.
+/// Returns the patch of `spec.role`.
+///
+/// # Errors
+/// The cluster has none of the `expected` roles. The same value would then do something else: on a
+/// promoted standby, the cancellation of its promotion would be a demotion.
+fn role_patch(cluster: &ImCluster, expected: &[RoleStatus], role: Role) -> anyhow::Result<Value> {
+    match cluster.status.as_ref().and_then(|status| status.role) {
+        Some(actual) if !expected.contains(&actual) => Err(advised(
+            format!("nothing was changed: the cluster's role is {actual:?}"),
+            "run `promote` for the standby, and `demote` for its source",
+        )),
+        _ => Ok(json!({ "role": role })),
+    }
+}
+
+/// Promotes a standby, or cancels that.
 pub(super) async fn promote(
     connection: &Connection,
     arguments: &PromoteArguments,
     output: Output,
 ) -> anyhow::Result<ExitCode> {
+    use RoleStatus::{Primary, Promoting, Standby};
     let name = &arguments.name;
-    let (promotion, what) = if arguments.cancel {
-        (None, format!("cancelling the promotion of {name}"))
+    let (role, what) = if arguments.cancel {
+        (Role::Standby, format!("cancelling the promotion of {name}"))
     } else if arguments.failover {
-        (Some("Failover"), format!("promoting {name} by a failover"))
+        (
+            Role::PrimaryByFailover,
+            format!("promoting {name} by a failover"),
+        )
     } else {
         (
-            Some("Switchover"),
+            Role::Primary,
             format!("promoting {name} when its source is demoted"),
         )
     };
-    let spec = json!({"promotion": promotion});
+    let expected: &[RoleStatus] = if arguments.cancel {
+        &[Standby]
+    } else {
+        &[Standby, Promoting, Primary]
+    };
+    let spec = role_patch(&connection.cluster(name).await?, expected, role)?;
     change(connection, name, spec, &what, &arguments.wait, output).await
 }
 
-/// Sets or removes `spec.demoted`.
+/// Demotes a primary, or cancels that.
 pub(super) async fn demote(
     connection: &Connection,
     arguments: &DemoteArguments,
     output: Output,
 ) -> anyhow::Result<ExitCode> {
+    use RoleStatus::{Demoted, Demoting, Primary, Replaced, Resuming};
     let name = &arguments.name;
-    let (demoted, what) = if arguments.cancel {
-        (None, format!("cancelling the demotion of {name}"))
+    let (role, what) = if arguments.cancel {
+        (Role::Primary, format!("cancelling the demotion of {name}"))
     } else {
-        (Some(true), format!("demoting {name}"))
+        (Role::Standby, format!("demoting {name}"))
     };
-    let spec = json!({"demoted": demoted});
+    let expected = [Primary, Demoting, Demoted, Replaced, Resuming];
+    let spec = role_patch(&connection.cluster(name).await?, &expected, role)?;
     change(connection, name, spec, &what, &arguments.wait, output).await
 }
 
@@ -379,6 +405,20 @@ mod tests {
             changed("scaleIn", Value::Null).as_deref(),
             Some(".scaleIn.candidates")
         );
+    }
+
+    #[test]
+    fn role_is_not_set_when_the_cluster_has_an_unexpected_one() {
+        let cancel = |actual| {
+            let mut cluster = cluster(&[]);
+            cluster.status.as_mut().expect("a status").role = Some(actual);
+            role_patch(&cluster, &[RoleStatus::Standby], Role::Standby).ok()
+        };
+        assert_eq!(
+            cancel(RoleStatus::Standby),
+            Some(json!({"role": "Standby"}))
+        );
+        assert_eq!(cancel(RoleStatus::Primary), None);
     }
 
     #[test]

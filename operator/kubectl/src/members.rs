@@ -75,7 +75,7 @@ pub(super) async fn admin(
     if arguments.admin.is_planned_role_change() && !reached.seen.spec.paused {
         let name = &arguments.name;
         return Err(advised(
-            "nothing was changed: the operator sets the role from spec.promotion and spec.demoted",
+            "nothing was changed: the operator sets the role from spec.role",
             format!("run `kubectl carillon promote {name}` or `kubectl carillon demote {name}`"),
         ));
     }

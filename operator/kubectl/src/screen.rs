@@ -184,10 +184,10 @@ fn health(cluster: &ImCluster, status: &ImClusterStatus, paint: Paint) -> String
         return paint.good("hibernated; `kubectl carillon wake` starts it");
     }
     if is_ready(cluster) {
-        // A standby or a demoted cluster is never available.
+        // A cluster that accepts no writes is never available.
         let outage = of("Available").filter(|condition| {
             condition.status != "True"
-                && !["Standby", "Demoted"].contains(&condition.reason.as_str())
+                && !["Standby", "Demoted", "Replaced"].contains(&condition.reason.as_str())
         });
         return match (
             outage,

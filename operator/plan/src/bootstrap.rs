@@ -4,6 +4,7 @@
 use crate::desired::DesiredState;
 use crate::members::{Member, MemberDisposition, Members};
 use crate::observed::{Claim, MemberName, NodeId, NodeState, ObservedState, Volume};
+use crate::roles;
 use crate::steps::{BlockerKind, OperationKind, Plan, Start, Step};
 
 /// Deletes Pods that have ended, and Pods that are terminating on a Kubernetes node that no longer
@@ -64,6 +65,10 @@ pub fn create_cluster(
              a new cluster, delete the old claims"
         );
         plan.blocker(BlockerKind::ClusterUnreachable, None, reason);
+        return;
+    }
+    if let Some(reason) = roles::creation_blocker(desired) {
+        plan.blocker(BlockerKind::WrongRole, None, reason);
         return;
     }
     let (kind, step) = if desired.restores {

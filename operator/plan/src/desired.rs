@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::observed::{
-    CanaryClients, MemberName, ObservedState, Promotion, Revision, Rule, ShardSettings, endangered,
+    CanaryClients, MemberName, ObservedState, Revision, Rule, ShardSettings, endangered,
 };
 
 /// The desired state of a Carillon cluster.
@@ -39,13 +39,23 @@ pub struct DesiredState {
     pub hibernated: bool,
     /// The first members start from a backup.
     pub restores: bool,
-    /// How a standby is promoted.
-    pub promotion: Option<Promotion>,
-    /// A primary cluster stops its writes for a switchover.
-    pub demoted: bool,
+    pub role: Role,
+    /// The last result of [`was_standby`](crate::was_standby).
+    pub was_standby: bool,
     /// Why the requested version is not rolled out. `revision` then belongs to the running version.
     pub unsupported_upgrade: Option<String>,
     pub preflight: Preflight,
+}
+
+/// The role that the spec asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    /// A standby switches over.
+    Primary,
+    /// A new cluster replicates its source, and a primary is demoted.
+    Standby,
+    /// A standby fails over.
+    PrimaryByFailover,
 }
 
 /// The placement of the shards, and what the status has stored about it.

@@ -44,7 +44,9 @@ pub mod volume_sets;
 mod volumes;
 
 pub use canary::rolled_out;
-pub use desired::{DesiredState, Placement, Places, Preflight, Replacement, Size, UpdateStrategy};
+pub use desired::{
+    DesiredState, Placement, Places, Preflight, Replacement, Role, Size, UpdateStrategy,
+};
 pub use members::{Member, MemberDisposition, Members, MoveReason};
 pub use observed::{
     Canary, CanaryClients, Claim, ClusterObservation, ClusterSettings, Disk, Drain, Host, HostName,
@@ -52,6 +54,7 @@ pub use observed::{
     PlacementState, Pod, Revision, Rule, ShardSettings, Subject, Uid, Volume, WarmClaim,
 };
 pub use observed::{ClusterRole, Promotion};
+pub use roles::was_standby;
 pub use settings::{Capacity, Obstacle};
 pub use steps::{Blocker, BlockerKind, Operation, OperationKind, Plan, RoleChange, Start, Step};
 
@@ -112,8 +115,11 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
         rolling_update::replace_broken(desired, &members, observed, &mut plan);
         return plan;
     }
-    // A failover must not depend on a new member, which a quota may reject.
-    if let Ok(cluster) = &observed.cluster {
+    // A failover must not depend on a new member, which a quota may reject. With a restore in
+    // place, the role of the spec is that of the restored cluster.
+    if let Ok(cluster) = &observed.cluster
+        && !observed.is_replaced
+    {
         roles::plan(desired, &cluster.role, &mut plan);
     }
     bootstrap::restore(desired, observed, &members, &mut plan);

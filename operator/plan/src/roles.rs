@@ -1,25 +1,56 @@
 //! Promotes and demotes a cluster as its spec says. In all other respects a standby is an ordinary
 //! cluster.
 //!
-//! Invariant: a failover is never cancelled or turned into a switchover. It may have been requested
-//! in an emergency, without the spec.
+//! Invariants:
+//! * A failover is never cancelled, turned into a switchover, or followed by a demotion that the
+//!   spec has not asked for since. It may have been requested in an emergency, without the spec.
+//! * A replaced cluster keeps its role, whatever the spec says.
 
-use crate::desired::DesiredState;
-use crate::observed::{ClusterRole, Promotion};
+use crate::desired::{DesiredState, Role};
+use crate::observed::{ClusterRole, ObservedState, Promotion};
 use crate::steps::{BlockerKind, OperationKind, Plan, RoleChange, Step};
 
+/// Returns whether the cluster is a standby, or was one since the spec last said otherwise, for the
+/// status. [`Role::Standby`] then does not ask for a demotion.
+pub fn was_standby(desired: &DesiredState, observed: &ObservedState) -> bool {
+    match observed.cluster.as_ref().map(|cluster| &cluster.role) {
+        Ok(ClusterRole::Standby { .. } | ClusterRole::Promoting) => true,
+        Ok(_) => desired.was_standby && desired.role == Role::Standby,
+        Err(_) => desired.was_standby,
+    }
+}
+
+/// Returns why no new cluster is created with this role. It may remain from an earlier cluster.
+pub fn creation_blocker(desired: &DesiredState) -> Option<&'static str> {
+    match (desired.role, desired.restores) {
+        (Role::Standby, false) => Some(
+            "a new standby needs a source: create the ImCluster again with spec.restore, or set \
+             spec.role to Primary for an empty cluster",
+        ),
+        (Role::PrimaryByFailover, true) => Some(
+            "a new cluster cannot fail over: set spec.role to Standby to replicate the source in \
+             spec.restore, or to Primary to restore its backup",
+        ),
+        _ => None,
+    }
+}
+
 pub fn plan(desired: &DesiredState, role: &ClusterRole, plan: &mut Plan) {
-    let change = match (role, desired.promotion) {
-        (ClusterRole::Standby { promotion, .. }, wanted) if *promotion < wanted => {
+    // `None` if the cluster should accept no writes.
+    let wanted = match desired.role {
+        Role::Standby => None,
+        Role::Primary => Some(Promotion::Switchover),
+        Role::PrimaryByFailover => Some(Promotion::Failover),
+    };
+    let change = match (role, wanted) {
+        (ClusterRole::Standby { promotion, .. }, _) if *promotion < wanted => {
             wanted.map(RoleChange::Promote)
         }
         (ClusterRole::Standby { promotion, .. }, None) => {
             (*promotion == Some(Promotion::Switchover)).then_some(RoleChange::CancelPromotion)
         }
-        (ClusterRole::Primary, _) if desired.demoted => Some(RoleChange::Demote),
-        (ClusterRole::Demoting | ClusterRole::Demoted, _) if !desired.demoted => {
-            Some(RoleChange::CancelDemotion)
-        }
+        (ClusterRole::Primary, None) if !desired.was_standby => Some(RoleChange::Demote),
+        (ClusterRole::Demoting | ClusterRole::Demoted, Some(_)) => Some(RoleChange::CancelDemotion),
         _ => None,
     };
     if let Some(change) = change {
@@ -37,19 +68,22 @@ pub fn plan(desired: &DesiredState, role: &ClusterRole, plan: &mut Plan) {
         ClusterRole::Standby {
             promotion: Some(Promotion::Switchover),
             ..
-        } => "the switchover waits for the final checkpoint: set spec.demoted on the source",
+        } => {
+            "the switchover waits for the final checkpoint: set spec.role of the source to Standby"
+        }
         ClusterRole::Standby {
             promotion: Some(Promotion::Failover),
             ..
         } => "the standby replays the rest of the log archive",
-        ClusterRole::Standby { .. } if desired.demoted => {
-            let reason = "spec.demoted is true, but this is a standby: set it on the source";
+        ClusterRole::Primary if wanted.is_none() && desired.was_standby => {
+            let reason = "the standby was promoted and accepts writes, but spec.role is still \
+                          Standby: set it to Primary";
             return plan.blocker(BlockerKind::WrongRole, None, reason);
         }
-        ClusterRole::Replaced { by } if !desired.demoted => {
+        ClusterRole::Replaced { by } if wanted.is_some() => {
             let reason = format!(
-                "cluster {by} has taken over, so this one accepts no writes again: recreate it as \
-                 a standby of that cluster"
+                "cluster {by} has taken over, so this one accepts no writes again: send the \
+                 clients there, and recreate this one as its standby"
             );
             return plan.blocker(BlockerKind::WrongRole, None, reason);
         }

@@ -4,7 +4,7 @@
 
 use carillon_crds::cluster::spec::Section;
 use carillon_crds::cluster::{
-    ColdTier, Encryption, ImClusterSpec, Media, NodeConfig, Review, SearchAttribute,
+    ColdTier, Encryption, ImClusterSpec, Media, NodeConfig, Review, Role, SearchAttribute,
     SearchLanguage, Webhooks,
 };
 use carillon_crds::quantity;
@@ -70,6 +70,12 @@ pub fn files(context: &Context<'_>) -> Result<NodeFiles, toml::ser::Error> {
         shape["shards"] = json!(shards);
     }
     bootstrap.insert("cluster".to_owned(), shape);
+    // Not in the other file: a change of the role must restart no member.
+    if spec.role == Role::Standby
+        && let Some(restore) = bootstrap.get_mut("restore")
+    {
+        restore["standby"] = json!(true);
+    }
     let mut join = common;
     let service = names::host(&names::admin_service(context.name), context.namespace);
     // The join token comes from the environment, once it exists. A node that has its ID on its
@@ -208,9 +214,6 @@ fn common(context: &Context<'_>) -> Map<String, Value> {
         }
         if let Some(backup) = &restore.backup {
             table["backup"] = json!(backup);
-        }
-        if restore.standby {
-            table["standby"] = json!(true);
         }
         set("restore", table);
     }

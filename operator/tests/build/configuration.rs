@@ -212,16 +212,21 @@ fn nodes_get_cold_tier_and_backup_settings() {
 }
 
 #[test]
-fn standby_is_set_in_the_node_configuration() {
-    let cluster = cluster(|object| {
-        object["spec"]["restore"] = json!({"store": "s3://backups/chat", "standby": true});
-    });
-    let join: toml::Table = files(&context(&cluster)).join.parse().expect("valid TOML");
-    let restore = toml::toml! {
-        store = "s3://backups/chat"
-        standby = true
-    };
-    assert_eq!(join.get("restore"), Some(&toml::Value::Table(restore)));
+fn only_bootstrap_members_of_a_standby_get_its_role() {
+    for (role, is_standby) in [("Standby", true), ("Primary", false)] {
+        let cluster = cluster(|object| {
+            object["spec"]["restore"] = json!({"store": "s3://backups/chat"});
+            object["spec"]["role"] = json!(role);
+        });
+        let files = files(&context(&cluster));
+        let found = [files.bootstrap, files.join].map(|file| {
+            let file: toml::Table = file.parse().expect("valid TOML");
+            file["restore"]
+                .get("standby")
+                .and_then(toml::Value::as_bool)
+        });
+        assert_eq!(found, [is_standby.then_some(true), None], "{role}");
+    }
 }
 
 #[test]

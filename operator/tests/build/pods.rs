@@ -41,7 +41,9 @@ fn revision(change: impl Fn(&mut Value)) -> String {
 fn revision_changes_only_with_settings_that_need_a_restart() {
     let before = revision(|_| ());
     assert_eq!(before, revision(|_| ()));
-    let same: [(&str, Value); 13] = [
+    let same: [(&str, Value); 15] = [
+        ("role", json!("Standby")),
+        ("role", json!("PrimaryByFailover")),
         ("nodes", json!(5)),
         ("replicationFactor", json!(1)),
         ("shards", json!(12)),

@@ -87,7 +87,7 @@ fn preview_names_only_the_fields_that_restart_members() {
 #[test]
 fn preview_names_a_failover_and_the_wait_of_a_scale_in() {
     let cluster = cluster(|object| {
-        object["spec"]["promotion"] = json!("Failover");
+        object["spec"]["role"] = json!("PrimaryByFailover");
         let since = "2027-01-15T08:00:00Z";
         let scaling = json!({"targetNodes": 5, "state": "Flapping", "since": since});
         object["status"] = json!({"scaling": scaling});

@@ -107,7 +107,8 @@ async fn standby_serves_reads_upgrades_and_can_be_promoted() -> anyhow::Result<(
         .run(async |trial| {
             let spec = json!({
                 "backups": backups(&endpoint),
-                "restore": {"store": store, "standby": true},
+                "restore": {"store": store},
+                "role": "Standby",
             });
             let standby =
                 ChatCluster::create_with(&trial.cluster, "standby", &spec, vec![credentials()]);
@@ -145,7 +146,7 @@ async fn standby_serves_reads_upgrades_and_can_be_promoted() -> anyhow::Result<(
                 .until("to wait for its source", READY_LIMIT, waits)
                 .await?;
             here.send_message(rpc::as_user(ANN, said("last"))).await?;
-            trial.chat.change(json!({"demoted": true})).await?;
+            trial.chat.change(json!({"role": "Standby"})).await?;
             let is_cluster = |seen: &_| is_ready(seen) && reason(seen) == "AsExpected";
             standby
                 .until("to be promoted", READY_LIMIT, is_cluster)
@@ -164,7 +165,7 @@ async fn standby_serves_reads_upgrades_and_can_be_promoted() -> anyhow::Result<(
             standby.remove().await?;
 
             // The trial ends with a check of the source, so that must accept writes again.
-            trial.chat.change(json!({"demoted": null})).await?;
+            trial.chat.change(json!({"role": "Primary"})).await?;
             let is_stalled = |seen: &_| reason(seen) == "WrongRole";
             trial
                 .chat

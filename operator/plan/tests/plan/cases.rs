@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use carillon_operator_plan::{
     BlockerKind, Claim, ClusterObservation, ClusterSettings, DesiredState, Disk, Drain, Host,
     HostName, MemberName, NodeId, NodeObservation, NodeState, ObservedState, Placement,
-    PlacementState, Plan, Pod, Preflight, Replacement, Revision, Size, Start, Step, Uid,
+    PlacementState, Plan, Pod, Preflight, Replacement, Revision, Role, Size, Start, Step, Uid,
     UpdateStrategy, Volume, plan,
 };
 
@@ -57,8 +57,8 @@ pub fn desired(nodes: u32) -> DesiredState {
             at_once: 1,
         },
         paused: false,
-        promotion: None,
-        demoted: false,
+        role: Role::Primary,
+        was_standby: false,
         hibernated: false,
         unsupported_upgrade: None,
         tolerated: Default::default(),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use carillon_operator_plan::{
     CanaryClients, DesiredState, HostName, MemberName, ObservedState, Preflight, Replacement,
-    Revision, Size, UpdateStrategy, WarmClaim,
+    Revision, Role, Size, UpdateStrategy, WarmClaim,
 };
 
 use crate::cluster::Cluster;
@@ -105,8 +105,8 @@ impl World {
                     at_once: 1,
                 },
                 paused: false,
-                promotion: None,
-                demoted: false,
+                role: Role::Primary,
+                was_standby: false,
                 hibernated: false,
                 unsupported_upgrade: None,
                 tolerated: Default::default(),

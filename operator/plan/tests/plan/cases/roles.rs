@@ -1,10 +1,18 @@
 //! Standbys, promotions and demotions.
 
 use carillon_operator_plan::{
-    BlockerKind, ClusterRole, DesiredState, ObservedState, Promotion, RoleChange, Step, plan,
+    BlockerKind, ClusterRole, DesiredState, ObservedState, Preflight, Promotion, Role, RoleChange,
+    Step, plan, was_standby,
 };
 
-use super::{desired, observed};
+use super::{desired, is_blocked_by, observed};
+
+fn asking(role: Role, nodes: u32) -> DesiredState {
+    DesiredState {
+        role,
+        ..desired(nodes)
+    }
+}
 
 fn with_role(role: ClusterRole) -> ObservedState {
     let mut seen = observed(3);
@@ -22,17 +30,17 @@ fn standby(promotion: Option<Promotion>) -> ClusterRole {
 #[test]
 fn standby_scales_like_any_cluster() {
     let (primary, seen) = (observed(3), with_role(standby(None)));
-    assert!(plan(&desired(3), &seen).is_empty());
-    assert_eq!(plan(&desired(5), &seen), plan(&desired(5), &primary));
+    assert!(plan(&asking(Role::Standby, 3), &seen).is_empty());
+    assert_eq!(
+        plan(&asking(Role::Standby, 5), &seen),
+        plan(&desired(5), &primary)
+    );
 }
 
 /// A failed creation ends the reconciliation.
 #[test]
 fn failover_comes_before_new_members() {
-    let wanted = DesiredState {
-        promotion: Some(Promotion::Failover),
-        ..desired(5)
-    };
+    let wanted = asking(Role::PrimaryByFailover, 5);
     let steps = plan(&wanted, &with_role(standby(None))).steps;
     let promote = RoleChange::Promote(Promotion::Failover);
     assert_eq!(steps.first(), Some(&Step::ChangeRole(promote)));
@@ -52,31 +60,30 @@ fn role_follows_the_spec() {
         loaded_percent: Some(40),
     };
     let waits = Some(ChangingRole);
-    for (role, promotion, demoted, change, blocker) in [
-        (loading, None, false, None, Some(Restoring)),
-        (standby(None), planned, false, planned.map(Promote), None),
-        (standby(planned), planned, false, None, waits),
-        (standby(planned), forced, false, forced.map(Promote), waits),
-        (standby(planned), None, false, Some(CancelPromotion), waits),
-        (standby(forced), None, false, None, waits),
-        (standby(forced), planned, false, None, waits),
-        (standby(None), None, true, None, Some(WrongRole)),
-        (Promoting, None, false, None, waits),
-        (Primary, planned, false, None, None),
-        (Primary, planned, true, Some(Demote), None),
-        (Demoting, None, true, None, waits),
-        (Demoted, None, true, None, None),
-        (Demoted, None, false, Some(CancelDemotion), None),
-        (Resuming, None, true, None, waits),
-        (replaced(), None, true, None, None),
-        (replaced(), None, false, None, Some(WrongRole)),
+    let (primary, passive, failover) = (Role::Primary, Role::Standby, Role::PrimaryByFailover);
+    for (role, asked, change, blocker) in [
+        (loading, passive, None, Some(Restoring)),
+        (standby(None), passive, None, None),
+        (standby(None), primary, planned.map(Promote), None),
+        (standby(planned), primary, None, waits),
+        (standby(planned), failover, forced.map(Promote), waits),
+        (standby(planned), passive, Some(CancelPromotion), waits),
+        (standby(forced), passive, None, waits),
+        (standby(forced), primary, None, waits),
+        (Promoting, passive, None, waits),
+        (Primary, primary, None, None),
+        (Primary, failover, None, None),
+        (Primary, passive, Some(Demote), None),
+        (Demoting, passive, None, waits),
+        (Demoted, passive, None, None),
+        (Demoted, primary, Some(CancelDemotion), None),
+        (Resuming, passive, None, waits),
+        (replaced(), passive, None, None),
+        (replaced(), primary, None, Some(WrongRole)),
+        (replaced(), failover, None, Some(WrongRole)),
     ] {
-        let wanted = DesiredState {
-            promotion,
-            demoted,
-            ..desired(3)
-        };
-        let case = format!("{role:?} with {promotion:?}, demoted: {demoted}");
+        let wanted = asking(asked, 3);
+        let case = format!("{role:?} with {asked:?}");
         let plan = plan(&wanted, &with_role(role));
         assert_eq!(
             plan.steps,
@@ -88,5 +95,64 @@ fn role_follows_the_spec() {
             blocker,
             "{case}"
         );
+    }
+}
+
+/// An administrator has promoted the standby, or a GitOps tool has set its role back.
+#[test]
+fn promoted_standby_is_demoted_only_after_the_spec_has_said_primary() {
+    let (mut wanted, primary) = (asking(Role::Standby, 3), observed(3));
+    let silent = ObservedState {
+        cluster: Err("no member answered".to_owned()),
+        ..observed(3)
+    };
+    for seen in [&with_role(standby(None)), &silent, &primary] {
+        wanted.was_standby = was_standby(&wanted, seen);
+    }
+    let stalled = plan(&wanted, &primary);
+    assert_eq!(stalled.steps, []);
+    assert!(is_blocked_by(&stalled, BlockerKind::WrongRole));
+    wanted.role = Role::Primary;
+    assert!(plan(&wanted, &primary).is_empty());
+    wanted.was_standby = was_standby(&wanted, &primary);
+    wanted.role = Role::Standby;
+    let steps = plan(&wanted, &primary).steps;
+    assert_eq!(steps, [Step::ChangeRole(RoleChange::Demote)]);
+}
+
+#[test]
+fn no_cluster_is_created_with_a_role_that_remains_from_an_earlier_one() {
+    let nothing = ObservedState {
+        cluster_made: None,
+        cluster: Err("no member answered".to_owned()),
+        ..observed(0)
+    };
+    for (role, restores, is_created) in [
+        (Role::Standby, true, true),
+        (Role::Standby, false, false),
+        (Role::Primary, true, true),
+        (Role::PrimaryByFailover, true, false),
+        (Role::PrimaryByFailover, false, true),
+    ] {
+        let wanted = DesiredState {
+            restores,
+            ..asking(role, 3)
+        };
+        let plan = plan(&wanted, &nothing);
+        assert_eq!(plan.steps.is_empty(), !is_created, "{role:?}: {plan:?}");
+        assert_eq!(is_blocked_by(&plan, BlockerKind::WrongRole), !is_created);
+    }
+}
+
+#[test]
+fn cluster_keeps_its_role_while_a_restore_in_place_is_checked() {
+    let wanted = DesiredState {
+        preflight: Preflight::Running,
+        ..desired(3)
+    };
+    for role in [standby(None), ClusterRole::Demoted] {
+        let mut seen = with_role(role);
+        seen.is_replaced = true;
+        assert_eq!(plan(&wanted, &seen).steps, []);
     }
 }

@@ -1,6 +1,6 @@
 //! The replication factor, the shards and the placement rules.
 
-use carillon_operator_plan::{Capacity, ClusterRole, Members, Rule, Subject};
+use carillon_operator_plan::{Capacity, ClusterRole, Members, Role, Rule, Subject};
 
 use super::*;
 
@@ -114,11 +114,13 @@ fn scale_in_spares_the_member_of_a_rule() {
 fn standby_gets_shards_and_rules_after_its_promotion() {
     let (mut spec, mut seen) = (with_rule(3, "chat-1"), observed(3));
     spec.placement.shards.shards_min = Some(12);
+    spec.role = Role::Standby;
     cluster(&mut seen).role = ClusterRole::Standby {
         promotion: None,
         loaded_percent: None,
     };
     assert!(plan(&spec, &seen).is_empty());
+    spec.role = Role::Primary;
     cluster(&mut seen).role = ClusterRole::Promoting;
     assert_eq!(sent(&plan(&spec, &seen)), None);
     cluster(&mut seen).role = ClusterRole::Primary;
