@@ -5,14 +5,16 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
+use carillon_client::{BackendClient, Client, Credentials, Event, text};
+use carillon_proto::v1;
 use carillon_tests::eventually;
-use carillon_tests::harness::{Cluster, Network};
+use carillon_tests::harness::{Cluster, ClusterOptions, Network, require_simulation};
 use carillon_tests::load::{Load, SOME_MESSAGES};
 use carillon_tests::scenario::Scenario;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 const NODES: u64 = 3;
 /// Time limit for the progress of the load.
@@ -112,6 +114,72 @@ fn cluster_survives_isolated_leader() {
 #[test]
 fn cluster_survives_isolated_leader_in_real_time() {
     cut_off_leader();
+}
+
+/// The device only listens, so no failed request tells it to leave its node.
+#[tokio::test(flavor = "multi_thread")]
+async fn device_of_an_isolated_node_gets_its_message_from_another() -> Result<()> {
+    const DELIVERY_LIMIT: Duration = Duration::from_secs(15);
+    const NO_QUORUM: Duration = Duration::from_secs(60);
+    /// The SDK tries each node, and then waits at least 2.5 s. Its first waits are shorter.
+    const HELLOS_MAX: u64 = (60 * 2 / 5 + 6) * NODES;
+    if !require_simulation() {
+        return Ok(());
+    }
+    let options = ClusterOptions {
+        network: Some(Network::simulated()),
+        ..ClusterOptions::default()
+    };
+    let cluster = Cluster::start(options).await?;
+    let (network, addresses) = (cluster.network()?, cluster.client_addresses());
+    let bob = Client::builder(addresses.clone())
+        .user("bob")
+        .connect()
+        .await?;
+    let mut events = bob.events().context("the events are taken")?;
+    let Some(Event::Connected { endpoint, .. }) = events.next().await else {
+        anyhow::bail!("the first event is no connection");
+    };
+    let node = addresses.iter().position(|address| *address == endpoint);
+    let node = node.context("no node has the address")? as u64 + 1;
+    let other = &cluster.node(node % NODES + 1).addresses().client;
+    let alice = Client::builder([other.clone()]).user("alice").api()?;
+    let mut delivered = async |body: &str| {
+        alice.send("@bob", text(body)).await?;
+        while !matches!(
+            events.next().await.context("the session has ended")?,
+            Event::Message(_)
+        ) {}
+        anyhow::Ok(())
+    };
+    delivered("before").await?;
+    for other in others(node) {
+        network.cut(node, other)?;
+    }
+    let arrived = timeout(DELIVERY_LIMIT, delivered("during")).await;
+    arrived.context("the device waits at the isolated node")??;
+
+    let rest = Vec::from_iter(others(node));
+    network.cut(rest[0], rest[1])?;
+    sleep(NO_QUORUM).await;
+    network.heal_all()?;
+    let arrived = timeout(DELIVERY_LIMIT, delivered("after")).await;
+    arrived.context("the device has not returned")??;
+    let request = v1::ListRecentErrorsRequest {
+        user_id: "bob".to_owned(),
+        kind: v1::recent_error::Kind::Stream.into(),
+        page_size: 500,
+        ..Default::default()
+    };
+    let backend = BackendClient::new(&addresses, Credentials::default())?;
+    let found = backend.call(request).await?;
+    let hellos: u64 = found.errors.iter().map(|one| u64::from(one.count)).sum();
+    println!("{hellos} hellos without a quorum");
+    ensure!(
+        !found.has_more && (1..=HELLOS_MAX).contains(&hellos),
+        "{found:?}"
+    );
+    Ok(())
 }
 
 /// Waits until one node leads all shards.

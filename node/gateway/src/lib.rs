@@ -50,13 +50,14 @@ mod shards;
 mod unary;
 pub mod web;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use carillon_api::error::{Failure, Reason};
 use carillon_config::AuditConfig;
 use carillon_control::streams::Scheduler;
-use carillon_core::NodeId;
 use carillon_core::command::RoutedCommand;
+use carillon_core::{NodeId, ShardId};
 use carillon_media::{Files, Media};
 use carillon_ports::overload::OverloadMonitor;
 use carillon_ports::security::Security;
@@ -291,6 +292,7 @@ impl Gateway {
             cursors: Cursors::default(),
             read_marks: read_marks.clone(),
             redirects,
+            cut_off: watch::Sender::default(),
         });
         Arc::new(Self {
             limits,
@@ -386,6 +388,13 @@ impl Gateway {
         !self.sessions.is_draining() && !self.cluster.meta().is_read_only()
     }
 
+    /// Sets the shards that this node cannot reach, while other nodes may. It ends the streams of their
+    /// users, and rejects new ones.
+    pub fn set_cut_off(&self, shards: BTreeSet<ShardId>) {
+        let cut_off = &self.streams.cut_off;
+        cut_off.send_if_modified(|known| std::mem::replace(known, shards) != *known);
+    }
+
     /// The sessions of this node.
     pub fn sessions(&self) -> &SessionTable {
         &self.sessions
@@ -407,15 +416,15 @@ impl Gateway {
     }
 
     /// Wakes streams to send pushed messages, stores their cursors, and ends them when the history
-    /// generation changes or the cluster is demoted, until the node stops. Also follows the filters,
-    /// and creates their reports.
+    /// generation changes, the cluster is demoted or the node is cut off, until the node stops. Also
+    /// follows the filters, and creates their reports.
     pub async fn run(self: Arc<Self>) {
         let rounds = self.live.push_rounds.clone().run();
         let demotions = self.streams.disconnect_on_demotion();
         futures_util::future::join5(
             rounds,
             self.streams.disconnect_on_history_change(),
-            demotions,
+            futures_util::future::join(demotions, self.streams.disconnect_cut_off()),
             self.streams.store_cursors(),
             futures_util::future::join(self.intake.filters.run(), self.intake.create_reports()),
         )

@@ -1,8 +1,11 @@
-//! The tasks that end streams whose credentials or positions are no longer valid.
+//! The tasks that end streams whose credentials or positions are no longer valid, or to which this
+//! node cannot deliver.
 
 use std::sync::Weak;
 use std::time::Duration;
 
+use carillon_api::error::{Failure, Reason};
+use carillon_core::UserId;
 use rand::Rng as _;
 
 use crate::admission::CREDENTIALS_CHECK_INTERVAL;
@@ -12,6 +15,8 @@ use crate::history;
 /// Maximum time over which the clients of a node reconnect, in milliseconds. Below it, one client
 /// reconnects in each millisecond.
 const RECONNECT_SPREAD_MS_MAX: usize = 30_000;
+/// The same for a node that is cut off, whose clients get no messages meanwhile.
+const CUT_OFF_SPREAD_MS_MAX: usize = 4_000;
 
 impl Streams {
     /// Closes streams whose credentials have become invalid, until the node stops. Either the token
@@ -34,6 +39,38 @@ impl Streams {
             for session in self.sessions.all().iter().filter_map(Weak::upgrade) {
                 if let Err(failure) = self.admission.security.revalidate(session.caller()) {
                     session.disconnect_revoked(failure);
+                }
+                // There may be many sessions, and other tasks need this thread.
+                tokio::task::coop::consume_budget().await;
+            }
+        }
+    }
+
+    /// Checks that this node can deliver to a user.
+    ///
+    /// # Errors
+    /// UNAVAILABLE when the node is cut off from the user's shard.
+    pub(super) fn check_reachable(&self, user: &UserId) -> Result<(), Failure> {
+        let shard = self.cluster.shard_of(user.slot());
+        if !self.cut_off.borrow().contains(&shard) {
+            return Ok(());
+        }
+        let message = "this node cannot reach its cluster; connect to another node";
+        Err(Failure::new(Reason::NoLeader, message).with("shard", shard))
+    }
+
+    /// Ends the streams of the users whose shards this node is cut off from, until the node stops.
+    pub async fn disconnect_cut_off(&self) {
+        let mut changes = self.cut_off.subscribe();
+        while changes.changed().await.is_ok() {
+            let sessions = self.sessions.all();
+            let spread_ms = sessions.len().min(CUT_OFF_SPREAD_MS_MAX) as u32;
+            for session in sessions.iter().filter_map(Weak::upgrade) {
+                if session
+                    .user()
+                    .is_some_and(|user| self.check_reachable(user).is_err())
+                {
+                    session.cut_off(rand::rng().random_range(0..=spread_ms));
                 }
                 // There may be many sessions, and other tasks need this thread.
                 tokio::task::coop::consume_budget().await;

@@ -13,6 +13,7 @@ mod mark_read;
 mod send;
 mod watch;
 
+use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -23,7 +24,7 @@ use carillon_api::limits::{DEVICE_REPORT_INTERVAL, FRAME_BYTES_MAX, HEARTBEATS_M
 use carillon_auth::caller::Caller;
 use carillon_clock::{grid, now};
 use carillon_core::devices::DeviceEvent;
-use carillon_core::{ConversationId, NodeId};
+use carillon_core::{ConversationId, NodeId, ShardId};
 use carillon_proto::v1;
 use carillon_proto::v1::server_frame::Frame as ServerFrame;
 use carillon_routing::cluster::Cluster;
@@ -81,6 +82,8 @@ pub(super) struct Streams {
     pub cursors: Cursors,
     pub read_marks: Arc<ReadMarks>,
     pub redirects: Arc<Redirects>,
+    /// The shards that this node cannot reach, while other nodes may.
+    pub cut_off: tokio::sync::watch::Sender<BTreeSet<ShardId>>,
 }
 
 impl Streams {
@@ -190,7 +193,12 @@ impl Reader {
                 device: identity.device.clone(),
                 session: self.session.clone(),
             };
-            match self.streams.live.listen(&identity.user, listener.clone()) {
+            let listen = |()| self.streams.live.listen(&identity.user, listener.clone());
+            match self
+                .streams
+                .check_reachable(&identity.user)
+                .and_then(listen)
+            {
                 Ok(replaced) => {
                     if let Some(replaced) = replaced {
                         replaced.replace();

@@ -109,6 +109,11 @@ impl Session {
         self.device.get_or_init(|| (user.clone(), device.clone()));
     }
 
+    /// The user of the stream, after its hello.
+    pub fn user(&self) -> Option<&UserId> {
+        self.device.get().map(|(user, _)| user)
+    }
+
     /// Records an error of the stream or of one of its frames, for `ListRecentErrors`.
     pub fn record_error(&self, kind: Kind, operation: &str, failure: &Failure, ids: &RequestIds) {
         let mut entry = rejections::entry(kind, operation, failure);
@@ -394,6 +399,18 @@ impl Session {
     pub fn history_changed(&self, reconnect_after_ms: u32) {
         let reason = DisconnectReason::HistoryChanged;
         let message = "the history generation has changed; connect again";
+        let end = End {
+            disconnect: Some(disconnect_frame(reason, message, reconnect_after_ms)),
+            ..End::orderly()
+        };
+        self.disconnect(reason, end, false);
+    }
+
+    /// Ends the stream because this node cannot deliver to it. The client repeats its unanswered sends
+    /// at another node.
+    pub fn cut_off(&self, reconnect_after_ms: u32) {
+        let reason = DisconnectReason::Draining;
+        let message = "this node cannot reach its cluster; connect to another node";
         let end = End {
             disconnect: Some(disconnect_frame(reason, message, reconnect_after_ms)),
             ..End::orderly()

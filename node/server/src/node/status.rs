@@ -2,13 +2,14 @@
 //!
 //! Has no state except the readiness that probes and health checks report.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use carillon_clock as clock;
 use carillon_clock::grid;
-use carillon_control::map::{META_SHARD, MergeStep, MetaState};
+use carillon_control::map::{META_SHARD, MergeStep, MetaState, NodeState};
 use carillon_core::ids::{LogPosition, ShardId};
 use carillon_proto::admin::replica_status::Role as RoleStatus;
 use carillon_proto::admin::{NodeStatus, ReplicaStatus};
@@ -22,6 +23,7 @@ use carillon_routing::identity::NO_CLUSTER;
 use carillon_shard::snapshot::merge_state_to_proto;
 use carillon_shard::{Replica, flush};
 use carillon_telemetry::metrics::MetricValues;
+use tokio::time::Instant;
 
 use crate::node::clock_skew::clock_state;
 use crate::node::{Node, RETRY_INTERVAL};
@@ -47,6 +49,10 @@ fn serves(shards: usize, leaderless: usize, began: bool) -> bool {
 
 /// A leader counts only if a quorum has answered it within this time.
 const MAJORITY_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long a node is cut off before it ends streams. A link counts as silent 5 s earlier. Elections
+/// and the restart of a process take less.
+const CUT_OFF_DELAY: Duration = Duration::from_secs(3);
 
 impl Node {
     /// Why this node is not ready yet; `None` if it is.
@@ -152,8 +158,15 @@ impl Node {
 
     pub(super) async fn watch_ready(self: Arc<Self>) {
         let mut interval = grid::interval(RETRY_INTERVAL);
+        let mut cut_off_at = None;
         loop {
             interval.tick().await;
+            let mut shards = self.cut_off_shards();
+            cut_off_at = (!shards.is_empty()).then(|| cut_off_at.unwrap_or_else(Instant::now));
+            if cut_off_at.is_some_and(|at: Instant| at.elapsed() < CUT_OFF_DELAY) {
+                shards.clear();
+            }
+            self.gateway.set_cut_off(shards);
             let ready = self.not_ready().is_none();
             if ready {
                 self.has_served.store(true, Ordering::Release);
@@ -163,8 +176,22 @@ impl Node {
         }
     }
 
-    /// Number of shards without a leader, as far as this node knows.
-    fn shards_without_leader(&self) -> u64 {
+    /// The shards that other nodes may serve, although this one cannot. A node that reaches most nodes
+    /// has none: its clients would find nothing better elsewhere.
+    fn cut_off_shards(&self) -> BTreeSet<ShardId> {
+        let meta = self.cluster().meta();
+        let nodes = meta
+            .node_states
+            .values()
+            .filter(|state| **state != NodeState::Lost);
+        if 2 * self.cluster().nodes_up() > nodes.count() {
+            return BTreeSet::new();
+        }
+        self.shards_without_leader()
+    }
+
+    /// The shards without a leader, as far as this node knows.
+    fn shards_without_leader(&self) -> BTreeSet<ShardId> {
         let cluster = self.cluster();
         let meta = cluster.meta();
         let shards = meta.map.shards.iter().map(|shard| shard.shard_id);
@@ -173,7 +200,7 @@ impl Node {
             // The leader's announcement is known as long as its node is linked.
             None => cluster.leader(*shard).is_some(),
         };
-        shards.filter(|shard| !has_leader(shard)).count() as u64
+        shards.filter(|shard| !has_leader(shard)).collect()
     }
 
     /// The text of `/metrics`.
@@ -230,7 +257,7 @@ impl Node {
             writes_stopped: u64::from(store.write_stopped),
             certificate_expiry_s: self.security.certificate_expiry_s().unwrap_or(0),
             credential_reload_failures: self.security.reload_failures(),
-            shards_without_leader: self.shards_without_leader(),
+            shards_without_leader: self.shards_without_leader().len() as u64,
             disk_bytes: disk.bytes,
             disk_free_bytes: disk.free_bytes,
             warm_disk_bytes: warm.bytes,
