@@ -249,7 +249,8 @@ reasons! {
             "this node stops: use another one";
         Standby = "STANDBY": Unavailable, After(5_000),
             "this cluster is a [standby](../operate/standby.md) or demoted, so it accepts no \
-             writes and no streams; or the standby lacks the data for this read";
+             writes and no streams; or the standby lacks the data for this read; or another \
+             cluster has replaced this one";
         Overloaded = "OVERLOADED": Unavailable, After(2_000),
             "this node is overloaded and rejects new streams, or reads, too: use another one. \
              Sends, read positions and open streams continue";
