@@ -52,6 +52,7 @@ pub mod web;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use carillon_api::error::{Failure, Reason};
 use carillon_config::AuditConfig;
@@ -166,6 +167,7 @@ pub struct Gateway {
     webhook: Option<Arc<WebhookClient>>,
     /// Each running `TestWebhook` and `RetryDeadLetters` has a permit.
     webhook_calls: Semaphore,
+    awaits_role: AtomicBool,
 }
 
 carillon_process::shareable! {
@@ -190,6 +192,7 @@ carillon_process::shareable! {
         push_tests,
         webhook,
         webhook_calls,
+        awaits_role,
     }
 }
 
@@ -315,6 +318,7 @@ impl Gateway {
             push_tests: Semaphore::new(PUSH_TESTS_CONCURRENT_MAX),
             webhook,
             webhook_calls: Semaphore::new(WEBHOOK_CALLS_CONCURRENT_MAX),
+            awaits_role: AtomicBool::new(false),
         })
     }
 
@@ -325,8 +329,14 @@ impl Gateway {
         if is_user && meta.replaced_by().is_some() {
             return Err(Failure::replaced());
         }
-        if meta.is_read_only() && !method.is_some_and(Method::works_on_standby) {
+        let is_read = method.is_some_and(Method::works_on_standby);
+        if meta.is_read_only() && !is_read {
             return Err(Failure::standby());
+        }
+        // Such a call would wait for its shard, and run there before a demotion does.
+        if (is_user || !is_read) && self.awaits_role.load(Ordering::Acquire) {
+            let message = "this node does not know yet whether a standby has taken over; try again";
+            return Err(Failure::new(Reason::NoLeader, message));
         }
         match &meta.standby {
             Some(standby) if standby.replayed_through.is_none() => Err(Failure::standby_behind()),
@@ -386,6 +396,12 @@ impl Gateway {
     /// its cluster is the primary.
     pub fn accepts_clients(&self) -> bool {
         !self.sessions.is_draining() && !self.cluster.meta().is_read_only()
+    }
+
+    /// Sets whether this node has yet to learn if a standby has taken over. Meanwhile it rejects writes,
+    /// and all calls of users.
+    pub fn set_awaits_role(&self, awaits: bool) {
+        self.awaits_role.store(awaits, Ordering::Release);
     }
 
     /// Sets the shards that this node cannot reach, while other nodes may. It ends the streams of their

@@ -12,8 +12,8 @@ use tempfile::TempDir;
 use tokio::time::sleep;
 use tonic::Code;
 
-use super::{ROLE_LIMIT, catch_up, promote_standby, send, wait_demotion};
-use crate::archive::{archived, archived_since, restored};
+use super::{ROLE_LIMIT, has, promote_standby, send, wait_demotion};
+use crate::archive::{archived, archived_since, now_ms, restored};
 use crate::backup::{create_groups, group};
 use crate::tiers::admin;
 
@@ -50,6 +50,8 @@ pub(super) async fn check_replaced(cluster: &Cluster) -> Result<()> {
 struct Source {
     cluster: Cluster,
     store: TempDir,
+    /// The archive has the groups through this time.
+    archived_ms: i64,
     cold_stores: Vec<TempDir>,
     /// Has the files of `store` during an outage.
     away: TempDir,
@@ -64,8 +66,11 @@ impl Source {
         };
         let cluster = Cluster::start(options).await?;
         create_groups(&cluster).await?;
-        archived_since(&admin(&cluster)?, &store, 0).await?;
+        // An idle source writes no checkpoint.
+        let since_ms = now_ms();
+        send(&cluster.client_addresses()[0], "archived").await?;
         Ok(Self {
+            archived_ms: archived_since(&admin(&cluster)?, &store, since_ms).await?,
             cluster,
             store,
             cold_stores: vec![cold],
@@ -80,7 +85,7 @@ impl Source {
         self.cold_stores.push(cold);
         let mut standby = Cluster::unstarted(options)?;
         standby.spawn_all()?;
-        catch_up(&self.cluster, &standby, &self.store).await?;
+        has(&admin(&standby)?, self.archived_ms).await?;
         sleep(QUIET).await;
         Ok(standby)
     }

@@ -300,6 +300,7 @@ async fn run_until(
     let probe_listener = Socket::Probe.bind(&config.data_dir)?;
     let node = Node::open(config, data, security)?;
     node.load_findings();
+    node.gateway.set_awaits_role(node.archive.store().is_some());
     let peers = Arc::new(Peers {
         cluster: node.cluster().clone(),
         router: node.services.router.clone(),

@@ -209,6 +209,7 @@ impl Node {
             carillon_backup::confirm_role(&self.node_context()).await;
             // Another node may run its replicas because it knows that the cluster is replaced.
             self.confirm_map().await;
+            self.gateway.set_awaits_role(false);
         } else if !self.local.all().values().all(is_gone) {
             self.confirm_map().await;
         }
