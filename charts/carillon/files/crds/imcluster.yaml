@@ -742,11 +742,6 @@ spec:
                 - Retain
                 - Delete
                 type: string
-              demoted:
-                description: |-
-                  Stops all writes, so that a standby can take over in a switchover. Until one has, you can set
-                  it back.
-                type: boolean
               failureReplacement:
                 default:
                   after: 600s
@@ -1342,17 +1337,6 @@ spec:
                   rule: '!has(self.volumeMounts) || self.volumeMounts.all(one, !one.mountPath.startsWith(''/etc/carillon'') && !one.mountPath.startsWith(''/var/lib/carillon''))'
                 - message: 'spec.podTemplate.env must not set CARILLON_NODE__ variables or CARILLON_DEV: use spec.config'
                   rule: '!has(self.env) || self.env.all(one, !one.name.startsWith(''CARILLON_NODE__'') && !one.name.startsWith(''CARILLON_DEV''))'
-              promotion:
-                description: |-
-                  Promotes a standby. Switchover: waits until the source is demoted, and loses nothing; until
-                  then you can remove the field. Failover: does not wait, and LOSES what the standby cannot get
-                  from the log archive. It has no effect on a promoted cluster.
-                enum:
-                - Switchover
-                - Failover
-                - null
-                nullable: true
-                type: string
               push:
                 description: Push notifications. If unset, the nodes send none.
                 nullable: true
@@ -1598,11 +1582,6 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
-                  standby:
-                    description: |-
-                      Makes this cluster a standby: it replicates the cluster of the log archive, its source, until
-                      you set spec.promotion. It has the shards of the source.
-                    type: boolean
                   store:
                     description: |-
                       Bucket and prefix of the backups: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or
@@ -1613,7 +1592,7 @@ spec:
                   targetTime:
                     description: |-
                       Point in time to restore, such as 2026-12-31T23:59:59Z. Requires a log archive in the store.
-                      If unset: the time of the backup.
+                      If unset: the time of the backup. Leave it unset for a new standby.
                     maxLength: 30
                     nullable: true
                     pattern: ^\d{4}-\d{2}-\d{2}T\d{2}:\d{2}:\d{2}(\.\d{1,9})?Z$
@@ -1621,11 +1600,19 @@ spec:
                 required:
                 - store
                 type: object
-                x-kubernetes-validations:
-                - message: 'spec.restore.replacesCluster cannot be set together with spec.restore.standby: create a new cluster for a standby'
-                  rule: '!(has(self.replacesCluster) && has(self.standby) && self.standby)'
-                - message: 'spec.restore.targetTime cannot be set together with spec.restore.standby: a standby always follows the newest state'
-                  rule: '!(has(self.targetTime) && has(self.standby) && self.standby)'
+              role:
+                default: Primary
+                description: |-
+                  Primary: the cluster accepts writes. A standby first waits until its source is demoted, and
+                  loses nothing. PrimaryByFailover: the same, but a standby does not wait, and LOSES what it
+                  cannot get from the log archive. Standby: a new cluster replicates the source in spec.restore,
+                  and a primary is demoted. You can set the role back until a standby has taken over, but
+                  cannot cancel a failover. A change restarts no node.
+                enum:
+                - Primary
+                - Standby
+                - PrimaryByFailover
+                type: string
               scaleIn:
                 description: Which nodes to remove when spec.nodes is lowered, and when.
                 nullable: true
@@ -2065,7 +2052,7 @@ spec:
                   canary:
                     description: |-
                       Changes one node first and observes it. If unset, the rollout does not pause after the first
-                      node.
+                      node. A rollback never does.
                     nullable: true
                     properties:
                       appVersions:
@@ -2381,10 +2368,8 @@ spec:
             - version
             type: object
             x-kubernetes-validations:
-            - message: 'spec.promotion needs spec.restore.standby: set it on the standby'
-              rule: '!has(self.promotion) || (has(self.restore) && has(self.restore.standby) && self.restore.standby)'
-            - message: 'spec.demoted needs spec.backups.logArchive: a standby takes over from the log archive'
-              rule: '!has(self.demoted) || !self.demoted || (has(self.backups) && has(self.backups.logArchive))'
+            - message: spec.role Standby needs spec.restore for a new standby, or spec.backups.logArchive for a demotion
+              rule: self.role != 'Standby' || has(self.restore) || (has(self.backups) && has(self.backups.logArchive))
             - message: 'spec.webhooks.events: NotificationCreated needs spec.push, which may be {}'
               rule: has(self.push) || !has(self.webhooks) || !('NotificationCreated' in self.webhooks.events)
             - message: 'spec.nodes must be at least spec.replicationFactor: each replica of a shard needs its own node'
@@ -2509,7 +2494,7 @@ spec:
                 nullable: true
                 type: string
               currentImage:
-                description: Image of that release, as the nodes run it.
+                description: Image of that release, as the operator has requested it.
                 nullable: true
                 type: string
               currentVersion:
@@ -2769,8 +2754,8 @@ spec:
               role:
                 description: |-
                   Primary: accepts writes. Standby, Promoting: replicates another cluster. Demoting, Demoted:
-                  accepts no writes, for a switchover. Replaced: a standby has taken over. Resuming: the
-                  demotion is being cancelled.
+                  accepts no writes, for a switchover. Replaced: a standby has taken over, whatever spec.role
+                  says. Resuming: the demotion is being cancelled.
                 enum:
                 - Primary
                 - Standby
@@ -2782,6 +2767,13 @@ spec:
                 - null
                 nullable: true
                 type: string
+              rolledOutRevisions:
+                description: |-
+                  The last four revisions of Pods that all members have run, oldest first. A return to one of
+                  them is a rollback, and waits for no canary.
+                items:
+                  type: string
+                type: array
               ruleMembers:
                 additionalProperties:
                   type: string
@@ -2914,6 +2906,11 @@ spec:
                 maxLength: 24
                 nullable: true
                 type: string
+              wasStandby:
+                description: |-
+                  True for a standby, and after its promotion until spec.role is no longer Standby. Meanwhile
+                  the operator does not demote the cluster.
+                type: boolean
             type: object
         required:
         - spec
@@ -2928,6 +2925,8 @@ spec:
           rule: '!has(self.spec.scaleIn) || self.spec.scaleIn.candidates.all(name, name.startsWith(self.metadata.name + ''-''))'
         - message: 'spec.restore can be added or changed only with spec.restore.replacesCluster set to status.clusterId: a restore in place deletes all data of that cluster when the restored one serves'
           rule: '(has(self.spec.restore) ? has(oldSelf.spec.restore) && self.spec.restore == oldSelf.spec.restore : !has(oldSelf.spec.restore)) || (has(oldSelf.status) && has(oldSelf.status.clusterId) && ((has(self.spec.restore) && has(self.spec.restore.replacesCluster) && self.spec.restore.replacesCluster == oldSelf.status.clusterId) || !has(self.spec.restore) || (has(oldSelf.spec.restore) && has(oldSelf.spec.restore.replacesCluster) && oldSelf.spec.restore.replacesCluster == oldSelf.status.clusterId)))'
+        - message: spec.role cannot be changed while the cluster is being created from spec.restore; wait for status.clusterId, or delete it and create it again
+          rule: self.spec.role == oldSelf.spec.role || (has(oldSelf.status) && has(oldSelf.status.clusterId)) || !has(oldSelf.spec.restore) || oldSelf.spec.role == 'PrimaryByFailover'
         - message: spec.replicationFactor cannot be changed while the cluster is being created or restored; wait until it is Ready, or delete it and create it again
           rule: self.spec.replicationFactor == oldSelf.spec.replicationFactor || (has(oldSelf.status) && has(oldSelf.status.clusterId) && (!has(oldSelf.status.operation) || oldSelf.status.operation.type != 'Restoring'))
         - message: 'spec.cold.store cannot be changed or removed once a member has used it (status.coldStore): it has the only copy of old messages'

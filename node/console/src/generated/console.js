@@ -562,6 +562,8 @@ var w4=Object.create;var eI=Object.defineProperty;var I4=Object.getOwnPropertyDe
 </ol>
 <h2>Mitigation</h2>
 <ul>
+<li>The cluster is new: run <code>carillon-node init</code> for the initial peer with the smallest ID. If the cluster has had data, mount its disks instead.</li>
+<li>The nodes wait to read whether a standby has taken over: restore the access to the archive&#39;s store, or override the wait (<code>docs/operate/standby.md#only-one-primary</code>).</li>
 <li>An initial peer is missing: start it, or correct its address. A new cluster needs all initial peers.</li>
 <li>The nodes cannot fetch the backup: correct its name, or the store&#39;s address and credentials.</li>
 <li>A standby cannot find its source: correct <code>restore.store</code>, or wait for the first base backup of the source.</li>
