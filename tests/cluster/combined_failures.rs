@@ -189,6 +189,7 @@ async fn replica_moves_wait_when_target_disk_is_full() {
                 cluster.resume(SMALL)?;
             }
             fill_disk_except(&ballast, LEFT_BYTES)?;
+            let logged = cluster.node(SMALL).log_text().len();
             cluster.resume(SMALL)?;
             // Either a sender logs why the move waits, or the target logs the full disk and exits.
             // Small replicas may still arrive, but no further move starts.
@@ -196,8 +197,15 @@ async fn replica_moves_wait_when_target_disk_is_full() {
                 let log = cluster.node(id).log_text().to_lowercase();
                 log.contains("snapshot_disk_bytes_max") || log.contains("no space left")
             };
+            // A target that rejects the first entries gets no snapshot, so only its own log says why.
+            let rejects_entries = || {
+                let log = cluster.node(SMALL).log_text();
+                let new = log.get(logged..).unwrap_or_default();
+                new.contains("rejecting log entries") && !new.contains("installing snapshot")
+            };
             eventually(MOVES_LIMIT, async || {
-                let is_explained = cluster.node_ids().into_iter().any(names_the_disk);
+                let is_explained =
+                    rejects_entries() || cluster.node_ids().into_iter().any(names_the_disk);
                 let is_idle = cluster.no_moves().await?;
                 ensure!(is_explained || is_idle, "no log says why a move waits");
                 Ok(())
