@@ -14,8 +14,7 @@ use carillon_control::map::{FoundClaim, MetaState, RecordClaim, Standby};
 use tokio::time::{sleep, timeout};
 
 use crate::demotion::archive_store;
-use crate::role_steps::{Subject, propose};
-use crate::roles::{ERROR_CHARS_MAX, is_leader, until_next_step};
+use crate::role_steps::{ERROR_CHARS_MAX, Subject, is_leader, propose, until_next_step};
 use crate::{BackupStore, NodeContext};
 
 /// Interval at which a cluster that has had a standby reads the claim. For this long it may accept

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use carillon_control::map::{MetaState, TypedMetaCommand};
+use carillon_control::map::{META_SHARD, MetaState, TypedMetaCommand};
 use carillon_core::SlotRange;
 use carillon_core::command::{RoleStep, RunRoleStep};
 use carillon_core::records::{RoleEpoch, ShardClock};
@@ -16,10 +16,12 @@ use object_store::PutMode;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::{BackupStore, CLAIMS};
+use crate::{BackupStore, CLAIMS, NodeContext};
 
 /// Timeout of one command to a shard or the meta group.
 pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum length of a shown error, in characters. Object stores may answer with whole pages.
+pub(super) const ERROR_CHARS_MAX: usize = 1_024;
 
 /// A standby cannot continue from its position. Unlike after other errors, a base backup helps.
 #[derive(Debug, thiserror::Error)]
@@ -67,6 +69,20 @@ pub(super) async fn run_in_all(
     }
     let clocks = try_join_all(runs).await?.into_iter();
     Ok(clocks.fold(ShardClock::default(), ShardClock::after))
+}
+
+/// Whether this node leads the meta group.
+pub(super) fn is_leader(context: &NodeContext) -> bool {
+    let group = context.replicas.get(META_SHARD);
+    group.is_some_and(|group| group.is_leader())
+}
+
+/// Waits until the role epoch of `meta` has ended.
+pub(super) async fn until_next_step(context: &NodeContext, meta: &MetaState) {
+    let mut changes = context.cluster.watch_meta();
+    let next = changes.wait_for(|now| now.role_epoch != meta.role_epoch);
+    // This fails only without a sender, and the cluster has it.
+    let _ = next.await;
 }
 
 /// Executes a command in the meta group.

@@ -7,11 +7,12 @@ use std::time::Duration;
 use anyhow::Context as _;
 use carillon_clock::now;
 use carillon_config::RestoreConfig;
-use carillon_control::map::{META_SHARD, MetaState, PromotionMode, RestoredFrom};
+use carillon_control::map::{MetaState, PromotionMode, RestoredFrom};
 use carillon_core::{Slot, SlotRange};
 use tokio::time::{sleep, timeout};
 
 use crate::resolver::configured_backup;
+use crate::role_steps::{ERROR_CHARS_MAX, is_leader, until_next_step};
 use crate::standby::{FailoverTimer, Follower};
 use crate::{BackupStore, NodeContext, claims, demotion};
 
@@ -19,8 +20,6 @@ use crate::{BackupStore, NodeContext, claims, demotion};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay before a retry of a step that keeps failing.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
-/// Maximum length of a shown error, in characters. Object stores may answer with whole pages.
-pub(super) const ERROR_CHARS_MAX: usize = 1_024;
 
 /// Waits until the configured archive has a base backup. Returns it with the slots of its shards,
 /// with which the standby is created.
@@ -90,12 +89,6 @@ pub async fn run_roles(context: NodeContext) {
     );
 }
 
-/// Whether this node leads the meta group.
-pub(super) fn is_leader(context: &NodeContext) -> bool {
-    let group = context.replicas.get(META_SHARD);
-    group.is_some_and(|group| group.is_leader())
-}
-
 async fn run_steps(context: &NodeContext) {
     let mut changes = context.cluster.watch_meta();
     let mut timer = FailoverTimer::default();
@@ -135,13 +128,6 @@ async fn run_step(
         (None, Some(running)) => demotion::advance(context, meta, running).await,
         (None, None) => Ok(()),
     }
-}
-
-pub(super) async fn until_next_step(context: &NodeContext, meta: &MetaState) {
-    let mut changes = context.cluster.watch_meta();
-    let next = changes.wait_for(|now| now.role_epoch != meta.role_epoch);
-    // This fails only without a sender, and the cluster has it.
-    let _ = next.await;
 }
 
 async fn export_lag(context: &NodeContext) {
