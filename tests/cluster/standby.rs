@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use carillon_client::admin_proto::{
     CancelDemotionRequest, DemoteRequest, DemotionPhase, PromoteRequest, Promotion, PromotionMode,
-    Standby,
+    Standby, UpdateClusterSettingsRequest,
 };
 use carillon_client::{AdminClient, Client, ConversationId, text};
 use carillon_tests::harness::{Cluster, ClusterOptions, MergeEnd};
@@ -264,6 +264,38 @@ async fn switch_over(source: &Cluster, standby: &mut Cluster) -> Result<()> {
     ensure!(ids == expected, "{ids:?} are not {expected:?}");
     claims::check_replaced(source).await?;
     claims::check_web_port(standby, 200).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn standby_follows_a_merge_while_one_of_three_nodes_is_down() -> Result<()> {
+    let (store, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let mut options = archived(&store, &cold);
+    (options.nodes, options.replication_factor, options.shards) = (1, 1, 2);
+    let source = Cluster::start(options).await?;
+    let base_ms = archived_since(&admin(&source)?, &store, 0).await?;
+    let other_cold = tempfile::tempdir()?;
+    let mut standby = Cluster::unstarted(restored(&store, &other_cold, "standby = true"))?;
+    standby.spawn_all()?;
+    has(&admin(&standby)?, base_ms).await?;
+    standby.wait_all_ready(ROLE_LIMIT).await?;
+    let soon = UpdateClusterSettingsRequest {
+        unavailable_after_s: Some(2),
+        ..UpdateClusterSettingsRequest::default()
+    };
+    standby.update_cluster_settings(soon).await?;
+    standby.kill9(3).await?;
+
+    let absorbed = source.merge(1).await?;
+    let end = source.wait_merge(1, absorbed, FOLLOW_LIMIT).await?;
+    ensure!(end == MergeEnd::Merged, "{end:?}");
+    let merged_ms = now_ms();
+    create_groups(&source).await?;
+    let archived_ms = archived_since(&admin(&source)?, &store, merged_ms).await?;
+    has(&admin(&standby)?, archived_ms).await?;
+
+    standby.restart(3).await?;
+    standby.wait_placed(3, 1..=1, FOLLOW_LIMIT).await?;
+    standby.check_checksums(OFFLOAD_LIMIT).await
 }
 
 /// Gives Eva a target and a message. Its notification stays pending, because the provider fails.

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use carillon_clock::now;
-use carillon_control::map::{META_SHARD, MergeStep, MetaState, NodeState, Standby, StandbyStep};
+use carillon_control::map::{META_SHARD, MergeStep, MetaState, NodeState, StandbyStep};
 use carillon_core::ids::{NodeId, ShardId, TimestampMs};
 use carillon_proto::admin::Severity::{Critical, Info, Warning};
 use carillon_proto::admin::{
@@ -149,7 +149,7 @@ impl<'a> Diagnosis<'a> {
         let Some(standby) = &self.meta.standby else {
             return;
         };
-        if let Some(problem) = self.blocked_merge(standby) {
+        if let Some(problem) = self.blocked_merge() {
             self.problems.push(problem);
             return;
         }
@@ -175,10 +175,8 @@ impl<'a> Diagnosis<'a> {
     }
 
     /// The problem of a standby whose next merge needs a node that is down.
-    fn blocked_merge(&self, standby: &Standby) -> Option<Problem> {
-        let (wanted, shards) = (standby.first_slots()?, &self.meta.map.shards);
-        let mut pairs = shards.iter().zip(shards.iter().skip(1));
-        let (left, right) = pairs.find(|(_, right)| !wanted.contains(&right.slots.first))?;
+    fn blocked_merge(&self) -> Option<Problem> {
+        let (left, right) = self.meta.source_merge()?;
         let replicas = left.replicas.iter().chain(&right.replicas);
         let mut nodes = replicas.map(|replica| replica.node_id);
         let node = nodes.find(|node| !self.is_up(*node))?;
@@ -187,7 +185,7 @@ impl<'a> Diagnosis<'a> {
             right.shard_id, left.shard_id
         );
         let action = format!(
-            "restart node {node}; if it is lost for good, add a node unless another one can take its replicas, and run: carillon admin mark-lost {node}"
+            "restart node {node}, or wait: after unavailable_after_s the standby merges without it; if it does not, see why: carillon admin moves"
         );
         Some(Problem {
             shard_ids: vec![left.shard_id.0, right.shard_id.0],

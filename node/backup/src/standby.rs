@@ -169,8 +169,8 @@ impl<'a> Follower<'a> {
         loop {
             let meta = cluster.meta();
             if let Some((requested_at, progress_at)) = self.timer.update(is_failover(&meta)) {
-                let is_merging =
-                    !meta.merges.is_empty() && now().0 - requested_at.0 < FAILOVER_MERGE_MS_MAX;
+                let needs_merge = !meta.merges.is_empty() || meta.source_merge().is_some();
+                let is_merging = needs_merge && now().0 - requested_at.0 < FAILOVER_MERGE_MS_MAX;
                 // Without all shards, the promotion would not be done earlier.
                 let is_whole = meta
                     .map

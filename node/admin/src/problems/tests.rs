@@ -1,4 +1,4 @@
-use carillon_control::map::{ClusterSettings, NodeInfo, SourceCheckpoint, initial_map};
+use carillon_control::map::{ClusterSettings, NodeInfo, SourceCheckpoint, Standby, initial_map};
 use carillon_control::placement::Zone;
 use carillon_core::ids::SlotRange;
 use carillon_core::records::SourcePosition;

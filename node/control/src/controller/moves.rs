@@ -91,9 +91,13 @@ impl Planner<'_> {
             }
         }
         let shard_id = running.shard_id;
-        if running.reason == MoveReason::Merge && self.state.merge_of(shard_id).is_none() {
+        let holds_up = |old: Replica| self.holds_up_merge(shard_id, old.node_id);
+        if running.reason == MoveReason::Merge
+            && self.state.merge_of(shard_id).is_none()
+            && !running.remove.is_some_and(holds_up)
+        {
             return Some(format!(
-                "move {move_id} is cancelled: the merge of shard {shard_id} was cancelled"
+                "move {move_id} is cancelled: no merge of shard {shard_id} needs it any more"
             ));
         }
         if let Some(why) = self.obsolete_reason(shard, running) {
@@ -129,7 +133,9 @@ impl Planner<'_> {
     /// quorum depend on a replica that does not work.
     pub(super) fn removal_blocker(&self, shard: &ShardDescriptor, node: NodeId) -> Option<String> {
         let factor = self.state.settings.replication_factor;
-        if shard.replicas.len() <= factor as usize {
+        let is_for_merge =
+            self.holds_up_merge(shard.shard_id, node) && self.state.may_shrink_for_merge(shard);
+        if shard.replicas.len() <= factor as usize && !is_for_merge {
             return Some(format!("the replication factor is {factor} again"));
         }
         let observed = self.observed.shards.get(&shard.shard_id)?;

@@ -160,7 +160,11 @@ impl Planner<'_> {
     }
 
     /// Why the move cannot start now; none if it can.
-    fn move_blocker(&self, desired_move: &DesiredMove, new_moves: &NewMoves) -> Option<Blocker> {
+    pub(super) fn move_blocker(
+        &self,
+        desired_move: &DesiredMove,
+        new_moves: &NewMoves,
+    ) -> Option<Blocker> {
         let shard_id = desired_move.shard_id;
         let blocker = |node_id, text: String| {
             Some(Blocker {
@@ -225,7 +229,7 @@ impl Planner<'_> {
         (!observed.has_majority(&observed.voters)).then_some("most of its replicas are unreachable")
     }
 
-    fn start(
+    pub(super) fn start(
         &mut self,
         desired_move: &DesiredMove,
         desired: &DesiredPlacement,

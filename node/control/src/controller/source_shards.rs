@@ -2,11 +2,18 @@
 //!
 //! A merge comes first: the standby cannot replay the source's merge before it. A split only spreads
 //! the data, and follows the source's split.
+//!
+//! A merge needs all replicas of both shards. So they first leave a node that stays unreachable.
 
-use carillon_core::ids::ShardId;
+use carillon_core::ids::{NodeId, ShardId};
 
 use super::Planner;
-use crate::map::{MergeReason, MetaCommand, SplitReason, Standby, StartMerge, StartSplit};
+use super::desired::{DesiredMove, DesiredPlacement};
+use super::moves::NewMoves;
+use crate::map::{
+    MergeReason, MetaCommand, MoveReason, NodeState, ShardDescriptor, SplitReason, Standby,
+    StartMerge, StartSplit,
+};
 
 impl Planner<'_> {
     pub(super) fn plan_source_shards(&mut self) {
@@ -20,10 +27,15 @@ impl Planner<'_> {
         let (epoch, at) = (Some(state.map.epoch), self.observed.now);
         let is_at_rest =
             |id: ShardId| !state.moves.contains_key(&id) && !state.recoveries.contains_key(&id);
-        let mut pairs = state.map.shards.iter().zip(state.map.shards.iter().skip(1));
-        if let Some((left, right)) = pairs.find(|(_, right)| !wanted.contains(&right.slots.first)) {
+        if let Some((left, right)) = state.source_merge() {
             let (shard_id, absorbed_shard_id) = (left.shard_id, right.shard_id);
             let is_moving = !is_at_rest(shard_id) || !is_at_rest(absorbed_shard_id);
+            let away = self.move_off_absent_node(left, right);
+            let away = away.or_else(|| self.move_off_absent_node(right, left));
+            if !is_moving && let Some(away) = away {
+                self.start_before_merge(&away);
+                return;
+            }
             let moving = is_moving.then(|| "one of them is moving".to_owned());
             // A merge that is cancelled at once would start again at once.
             let blocker = moving
@@ -60,6 +72,51 @@ impl Planner<'_> {
                 epoch,
                 at,
             }));
+        }
+    }
+
+    /// Whether a standby cannot merge a shard because its replica on this node is unreachable.
+    pub(super) fn holds_up_merge(&self, shard_id: ShardId, node: NodeId) -> bool {
+        !self.observed.is_up(node) && self.state.awaits_source_merge(shard_id)
+    }
+
+    /// The move that takes a shard off a node that is not expected back soon, preferably to a node
+    /// of the `other` shard. The replica gets no replacement only if no node can take one.
+    fn move_off_absent_node(
+        &self,
+        shard: &ShardDescriptor,
+        other: &ShardDescriptor,
+    ) -> Option<DesiredMove> {
+        let shard_id = shard.shard_id;
+        let from = shard.nodes().into_iter().find(|node| {
+            let is_lost = self.node_state(*node) == Some(NodeState::Lost);
+            self.holds_up_merge(shard_id, *node) && (is_lost || self.is_unavailable(*node))
+        })?;
+        let is_new = |node: NodeId| shard.replica_on(node).is_none() && self.observed.is_up(node);
+        let all = self.state.node_states.keys().copied();
+        let to = other.nodes().into_iter().chain(all).find(|node| {
+            let space_blocker = || self.space_blocker(*node, shard_id, &NewMoves::default());
+            is_new(*node) && self.accepts_more(*node) && space_blocker().is_none()
+        });
+        // Fewer replicas help only if the other shard can end up on the same nodes.
+        let may_shrink =
+            self.state.may_shrink_for_merge(shard) && !other.nodes().into_iter().any(is_new);
+        (to.is_some() || may_shrink).then_some(DesiredMove {
+            shard_id,
+            to,
+            from: Some(from),
+            reason: MoveReason::Merge,
+        })
+    }
+
+    fn start_before_merge(&mut self, away: &DesiredMove) {
+        let mut new_moves = NewMoves::default();
+        match self.move_blocker(away, &new_moves) {
+            Some(blocker) => self.add_blocker(blocker.node_id, blocker.shard_id, blocker.text),
+            None => {
+                self.start(away, &DesiredPlacement::default(), &mut new_moves);
+                self.epoch_changes = true;
+            }
         }
     }
 }

@@ -9,7 +9,8 @@
 //!
 //! Invariants: a shard has at most one move; all move ids are smaller than `next_move_id` and never
 //! reused; the replicas of a shard are on different nodes, also after the move; a move that only
-//! removes a replica leaves at least the replication factor of its start.
+//! removes a replica leaves at least the replication factor of its start, or a majority of that
+//! before a merge of a standby.
 
 use std::fmt;
 
@@ -94,7 +95,7 @@ pub enum MoveReason {
     Rebalance = 6,
     /// An operator requested it.
     Requested = 7,
-    /// The shard will be merged with a shard on the target node.
+    /// The shard will be merged with a shard on the target node, or without an unreachable node.
     Merge = 8,
 }
 

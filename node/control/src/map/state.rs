@@ -153,6 +153,26 @@ impl MetaState {
         self.merges.is_empty() && wanted.is_some_and(fits)
     }
 
+    /// The next two neighbours that a standby must merge, as its source has.
+    pub fn source_merge(&self) -> Option<(&ShardDescriptor, &ShardDescriptor)> {
+        let (wanted, shards) = (self.standby.as_ref()?.first_slots()?, &self.map.shards);
+        let mut pairs = shards.iter().zip(shards.iter().skip(1));
+        pairs.find(|(_, right)| !wanted.contains(&right.slots.first))
+    }
+
+    /// Whether a shard is one of those two.
+    pub fn awaits_source_merge(&self, shard_id: ShardId) -> bool {
+        let pair = self.source_merge();
+        pair.is_some_and(|(left, right)| [left.shard_id, right.shard_id].contains(&shard_id))
+    }
+
+    /// Whether a shard may give up a replica for that merge. It keeps a majority of the replication
+    /// factor.
+    pub fn may_shrink_for_merge(&self, shard: &ShardDescriptor) -> bool {
+        let majority = self.settings.replication_factor as usize / 2 + 1;
+        shard.replicas.len() > majority && self.awaits_source_merge(shard.shard_id)
+    }
+
     /// An opaque value that differs after each event that can rewind history: a restore, a
     /// failover, a recovery, or accepted data loss. A switchover keeps that of the source. Empty
     /// before the cluster is created, and on a standby.

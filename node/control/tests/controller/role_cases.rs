@@ -1,9 +1,9 @@
 //! Cases of standbys, promotions and demotions.
 
-use carillon_control::controller::{Step, plan};
+use carillon_control::controller::{ClusterObservation, FollowerObservation, Step, plan};
 use carillon_control::map::{
     AdvanceReferenceRebuild, CancelDemotion, CommitMerge, Demote, DemotionStep, FinishMerge,
-    FinishSplit, FoundClaim, MetaCommand, MetaReply, MetaState, NodeState, PlacementRule,
+    FinishSplit, FoundClaim, MetaCommand, MetaReply, MetaState, MoveStep, NodeState, PlacementRule,
     PrepareMerge, Promote, PromotionMode, PublishFilters, RecordClaim, RecordRewind,
     SourceCheckpoint, SplitReason, Standby, StandbyStep, StartSplit, UpdateDemotion, UpdateStandby,
     apply_meta,
@@ -296,6 +296,56 @@ fn standby_replaces_a_lost_node_that_blocks_a_merge() {
         state.moves_of(lost) > 0 && state.merges.is_empty(),
         "{state:#?}"
     );
+}
+
+/// The observation while a node is unreachable, and all other replicas follow their moves at once.
+fn without(state: &MetaState, absent: NodeId, seconds: u64) -> ClusterObservation {
+    let mut observed = healthy(state);
+    make_unreachable(&mut observed, state, absent.0, seconds);
+    let well = FollowerObservation {
+        lag_entries: 0,
+        reachable: true,
+    };
+    for (shard_id, running) in &state.moves {
+        let shard = state.map.shard(*shard_id).expect("a move has a shard");
+        let group = observed.shards.get_mut(shard_id).expect("it is observed");
+        let added = running.add.map(|new| (new.replica_id, well));
+        group.followers.extend(added);
+        if running.step == MoveStep::CatchingUp {
+            group.learners.extend(running.add);
+        } else {
+            group.voters = running.replicas_after(shard);
+        }
+    }
+    observed
+}
+
+#[test]
+fn standby_merges_without_a_node_that_stays_unreachable() {
+    /// Each of two moves takes three plans.
+    const PLANS_MAX: usize = 20;
+    // With four nodes, the replicas get a replacement.
+    for (nodes, replicas) in [(3, 2), (4, 3)] {
+        let mut state = standby_on(nodes, &[(1, 0)]);
+        let absent = state.map.shards[0].nodes().into_iter().max();
+        let absent = absent.expect("the shard has replicas");
+        for (seconds, merges) in [(30, false), (31, true)] {
+            for _ in 0..PLANS_MAX {
+                for step in plan(&state, &without(&state, absent, seconds)).steps {
+                    if let Step::Propose(command) = step {
+                        apply_meta(&mut state, command);
+                    }
+                }
+                if !state.merges.is_empty() {
+                    break;
+                }
+            }
+            let done = (state.merges.len() == 1, state.replicas_on(absent) == 0);
+            assert_eq!(done, (merges, merges), "{state:#?}");
+        }
+        let mut shards = state.map.shards.iter();
+        assert!(shards.all(|shard| shard.replicas.len() == replicas));
+    }
 }
 
 #[test]

@@ -141,7 +141,10 @@ fn check_nodes(
     let possible = match (command.to, command.from) {
         (Some(_), Some(_)) => true,
         (Some(_), None) => replicas < expected,
-        (None, Some(_)) => replicas > expected,
+        (None, Some(_)) => {
+            replicas > expected
+                || (command.reason == MoveReason::Merge && state.may_shrink_for_merge(shard))
+        }
         (None, None) => false,
     };
     if !possible {
