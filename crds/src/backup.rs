@@ -158,7 +158,7 @@ pub enum BackupPhase {
     Running,
     /// The backup is complete.
     Succeeded,
-    /// The operator does not try again, or the store has lost the backup.
+    /// The operator does not try again, or the backup was lost or found damaged later.
     Failed,
 }
 

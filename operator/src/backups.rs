@@ -11,7 +11,7 @@
 pub mod schedule;
 mod status;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -53,6 +53,10 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 const TURN_POLL: Duration = Duration::from_secs(10);
 /// Maximum time until the next look at a schedule. Watches report changes at once.
 const IDLE: Duration = Duration::from_secs(60);
+/// Minimum interval in which the complete backups of a cluster are compared with their stores.
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// The same for each backup, because a check reads all manifests.
+const CHECK_INTERVAL_PER_BACKUP: Duration = Duration::from_secs(2);
 /// Timeout of one reconciliation of a schedule.
 const SCHEDULE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -161,6 +165,24 @@ impl Backups {
         Some(Box::pin(task.instrument(span)))
     }
 
+    /// Returns the next check of the complete backups of a cluster; `None` if it has none.
+    pub fn begin_check(&self, cluster: &Key) -> Option<Reconciliation> {
+        let backups = self.complete(cluster);
+        if backups.is_empty() {
+            return None;
+        }
+        let interval = CHECK_INTERVAL.max(CHECK_INTERVAL_PER_BACKUP * backups.len() as u32);
+        let span = tracing::info_span!("check", namespace = cluster.0, cluster = cluster.1);
+        let (this, cluster) = (self.clone(), cluster.clone());
+        let task = async move {
+            if let Err(error) = this.check(&cluster, backups).await {
+                tracing::warn!(%error, "cannot compare backups with their store");
+            }
+            Some(interval)
+        };
+        Some(Box::pin(task.instrument(span)))
+    }
+
     async fn attempt(&self, cached: &ImBackup) -> Result<(), BackupError> {
         // The cache may not have the result of the last attempt yet.
         let api = Api::<ImBackup>::namespaced(self.client.clone(), &key(cached).0);
@@ -251,7 +273,9 @@ impl Backups {
             done.verified_at_ms = Timestamp::now().as_millisecond();
         }
         // Before the result, because the retention acts on that.
-        if let Err(error) = self.refresh_earlier(backup, &admin).await {
+        let mut earlier = self.complete(&key(&cluster));
+        earlier.retain(|other| other.spec.store == backup.spec.store);
+        if let Err(error) = self.refresh(earlier, &admin).await {
             tracing::warn!(%error, "cannot compare earlier backups with the store");
         }
         if let Some(problem) = problem {
@@ -318,22 +342,54 @@ impl Backups {
         }
     }
 
-    /// Updates the complete backups of the same cluster from their store. It may have lost them or got them back, and
-    /// it has the results of all verifications.
-    async fn refresh_earlier(&self, new: &ImBackup, admin: &GrpcAdmin) -> Result<(), BackupError> {
-        let earlier = self.caches.backups(&key(new).0, |other| {
-            (&other.spec.cluster, &other.spec.store) == (&new.spec.cluster, &new.spec.store)
-                && (point_in_time(other).is_some() || status::was_complete(other))
-        });
-        if earlier.is_empty() {
+    /// The backups of a cluster that are complete, or were so until their store lost files.
+    fn complete(&self, (namespace, cluster): &Key) -> Vec<ImBackup> {
+        self.caches.backups(namespace, |backup| {
+            backup.spec.cluster == *cluster
+                && (point_in_time(backup).is_some() || status::was_complete(backup))
+        })
+    }
+
+    /// Updates the complete backups of one cluster from what restores have found, and from their
+    /// stores if the cluster runs.
+    async fn check(&self, cluster: &Key, mut backups: Vec<ImBackup>) -> Result<(), BackupError> {
+        let clusters = self.caches.clusters_in(&cluster.0);
+        for backup in &mut backups {
+            if let Some(status) = status::after_restore(backup, &clusters, Timestamp::now()) {
+                self.update(backup, status).await?;
+            }
+        }
+        let own = clusters.iter().find(|one| one.name_any() == cluster.1);
+        let Some(own) = own.filter(|own| !own.is_hibernating()) else {
             return Ok(());
+        };
+        let admin = self.connect(own).await?;
+        self.refresh(backups, &admin).await
+    }
+
+    /// Updates complete backups from their stores. A store may have lost them or got them back, and
+    /// it has the results of all verifications. One that fails does not hold up the others.
+    async fn refresh(&self, backups: Vec<ImBackup>, admin: &GrpcAdmin) -> Result<(), BackupError> {
+        let mut by_store = BTreeMap::<String, Vec<ImBackup>>::new();
+        for backup in backups {
+            let store = backup.spec.store.clone();
+            by_store.entry(store).or_default().push(backup);
         }
-        let in_store = admin.complete_backups(&new.spec.store).await?;
-        for mut backup in earlier {
-            let status = status::refreshed(&backup, &in_store, Timestamp::now());
-            self.update(&mut backup, status).await?;
+        let mut result = Ok(());
+        for (store, backups) in by_store {
+            let in_store = match admin.complete_backups(&store).await {
+                Ok(in_store) => in_store,
+                Err(error) => {
+                    result = Err(BackupError::Admin(error));
+                    continue;
+                }
+            };
+            for mut backup in backups {
+                let status = status::refreshed(&backup, &in_store, Timestamp::now());
+                self.update(&mut backup, status).await?;
+            }
         }
-        Ok(())
+        result
     }
 
     async fn purge(&self, backup: &ImBackup) -> Result<(), BackupError> {

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use carillon_crds::{ImBackup, ImBackupSchedule, ImShard};
+use carillon_crds::{ImBackup, ImBackupSchedule, ImCluster, ImShard};
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
 use kube::Resource;
 use kube::core::DeserializeGuard;
@@ -43,6 +43,17 @@ impl Caches {
                 .state_filter(|shard| is_its(cluster_label(shard))),
             backups: self.backups(&key.0, |backup| backup.spec.cluster == key.1),
         }
+    }
+
+    /// Returns the readable ImClusters of a namespace.
+    pub fn clusters_in(&self, namespace: &str) -> Vec<ImCluster> {
+        let found = self
+            .clusters
+            .state_filter(|stored| stored.meta().namespace.as_deref() == Some(namespace));
+        found
+            .iter()
+            .filter_map(|stored| stored.0.as_ref().ok()?.readable())
+            .collect()
     }
 
     /// Returns the selected backups of a namespace.

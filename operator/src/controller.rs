@@ -27,6 +27,8 @@ use crate::{apply, zones};
 const RECONCILE_TIMEOUT: Duration = Duration::from_secs(90);
 /// Number of backups that run at a time, in all clusters together.
 const BACKUPS_LIMIT: Limit = Limit::Soft(32);
+/// Number of clusters whose backups are compared with their stores at a time.
+const CHECKS_LIMIT: Limit = Limit::Soft(8);
 /// Maximum number of schedules, and of Pods without a zone, that are handled at a time.
 const SMALL_TASKS_LIMIT: Limit = Limit::Hard(4);
 /// Number of Kubernetes nodes in one page of a list. There may be thousands.
@@ -68,6 +70,8 @@ impl Scope {
 struct Queues {
     clusters: WorkQueue,
     backups: WorkQueue,
+    /// Clusters with complete backups.
+    checks: WorkQueue,
     schedules: WorkQueue,
     /// Pods that wait for their zone.
     pods: WorkQueue,
@@ -103,8 +107,9 @@ impl Queues {
         if let Some(schedule) = backup.labels().get(SCHEDULE_LABEL) {
             self.schedules.touch((namespace.clone(), schedule.clone()));
         }
-        self.clusters
-            .touch((namespace, backup.spec.cluster.clone()));
+        let cluster = (namespace, backup.spec.cluster.clone());
+        self.checks.add(cluster.clone());
+        self.clusters.touch(cluster);
     }
 }
 
@@ -162,6 +167,7 @@ impl<C: Connect> Controller<C> {
         let may_start = || leadership.leads() && self.telemetry.synced();
         let cluster = |key: &Key| self.begin(key);
         let backup = |key: &Key| backups.begin_backup(key);
+        let check = |key: &Key| backups.begin_check(key);
         let schedule = |key: &Key| backups.begin_schedule(key);
         let zone = |key: &Key| zones::begin(client, &self.caches, key);
         let (queues, clusters_limit) = (&self.queues, Limit::Hard(self.max_concurrent_reconciles));
@@ -169,6 +175,7 @@ impl<C: Connect> Controller<C> {
             () = stop.cancelled() => {}
             () = queues.clusters.run(clusters_limit, &may_start, &cluster) => {}
             () = queues.backups.run(BACKUPS_LIMIT, &may_start, &backup) => {}
+            () = queues.checks.run(CHECKS_LIMIT, &may_start, &check) => {}
             () = queues.schedules.run(SMALL_TASKS_LIMIT, &may_start, &schedule) => {}
             () = queues.pods.run(SMALL_TASKS_LIMIT, &may_start, &zone) => {}
         }

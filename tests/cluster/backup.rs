@@ -2,6 +2,7 @@
 //! from it. `store_crashes.rs` tests crashes during a backup and a restore.
 
 mod daily;
+mod damaged;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

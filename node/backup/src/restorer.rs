@@ -83,7 +83,7 @@ pub(super) async fn fetch_state(
     is_wanted: fn(&[u8]) -> bool,
 ) -> anyhow::Result<Vec<SnapshotFile>> {
     let fetched = stream::iter(chunks)
-        .map(async |paths| backup_store.read_chunk(paths).await?)
+        .map(async |paths| backup_store.read_state(paths).await?)
         .buffered(FETCHES_CONCURRENT_MAX);
     let (sender, mut chunks) = mpsc::channel::<Content>(1);
     let mut files = StateFiles::create(directory, FILE_BYTES_TARGET)?;
@@ -150,6 +150,21 @@ impl BackupStore {
             content.with_context(|| format!("the deltas of {} are damaged", paths[0]))
         };
         Ok(tokio::task::spawn_blocking(decode).await?)
+    }
+
+    /// Like [`Self::read_chunk`], for the state of a backup. Records damage in the store, so that the
+    /// backup no longer counts as usable.
+    pub(super) async fn read_state(
+        &self,
+        paths: Vec<ObjectPath>,
+    ) -> anyhow::Result<anyhow::Result<Content>> {
+        let content = self.read_chunk(paths.clone()).await?;
+        if content.is_err() {
+            for path in &paths {
+                self.record_if_damaged(path, STATE).await;
+            }
+        }
+        Ok(content)
     }
 
     /// The chunks with keys of some slots, in key order, and all segments of their parts.
@@ -226,8 +241,12 @@ impl BackupStore {
         let first = segments.len() * which / of.max(1);
         segments.rotate_left(first);
         let copies = stream::iter(segments).map(async |segment| {
-            let is_there = self.restore_segment(cluster, &segment, cold).await?;
-            ensure!(is_there, "segment {} is missing", segment.name);
+            let copied = self.restore_segment(cluster, &segment, cold).await;
+            if !matches!(copied, Ok(true)) {
+                let path = self.path(&[cluster, &segment.backup, SEGMENTS, &segment.name]);
+                self.record_if_damaged(&path, SEGMENTS).await;
+            }
+            ensure!(copied?, "segment {} is missing", segment.name);
             Ok(())
         });
         copies

@@ -127,7 +127,12 @@ pub async fn copy_source_file(
     for delta in &request.deltas {
         paths.push(backup_store.path(&[source, &delta.backup, STATE, &delta.name]));
     }
-    let content = match backup_store.read_chunk(paths).await? {
+    let read = if kind == SourceFileKind::State {
+        backup_store.read_state(paths).await?
+    } else {
+        backup_store.read_chunk(paths).await?
+    };
+    let content = match read {
         Ok(content) => content,
         Err(error) => return Ok(lost(format!("{error:#}"))),
     };

@@ -64,7 +64,7 @@ pub(super) fn files_of(parts: &[Part]) -> BTreeSet<BackupFile> {
     chunks.chain(segments).collect()
 }
 
-/// Fails if there are problems.
+/// Fails if there are problems. The Kubernetes operator recognizes the beginning of this text.
 fn ensure_restorable(name: &str, problems: &[String]) -> anyhow::Result<()> {
     if problems.is_empty() {
         return Ok(());
@@ -137,7 +137,8 @@ impl BackupStore {
         Ok(unusable)
     }
 
-    /// Checks that the store has all files of a backup. Does not read them.
+    /// Checks that the store has all files of a backup, and records a change of that. Does not read
+    /// them.
     ///
     /// # Errors
     /// When it lacks some, or does not answer.
@@ -158,6 +159,10 @@ impl BackupStore {
             {
                 problems.push(path.to_string());
             }
+        }
+        let was_damaged = self.verification(cluster, name).await? == Verification::Damaged;
+        if was_damaged == problems.is_empty() {
+            self.record_damaged_backups(cluster).await;
         }
         ensure_restorable(name, &problems)
     }
@@ -198,6 +203,25 @@ impl BackupStore {
                 self.write_json(&path, &changed).await?;
             }
             Ok(())
+        };
+        self.note(recorded.await);
+    }
+
+    /// Verifies a file of a backup that a restore or a standby could not use. If it is damaged,
+    /// records that for the file, and for the backups that need it.
+    pub(super) async fn record_if_damaged(&self, path: &Path, kind: &'static str) {
+        let parts: Vec<String> = path.parts().map(|part| part.as_ref().to_owned()).collect();
+        // The layout of `file_path`.
+        let [.., cluster, owner, _, name] = parts.as_slice() else {
+            return;
+        };
+        let marker = self.path(&[cluster.as_str(), owner, DAMAGED, name]);
+        let recorded = async {
+            if self.verify_file(path, kind).await?.is_some() {
+                self.write(&marker, Bytes::new()).await?;
+                self.record_damaged_backups(cluster).await;
+            }
+            anyhow::Ok(())
         };
         self.note(recorded.await);
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use carillon_crds::backup::{BackupPhase, ImBackupStatus};
 use carillon_crds::cluster::BackupsStatus;
 use carillon_crds::cluster::status::HIBERNATED;
-use carillon_crds::{ImBackup, quantity};
+use carillon_crds::{ImBackup, ImCluster, quantity};
 use carillon_proto::admin::Backup;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -24,6 +24,7 @@ pub const RETRYING: &str = "Retrying";
 /// The reasons of a backup that has failed after its success.
 const LOST: &str = "Lost";
 const DAMAGED: &str = "Damaged";
+const RESTORE_FAILED: &str = "RestoreFailed";
 const RUNNING: (&str, &str) = ("Running", "the nodes copy their data");
 /// Maximum number of lost segments that a status names.
 const LOST_SEGMENTS_MAX: usize = 20;
@@ -178,7 +179,45 @@ pub fn succeeded(backup: &ImBackup, done: &Backup, now: Timestamp) -> ImBackupSt
 /// Whether a backup has failed only after its success, because of its store.
 pub fn was_complete(backup: &ImBackup) -> bool {
     let mut conditions = backup.status.iter().flat_map(|status| &status.conditions);
-    !backup.spec.purge && conditions.any(|condition| [LOST, DAMAGED].contains(&&*condition.reason))
+    let reasons = [LOST, DAMAGED, RESTORE_FAILED];
+    !backup.spec.purge && conditions.any(|condition| reasons.contains(&&*condition.reason))
+}
+
+fn unusable(backup: &ImBackup, why: (&str, &str), now: Timestamp) -> ImBackupStatus {
+    ImBackupStatus {
+        point_in_time: None,
+        verified_time: None,
+        ..in_phase(backup, BackupPhase::Failed, why, now)
+    }
+}
+
+/// The status of a backup that has succeeded, if one of these clusters reports that it is damaged.
+/// The store may not tell: the keys of a restore may only read, or no node runs that could ask it.
+pub fn after_restore(
+    backup: &ImBackup,
+    clusters: &[ImCluster],
+    now: Timestamp,
+) -> Option<ImBackupStatus> {
+    // An earlier finding keeps its reason and its time.
+    point_in_time(backup)?;
+    let finding = format!("backup {} cannot be restored", stored_as(backup)?.1);
+    let finder = clusters.iter().find(|cluster| {
+        let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
+        conditions.any(|condition| condition.message.contains(&finding))
+    })?;
+    let message = format!(
+        "the restore of the ImCluster {} has found files of this backup missing or damaged",
+        finder.name_any()
+    );
+    Some(unusable(backup, (RESTORE_FAILED, &message), now))
+}
+
+/// Whether a restore has found damage, and no verification has succeeded since.
+fn awaits_verification(status: &ImBackupStatus, stored: &Backup) -> bool {
+    status.conditions.iter().any(|condition| {
+        let found_ms = condition.last_transition_time.0.as_millisecond();
+        condition.reason == RESTORE_FAILED && stored.verified_at_ms <= found_ms
+    })
 }
 
 /// The status of a backup that has succeeded, given the complete backups in its store now.
@@ -192,6 +231,7 @@ pub fn refreshed(
     let why = match stored {
         None => (LOST, "the store no longer has this backup"),
         Some(stored) if stored.damaged => (DAMAGED, "files of this backup are missing or damaged"),
+        Some(stored) if awaits_verification(&before, stored) => return before,
         Some(stored) if was_complete(backup) => return succeeded(backup, stored, now),
         Some(stored) => {
             return ImBackupStatus {
@@ -200,11 +240,7 @@ pub fn refreshed(
             };
         }
     };
-    ImBackupStatus {
-        point_in_time: None,
-        verified_time: None,
-        ..in_phase(backup, BackupPhase::Failed, why, now)
-    }
+    unusable(backup, why, now)
 }
 
 /// The status after a failed attempt. `is_final` means that another one cannot succeed.
@@ -323,6 +359,43 @@ mod tests {
             .values_mut()
             .for_each(|backup| backup.damaged = true);
         assert_eq!(refreshed(&backup, &damaged, now).phase, BackupPhase::Failed);
+    }
+
+    #[test]
+    fn backup_fails_when_a_restore_finds_damage_that_the_store_does_not_know() {
+        let backup = json!({
+            "metadata": {"name": "b"},
+            "spec": {"cluster": "chat", "store": "s3://b"},
+            "status": {"backup": "a/1"},
+        });
+        let mut backup: ImBackup = serde_json::from_value(backup).expect("valid");
+        let at = |second| Timestamp::from_second(second).expect("a time");
+        backup.status = Some(succeeded(&backup, &Backup::default(), at(1)));
+        let restoring = |name: &str| -> [ImCluster; 1] {
+            let ready = json!({
+                "type": "Ready", "status": "False", "reason": "PodNotStarting",
+                "message": format!("chat-0: backup {name} cannot be restored, because 1 of its files"),
+                "lastTransitionTime": "2027-01-01T00:00:00Z",
+            });
+            let cluster = json!({
+                "metadata": {"name": "chat"},
+                "spec": {"version": "0.3.0", "storage": {"size": "1Gi"}},
+                "status": {"conditions": [ready]},
+            });
+            [serde_json::from_value(cluster).expect("valid")]
+        };
+        assert_eq!(after_restore(&backup, &restoring("2"), at(10)), None);
+        backup.status = after_restore(&backup, &restoring("1"), at(10));
+        let phase = |verified_at_ms| {
+            let stored = Backup {
+                verified_at_ms,
+                ..Backup::default()
+            };
+            let store = BTreeMap::from([("a/1".to_owned(), stored)]);
+            refreshed(&backup, &store, at(30)).phase
+        };
+        assert_eq!(phase(5_000), BackupPhase::Failed);
+        assert_eq!(phase(20_000), BackupPhase::Succeeded);
     }
 
     #[test]

@@ -285,6 +285,7 @@ async fn restore_of_expired_backup_changes_nothing(
     chat.until("to find the damage", READY_LIMIT, has_failed)
         .await?;
     reads(chat, "later").await?;
+    reaches(chat, BACKUP, BackupPhase::Failed).await?;
 
     expire(endpoint, &prefix, "/").await?;
     remove_status(chat, BACKUP).await?;
