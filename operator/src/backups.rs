@@ -582,7 +582,10 @@ mod tests {
     #[test]
     fn backup_is_copied_only_once_and_only_by_its_cluster() {
         let to = |stored: &str, may_copy: bool| Some((stored.to_owned(), may_copy));
-        let fresh = format!("new/2027-01-05T03-00-00Z-0123abcd-{}", hash(b"prod/b"));
+        let fresh = format!(
+            "new/2027-01-05T03-00-00Z-prod-b-0123abcd-{}",
+            hash(b"prod/b")
+        );
         assert_eq!(of("prod", "", None), to(&fresh, true));
         assert_eq!(of("prod", "original/new/1", None), to(&fresh, true));
         assert_eq!(of("prod", &format!("b/{fresh}"), None), to(&fresh, false));

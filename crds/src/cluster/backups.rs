@@ -104,8 +104,8 @@ pub struct Restore {
     /// one. Required if the store has backups of several clusters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(
-        regex(pattern = r"^[0-9A-Za-z-]{1,64}/[0-9A-Za-z-]{1,64}$"),
-        length(max = 129)
+        regex(pattern = r"^[0-9A-Za-z-]{1,64}/[0-9A-Za-z-]{1,200}$"),
+        length(max = 265)
     )]
     pub backup: Option<String>,
     /// Point in time to restore, such as 2026-12-31T23:59:59Z. Requires a log archive in the store.

@@ -32,7 +32,7 @@ use crate::roles::check_primary;
 use crate::tiers::COUNT_LIMIT;
 
 /// Maximum length of a backup's name, in bytes.
-const NAME_BYTES_MAX: usize = 64;
+const NAME_BYTES_MAX: usize = 200;
 /// Maximum number of answers queued for a slow client. Further progress reports are dropped.
 const ANSWERS_AHEAD: usize = 16;
 

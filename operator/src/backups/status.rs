@@ -30,8 +30,12 @@ const RUNNING: (&str, &str) = ("Running", "the nodes copy their data");
 const LOST_SEGMENTS_MAX: usize = 20;
 /// Number of characters of the UID in a name. Backups of the same second differ in them.
 const UID_CHARACTERS: usize = 8;
+/// Maximum number of characters of the namespace and the resource's name in a name. The other parts
+/// have 41, and the nodes accept 200.
+const RESOURCE_CHARACTERS_MAX: usize = 159;
 
 /// The name of a backup in its store. It begins with the time, because backups are sorted by name.
+/// Then it names the resource, so that people find it without Kubernetes.
 pub fn name_in_store(backup: &ImBackup) -> String {
     let uid: String = backup
         .uid()
@@ -43,8 +47,10 @@ pub fn name_in_store(backup: &ImBackup) -> String {
         .creation_timestamp()
         .map(|time| time.0)
         .unwrap_or_default();
-    let suffix = name_suffix(backup);
-    format!("{}-{uid}{suffix}", created.strftime("%Y-%m-%dT%H-%M-%SZ"))
+    let (namespace, name) = key(backup);
+    let resource = format!("{namespace}-{name}").replace('.', "-");
+    let (created, suffix) = (created.strftime("%Y-%m-%dT%H-%M-%SZ"), name_suffix(backup));
+    format!("{created}-{resource:.RESOURCE_CHARACTERS_MAX$}-{uid}{suffix}")
 }
 
 /// The end of that name. It identifies the resource, also after a restore with another UID.
@@ -295,13 +301,27 @@ mod tests {
     use super::*;
 
     #[test]
+    fn name_in_store_has_the_name_of_the_resource() {
+        let of = |name: &str| {
+            let metadata = json!({
+                "namespace": "prod", "name": name,
+                "uid": "0123abcd-x", "creationTimestamp": "2027-01-05T03:00:00Z",
+            });
+            let spec = json!({"cluster": "chat", "store": "s3://b"});
+            let backup = json!({"metadata": metadata, "spec": spec});
+            name_in_store(&serde_json::from_value(backup).expect("valid"))
+        };
+        assert!(of("before-0.4").starts_with("2027-01-05T03-00-00Z-prod-before-0-4-0123abcd-"));
+        assert_eq!(of(&"b".repeat(253)).len(), 200);
+    }
+
+    #[test]
     fn backup_fails_after_an_hour_without_progress() {
         let backup = json!({
             "metadata": {"name": "b", "uid": "0123abcd-x", "creationTimestamp": "2027-01-05T03:00:00Z"},
             "spec": {"cluster": "chat", "store": "s3://b"},
         });
         let mut backup: ImBackup = serde_json::from_value(backup).expect("valid");
-        assert!(name_in_store(&backup).starts_with("2027-01-05T03-00-00Z-0123abcd-"));
         let at = |time: &str| format!("2027-01-05T{time}:00Z").parse().expect("a time");
         let phase =
             |backup: &_, is_final, time| after_error(backup, "down", is_final, at(time)).phase;
