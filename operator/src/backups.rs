@@ -85,8 +85,8 @@ enum BackupError {
     Apply(#[from] ApplyError),
     #[error("{}", apply::told(.0))]
     Kube(#[from] Box<kube::Error>),
-    #[error("an ImCluster that is not Ready restores this backup")]
-    InUse,
+    #[error("the purge waits until the ImCluster {0} has restored this backup, or is deleted")]
+    InUse(String),
     #[error("the backup is no longer wanted, or this operator is not the leader")]
     Cancelled,
 }
@@ -395,17 +395,11 @@ impl Backups {
     async fn purge(&self, backup: &ImBackup) -> Result<(), BackupError> {
         if let Some((cluster_id, name)) = stored_as(backup) {
             let stored = format!("{cluster_id}/{name}");
-            let restores_it = |cluster: &StoredCluster| {
-                cluster
-                    .readable()
-                    .is_some_and(|other| is_restoring(&other, &backup.spec.store, &stored))
-            };
-            let readers = self
-                .caches
-                .clusters
-                .state_filter(|stored| stored.0.as_ref().is_ok_and(restores_it));
-            if !readers.is_empty() {
-                return Err(BackupError::InUse);
+            // Only this namespace: any tenant can name any backup, also without access to it.
+            let clusters = self.caches.clusters_in(&key(backup).0);
+            let restores_it = |other: &ImCluster| is_restoring(other, &backup.spec.store, &stored);
+            if let Some(reader) = clusters.into_iter().find(restores_it) {
+                return Err(BackupError::InUse(reader.name_any()));
             }
             let admin = self.connect(&self.cluster_of(backup)?.0).await?;
             self.must_lead()?;

@@ -154,6 +154,10 @@ async fn scheduled_backup_is_restored_in_another_namespace_and_purged() -> anyho
         "metadata": {"name": SCHEDULE},
         "spec": {"cluster": NAME, "store": store, "schedule": "* * * * *", "verify": true, "retention": {"keepLast": 1}},
     });
+    // Another tenant names the store in a restore that never ends, because its Secret is missing.
+    let mut endless = spec.clone();
+    endless["restore"] = json!({"store": store});
+    let tenant = ChatCluster::create_with(&cluster, "tenant", &endless, Vec::new()).await?;
     chat.namespace.create::<ImBackupSchedule>(schedule).await?;
     until_gone(&all, "first", BACKUP_LIMIT).await?;
     // From here on no further backup displaces the one to restore.
@@ -215,6 +219,7 @@ async fn scheduled_backup_is_restored_in_another_namespace_and_purged() -> anyho
         restore_in_place(&chat, &last_name).await
     };
     tokio::try_join!(elsewhere, in_place)?;
+    tenant.remove().await?;
     restored.remove().await?;
     chat.remove().await
 }
