@@ -64,6 +64,7 @@ pub(super) async fn promote_standby(standby: &Cluster) -> Result<Promotion> {
     let admin = admin(standby)?;
     let request = PromoteRequest {
         mode: PromotionMode::Failover.into(),
+        source_deleted: false,
     };
     ensure!(admin.call(request).await?.changed);
     let promotion = wait_promoted(standby).await?;
@@ -225,6 +226,7 @@ async fn switch_over(source: &Cluster, standby: &mut Cluster) -> Result<()> {
     standby.arm(&standby.node_ids(), "standby.claimed")?;
     let request = PromoteRequest {
         mode: PromotionMode::Switchover.into(),
+        source_deleted: false,
     };
     standby_admin.call(request).await?;
     let demote = async {

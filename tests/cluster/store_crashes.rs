@@ -5,7 +5,8 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use carillon_client::admin_proto::{ListBackupsRequest, PromoteRequest, PromotionMode};
+use carillon_client::admin_proto::{ListBackupsRequest, Problem, PromoteRequest, PromotionMode};
+use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, is_simulated};
 use carillon_tests::history::History;
 use carillon_tests::scenario::Scenario;
@@ -106,6 +107,7 @@ async fn data_survives_crashes_during_offload_backup_and_restore() -> Result<()>
     standby.arm(&standby.node_ids(), "standby.discarded")?;
     let request = PromoteRequest {
         mode: PromotionMode::Failover.into(),
+        source_deleted: false,
     };
     // The node may crash before it answers.
     let _ = standby_admin.call(request).await;
@@ -115,5 +117,19 @@ async fn data_survives_crashes_during_offload_backup_and_restore() -> Result<()>
     crash(&mut standby, &["standby.activated"]).await?;
     standby.spawn_all()?;
     wait_promoted(&standby).await?;
-    has_all(&standby, &history).await
+    has_all(&standby, &history).await?;
+
+    // The claim cannot be written, which is a problem until an operator says that it is not needed.
+    let lacks_claim = |problem: &Problem| problem.message.contains("lacks the claim");
+    standby.wait_problem(lacks_claim).await?;
+    let request = PromoteRequest {
+        source_deleted: true,
+        ..PromoteRequest::default()
+    };
+    standby_admin.call(request).await?;
+    eventually(OPERATION_LIMIT, async || {
+        ensure!(!standby.problems().await?.iter().any(lacks_claim));
+        Ok(())
+    })
+    .await
 }

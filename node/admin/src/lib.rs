@@ -287,6 +287,11 @@ impl AdminService {
     }
 
     async fn promote(&self, request: PromoteRequest) -> Result<PromoteResponse, Status> {
+        if request.source_deleted {
+            let command = roles::waive_claim(&self.context.cluster.meta())?;
+            let changed = self.meta_as_caller(command).await?;
+            return Ok(PromoteResponse { changed });
+        }
         let mode = Some(roles::mode_from_proto(request.mode()));
         let changed = self.meta_as_caller(Promote { mode, at: now() }).await?;
         Ok(PromoteResponse { changed })

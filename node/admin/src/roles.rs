@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use carillon_api::error::{Failure, Reason};
+use carillon_clock::now;
 use carillon_control::map::{
-    Claims, Demotion, DemotionStep, MetaState, Promotion, PromotionMode, Standby, StandbyStep,
+    Claims, Demotion, DemotionStep, FoundClaim, MetaState, Promotion, PromotionMode, RecordClaim,
+    Standby, StandbyStep,
 };
 use carillon_proto::admin as proto;
 use carillon_routing::cluster::Cluster;
@@ -30,6 +32,20 @@ pub(super) fn check_primary(meta: &MetaState) -> Result<(), Failure> {
         return Err(Failure::new(Reason::PreconditionFailed, text));
     }
     Ok(())
+}
+
+/// The command with which a promoted cluster stops trying to claim the role of its deleted source.
+pub(super) fn waive_claim(meta: &MetaState) -> Result<RecordClaim, Failure> {
+    if meta.promotion.is_none() {
+        let text =
+            "this cluster has not taken over from a source; a standby needs a failover first";
+        return Err(Failure::new(Reason::PreconditionFailed, text));
+    }
+    Ok(RecordClaim {
+        epoch: meta.role_epoch,
+        claim: FoundClaim::OfSource,
+        at: now(),
+    })
 }
 
 /// Waits for the claim of a cancelled demotion. Returns false if a standby has it, or if the

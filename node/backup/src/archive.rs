@@ -64,7 +64,7 @@ pub struct Archive {
     pub(super) source_error: Mutex<Option<String>>,
     /// Why this node cannot read whether a standby has taken over, while its replicas wait for that.
     pub(super) claim_error: Mutex<Option<String>>,
-    /// The attempts of a standby to tell its source of itself.
+    /// The attempts of a standby to tell its source of itself, and later of its promotion.
     pub(super) registration: FailureStreak,
     /// The callers that wait for a checkpoint which has not begun.
     pub(super) requests: Mutex<Vec<oneshot::Sender<Result<(), String>>>>,
@@ -129,7 +129,7 @@ impl Archive {
         self.claim_error.lock().clone()
     }
 
-    /// The last error, if this standby cannot write to the store of its source.
+    /// The last error, if this standby or promoted cluster cannot write to the store of its source.
     pub fn registration_error(&self) -> Option<String> {
         self.registration.error()
     }

@@ -22,6 +22,9 @@ use crate::{BackupStore, NodeContext};
 const CLAIM_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which other clusters look for a standby, and a standby retries its writes.
 const STANDBY_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval at which a standby says again that it exists. Its source forgets all standbys when an
+/// operator says that one is deleted.
+const REGISTRATION_INTERVAL: Duration = Duration::from_secs(60);
 /// Time limit of an attempt to read or write a claim.
 const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -177,55 +180,64 @@ pub(super) async fn claim_before_promotion(
 /// Tells the source that this standby exists, and that it has taken over if the store did not answer
 /// at the promotion. Returns when both are done.
 pub(super) async fn tell_source(context: &NodeContext) {
-    let mut changes = context.cluster.watch_meta();
+    let (mut changes, streak) = (context.cluster.watch_meta(), &context.archive.registration);
     // This fails only without a sender, and the cluster has it.
     let _ = changes.wait_for(|meta| meta.exists()).await;
-    // Not the store of the archive, whose cache has this cluster's own after the promotion.
-    let (mut store, mut is_registered) = (None::<BackupStore>, false);
     loop {
         let meta = context.cluster.meta();
-        let (url, source, subject) = match (&meta.standby, &meta.promotion) {
-            _ if meta.claims.is_source_claimed => break,
-            (Some(one), _) => (&one.store, &one.source_cluster_id, Subject::Standby),
-            (None, Some(one)) => (&one.store, &one.source_cluster_id, Subject::Primary),
-            (None, None) => break,
-        };
-        let is_standby = meta.is_standby();
-        let mut told = Ok(());
-        if is_leader(context) && !(is_standby && is_registered) {
-            told = async {
-                let open = store.take().map_or_else(|| BackupStore::open(url), Ok)?;
-                let claim = store.insert(open).claim(source, subject, &meta.cluster_id);
-                let first = in_time(claim).await?;
-                is_registered = true;
-                if is_standby {
-                    Ok(())
-                } else {
-                    record_late_claim(context, &meta, first).await
-                }
-            }
-            .await;
+        let Some(due) = due_claim(&meta) else { break };
+        if !is_leader(context) {
+            streak.end();
+            grid::sleep(CLAIM_INTERVAL).await;
+            continue;
         }
-        context
-            .archive
-            .registration
-            .record(&if is_standby { told } else { Ok(()) });
-        let interval = if is_leader(context) {
+        streak.record(&write_claim(context, &meta, due).await);
+        let interval = if streak.has_begun() {
             STANDBY_INTERVAL
         } else {
-            CLAIM_INTERVAL
+            REGISTRATION_INTERVAL
         };
-        grid::sleep(interval).await;
+        let changed = changes.wait_for(|next| due_claim(next) != Some(due));
+        // The next pass follows in both cases.
+        let _ = timeout(interval, changed).await;
     }
-    context.archive.registration.end();
+    streak.end();
 }
 
-/// Of two standbys that were promoted during an outage, the one with the `first` claim continues.
-async fn record_late_claim(
+/// A file that a standby, or a promoted cluster, owes its source.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct DueClaim<'a> {
+    store: &'a str,
+    source: &'a str,
+    subject: Subject,
+}
+
+fn due_claim(meta: &MetaState) -> Option<DueClaim<'_>> {
+    let (store, source, subject) = match (&meta.standby, &meta.promotion) {
+        _ if meta.claims.is_source_claimed => return None,
+        (Some(one), _) => (&one.store, &one.source_cluster_id, Subject::Standby),
+        (None, Some(one)) => (&one.store, &one.source_cluster_id, Subject::Primary),
+        (None, None) => return None,
+    };
+    Some(DueClaim {
+        store,
+        source,
+        subject,
+    })
+}
+
+async fn write_claim(
     context: &NodeContext,
     meta: &MetaState,
-    first: String,
+    due: DueClaim<'_>,
 ) -> anyhow::Result<()> {
+    // Not the store of the archive, whose cache has this cluster's own after the promotion.
+    let store = BackupStore::open(due.store)?;
+    let first = in_time(store.claim(due.source, due.subject, &meta.cluster_id)).await?;
+    if due.subject == Subject::Standby {
+        return Ok(());
+    }
+    // Of two standbys that were promoted during an outage, the one with the first claim continues.
     let claim = if first == meta.cluster_id || meta.replaced_by().is_some() {
         FoundClaim::OfSource
     } else {

@@ -100,7 +100,7 @@ struct Claim {
 }
 
 /// What can be claimed of a cluster.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Subject {
     /// The final checkpoints of a demotion. A standby claims them, or the demoted cluster.
     Demotion(RoleEpoch),

@@ -289,7 +289,10 @@ impl Admin for GrpcAdmin {
             RoleChange::Promote(promotion) => {
                 let mode =
                     twin!(promotion, Promotion => proto::PromotionMode { Switchover, Failover });
-                let asked = proto::PromoteRequest { mode: mode.into() };
+                let asked = proto::PromoteRequest {
+                    mode: mode.into(),
+                    source_deleted: false,
+                };
                 self.call(asked).await.map(drop)
             }
             RoleChange::CancelPromotion => {

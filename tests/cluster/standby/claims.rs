@@ -151,8 +151,11 @@ async fn source_that_starts_after_a_failover_accepts_no_write() -> Result<()> {
     .await?;
     check_replaced(&source.cluster).await?;
 
-    let mode = PromotionMode::Failover.into();
-    admin(&second)?.call(PromoteRequest { mode }).await?;
+    let request = PromoteRequest {
+        mode: PromotionMode::Failover.into(),
+        source_deleted: false,
+    };
+    admin(&second)?.call(request).await?;
     second
         .wait_problem(|problem| problem.message.contains("has taken over from the source"))
         .await?;

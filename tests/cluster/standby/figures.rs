@@ -74,7 +74,10 @@ async fn measure(mode: PromotionMode) -> Result<()> {
     if is_failover {
         print_lag(&standby_admin).await?;
     } else {
-        let request = PromoteRequest { mode: mode.into() };
+        let request = PromoteRequest {
+            mode: mode.into(),
+            source_deleted: false,
+        };
         standby_admin.call(request).await?;
     }
 
@@ -84,7 +87,10 @@ async fn measure(mode: PromotionMode) -> Result<()> {
     let load_s = load_began.elapsed().as_secs_f64();
     if is_failover {
         source.kill_all().await?;
-        let request = PromoteRequest { mode: mode.into() };
+        let request = PromoteRequest {
+            mode: mode.into(),
+            source_deleted: false,
+        };
         standby_admin.call(request).await?;
     } else {
         source_admin.call(DemoteRequest {}).await?;

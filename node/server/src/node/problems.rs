@@ -304,11 +304,20 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
                 "restore the access to the archive's store; or check that no standby was promoted, and run: carillon admin demote --cancel --force",
             )
         });
-        let registration = self.archive.registration_error().map(|error| {
-            warning(
-                Kind::StandbyLagging,
-                "give the standby write access to the archive's store",
-            )(format!("a failover could not stop the source: {error}"))
+        let registration = self.archive.registration_error().and_then(|error| {
+            let (what, action) = match &self.cluster().meta().promotion {
+                None => (
+                    "a failover could not stop the source",
+                    "give the standby write access to the archive's store",
+                ),
+                // After a switchover, the claim of its demotion stops the source.
+                Some(promotion) if promotion.history_generation.is_some() => return None,
+                Some(_) => (
+                    "the former primary may accept writes too, because its store lacks the claim",
+                    "keep that cluster off, and restore the access to its archive's store; if both are gone for good: carillon admin promote --source-deleted",
+                ),
+            };
+            Some(warning(Kind::StandbyLagging, action)(format!("{what}: {error}")))
         });
         let search = self.services.search.as_ref().map(|search| search.lag());
         let search = search.filter(|lag| *lag > LAG_MAX).map(|lag| {

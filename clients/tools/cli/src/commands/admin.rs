@@ -55,7 +55,9 @@ impl AdminArguments {
     /// Kubernetes operator would undo it.
     pub fn is_planned_role_change(&self) -> bool {
         match &self.command {
-            AdminCommand::Promote(arguments) => !arguments.failover && !arguments.cancel,
+            AdminCommand::Promote(arguments) => {
+                !(arguments.failover || arguments.cancel || arguments.source_deleted)
+            }
             AdminCommand::Demote(arguments) => !arguments.force,
             _ => false,
         }

@@ -32,6 +32,12 @@ pub struct PromoteArguments {
     /// Cancel a promotion that still waits
     #[arg(long, conflicts_with = "failover")]
     pub cancel: bool,
+    /// After a failover, stop trying to write the claim
+    ///
+    /// Use it only if the source and its archive's store are gone for good. Nothing stops the source
+    /// afterwards.
+    #[arg(long, conflicts_with_all = ["failover", "cancel"])]
+    pub source_deleted: bool,
 }
 
 #[derive(Debug, Args)]
@@ -132,10 +138,13 @@ pub async fn promote(
     } else {
         PromotionMode::Switchover
     };
-    let request = proto::PromoteRequest { mode: mode.into() };
+    let request = proto::PromoteRequest {
+        mode: mode.into(),
+        source_deleted: arguments.source_deleted,
+    };
     let requested = admin.call(request).await;
     requested.context("cannot promote the standby")?;
-    if output == Output::Table {
+    if output == Output::Table && !arguments.source_deleted {
         output::note(
             "the promotion stays requested if you interrupt this command; cancel it with: \
              carillon admin promote --cancel",
