@@ -330,12 +330,9 @@ impl AdminService {
             standby_deleted,
             at: now(),
         };
-        if standby_deleted && let Err(error) = carillon_backup::delete_claim(&self.context).await {
-            let error = format!("{error:#}");
-            tracing::warn!(
-                error,
-                "cannot delete the claim; the cluster stops again when it reads it"
-            );
+        let mut deletion_error = String::new();
+        if standby_deleted && let Err(error) = carillon_backup::delete_claims(&self.context).await {
+            deletion_error = format!("{error:#}");
         }
         let changed = self.meta_as_caller(cancel(false)).await?;
         let mut claim_ignored = changed && standby_deleted;
@@ -347,6 +344,7 @@ impl AdminService {
         Ok(CancelDemotionResponse {
             changed: changed || claim_ignored,
             claim_ignored,
+            deletion_error,
         })
     }
 

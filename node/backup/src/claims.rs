@@ -131,15 +131,18 @@ async fn read_own(context: &NodeContext, meta: &MetaState) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Deletes the claim of the cluster that has replaced this one, so that a later standby can take
-/// over.
+/// Deletes the files of a deleted standby: its claim, so that a later standby can take over, and the
+/// one that says that it exists. Other standbys write the latter again.
 ///
 /// # Errors
 /// When this node has no log archive, or its store does not answer.
-pub async fn delete_claim(context: &NodeContext) -> anyhow::Result<()> {
-    let store = archive_store(context)?;
-    let path = store.claim_path(&context.cluster.meta().cluster_id, Subject::Primary);
-    in_time(store.remove(&path)).await
+pub async fn delete_claims(context: &NodeContext) -> anyhow::Result<()> {
+    let (store, meta) = (archive_store(context)?, context.cluster.meta());
+    for subject in [Subject::Primary, Subject::Standby] {
+        let path = store.claim_path(&meta.cluster_id, subject);
+        in_time(store.remove(&path)).await?;
+    }
+    Ok(())
 }
 
 /// Claims the role of a standby's source, unless the store does not answer.

@@ -60,7 +60,7 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::archive::Archive;
 pub use crate::catalog::{BackupInfo, DeletionResult};
-pub use crate::claims::{confirm_role, delete_claim};
+pub use crate::claims::{confirm_role, delete_claims};
 pub use crate::log_archiver::{RecoveryWindow, run_log_archiver};
 pub use crate::maker::{BackupCreation, BackupRequest, make};
 pub use crate::participant::take_part;

@@ -116,13 +116,15 @@ impl Source {
         .await
     }
 
-    async fn force(&self, standby_deleted: bool) -> Result<()> {
+    /// Returns why the claims could not be deleted.
+    async fn force(&self, standby_deleted: bool) -> Result<String> {
         let request = CancelDemotionRequest {
             force: true,
             standby_deleted,
         };
-        ensure!(admin(&self.cluster)?.call(request).await?.claim_ignored);
-        Ok(())
+        let answer = admin(&self.cluster)?.call(request).await?;
+        ensure!(answer.claim_ignored);
+        Ok(answer.deletion_error)
     }
 }
 
@@ -162,14 +164,22 @@ async fn source_that_starts_after_a_failover_accepts_no_write() -> Result<()> {
     ensure!(!send(&second.client_addresses()[0], "second").await?);
 
     drop((first, second));
-    source.force(true).await?;
+    ensure!(source.force(true).await?.is_empty());
     source.wait_writable("again").await?;
     sleep(QUIET).await;
     ensure!(
         send(address, "still").await?,
         "the deleted cluster has stopped its source"
     );
-    Ok(())
+
+    // Without a standby, the cluster starts during an outage again.
+    source.begin_outage()?;
+    source.cluster.kill_all().await?;
+    source.cluster.spawn_all()?;
+    source.wait_writable("alone").await?;
+    let error = source.force(true).await?;
+    ensure!(!error.is_empty(), "the call hides that the store fails");
+    source.end_outage()
 }
 
 #[tokio::test(flavor = "multi_thread")]

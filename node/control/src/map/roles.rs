@@ -151,7 +151,8 @@ pub struct Promotion {
 /// What a cluster knows of the claims in the stores of archives.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
 pub struct Claims {
-    /// A standby has followed this cluster, and may have taken over while all nodes were down.
+    /// A standby has followed this cluster, and may have taken over while all nodes were down. It
+    /// ends when an operator says that the standby is deleted.
     pub has_had_standby: bool,
     /// The store of the source says which cluster has taken over. Until then the source may accept
     /// writes, too.

@@ -244,6 +244,15 @@ fn successor_stops_a_primary_unless_its_claim_was_overruled_since() {
     assert!(accepts(&mut state, cancel(true)));
     assert!(!accepts(&mut state, found));
     assert_eq!(state.replaced_by(), None);
+    assert!(!state.claims.has_had_standby);
+
+    // Only its deletion ends the memory of a standby that was never promoted.
+    let mut state = cluster(3, 2, 3);
+    state.claims.has_had_standby = true;
+    for standby_deleted in [false, true] {
+        assert!(accepts(&mut state, cancel(standby_deleted)));
+        assert_eq!(state.claims.has_had_standby, !standby_deleted);
+    }
 }
 
 fn isolate_a_user(state: &mut MetaState) {

@@ -184,9 +184,11 @@ pub(super) fn cancel_demotion(state: &mut MetaState, command: CancelDemotion) ->
         standby_deleted,
         at,
     } = command;
+    let forced = forced || standby_deleted;
     let step = match state.demotion.as_ref().map(|demotion| &demotion.step) {
         // The new epoch ends the wait of nodes that cannot read the claim after their start.
         None if forced && !state.is_standby() => {
+            state.claims.has_had_standby &= !standby_deleted;
             state.record(at, ClusterEventKind::DemotionCancelled { forced });
             return Ok(set_demotion_step(state, None, at));
         }
@@ -202,7 +204,7 @@ pub(super) fn cancel_demotion(state: &mut MetaState, command: CancelDemotion) ->
             return Err(RoleError::Replaced { cluster_id }.into());
         }
     };
-    let forced = forced || standby_deleted;
+    state.claims.has_had_standby &= !standby_deleted;
     state.record(at, ClusterEventKind::DemotionCancelled { forced });
     Ok(set_demotion_step(state, Some(step), at))
 }

@@ -53,7 +53,8 @@ pub struct DemoteArguments {
     pub force: bool,
     /// Cancel although a standby has taken over
     ///
-    /// Use it only after you have deleted that cluster. Its changes are lost.
+    /// Use it only after you have deleted that cluster. Its changes are lost. Also use it after
+    /// you have deleted the last standby, so that this cluster starts without the archive's store.
     #[arg(long, requires = "force")]
     standby_deleted: bool,
 }
@@ -198,9 +199,17 @@ async fn cancel_demotion(admin: &AdminClient, arguments: &DemoteArguments) -> an
         force: arguments.force,
         standby_deleted: arguments.standby_deleted,
     };
-    if admin.call(request).await?.claim_ignored {
+    let answer = admin.call(request).await?;
+    if !answer.deletion_error.is_empty() {
+        warn(&[format!(
+            "cannot delete the standby's claim: {}. If it had taken over, this cluster stops again \
+             when the store answers; repeat this command then",
+            answer.deletion_error
+        )])?;
+    }
+    if answer.claim_ignored {
         let warning = if arguments.standby_deleted {
-            "the changes in the cluster that had taken over are lost; if it still runs, both \
+            "if the standby had taken over, its changes are lost; if it still runs then, both \
              clusters accept writes"
         } else {
             "the archive's store has not said whether a standby has taken over; if one has, both \
