@@ -12,6 +12,7 @@ use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterOptions, Network, require_simulation};
 use carillon_tests::load::{Load, SOME_MESSAGES};
 use carillon_tests::scenario::Scenario;
+use carillon_tests::session::Session;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -197,14 +198,24 @@ async fn wait_for_leader_of_all(cluster: &Cluster, node: u64) -> Result<()> {
 }
 
 /// Two nodes cannot reach each other, and the third reaches both, so each of them has a majority.
-/// The third one leads all shards then, so that the clients of every node can use them.
+/// The third one leads all shards then, so that the clients of every node can use them. A node that
+/// reaches most nodes keeps its streams meanwhile.
 #[test]
 fn cluster_survives_partition_bridged_by_one_node() {
     partitioned(async |cluster, load, _| {
         let one = cluster.leader_heavy_node().await?;
         let other = one % NODES + 1;
+        // Enough users that the first node leads the shards of some.
+        let (address, mut sessions) = (cluster.node(other).addresses().client.clone(), Vec::new());
+        for number in 0..8 {
+            let user = format!("listener-{number}");
+            sessions.push(Session::open(&address, &user, "phone", None).await?.0);
+        }
         cluster.network()?.cut(one, other)?;
         wait_for_leader_of_all(cluster, 6 - one - other).await?;
+        for mut session in sessions {
+            session.heartbeat(1).await?;
+        }
         load.reset_longest_pause();
         check_progress(load, BRIDGED).await?;
         for id in 1..=NODES {

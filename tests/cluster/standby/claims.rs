@@ -1,16 +1,22 @@
 //! After a failover there is one primary, wherever the claim can be read.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use carillon_auth::keys::Scope;
 use carillon_client::admin_proto::{
     CancelDemotionRequest, DemotionPhase, PromoteRequest, PromotionMode,
 };
-use carillon_tests::harness::{Cluster, ClusterOptions, http_get};
+use carillon_client::{Client, Range};
+use carillon_tests::harness::{Cluster, ClusterCredentials, ClusterOptions, http_get};
 use carillon_tests::{eventually, rpc};
 use tempfile::TempDir;
 use tokio::time::sleep;
 use tonic::Code;
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::health_client::HealthClient;
 
 use super::{ROLE_LIMIT, has, promote_standby, send, wait_demotion};
 use crate::archive::{archived, archived_since, now_ms, restored};
@@ -27,6 +33,19 @@ pub(super) async fn check_web_port(cluster: &Cluster, expected: u16) -> Result<(
         let address = &cluster.node(id).addresses().web;
         let (code, _) = http_get(address, "/readyz", rpc::CALL_LIMIT).await?;
         ensure!(code == expected, "node {id} answers {code}");
+        let endpoint = rpc::endpoint(&cluster.node(id).addresses().client)?;
+        let expected = match expected {
+            200 => ServingStatus::Serving,
+            _ => ServingStatus::NotServing,
+        };
+        eventually(ROLE_LIMIT, async || {
+            let mut health = HealthClient::new(endpoint.connect().await?);
+            let answer = health.check(HealthCheckRequest::default()).await?;
+            let status = answer.into_inner().status();
+            ensure!(status == expected, "node {id} is {status:?}");
+            Ok(())
+        })
+        .await?;
     }
     Ok(())
 }
@@ -131,7 +150,16 @@ impl Source {
 #[tokio::test(flavor = "multi_thread")]
 async fn source_that_starts_after_a_failover_accepts_no_write() -> Result<()> {
     let mut source = Source::start().await?;
-    let (first, second) = (source.add_standby().await?, source.add_standby().await?);
+    // A file in place of the directory keeps a standby from writing there.
+    let cluster_id = source.cluster.overview(1).await?.cluster_id;
+    let claims = source.store.path().join(cluster_id).join("_claims");
+    std::fs::write(&claims, "")?;
+    let first = source.add_standby().await?;
+    first
+        .wait_problem(|problem| problem.message.contains("could not stop the source"))
+        .await?;
+    std::fs::remove_file(claims)?;
+    let second = source.add_standby().await?;
     source.cluster.kill_all().await?;
     promote_standby(&first).await?;
     ensure!(send(&first.client_addresses()[0], "first").await?);
@@ -211,5 +239,37 @@ async fn outage_of_the_store_stops_only_a_source_whose_nodes_were_all_down() -> 
     check_replaced(&source.cluster).await?;
     let promotion = admin(&standby)?.get_cluster().await?.promotion;
     ensure!(promotion.is_some_and(|promotion| promotion.claimed));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn api_key_still_reads_a_replaced_cluster() -> Result<()> {
+    let (store, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let secured = Arc::new(ClusterCredentials::new()?);
+    let key = secured.server(&Scope::ALL)?;
+    let mut options = archived(&store, &cold);
+    (options.nodes, options.replication_factor, options.shards) = (1, 1, 1);
+    options.secured = Some(secured.clone());
+    let cluster = Cluster::start(options).await?;
+    let backend = Client::builder(cluster.client_addresses())
+        .user("ann")
+        .credentials(secured.anonymous().token(key.as_str()))
+        .api()?;
+    backend
+        .create_group(Some("kept".into()), "Kept", &["bea"])
+        .await?;
+
+    let cluster_id = cluster.overview(1).await?.cluster_id;
+    let claims = store.path().join(cluster_id).join("_claims");
+    std::fs::create_dir_all(&claims)?;
+    std::fs::write(claims.join("primary.json"), r#"{"cluster_id": "other"}"#)?;
+    eventually(ROLE_LIMIT, async || {
+        let demotion = cluster.overview(1).await?.demotion;
+        ensure!(demotion.is_some_and(|one| one.phase() == DemotionPhase::Replaced));
+        Ok(())
+    })
+    .await?;
+    let page = backend.list_messages("kept", Range::seqs([1])).await?;
+    ensure!(page.messages.len() == 1, "{page:?}");
     Ok(())
 }
