@@ -57,6 +57,9 @@ pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "
 /// demo. It is build metadata of Semantic Versioning.
 pub const UNOPTIMIZED_SUFFIX: &str = "+unoptimized";
 
+/// The file that a node's data directory has once it belongs to a cluster. Supervisors look for it.
+pub const PEERS_FILE: &str = "peers";
+
 /// The `ErrorInfo.domain` of every error.
 pub const ERROR_DOMAIN: &str = "carillon";
 

@@ -332,7 +332,7 @@ impl Cluster {
             all.entry(LOAD_SHEDDING_DELAY.to_owned())
                 .or_insert_with(|| "0s".to_owned());
         }
-        let has_cluster = |node: &Node| node.data_dir.join("peers").exists();
+        let has_cluster = |node: &Node| node.data_dir.join(carillon_proto::PEERS_FILE).exists();
         self.exists |= self.nodes.iter().any(has_cluster);
         if !self.exists {
             all.insert("CARILLON_EXISTING_CLUSTER".to_owned(), String::new());

@@ -11,12 +11,15 @@ use rand::Rng as _;
 use crate::admission::CREDENTIALS_CHECK_INTERVAL;
 use crate::connect::Streams;
 use crate::history;
+use crate::metrics::DisconnectReason;
 
 /// Maximum time over which the clients of a node reconnect, in milliseconds. Below it, one client
 /// reconnects in each millisecond.
 const RECONNECT_SPREAD_MS_MAX: usize = 30_000;
 /// The same for a node that is cut off, whose clients get no messages meanwhile.
 const CUT_OFF_SPREAD_MS_MAX: usize = 4_000;
+/// What such a node tells its clients.
+const CUT_OFF: &str = "this node cannot reach its cluster; connect to another node";
 
 impl Streams {
     /// Closes streams whose credentials have become invalid, until the node stops. Either the token
@@ -55,8 +58,7 @@ impl Streams {
         if !self.cut_off.borrow().contains(&shard) {
             return Ok(());
         }
-        let message = "this node cannot reach its cluster; connect to another node";
-        Err(Failure::new(Reason::NoLeader, message).with("shard", shard))
+        Err(Failure::new(Reason::NoLeader, CUT_OFF).with("shard", shard))
     }
 
     /// Ends the streams of the users whose shards this node is cut off from, until the node stops.
@@ -70,7 +72,8 @@ impl Streams {
                     .user()
                     .is_some_and(|user| self.check_reachable(user).is_err())
                 {
-                    session.cut_off(rand::rng().random_range(0..=spread_ms));
+                    let after_ms = rand::rng().random_range(0..=spread_ms);
+                    session.reconnect(DisconnectReason::Draining, CUT_OFF, after_ms);
                 }
                 // There may be many sessions, and other tasks need this thread.
                 tokio::task::coop::consume_budget().await;
@@ -104,7 +107,9 @@ impl Streams {
             let sessions = self.sessions.all();
             let spread_ms = sessions.len().min(RECONNECT_SPREAD_MS_MAX) as u32;
             for session in sessions.iter().filter_map(Weak::upgrade) {
-                session.history_changed(rand::rng().random_range(0..=spread_ms));
+                let message = "the history generation has changed; connect again";
+                let after_ms = rand::rng().random_range(0..=spread_ms);
+                session.reconnect(DisconnectReason::HistoryChanged, message, after_ms);
                 // There may be many sessions, and other tasks need this thread.
                 tokio::task::coop::consume_budget().await;
             }

@@ -394,25 +394,11 @@ impl Session {
         self.disconnect(DisconnectReason::DeviceRemoved, end, false);
     }
 
-    /// Ends the stream because the history generation has changed. The client repeats its
-    /// unanswered sends.
-    pub fn history_changed(&self, reconnect_after_ms: u32) {
-        let reason = DisconnectReason::HistoryChanged;
-        let message = "the history generation has changed; connect again";
+    /// Ends the stream at once, and asks the client to connect again after a delay. The client then
+    /// repeats its unanswered sends.
+    pub fn reconnect(&self, reason: DisconnectReason, message: &str, after_ms: u32) {
         let end = End {
-            disconnect: Some(disconnect_frame(reason, message, reconnect_after_ms)),
-            ..End::orderly()
-        };
-        self.disconnect(reason, end, false);
-    }
-
-    /// Ends the stream because this node cannot deliver to it. The client repeats its unanswered sends
-    /// at another node.
-    pub fn cut_off(&self, reconnect_after_ms: u32) {
-        let reason = DisconnectReason::Draining;
-        let message = "this node cannot reach its cluster; connect to another node";
-        let end = End {
-            disconnect: Some(disconnect_frame(reason, message, reconnect_after_ms)),
+            disconnect: Some(disconnect_frame(reason, message, after_ms)),
             ..End::orderly()
         };
         self.disconnect(reason, end, false);

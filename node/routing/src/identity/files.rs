@@ -10,7 +10,7 @@ use carillon_log::directory;
 /// An empty file, which lets the node create a cluster once.
 const INIT: &str = "init";
 /// The peer addresses of other nodes of the cluster, one on each line.
-const PEERS: &str = "peers";
+const PEERS: &str = carillon_proto::PEERS_FILE;
 const NEW_PEERS: &str = "peers.new";
 /// The names of all these files.
 pub const NAMES: [&str; 3] = [INIT, PEERS, NEW_PEERS];

@@ -90,7 +90,7 @@ impl NodePlan {
     pub fn has_cluster(&self) -> bool {
         let beside = self.dir.parent().and_then(|dir| fs::read_dir(dir).ok());
         let mut nodes = beside.into_iter().flatten().flatten();
-        nodes.any(|node| node.path().join("peers").exists())
+        nodes.any(|node| node.path().join(carillon_proto::PEERS_FILE).exists())
     }
 }
 
