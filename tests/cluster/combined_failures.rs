@@ -189,25 +189,14 @@ async fn replica_moves_wait_when_target_disk_is_full() {
                 cluster.resume(SMALL)?;
             }
             fill_disk_except(&ballast, LEFT_BYTES)?;
-            let logged = cluster.node(SMALL).log_text().len();
             cluster.resume(SMALL)?;
-            // Either a sender logs why the move waits, or the target logs the full disk and exits.
-            // Small replicas may still arrive, but no further move starts.
-            let names_the_disk = |id| {
-                let log = cluster.node(id).log_text().to_lowercase();
-                log.contains("snapshot_disk_bytes_max") || log.contains("no space left")
-            };
-            // A target that rejects the first entries gets no snapshot, so only its own log says why.
-            let rejects_entries = || {
-                let log = cluster.node(SMALL).log_text();
-                let new = log.get(logged..).unwrap_or_default();
-                new.contains("rejecting log entries") && !new.contains("installing snapshot")
-            };
+            // Small replicas may still arrive, and the exit of the target cancels the moves. But no
+            // further move starts, and one that waits says why.
+            let why = format!("the disk of node {SMALL} is almost full");
             eventually(MOVES_LIMIT, async || {
-                let is_explained =
-                    rejects_entries() || cluster.node_ids().into_iter().any(names_the_disk);
-                let is_idle = cluster.no_moves().await?;
-                ensure!(is_explained || is_idle, "no log says why a move waits");
+                let running = cluster.moves().await?;
+                let is_explained = running.blockers.iter().any(|text| text.contains(&why));
+                ensure!(is_explained || running.moves.is_empty(), "{running:?}");
                 Ok(())
             })
             .await?;

@@ -171,7 +171,7 @@ impl Cluster {
     }
 
     /// Returns the running moves, splits and merges.
-    async fn moves(&self) -> Result<ListMovesResponse> {
+    pub async fn moves(&self) -> Result<ListMovesResponse> {
         let mut admin = self.admin()?;
         let answer = admin.list_moves(call(ListMovesRequest {}));
         Ok(answer.await?.into_inner())

@@ -20,6 +20,11 @@ pub(super) fn same(one: &[Replica], other: &[Replica]) -> bool {
     one.len() == other.len() && one.iter().all(|replica| other.contains(replica))
 }
 
+/// Why the target of a move does not catch up: it rejects snapshots, and then also log entries.
+fn full_disk(node: NodeId) -> String {
+    format!("the disk of node {node} is almost full; free space on it, or decommission the node")
+}
+
 impl Planner<'_> {
     pub(super) fn plan_running_moves(&mut self) {
         let state = self.state;
@@ -176,7 +181,9 @@ impl Planner<'_> {
             }
             if !observed.is_caught_up(replica) {
                 let node = replica.node_id;
-                let why = if self.observed.is_up(node) {
+                let why = if self.disk_is_full(node) {
+                    full_disk(node)
+                } else if self.observed.is_up(node) {
                     format!("node {node} receives the shard's state")
                 } else {
                     format!("node {node} is unreachable")
@@ -245,7 +252,11 @@ impl Planner<'_> {
                 return;
             }
             if !observed.is_caught_up(replica) || !self.observed.stays_up(node) {
-                let why = format!("node {node} is unreachable, stopping or lagging");
+                let why = if self.disk_is_full(node) {
+                    full_disk(node)
+                } else {
+                    format!("node {node} is unreachable, stopping or lagging")
+                };
                 self.add_move_blocker(running, &why);
                 return;
             }

@@ -91,6 +91,28 @@ fn blocked_replica_move_names_full_disks() {
     assert_ne!(new_moves(&mut state, &observed).0, []);
 }
 
+#[test]
+fn running_move_names_the_full_disk_of_its_target() {
+    let mut state = one_lost();
+    let roomy = observed(&state, 10 * MIB, |_| u64::MAX);
+    for step in new_moves(&mut state, &roomy).1.steps {
+        if let Step::Propose(command) = step {
+            apply_meta(&mut state, command);
+        }
+    }
+    let running = *state.moves.values().next().expect("a move runs");
+    let new = running.add.expect("the move has a target");
+    let mut full = observed(&state, 10 * MIB, |_| DISK_RESERVE_BYTES);
+    let group = full.shards.get_mut(&running.shard_id);
+    group.expect("the shard is observed").learners.push(new);
+    let why = format!("waits: the disk of node {} is almost full", new.node_id);
+    let blockers = plan(&state, &full).blockers;
+    assert!(
+        blockers.iter().any(|blocker| blocker.text.contains(&why)),
+        "{blockers:#?}"
+    );
+}
+
 /// Rebalancing stops while a node is decommissioned. Moves that free space for the node's replicas
 /// still run, since they belong to the drain. So do those that also lead into the leader zone.
 #[test]
