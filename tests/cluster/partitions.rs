@@ -205,7 +205,7 @@ fn cluster_survives_partition_bridged_by_one_node() {
     partitioned(async |cluster, load, _| {
         let one = cluster.leader_heavy_node().await?;
         let other = one % NODES + 1;
-        // Enough users that the first node leads the shards of some.
+        // Enough users that some have their shard's leader behind the cut.
         let (address, mut sessions) = (cluster.node(other).addresses().client.clone(), Vec::new());
         for number in 0..8 {
             let user = format!("listener-{number}");

@@ -22,8 +22,8 @@ use crate::{BackupStore, NodeContext};
 const CLAIM_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which other clusters look for a standby, and a standby retries its writes.
 const STANDBY_INTERVAL: Duration = Duration::from_secs(5);
-/// Interval at which a standby says again that it exists. Its source forgets all standbys when an
-/// operator says that one is deleted.
+/// Interval at which a standby says again that it exists. Its source removes that file when an
+/// operator says that any standby is deleted.
 const REGISTRATION_INTERVAL: Duration = Duration::from_secs(60);
 /// Time limit of an attempt to read or write a claim.
 const STORE_TIMEOUT: Duration = Duration::from_secs(3);

@@ -9,6 +9,7 @@ use carillon_client::admin_proto::{
     CancelDemotionRequest, DemotionPhase, PromoteRequest, PromotionMode,
 };
 use carillon_client::{Client, Range};
+use carillon_tests::bucket::{BUCKET, Bucket};
 use carillon_tests::harness::{Cluster, ClusterCredentials, ClusterOptions, http_get};
 use carillon_tests::{eventually, rpc};
 use tempfile::TempDir;
@@ -244,32 +245,35 @@ async fn outage_of_the_store_stops_only_a_source_whose_nodes_were_all_down() -> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn api_key_still_reads_a_replaced_cluster() -> Result<()> {
-    let (store, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    let secured = Arc::new(ClusterCredentials::new()?);
+    let (bucket, secured) = (Bucket::start().await?, Arc::new(ClusterCredentials::new()?));
     let key = secured.server(&Scope::ALL)?;
-    let mut options = archived(&store, &cold);
-    (options.nodes, options.replication_factor, options.shards) = (1, 1, 1);
-    options.secured = Some(secured.clone());
+    let options = ClusterOptions {
+        shards: 1,
+        extra_config: format!("\n[log_archive]\nstore = \"s3://{BUCKET}/archive\"\n"),
+        env: bucket.environment(),
+        secured: Some(secured.clone()),
+        ..ClusterOptions::default()
+    };
     let cluster = Cluster::start(options).await?;
     let backend = Client::builder(cluster.client_addresses())
         .user("ann")
-        .credentials(secured.anonymous().token(key.as_str()))
+        .credentials(secured.anonymous().token(key))
         .api()?;
-    backend
-        .create_group(Some("kept".into()), "Kept", &["bea"])
-        .await?;
+    let id = Some("team".into());
+    backend.create_group(id, "Team", &["bea"]).await?;
 
     let cluster_id = cluster.overview(1).await?.cluster_id;
-    let claims = store.path().join(cluster_id).join("_claims");
-    std::fs::create_dir_all(&claims)?;
-    std::fs::write(claims.join("primary.json"), r#"{"cluster_id": "other"}"#)?;
+    let claim = br#"{"cluster_id": "other"}"#.to_vec();
+    bucket.put(&format!("archive/{cluster_id}/_claims/primary.json"), claim);
     eventually(ROLE_LIMIT, async || {
-        let demotion = cluster.overview(1).await?.demotion;
-        ensure!(demotion.is_some_and(|one| one.phase() == DemotionPhase::Replaced));
+        for id in cluster.node_ids() {
+            let demotion = cluster.overview(id).await?.demotion;
+            ensure!(demotion.is_some_and(|one| one.phase() == DemotionPhase::Replaced));
+        }
         Ok(())
     })
     .await?;
-    let page = backend.list_messages("kept", Range::seqs([1])).await?;
+    let page = backend.list_messages("team", Range::seqs([1])).await?;
     ensure!(page.messages.len() == 1, "{page:?}");
     Ok(())
 }

@@ -102,7 +102,7 @@ impl Planner<'_> {
             && !running.remove.is_some_and(holds_up)
         {
             return Some(format!(
-                "move {move_id} is cancelled: no merge of shard {shard_id} needs it any more"
+                "move {move_id} is cancelled: the merge of shard {shard_id} no longer needs it"
             ));
         }
         if let Some(why) = self.obsolete_reason(shard, running) {

@@ -166,7 +166,7 @@ impl MetaState {
         pair.is_some_and(|(left, right)| [left.shard_id, right.shard_id].contains(&shard_id))
     }
 
-    /// Whether a shard may give up a replica for that merge. It keeps a majority of the replication
+    /// Whether a shard may lose a replica for that merge. It keeps a majority of the replication
     /// factor.
     pub fn may_shrink_for_merge(&self, shard: &ShardDescriptor) -> bool {
         let majority = self.settings.replication_factor as usize / 2 + 1;

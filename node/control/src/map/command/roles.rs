@@ -40,7 +40,7 @@ pub struct Demote {
 pub struct CancelDemotion {
     /// Ends an attempt to write the claim that has no result. Two clusters may then accept writes.
     pub forced: bool,
-    /// Ignores the claim, even a known one of a standby, and forgets that the cluster has had one.
+    /// Ignores the claim, even a known one of a standby, and ends `has_had_standby`.
     pub standby_deleted: bool,
     /// The proposer's clock.
     pub at: TimestampMs,
