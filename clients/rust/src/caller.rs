@@ -1,8 +1,8 @@
 //! Unary calls with retries: one request, several endpoints, one deadline.
 //!
-//! Every unary call of the protocol may be repeated: sends have a client message id, creations have
-//! a request id, and all others are idempotent. So an attempt with an unknown outcome is repeated
-//! on the next endpoint.
+//! An attempt with an unknown outcome is repeated on the next endpoint. Sends have a client message
+//! id, and creations have a request id, so they take effect once. Any other repeated change is a new
+//! change: it sets its values again, also over what another client has set meanwhile.
 //!
 //! The time limits do not end a response that is still arriving. Otherwise a large page would never
 //! arrive over a slow network. For the same reason a large request extends each attempt.

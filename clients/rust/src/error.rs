@@ -98,8 +98,8 @@ pub enum ClientError {
         /// Why the last attempt failed.
         message: String,
     },
-    /// The deadline has passed. The request may or may not have been executed. It is safe to repeat
-    /// it; repeat a send with the same client message id.
+    /// The deadline has passed. The request may or may not have been executed. Repeat a send with
+    /// the same client message id. Any other repeated change sets its values again.
     #[error("{what} timed out after {after:?}")]
     Timeout {
         /// The call or step.

@@ -31,9 +31,9 @@ pub(super) fn status_with_reason<const N: usize>(
 /// The error of a command that the meta group has not answered.
 pub(super) fn meta_error_to_status(error: OperationError) -> Status {
     match error {
-        OperationError::UpgradeNotFinalized { .. } | OperationError::Internal(_) => {
-            Failure::from(error).into_status()
-        }
+        OperationError::UpgradeNotFinalized { .. }
+        | OperationError::OutcomeUnknown { .. }
+        | OperationError::Internal(_) => Failure::from(error).into_status(),
         _ => status_with_reason(Reason::NoLeader, error.to_string(), []),
     }
 }

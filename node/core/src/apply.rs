@@ -2,7 +2,8 @@
 //!
 //! Only this function writes the state. The time comes with the command's batch, and message ids
 //! come from the shard's clock. Batch boundaries have no influence: the same commands with the same
-//! times leave the same bytes on every replica. A rejected command changes nothing.
+//! times leave the same bytes on every replica. A rejected command changes nothing but the last
+//! number of its router.
 //!
 //! A record that does not decode makes `apply` panic, which ends the process. The state is damaged,
 //! and continuing would spread the damage.
@@ -39,6 +40,7 @@ mod members;
 mod messages;
 mod names;
 mod notifications;
+mod numbered;
 mod offloading;
 mod open_group;
 mod push;

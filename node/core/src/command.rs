@@ -16,6 +16,7 @@ mod filters;
 mod groups;
 mod messages;
 mod moderation;
+mod numbered;
 mod push;
 mod roles;
 mod shards;
@@ -42,6 +43,7 @@ pub use self::messages::{
     ImportMessage, ImportedEdits, SendMessage, UpdateReceipt,
 };
 pub use self::moderation::{CreateReport, EraseFromReport, ModerateMessage, ResolveReport};
+pub use self::numbered::Numbered;
 pub use self::push::{
     AdvanceJob, BeginNotifications, ChangePushTarget, ClaimPushToken, CompleteNotifications,
     NotifyMembers, ReleasePushToken, SendNotification, SetPushTarget,
@@ -60,6 +62,7 @@ pub use self::users::{
 use crate::conversation_state::ConversationState;
 use crate::devices::{ConcurrentDevices, DeviceEvent};
 use crate::ids::{ConversationId, Slot, SlotRange};
+use crate::numbering::CommandId;
 use crate::records::{ContactRecord, ScheduledRecord, SupportRecord, UserRecord};
 use crate::reply::{
     GroupChanged, GroupCreated, ItemsAccepted, MessageChanged, MessageSent, MessagesHidden,
@@ -90,6 +93,10 @@ pub trait TypedCommand: Encode {
     /// apply as dozens of others. A leader spreads such commands over time, and lets later commands
     /// overtake them.
     const IS_BULK: bool = false;
+    /// Whether the command itself makes a late second attempt harmless, by an id, an epoch or a
+    /// position that only grows. A router sends all other commands as [`Numbered`], which costs a
+    /// read and a write.
+    const IS_REPEATABLE: bool = false;
 
     /// Appends the encoded command to `out`.
     #[inline]
@@ -131,11 +138,16 @@ macro_rules! commands {
     )+})+) => {
         /// One change of a shard's state.
         #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
-        pub enum Command {$($(
-            #[doc = concat!("See [`", stringify!($command), "`].")]
-            #[codec(tag = $tag)]
-            $command($command),
-        )+)+}
+        pub enum Command {
+            $($(
+                #[doc = concat!("See [`", stringify!($command), "`].")]
+                #[codec(tag = $tag)]
+                $command($command),
+            )+)+
+            /// See [`Numbered`].
+            #[codec(tag = Numbered::TAG)]
+            Numbered(Numbered),
+        }
 
         $($(
             impl TypedCommand for $command {
@@ -143,6 +155,14 @@ macro_rules! commands {
                 const TAG: u8 = $tag;
                 $(const $property: bool = true;)*
             }
+
+            const _: () = assert!(
+                $command::IS_REPEATABLE
+                    || !($command::IS_EXCLUSIVE
+                        || $command::ALLOWED_DURING_MERGE
+                        || $command::ALLOWED_WHILE_READ_ONLY),
+                "a shard cannot store the number of this command, so it must be repeatable"
+            );
 
             $(impl RoutedCommand for $command {
                 #[inline]
@@ -164,6 +184,7 @@ macro_rules! commands {
             pub fn slot(&self) -> Option<Slot> {
                 match self {
                     $($($(Command::$command(command) => Some(command.$subject.slot()),)?)+)+
+                    Command::Numbered(numbered) => numbered.command.slot(),
                     _ => None,
                 }
             }
@@ -174,6 +195,7 @@ macro_rules! commands {
                     $($($(Command::$command(_command) => {
                         if_conversation!($subject, &_command.$subject)
                     })?)+)+
+                    Command::Numbered(numbered) => numbered.command.conversation(),
                     _ => None,
                 }
             }
@@ -182,6 +204,7 @@ macro_rules! commands {
             pub(crate) fn allowed_during_merge(&self) -> bool {
                 match self {
                     $($(Command::$command(_) => $command::ALLOWED_DURING_MERGE,)+)+
+                    Command::Numbered(_) => false,
                 }
             }
 
@@ -189,6 +212,7 @@ macro_rules! commands {
             pub(crate) fn allowed_while_read_only(&self) -> bool {
                 match self {
                     $($(Command::$command(_) => $command::ALLOWED_WHILE_READ_ONLY,)+)+
+                    Command::Numbered(_) => false,
                 }
             }
         }
@@ -198,6 +222,7 @@ macro_rules! commands {
             ($d command:expr, $d inner:ident => $d result:expr) => {
                 match $d command {
                     $($($crate::command::Command::$command($d inner) => $d result,)+)+
+                    $crate::command::Command::Numbered($d inner) => $d result,
                 }
             };
         }
@@ -221,6 +246,7 @@ macro_rules! commands {
 
         /// Whether an encoded command is deferrable: see [`TypedCommand::IS_DEFERRABLE`].
         pub fn is_deferrable(command: &[u8]) -> bool {
+            let (_, command) = Numbered::split(command);
             match command.first() {
                 $($(Some(&$tag) => $command::IS_DEFERRABLE && !may_end_streams(command),)+)+
                 _ => false,
@@ -229,8 +255,17 @@ macro_rules! commands {
 
         /// Whether an encoded command is a bulk command: see [`TypedCommand::IS_BULK`].
         pub fn is_bulk(command: &[u8]) -> bool {
+            let (_, command) = Numbered::split(command);
             match command.first() {
                 $($(Some(&$tag) => $command::IS_BULK,)+)+
+                _ => false,
+            }
+        }
+
+        /// Whether an encoded command is repeatable: see [`TypedCommand::IS_REPEATABLE`].
+        pub fn is_repeatable(command: &[u8]) -> bool {
+            match command.first() {
+                $($(Some(&$tag) => $command::IS_REPEATABLE,)+)+
                 _ => false,
             }
         }
@@ -247,7 +282,7 @@ macro_rules! commands {
 
 commands! {
     $ since ClusterVersion::V1 => {
-        1 SendMessage(conversation) -> MessageSent;
+        1 SendMessage(conversation) -> MessageSent, IS_REPEATABLE;
         2 CreateGroup(conversation) -> GroupCreated;
         3 AddMembers(conversation) -> GroupChanged;
         4 RemoveMembers(conversation) -> GroupChanged;
@@ -278,18 +313,21 @@ commands! {
         23 Offload(conversation) -> ();
         24 Rehydrate(conversation) -> ();
         126 MoveOffloadTimer(conversation) -> ();
-        25 Deliver() -> ();
+        25 Deliver() -> (), IS_REPEATABLE;
         26 UpdateConversationState(user) -> Box<ConversationState>;
         27 NotifyHidden(user) -> Box<ConversationState>;
         28 AnnotateMessage(conversation) -> MessageChanged;
         29 UpdateReceipt(conversation) -> (), IS_DEFERRABLE;
         30 HideMessages(conversation) -> MessagesHidden;
-        31 AckCursor(user) -> (), IS_DEFERRABLE;
-        32 Checksum() -> (), IS_EXCLUSIVE, ALLOWED_DURING_MERGE, ALLOWED_WHILE_READ_ONLY;
-        34 Split() -> (), IS_EXCLUSIVE, ALLOWED_WHILE_READ_ONLY;
-        35 PrepareMerge() -> (), IS_EXCLUSIVE, ALLOWED_DURING_MERGE, ALLOWED_WHILE_READ_ONLY;
-        36 RollbackMerge() -> (), IS_EXCLUSIVE, ALLOWED_DURING_MERGE, ALLOWED_WHILE_READ_ONLY;
-        37 CommitMerge() -> (), IS_EXCLUSIVE, ALLOWED_WHILE_READ_ONLY;
+        31 AckCursor(user) -> (), IS_DEFERRABLE, IS_REPEATABLE;
+        32 Checksum() -> (), IS_REPEATABLE,
+            IS_EXCLUSIVE, ALLOWED_DURING_MERGE, ALLOWED_WHILE_READ_ONLY;
+        34 Split() -> (), IS_REPEATABLE, IS_EXCLUSIVE, ALLOWED_WHILE_READ_ONLY;
+        35 PrepareMerge() -> (), IS_REPEATABLE,
+            IS_EXCLUSIVE, ALLOWED_DURING_MERGE, ALLOWED_WHILE_READ_ONLY;
+        36 RollbackMerge() -> (), IS_REPEATABLE,
+            IS_EXCLUSIVE, ALLOWED_DURING_MERGE, ALLOWED_WHILE_READ_ONLY;
+        37 CommitMerge() -> (), IS_REPEATABLE, IS_EXCLUSIVE, ALLOWED_WHILE_READ_ONLY;
         38 MarkRead(user) -> ReadMarked, IS_DEFERRABLE;
         39 ChangeUserSettings(user) -> UserSettings;
         50 SetInviteCode(conversation) -> ();
@@ -307,7 +345,7 @@ commands! {
         80 ResolveReport(report) -> Box<Resolution>;
         81 EraseFromReport(report) -> ();
         82 ModerateMessage(conversation) -> ();
-        60 RunRoleStep() -> RoleProgress, ALLOWED_WHILE_READ_ONLY;
+        60 RunRoleStep() -> RoleProgress, IS_REPEATABLE, ALLOWED_WHILE_READ_ONLY;
         61 SetPushTarget(user) -> PushTargetSet;
         62 ChangePushTarget(user) -> ();
         63 ClaimPushToken(token) -> TokenClaimed;
@@ -353,6 +391,15 @@ impl Command {
         Reader::shared("command", bytes).read_all()
     }
 
+    /// The id of a numbered command.
+    #[inline]
+    pub fn id(&self) -> Option<CommandId> {
+        match self {
+            Command::Numbered(numbered) => Some(numbered.attempt.id),
+            _ => None,
+        }
+    }
+
     /// Whether a shard with these slots owns all data that the command affects.
     pub(crate) fn is_within(&self, slots: SlotRange) -> bool {
         match self {
@@ -361,6 +408,9 @@ impl Command {
                 users.all(|user| slots.contains(user.slot()))
             }
             Command::RunRoleStep(run) => slots.contains(run.slots.first),
+            Command::Numbered(Numbered { attempt, command }) => {
+                slots.contains(attempt.slot) && command.is_within(slots)
+            }
             other => other.slot().is_none_or(|slot| slots.contains(slot)),
         }
     }

@@ -11,6 +11,7 @@
 //! - [`keys`]: all keys of the state, `slot ‖ kind ‖ id ‖ 0 ‖ …`.
 //! - [`records`]: all values of the state.
 //! - [`command`]: the commands, and the batch of them in a Raft log entry.
+//! - [`numbering`]: the numbers with which a resent command takes effect once.
 //! - [`mod@apply`]: `apply(view, context, command) -> Effects`.
 //! - [`reply`]: replies to commands, in a form that other nodes can read.
 //! - [`version`]: the cluster version, which defines the commands that nodes may write.
@@ -87,6 +88,7 @@ pub mod memory;
 pub mod merge;
 pub mod names;
 pub mod notifications;
+pub mod numbering;
 pub mod offloading;
 pub mod page;
 pub mod permissions;

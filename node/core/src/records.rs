@@ -66,6 +66,7 @@ pub use self::support::SupportRecord;
 pub use self::users::{IndexedGroupCount, UserRecord};
 pub use self::webhooks::{DeadLetterRecord, WebhookRecord};
 use crate::ids::{MESSAGE_ID_EPOCH_MS, MessageId, ShardId, TimestampMs};
+use crate::numbering::LastCommands;
 use crate::user_settings::UserSettings;
 
 /// A value of the state.
@@ -117,6 +118,7 @@ records! {
     InvitationRecord: "invitation";
     InviteCodeRecord: "invite code";
     JoinRecord: "join request";
+    LastCommands: "last commands", plain: true;
     MemberRecord: "member", plain: true;
     MembersMarker: "members marker";
     MessageAnnotations: "annotations";

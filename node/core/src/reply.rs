@@ -280,6 +280,10 @@ pub enum Reply {
     /// See [`ItemsAccepted`].
     #[codec(tag = 24)]
     ItemsAccepted(ItemsAccepted),
+    /// Nothing changed: the shard has applied this [numbered](crate::numbering) command before, or
+    /// cannot exclude that. The leader answers with the first reply instead, if it has that.
+    #[codec(tag = 25)]
+    Skipped,
 }
 
 impl Record for Reply {

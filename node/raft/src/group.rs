@@ -130,8 +130,8 @@ pub enum ProposalOutcome {
         /// [`ENTRY_BYTES_MAX`].
         bytes_max: usize,
     },
-    /// The proposal may or may not be committed, now or later. Propose it again only if it is
-    /// idempotent.
+    /// The proposal may or may not be committed, now or later. A second proposal may be applied,
+    /// too.
     Unknown,
 }
 

@@ -15,6 +15,10 @@ impl From<OperationError> for Failure {
                     format!("{message}; it may still be applied, so retry with the same ids");
                 Self::new(Reason::Timeout, message).with("shard", shard)
             }
+            OperationError::OutcomeUnknown { shard } => {
+                let message = format!("{message}; read the state, or retry with the same ids");
+                Self::new(Reason::Timeout, message).with("shard", shard)
+            }
             OperationError::Overloaded { limit, max } => {
                 let message = format!("{message}; try again later");
                 Self::new(Reason::RateLimited, message)

@@ -63,6 +63,7 @@ const STATUS_RETRY: u8 = 3;
 const STATUS_OVERLOADED: u8 = 4;
 const STATUS_FAILED: u8 = 5;
 const STATUS_MOVED: u8 = 6;
+const STATUS_UNKNOWN: u8 = 7;
 
 /// The limits that a leader can name in an answer.
 const LIMITS: [&str; 4] = [
@@ -131,6 +132,7 @@ fn write_attempt_result(buffer: &mut BytesMut, result: &AttemptResult) {
             buffer.put_u8(index as u8);
             buffer.put_u64_le(*max);
         }
+        Err(AttemptError::Unknown) => buffer.put_u8(STATUS_UNKNOWN),
         Err(AttemptError::Moved) => buffer.put_u8(STATUS_MOVED),
         Err(AttemptError::Failed(problem)) => {
             buffer.put_u8(STATUS_FAILED);
@@ -162,6 +164,7 @@ pub fn read_attempt_result(mut body: Bytes) -> Option<AttemptResult> {
                 max: body.get_u64_le(),
             })
         }
+        STATUS_UNKNOWN => Err(AttemptError::Unknown),
         STATUS_MOVED => Err(AttemptError::Moved),
         STATUS_FAILED => Err(AttemptError::Failed(
             String::from_utf8_lossy(&body).into_owned(),
@@ -203,6 +206,7 @@ mod tests {
                 limit: LIMITS[0],
                 max: 5,
             }),
+            Err(AttemptError::Unknown),
             Err(AttemptError::Moved),
             Err(AttemptError::Failed("why".to_owned())),
         ] {

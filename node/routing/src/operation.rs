@@ -1,6 +1,7 @@
 //! Operations on shards: commands, queries and deliveries, with their results and errors.
 //!
-//! An operation succeeds or fails once. The router may need several attempts for it.
+//! An operation succeeds or fails once. The router may need several attempts for it. After an
+//! attempt that may have been applied, no error says that a command was not executed.
 
 use std::any::type_name;
 use std::fmt;
@@ -34,6 +35,13 @@ pub enum OperationError {
         /// The shard.
         shard: u32,
     },
+    /// The answer to an attempt was lost, and the shard could not repeat it. The command may have
+    /// been executed, at most once.
+    #[error("the answer of shard {shard} was lost, so the outcome is unknown")]
+    OutcomeUnknown {
+        /// The shard.
+        shard: u32,
+    },
     /// A limit of this node or of the leader is reached.
     #[error("limit {limit} of {max} is reached")]
     Overloaded {
@@ -51,7 +59,7 @@ pub enum OperationError {
         /// Time without an answer, in seconds.
         seconds: u64,
     },
-    /// This node is stopping.
+    /// This node is stopping. An operation in flight may still be executed, at most once.
     #[error("the node is stopping")]
     ShuttingDown,
     /// The operation is about several slots, which now belong to different shards. The caller must
@@ -214,9 +222,11 @@ impl Response {
 /// Why an attempt failed.
 #[derive(Debug)]
 pub enum AttemptError {
-    /// The node did not accept the operation, or the outcome is unknown. The node may have named
-    /// the leader.
+    /// The node did not accept the operation, and may have named the leader. Of a query or a
+    /// delivery, a part may have been executed.
     Retry(Option<Route>),
+    /// The leader has proposed the command, and does not know whether it will be committed.
+    Unknown,
     /// The leader rejected the operation because of a limit.
     Overloaded {
         /// Name of the limit.

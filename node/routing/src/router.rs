@@ -5,9 +5,11 @@
 //! [`LeaderEpoch`](crate::leader_epoch::LeaderEpoch). The leader accepts them only in that
 //! epoch. When an operation fails (not the leader, connection lost, new leader
 //! elected), the lane stops and waits until all others in flight have settled. Then it puts the
-//! failed operations back in front, in their order, and continues with the next leader. Every
-//! operation is idempotent, so the router resends one with an unknown outcome. Only bulk commands
-//! may be applied after later ones.
+//! failed operations back in front, in their order, and continues with the next leader. Only bulk
+//! commands may be applied after later ones.
+//!
+//! The router also resends operations with an unknown outcome. A command has a number for that
+//! (`numbering`), so its shard applies it once, and answers with the first reply.
 //!
 //! When a split or merge moves slots to another shard, their operations change lanes (`handover`):
 //! the old lane stops until nothing is in flight, and the new lane waits for it. So the operations
@@ -19,6 +21,7 @@
 mod breaker;
 mod handover;
 mod lane;
+mod numbering;
 mod send_limit;
 
 use std::convert::Infallible;
@@ -50,6 +53,7 @@ use crate::router::lane::{
     CompletedOperations, Lane, LaneState, Operation, OperationScope, RETRY_INTERVAL, Sink,
     acquire_share, expire_all, finish, retract, settle_one,
 };
+use crate::router::numbering::Numbering;
 pub use crate::router::send_limit::{SEND_LIMIT, SendPriority};
 
 /// Maximum number of operations in a lane, both waiting and in flight.
@@ -63,6 +67,7 @@ pub struct Router {
     cluster: Arc<Cluster>,
     send_latency_target: Duration,
     lanes: parking_lot::RwLock<Vec<Arc<Lane>>>,
+    numbering: Numbering,
     wake: Notify,
     /// Notified after an operation has entered a lane.
     entered: Notify,
@@ -76,6 +81,7 @@ carillon_process::shareable! {
         cluster,
         send_latency_target,
         lanes,
+        numbering,
         wake,
         entered,
         closed,
@@ -93,6 +99,7 @@ impl Router {
             cluster,
             send_latency_target,
             lanes: parking_lot::RwLock::new(Vec::new()),
+            numbering: Numbering::new(),
             wake: Notify::new(),
             entered: Notify::new(),
             closed: std::sync::atomic::AtomicBool::new(false),
@@ -141,28 +148,16 @@ impl Router {
         sink: Arc<dyn CommandSink>,
         context: RequestContext,
     ) {
-        let operation = Operation {
-            payload: Payload::Command(command),
-            deadline: Some(deadline),
-            sink: Sink::Command { sink, context },
-            scope: OperationScope::Slot(slot),
-            lane_share: None,
-            waiters: Vec::new(),
-        };
+        let (sink, scope) = (Sink::Command { sink, context }, OperationScope::Slot(slot));
+        let operation = Operation::new(Payload::Command(command), Some(deadline), sink, scope);
         self.enter(self.shard_of(slot), operation);
     }
 
     /// Submits a delivery batch to a shard. The router retries it until the node stops, or the
     /// shard no longer has all of its users.
     pub fn deliver(&self, to: ShardId, batch: Bytes, sink: Arc<dyn DeliverSink>) {
-        let operation = Operation {
-            payload: Payload::Deliver(batch),
-            deadline: None,
-            sink: Sink::Deliver(sink),
-            scope: self.several_slots(),
-            lane_share: None,
-            waiters: Vec::new(),
-        };
+        let (sink, scope) = (Sink::Deliver(sink), self.several_slots());
+        let operation = Operation::new(Payload::Deliver(batch), None, sink, scope);
         self.enter(to, operation);
     }
 
@@ -333,17 +328,8 @@ impl Router {
         deadline: Instant,
     ) -> Result<Response, OperationError> {
         let (sender, receiver) = oneshot::channel();
-        self.enter(
-            shard,
-            Operation {
-                payload,
-                deadline: Some(deadline),
-                sink: Sink::Call(sender),
-                scope,
-                lane_share: None,
-                waiters: Vec::new(),
-            },
-        );
+        let operation = Operation::new(payload, Some(deadline), Sink::Call(sender), scope);
+        self.enter(shard, operation);
         receiver.await.unwrap_or(Err(OperationError::ShuttingDown))
     }
 
@@ -415,24 +401,22 @@ impl Router {
             self.recover(lane, state);
         }
         while let Some(route) = state.route {
-            let Some(operation) = state.waiting.pop_front() else {
+            let Some(mut operation) = state.waiting.pop_front() else {
                 return;
             };
             let sequence = state.first + state.in_flight.len() as u64;
-            match self
-                .cluster
-                .offer(lane.shard, route, sequence, &operation.payload)
-            {
+            let numbered = self.numbering.number(&mut operation);
+            let payload = numbered.as_ref().unwrap_or(&operation.payload);
+            let offered = self.cluster.offer(lane.shard, route, sequence, payload);
+            match offered {
                 Ok(()) => {
                     state.in_flight.push_back(Some(operation));
                     state.unsettled += 1;
                     state.sent_to = Some(route);
                 }
                 Err(AttemptError::Overloaded { limit, max }) if operation.deadline.is_some() => {
-                    completed.push((
-                        operation.sink,
-                        Err(OperationError::Overloaded { limit, max }),
-                    ));
+                    let error = OperationError::Overloaded { limit, max };
+                    completed.push(operation.not_executed(lane.shard, error));
                 }
                 Err(undone) => {
                     state.waiting.push_front(operation);
@@ -509,7 +493,7 @@ impl Router {
             for (sequence, settled) in all {
                 moved |= matches!(settled, Err(AttemptError::Moved));
                 answered |= settled.is_ok();
-                settle_one(&mut state, sequence, settled, &mut completed);
+                settle_one(shard, &mut state, sequence, settled, &mut completed);
             }
             if answered {
                 state.breaker.answered(Instant::now());

@@ -4,6 +4,7 @@
 //! - [`replicas`]: all replicas of the node
 //! - [`machine`], [`meta`]: the state machines of shards and of the meta group
 //! - `proposals`, `queue`, [`proposal_batcher`]: commands until they are in the Raft log
+//! - [`outcomes`]: the first replies to commands that routers may resend
 //! - `reads`, `query`: answers to queries
 //! - [`fanout`]: delivery of stored messages to inboxes
 //! - [`timers`]: expiry, retention and scheduled messages
@@ -30,6 +31,7 @@ pub mod load;
 pub mod machine;
 pub mod merge;
 pub mod meta;
+pub mod outcomes;
 pub mod prefetch;
 pub mod proposal_batcher;
 mod proposal_pause;
@@ -79,6 +81,7 @@ use crate::conversation_list_cache::ConversationListCache;
 use crate::fanout::Fanout;
 use crate::load::{Load, LoadCounter};
 use crate::machine::MachineEnded;
+use crate::outcomes::Outcomes;
 use crate::proposal_batcher::ProposalBatcher;
 pub use crate::proposal_pause::{ProposalPause, ReplicaCheckpoint};
 use crate::queue::{Queue, Urgency};
@@ -111,6 +114,8 @@ pub struct Services {
     pub batcher: Arc<ProposalBatcher>,
     /// The memory for the conversation lists of all replicas.
     pub lists: Arc<ConversationListCache>,
+    /// The replies to the recent commands of all replicas.
+    pub outcomes: Arc<Outcomes>,
     /// Counters of proposed entries.
     pub metrics: Arc<NodeMetrics>,
     /// Decides whether the disk has space for commands.
@@ -157,6 +162,8 @@ pub struct Shared {
     pub load: Arc<Load>,
     /// Recently read conversation lists.
     pub lists: Arc<ConversationListCache>,
+    /// The replies to recent commands.
+    pub outcomes: Arc<Outcomes>,
     /// Notified when a split or a merge has changed the replica's slots.
     pub slots_changed: Arc<Notify>,
     /// The merge state of the shard, as applied by this replica.

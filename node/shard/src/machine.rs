@@ -181,7 +181,11 @@ impl Machine for ShardMachine {
                         .lock()
                         .count(&command, bytes, slots);
                 }
+                let id = command.id();
                 let mut effect = apply(&mut batch, &mut context, command);
+                if let Some(id) = id {
+                    self.shared.outcomes.keep_or_restore(id, &mut effect.reply);
+                }
                 if self.shared.searched.is_some() {
                     self.searched.extend(
                         effect

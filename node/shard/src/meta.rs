@@ -11,7 +11,8 @@ use bytes::Bytes;
 use carillon_codec::{Decode, Encode, Record};
 use carillon_control::map::{META_SHARD, MetaCommand, MetaState, SupportedVersions, apply_meta};
 use carillon_core::apply::Effects;
-use carillon_core::command::BatchReader;
+use carillon_core::command::{BatchReader, Numbered};
+use carillon_core::numbering::LastCommands;
 use carillon_core::records::ShardClock;
 use carillon_core::reply::Reply;
 use carillon_process::exit::die;
@@ -20,6 +21,7 @@ use carillon_routing::cluster::Cluster;
 use carillon_store::ShardStore;
 
 use crate::flush::Flusher;
+use crate::outcomes::Outcomes;
 use crate::snapshot::{Content, ReceivedSnapshot};
 
 /// The applied record of shard 0.
@@ -28,6 +30,8 @@ struct MetaRecord {
     /// The applied record of the Raft layer.
     applied: Bytes,
     state: Arc<MetaState>,
+    /// Not in `state`, whose watchers would otherwise wake for each command.
+    last_commands: LastCommands,
 }
 
 impl Record for MetaRecord {
@@ -39,9 +43,11 @@ pub struct MetaMachine {
     flusher: Arc<Flusher>,
     store: ShardStore,
     cluster: Arc<Cluster>,
+    outcomes: Arc<Outcomes>,
     supported: SupportedVersions,
     applied: Option<Bytes>,
     state: Arc<MetaState>,
+    last_commands: LastCommands,
 }
 
 impl MetaMachine {
@@ -53,14 +59,15 @@ impl MetaMachine {
         flusher: Arc<Flusher>,
         store: ShardStore,
         cluster: Arc<Cluster>,
+        outcomes: Arc<Outcomes>,
         supported: SupportedVersions,
     ) -> anyhow::Result<Self> {
-        let (applied, state) = match store.applied() {
+        let (applied, state, last_commands) = match store.applied() {
             Some(record) => {
-                let MetaRecord { applied, state } = MetaRecord::decode(record)?;
-                (Some(applied), state)
+                let record = MetaRecord::decode(record)?;
+                (Some(record.applied), record.state, record.last_commands)
             }
-            None => (None, Arc::default()),
+            None => (None, Arc::default(), LastCommands::default()),
         };
         if let Some(why) = supported.unsupported_reason(state.cluster_version) {
             anyhow::bail!(why);
@@ -69,9 +76,11 @@ impl MetaMachine {
             flusher,
             store,
             cluster,
+            outcomes,
             supported,
             applied,
             state,
+            last_commands,
         };
         machine.publish();
         Ok(machine)
@@ -92,9 +101,16 @@ impl MetaMachine {
         }
     }
 
+    fn record(&self, applied: Bytes) -> MetaRecord {
+        MetaRecord {
+            applied,
+            state: self.state.clone(),
+            last_commands: self.last_commands.clone(),
+        }
+    }
+
     fn store_state(&mut self, applied: Bytes) -> Result<(), carillon_store::StoreError> {
-        let state = self.state.clone();
-        let record = MetaRecord { applied, state };
+        let record = self.record(applied);
         let encoded = record.encoded();
         self.store.begin().commit(&encoded, ShardClock::default())?;
         self.applied = Some(record.applied);
@@ -115,27 +131,28 @@ impl Machine for MetaMachine {
                 all.push(Vec::new());
                 continue;
             };
-            let commands = BatchReader::new(payload.clone()).and_then(BatchReader::into_bytes);
-            let Ok(commands) = commands else {
+            let batch = BatchReader::new(payload.clone());
+            let batch = batch.and_then(|batch| Ok((batch.at(), batch.into_bytes()?)));
+            let Ok((at, commands)) = batch else {
                 undecodable(entry.index)
             };
             let mut effects = Vec::with_capacity(commands.len());
-            for command in commands {
-                let Ok(command) = MetaCommand::decode(&command) else {
+            for bytes in commands {
+                let (attempt, command) = Numbered::split(&bytes);
+                let Ok(command) = MetaCommand::decode_slice(command) else {
                     undecodable(entry.index)
                 };
-                // A standby sends this command for each checkpoint, so it is not logged.
-                let is_news = !matches!(command, MetaCommand::UpdateStandby(_));
-                let reply = apply_meta(&mut state, command);
-                if is_news {
-                    tracing::info!(
-                        ?reply,
-                        epoch = state.map.epoch.0,
-                        "meta group applied a command"
-                    );
+                let is_new = attempt.is_none_or(|attempt| self.last_commands.admit(attempt, at));
+                let mut reply = if is_new {
+                    apply_and_log(&mut state, command)
+                } else {
+                    Reply::Skipped
+                };
+                if let Some(attempt) = attempt {
+                    self.outcomes.keep_or_restore(attempt.id, &mut reply);
                 }
                 effects.push(Effects {
-                    reply: Reply::Meta(reply.encoded()),
+                    reply,
                     side_effect: None,
                 });
             }
@@ -169,15 +186,17 @@ impl Machine for MetaMachine {
             .applied
             .clone()
             .ok_or_else(|| io::Error::other("the meta group has nothing applied"))?;
-        Ok((applied, Arc::new(Content::Meta(self.state.clone()))))
+        let record = self.record(applied.clone()).encoded();
+        Ok((applied, Arc::new(Content::Meta(record))))
     }
 
     fn install(&mut self, applied: Bytes, content: SnapshotContent) -> io::Result<()> {
         let received = content.downcast::<ReceivedSnapshot>().map_err(|_| {
             io::Error::other("the meta group received a snapshot that is not its own")
         })?;
-        let state = MetaState::decode(received.record()).map_err(io::Error::other)?;
-        self.state = Arc::new(state);
+        let record = MetaRecord::decode(received.record()).map_err(io::Error::other)?;
+        self.state = record.state;
+        self.last_commands = record.last_commands;
         self.check_version();
         self.store_state(applied).map_err(io::Error::other)?;
         // Flush now, even after a recent flush: the log before the snapshot will be purged.
@@ -185,6 +204,17 @@ impl Machine for MetaMachine {
         self.publish();
         Ok(())
     }
+}
+
+fn apply_and_log(state: &mut MetaState, command: MetaCommand) -> Reply {
+    // A standby sends this command for each checkpoint, so it is not logged.
+    let is_news = !matches!(command, MetaCommand::UpdateStandby(_));
+    let reply = apply_meta(state, command);
+    if is_news {
+        let epoch = state.map.epoch.0;
+        tracing::info!(?reply, epoch, "meta group applied a command");
+    }
+    Reply::Meta(reply.encoded())
 }
 
 fn undecodable(index: u64) -> ! {
@@ -216,13 +246,14 @@ mod tests {
         let part = store.shard(META_SHARD, NO_SLOTS_OF_CLIENTS).unwrap();
         let cluster = Cluster::new(NodeId(1));
         let supported = SupportedVersions::default();
-        let mut machine = MetaMachine::new(flusher.clone(), part, cluster, supported).unwrap();
+        let mut machine =
+            MetaMachine::new(flusher.clone(), part, cluster, Arc::default(), supported).unwrap();
         machine.store_state(Bytes::from_static(b"before")).unwrap();
         flusher.flush_now().unwrap();
 
         let received = dir.path().join("received");
         std::fs::create_dir(&received).unwrap();
-        let state = MetaState::default().encoded();
+        let state = machine.record(Bytes::new()).encoded();
         let snapshot = ReceivedSnapshot::of_record(state, received);
         let applied = Bytes::from_static(b"installed");
         machine

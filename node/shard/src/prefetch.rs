@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use carillon_core::apply::{ApplyContext, SideEffect, apply};
 use carillon_core::command::{
-    AdvanceOutbox, BatchReader, Command, Deliver, NotifyMembers, is_exclusive_batch,
+    AdvanceOutbox, BatchReader, Command, Deliver, NotifyMembers, Numbered, is_exclusive_batch,
 };
 use carillon_raft::CommittedEntry;
 use carillon_store::{ShardStore, slow_reads};
@@ -145,6 +145,10 @@ fn parts(command: Command) -> Vec<Command> {
                 ..all.clone()
             };
             users.map(one).map(Command::NotifyMembers).collect()
+        }
+        Command::Numbered(Numbered { attempt, command }) => {
+            let parts = parts(*command).into_iter().map(Box::new);
+            Vec::from_iter(parts.map(|command| Command::Numbered(Numbered { attempt, command })))
         }
         // One step replays many entries of a standby's source, which one thread would run twice.
         Command::RunRoleStep(_) => Vec::new(),

@@ -267,7 +267,7 @@ impl Replica {
     fn ended(
         self: Arc<Self>,
         epoch: LeaderEpoch,
-        origins: Vec<Origin>,
+        mut origins: Vec<Origin>,
         proposed: Instant,
         outcome: ProposalOutcome,
     ) {
@@ -309,6 +309,9 @@ impl Replica {
                     }
                     _ => None,
                 };
+                if matches!(outcome, ProposalOutcome::Unknown) {
+                    self.answer_unknown(&mut origins);
+                }
                 self.reject(origins.into_iter().chain(stale), hint);
             }
         }
@@ -385,6 +388,19 @@ impl Replica {
                 }
             }
             _ => {}
+        }
+    }
+
+    /// Tells the routers among `origins` that their commands may still be committed, and removes them.
+    fn answer_unknown(&self, origins: &mut Vec<Origin>) {
+        for origin in std::mem::take(origins) {
+            match origin {
+                Origin::Request(source) => {
+                    let result = Err(AttemptError::Unknown);
+                    self.services.router.answer(self.shard, &source, result);
+                }
+                other => origins.push(other),
+            }
         }
     }
 

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use bytes::{Bytes, BytesMut};
-use carillon_control::map::MetaState;
 use carillon_core::ids::{ShardId, SlotRange};
 use carillon_core::merge::{MergeId, MergeState};
 use carillon_core::records::{Record as _, ShardClock};
@@ -42,8 +41,8 @@ const CHUNKS_AHEAD: usize = 4;
 pub enum Content {
     /// A consistent view of a shard's state.
     Shard(Arc<ShardSnapshot>),
-    /// The whole state of the meta group.
-    Meta(Arc<MetaState>),
+    /// The encoded record with the whole state of the meta group.
+    Meta(Bytes),
 }
 
 /// A snapshot that was received completely.
@@ -278,7 +277,7 @@ fn write_files(content: &Content, directory: &Path) -> anyhow::Result<(Vec<Snaps
             })?;
             Ok((files, snapshot.clock().encoded()))
         }
-        Content::Meta(state) => Ok((Vec::new(), state.encoded())),
+        Content::Meta(record) => Ok((Vec::new(), record.clone())),
     }
 }
 

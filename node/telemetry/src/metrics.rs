@@ -65,6 +65,8 @@ metrics! {
             "Time from the proposal of a Raft log entry until its leader has applied it, in seconds");
         leader_changes: Counter = ("leader_changes",
             "Terms in which a replica on this node became the leader, by election or transfer");
+        commands_skipped: Counter = ("commands_skipped",
+            "Resent commands that a replica on this node did not apply a second time");
     }
 }
 
@@ -83,6 +85,11 @@ impl NodeMetrics {
     /// Counts a term in which a replica here became the leader.
     pub fn became_leader(&self) {
         self.leader_changes.inc();
+    }
+
+    /// Counts a resent command that a replica here has skipped.
+    pub fn command_skipped(&self) {
+        self.commands_skipped.inc();
     }
 
     /// Records how long after its proposal a leader here applied an entry.

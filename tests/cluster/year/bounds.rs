@@ -102,6 +102,7 @@ fn key_bounds(live: &Ledger) -> Vec<(u8, &'static str, u64)> {
         JOB => 2 * active + inbox_pages + ranges + 2 * files + reports + audited,
         // One for each shard at most.
         ROLE | FILTERS | LAST_ERASURE => 2,
+        LAST_COMMANDS => u64::from(carillon_core::SLOTS),
         // These users create none.
         CHANNEL | POPULAR | INVITATION | BLOCKER | BLOCKED | SUPPORT | QUEUED => 0,
         WEBHOOK | WEBHOOK_INBOX | WEBHOOK_REPORT | DEAD_LETTER => 0,

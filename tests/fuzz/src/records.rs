@@ -12,6 +12,7 @@ use carillon_core::explanation::{Explanation, Question};
 use carillon_core::jobs::Priority;
 use carillon_core::keys::{self, ConversationKeys, SlotKeys, UserKeys};
 use carillon_core::notifications::{SourceQuery, SummaryQuery};
+use carillon_core::numbering::LastCommands;
 use carillon_core::read::LargeGroupSummary;
 use carillon_core::records::*;
 use carillon_core::user_settings::UserSettings;
@@ -36,7 +37,7 @@ const VALUES: &[(&str, Parser)] = round_trips! {
     AnnotationRecord BlockedUsers BlockerRecord BudgetRecord ContactRecord ConversationHead
     ConversationInfo ConversationRow CursorRecord DeadLetterRecord DedupRecord DepartureRecord
     DeviceRecord DraftRecord EditRecord InboxEntry InboxHead InboxRecord InvitationRecord
-    ErasureRecord FiltersRecord
+    ErasureRecord FiltersRecord LastCommands
     JoinRecord MemberRecord MessageAnnotations MessageRecord OffloadedRangeRecord OutboxRecord
     InviteCodeRecord OwnerRecord
     OwnReactions ReaderRecord Relation RevisionRecord ScheduledRecord SeqBlock ShardClock

@@ -32,8 +32,8 @@ pub trait TypedMetaCommand: Into<MetaCommand> {
     type Reply: TryFrom<MetaReply, Error = MetaReply>;
 }
 
-/// A change of the meta group's state. Proposing a command again is safe: once it was applied, it
-/// has no further effect, or is rejected.
+/// A change of the meta group's state. The router numbers each one, so a resent command takes
+/// effect once. The tag 255 belongs to [`Numbered`](carillon_core::command::Numbered).
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 #[codec(check = MetaCommand::check)]
 pub enum MetaCommand {

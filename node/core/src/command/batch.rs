@@ -7,7 +7,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use carillon_codec::{DecodeError, Reader, put_bytes, varint_length};
 
-use super::{Command, Offload, TypedCommand as _, is_exclusive};
+use super::{Command, Numbered, Offload, TypedCommand as _, is_exclusive};
 use crate::batch_context::BatchContext;
 use crate::ids::TimestampMs;
 use crate::offloading::SegmentId;
@@ -95,7 +95,7 @@ pub fn is_exclusive_batch(batch: &[u8]) -> bool {
     last.is_some_and(|last| is_exclusive(&rest[last + 1..]))
 }
 
-/// The segments to which the batch offloads messages. Reads only the first byte of all other
+/// The segments to which the batch offloads messages. Reads only the tags of all other
 /// commands.
 ///
 /// # Errors
@@ -104,9 +104,10 @@ pub fn offloaded(batch: Bytes) -> Result<Vec<SegmentId>, DecodeError> {
     let mut batch = BatchReader::new(batch)?;
     let mut segments = Vec::new();
     while batch.remaining_commands > 0 {
-        let command = batch.read_bytes()?;
+        let bytes = batch.read_bytes()?;
+        let (_, command) = Numbered::split(&bytes);
         if command.first() == Some(&Offload::TAG)
-            && let Command::Offload(offload) = Command::decode(&command)?
+            && let Command::Offload(offload) = Command::decode(&bytes.slice_ref(command))?
         {
             segments.push(offload.location.segment);
         }

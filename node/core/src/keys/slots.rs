@@ -10,6 +10,7 @@ use crate::files::{FileUse, Holder, MediaId};
 use crate::ids::{ConversationId, MessageId, SLOTS, Seq, Slot, TimestampMs, UserId};
 use crate::jobs::{Due, Job, Priority};
 use crate::names::{Term, UserList};
+use crate::numbering::LastCommands;
 use crate::offloading::SegmentId;
 use crate::push::TokenHash;
 use crate::records::{
@@ -79,6 +80,8 @@ crate::kinds! {
     USER_TERM = 108: user_terms(list: UserList<'_>) -> Table<(Term, UserId), ()>, erase: WithProfile;
     /// The name index of the public groups in this slot.
     GROUP_TERM = 109: group_terms() -> Table<(Term, ConversationId), ()>, erase: WithTexts;
+    /// The last command of each router that has recently changed the slot.
+    LAST_COMMANDS = 123: last_commands() -> Key<LastCommands>, cached: true, erase: Keep;
     /// The role of the shard.
     ROLE = 60: role() -> Key<RoleRecord>, cached: true, erase: Keep;
     /// On a standby: the role that the shard of the source has there.

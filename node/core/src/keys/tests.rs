@@ -117,6 +117,7 @@ fn conversation_keys_keep_their_stored_bytes() {
     let slot = SlotKeys(team.slot());
     check(&slot.active().key((7, team.clone())), 120, "\0\0\0\x07team");
     check(&slot.last_erasure(), 121, "");
+    check(&slot.last_commands(), 123, "");
 }
 
 #[test]

@@ -162,6 +162,7 @@ pub fn any_reply() -> impl Strategy<Value = Reply> {
         Just(Reply::Moved),
         Just(Reply::MergePending),
         Just(Reply::ReadOnly),
+        Just(Reply::Skipped),
         error.prop_map(Reply::Rejected),
         any_bytes().prop_map(Reply::Meta),
     ]

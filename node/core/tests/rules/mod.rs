@@ -26,6 +26,7 @@ mod moderation;
 mod names;
 mod notes;
 mod notifications;
+mod numbering;
 mod offloading;
 mod pages;
 mod permissions;

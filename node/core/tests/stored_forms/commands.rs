@@ -12,6 +12,7 @@ use carillon_core::ids::{
     InboxSeq, MessageId, NodeId, Replica, ReplicaId, Seq, ShardId, Slot, SlotRange, TimestampMs,
 };
 use carillon_core::merge::MergeId;
+use carillon_core::numbering::{CommandAttempt, CommandId, CommandNumber, RouterId};
 use carillon_core::offloading::MessageRangeValue;
 use carillon_core::records::{
     BlockerRecord, ConversationKind, Draft, ErasureRecord, FiltersRecord, LastMessage, RoleEpoch,
@@ -458,5 +459,16 @@ fn shard_commands() -> Vec<Command> {
             step: RoleStep::Demote,
         }),
         Command::from(NextVersion),
+        Command::Numbered(Numbered {
+            attempt: CommandAttempt {
+                id: CommandId {
+                    router: RouterId(300),
+                    number: CommandNumber(301),
+                },
+                slot: Slot(302),
+                is_resent: true,
+            },
+            command: Box::new(Command::from(NextVersion)),
+        }),
     ]
 }

@@ -5,6 +5,7 @@ use carillon_core::contacts::{BlockMode, ContactState};
 use carillon_core::error::CommandError;
 use carillon_core::ids::{InboxSeq, MessageId, NodeId, Seq, ShardId, SlotRange, TimestampMs};
 use carillon_core::merge::{MergeId, MergeState};
+use carillon_core::numbering::{CommandId, CommandNumber, LastCommands, RouterId};
 use carillon_core::offloading::{BlockSize, SegmentId, SegmentLocation};
 use carillon_core::records::OwnReactions;
 use carillon_core::records::*;
@@ -440,4 +441,11 @@ fn add_shard_records(forms: &mut Forms) {
         list: "hi".into(),
     });
     forms.add(&DeadLetterRecord { status: 404 });
+    forms.add(&LastCommands {
+        ids: vec![CommandId {
+            router: RouterId(300),
+            number: CommandNumber(302),
+        }],
+        forgotten_through: CommandNumber(301),
+    });
 }

@@ -101,6 +101,7 @@ fn replies() -> Vec<Reply> {
         Reply::Moved,
         Reply::MergePending,
         Reply::ReadOnly,
+        Reply::Skipped,
         Reply::RoleProgress(RoleProgress::Outdated),
         Reply::PushTargetSet(PushTargetSet {
             registration: MessageId(300),

@@ -64,8 +64,8 @@ impl Router {
                 state.route = None;
                 if merged {
                     // The merged shard never applies commands again. It either executed the
-                    // operations in flight before the merge, then the absorbing shard recognises
-                    // the retries as duplicates, or it will never execute them.
+                    // operations in flight before the merge, then the absorbing shard has their
+                    // numbers and skips them, or it will never execute them.
                     retract(&mut state);
                 }
                 self.flow(&lane, &mut state, &mut completed);

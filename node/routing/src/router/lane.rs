@@ -11,6 +11,7 @@ use std::time::Duration;
 use carillon_control::map::VersionedRequest;
 use carillon_core::command::{SendMessage, TypedCommand as _};
 use carillon_core::ids::{ShardId, Slot};
+use carillon_core::numbering::CommandId;
 use carillon_core::reply::Reply;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
@@ -48,9 +49,41 @@ pub(super) struct Operation {
     /// The channels that [`Router::settled`](crate::router::Router::settled) closes with the end of
     /// the operation.
     pub(super) waiters: Vec<mpsc::Sender<Infallible>>,
+    /// The id of a numbered command, from its first attempt on.
+    pub(super) id: Option<CommandId>,
+    /// Whether an attempt has ended with an unknown outcome.
+    pub(super) may_be_applied: bool,
 }
 
 impl Operation {
+    pub(super) fn new(
+        payload: Payload,
+        deadline: Option<Instant>,
+        sink: Sink,
+        scope: OperationScope,
+    ) -> Self {
+        Self {
+            payload,
+            deadline,
+            sink,
+            scope,
+            lane_share: None,
+            waiters: Vec::new(),
+            id: None,
+            may_be_applied: false,
+        }
+    }
+
+    /// Completes the operation after an attempt that the leader has not executed. That `error` would
+    /// mislead the caller of a command whose earlier attempt may have been applied.
+    pub(super) fn not_executed(self, shard: ShardId, error: OperationError) -> CompletedOperation {
+        if self.may_be_applied && matches!(self.payload, Payload::Command(_)) {
+            let unknown = OperationError::OutcomeUnknown { shard: shard.0 };
+            return (self.sink, Err(unknown));
+        }
+        (self.sink, Err(error))
+    }
+
     /// The part of the operation that must be supported by the cluster version. Commands of the
     /// meta group are checked before they are encoded, and every cluster version supports
     /// deliveries.
@@ -183,8 +216,9 @@ pub(super) struct Lane {
     pub(super) state: Mutex<LaneState>,
 }
 
-/// The sinks of completed operations, with their results.
-pub(super) type CompletedOperations = Vec<(Sink, Result<Response, OperationError>)>;
+/// The sink of a completed operation, with its result.
+pub(super) type CompletedOperation = (Sink, Result<Response, OperationError>);
+pub(super) type CompletedOperations = Vec<CompletedOperation>;
 
 /// Counts an operation against the limits of its lane, or returns why it is rejected. Deliveries
 /// have their own limits. The meta group has none: it gets few operations, and repairs must not be
@@ -207,6 +241,7 @@ pub(super) fn acquire_share(
 }
 
 pub(super) fn settle_one(
+    shard: ShardId,
     state: &mut LaneState,
     sequence: u64,
     settled: AttemptResult,
@@ -219,14 +254,21 @@ pub(super) fn settle_one(
     let Some(slot) = state.in_flight.get_mut(index as usize) else {
         return;
     };
-    let Some(operation) = slot.take() else { return };
+    let Some(mut operation) = slot.take() else {
+        return;
+    };
     state.unsettled -= 1;
+    operation.may_be_applied |= matches!(settled, Err(AttemptError::Unknown));
     match settled {
         Ok(Response::Reply(Reply::ReadOnly)) => {
             let error = match operation.payload {
                 Payload::Query(_) => OperationError::Loading,
                 Payload::Command(_) | Payload::Deliver(_) => OperationError::ReadOnly,
             };
+            completed.push(operation.not_executed(shard, error));
+        }
+        Ok(Response::Reply(Reply::Skipped)) => {
+            let error = OperationError::OutcomeUnknown { shard: shard.0 };
             completed.push((operation.sink, Err(error)));
         }
         Ok(response) => {
@@ -236,10 +278,8 @@ pub(super) fn settle_one(
             completed.push((operation.sink, Ok(response)));
         }
         Err(AttemptError::Overloaded { limit, max }) if operation.deadline.is_some() => {
-            completed.push((
-                operation.sink,
-                Err(OperationError::Overloaded { limit, max }),
-            ));
+            let error = OperationError::Overloaded { limit, max };
+            completed.push(operation.not_executed(shard, error));
         }
         Err(AttemptError::Failed(problem)) => {
             completed.push((operation.sink, Err(OperationError::Internal(problem))))
@@ -254,10 +294,13 @@ pub(super) fn settle_one(
             state.route = None;
             state.retry_at = Some(Instant::now() + RETRY_INTERVAL);
         }
-        Err(AttemptError::Retry(hint)) => {
+        Err(error @ (AttemptError::Retry(_) | AttemptError::Unknown)) => {
             state.undone.push((sequence, operation));
-            // A hint to the same route contains no new information.
-            let hint = hint.filter(|hint| Some(*hint) != state.sent_to);
+            let hint = match error {
+                // A hint to the same route contains no new information.
+                AttemptError::Retry(hint) => hint.filter(|hint| Some(*hint) != state.sent_to),
+                _ => None,
+            };
             match state.sent_to {
                 // A node that was only asked whether it leads has not denied it, and may still be
                 // the hint.
@@ -279,12 +322,14 @@ pub(super) fn settle_one(
     state.advance();
 }
 
-/// Marks all operations in flight as failed, so that they are sent again.
+/// Marks all operations in flight as failed, so that they are sent again. Their outcomes are
+/// unknown.
 pub(super) fn retract(state: &mut LaneState) {
     let first = state.first;
     state.first += state.in_flight.len() as u64;
     for (index, slot) in state.in_flight.drain(..).enumerate() {
-        if let Some(operation) = slot {
+        if let Some(mut operation) = slot {
+            operation.may_be_applied = true;
             state.undone.push((first + index as u64, operation));
         }
     }

@@ -2,6 +2,7 @@
 //! over their links, and chooses the answers.
 
 mod fixture;
+mod resends;
 
 use carillon_api::error::Failure;
 use carillon_control::map::MergeStep;

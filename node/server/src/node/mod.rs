@@ -81,6 +81,7 @@ use carillon_shard::Services;
 use carillon_shard::conversation_list_cache::ConversationListCache;
 use carillon_shard::fanout::Fanout;
 use carillon_shard::flush::{self, Flusher, NodeLog};
+use carillon_shard::outcomes::Outcomes;
 use carillon_shard::proposal_batcher::ProposalBatcher;
 use carillon_shard::replicas::Replicas;
 use carillon_shard::snapshot::prepare_directory;
@@ -559,6 +560,7 @@ impl Node {
                 fanout,
                 batcher,
                 lists: Arc::new(ConversationListCache::new(config.store.list_cache_bytes())),
+                outcomes: Outcomes::new(node_metrics.clone()),
                 metrics: node_metrics,
                 disk_monitor: disk_monitor.clone(),
                 tracer,

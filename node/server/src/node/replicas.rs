@@ -71,6 +71,7 @@ impl Node {
             self.flusher.clone(),
             state,
             self.cluster().clone(),
+            self.services.outcomes.clone(),
             self.config.supported(),
         )?;
         if self.is_recovering_meta() {
@@ -317,6 +318,7 @@ impl Node {
         let shared = Shared {
             jobs: ShardJobs::new(self.replicas().jobs_changed().clone()),
             lists: Arc::new(self.services.lists.for_replica()),
+            outcomes: self.services.outcomes.clone(),
             slots_changed: self.slots_changed.clone(),
             searched: self
                 .services

@@ -8,8 +8,10 @@ use bytes::{Buf as _, Bytes};
 use carillon_control::map::{
     Merge, MergeReason, MergeStep, MetaState, ShardDescriptor, ShardMap, Split, SplitReason,
 };
+use carillon_core::command::Numbered;
 use carillon_core::ids::{NodeId, Replica, ReplicaId, SLOTS, Seq, ShardId, Slot, SlotRange};
 use carillon_core::merge::MergeId;
+use carillon_core::numbering::CommandAttempt;
 use carillon_core::{CommandError, Reply, TimestampMs};
 use carillon_raft::{LINK_BUFFER_BYTES_DEFAULT, Link, OutStream, next_frame};
 use futures_util::{FutureExt as _, StreamExt as _};
@@ -38,6 +40,7 @@ pub(super) struct ArrivedOperation {
     pub(super) sequence: u64,
     pub(super) epoch: LeaderEpoch,
     pub(super) request: u64,
+    pub(super) attempt: Option<CommandAttempt>,
 }
 
 /// A simulated node that may lead the shard.
@@ -55,11 +58,14 @@ impl Node {
         loop {
             while let Some(frame) = next_frame(&mut self.packet).expect("whole frames") {
                 let mut body = frame.body;
+                let epoch = LeaderEpoch::read(&mut body).expect("a leader epoch");
+                let (attempt, mut request) = Numbered::split(&body);
                 all.push(ArrivedOperation {
                     shard: frame.shard,
                     sequence: frame.correlation,
-                    epoch: LeaderEpoch::read(&mut body).expect("a leader epoch"),
-                    request: body.get_u64(),
+                    epoch,
+                    request: request.get_u64(),
+                    attempt,
                 });
             }
             match self.out.next().now_or_never() {

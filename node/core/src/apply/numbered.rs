@@ -1,0 +1,23 @@
+//! Applies a numbered command, unless its slot has done that before.
+//!
+//! The numbers are in the slot, so they follow its data through splits, merges, snapshots and
+//! backups. A rejected command counts, too: its resend must not succeed.
+
+use super::{ApplyContext, Effects, apply};
+use crate::command::Numbered;
+use crate::keys::SlotKeys;
+use crate::reply::Reply;
+use crate::view::View;
+
+impl Numbered {
+    /// The effects of the command in it, or [`Reply::Skipped`].
+    pub(super) fn effects(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Effects {
+        let key = SlotKeys(self.attempt.slot).last_commands();
+        let mut last = key.get(view).unwrap_or_default();
+        if !last.admit(self.attempt, cx.at) {
+            return Effects::reply(Reply::Skipped);
+        }
+        cx.save(view, &key, &last);
+        apply(view, cx, *self.command)
+    }
+}

@@ -1,0 +1,61 @@
+//! Gives commands their ids, with which shards skip resent ones ([`carillon_core::numbering`]).
+//!
+//! Invariant: a command gets its id when it first leaves a lane, under the lane's lock, and keeps it.
+//! So the commands of a slot leave in the order of their numbers, also across a handover.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use carillon_core::command::{Numbered, is_bulk, is_repeatable};
+use carillon_core::ids::Slot;
+use carillon_core::numbering::{CommandAttempt, CommandId, CommandNumber, RouterId};
+
+use crate::operation::Payload;
+use crate::router::lane::{Operation, OperationScope};
+
+/// The source of the command ids of one process.
+pub(super) struct Numbering {
+    router: RouterId,
+    /// Other commands overtake bulk commands, so these are a series of their own.
+    bulk_router: RouterId,
+    next: AtomicU64,
+}
+
+impl Numbering {
+    pub(super) fn new() -> Self {
+        Self {
+            router: RouterId(rand::random()),
+            bulk_router: RouterId(rand::random()),
+            next: AtomicU64::new(0),
+        }
+    }
+
+    /// The numbered payload for the next attempt of an operation; `None` if it needs no number.
+    pub(super) fn number(&self, operation: &mut Operation) -> Option<Payload> {
+        let Payload::Command(command) = &operation.payload else {
+            return None;
+        };
+        let slot = match operation.scope {
+            OperationScope::Slot(slot) if !is_repeatable(command) => slot,
+            OperationScope::Meta => Slot(0),
+            OperationScope::Slot(_) | OperationScope::Slots { .. } => return None,
+        };
+        let attempt = CommandAttempt {
+            id: *operation.id.get_or_insert_with(|| self.next_id(command)),
+            slot,
+            is_resent: operation.may_be_applied,
+        };
+        Some(Payload::Command(Numbered::wrap(attempt, command)))
+    }
+
+    fn next_id(&self, command: &[u8]) -> CommandId {
+        let now = CommandNumber::first_at(carillon_clock::now());
+        self.next.fetch_max(now.0, Ordering::Relaxed);
+        let number = CommandNumber(self.next.fetch_add(1, Ordering::Relaxed));
+        let router = if is_bulk(command) {
+            self.bulk_router
+        } else {
+            self.router
+        };
+        CommandId { router, number }
+    }
+}
