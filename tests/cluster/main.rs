@@ -20,6 +20,7 @@ mod feeds;
 mod filters;
 mod issuers;
 mod large_groups;
+mod lost_answers;
 mod media;
 mod merges;
 mod moderation;
