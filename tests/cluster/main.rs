@@ -23,6 +23,7 @@ mod large_groups;
 mod lost_answers;
 mod media;
 mod merges;
+mod mismatches;
 mod moderation;
 mod node_failures;
 mod notifications;

@@ -8,6 +8,7 @@ use anyhow::{Context as _, ensure};
 use carillon_backup_format::Manifest;
 use carillon_config::RestoreConfig;
 use carillon_control::map::{ClusterVersion, RestoredFrom};
+use carillon_core::ids::TimestampMs;
 
 use crate::log_archiver::name_of;
 use crate::point_in_time::{create_backup_at, find_base};
@@ -42,6 +43,8 @@ pub async fn resolve_backup(
         store: config.store.clone(),
         backup: format!("{cluster}/{name}"),
         is_standby: false,
+        configured_backup: config.backup.clone(),
+        target_time: target_ms(config)?.map(TimestampMs),
     })
 }
 
@@ -98,7 +101,7 @@ async fn find(
     Ok((cluster.to_owned(), name.to_owned(), manifest))
 }
 
-fn target_ms(config: &RestoreConfig) -> anyhow::Result<Option<i64>> {
+pub(super) fn target_ms(config: &RestoreConfig) -> anyhow::Result<Option<i64>> {
     let since_epoch = config
         .target_time
         .map(|at| at.duration_since(std::time::UNIX_EPOCH));

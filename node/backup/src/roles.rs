@@ -53,6 +53,7 @@ async fn find_source(config: &RestoreConfig) -> anyhow::Result<(RestoredFrom, Ve
         store: config.store.clone(),
         backup: format!("{source}/{name}"),
         is_standby: true,
+        ..RestoredFrom::default()
     };
     let slots = manifest.parts.iter().map(|&(first, last)| SlotRange {
         first: Slot(first),

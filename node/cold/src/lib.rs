@@ -17,6 +17,7 @@ pub mod upload;
 pub mod worker;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -52,6 +53,9 @@ const READS_CONCURRENT_MAX: usize = 32;
 const DISK_CACHE: &str = "cold-cache";
 /// Initial capacity of the memory cache, in blocks.
 const BLOCKS_EXPECTED: usize = 1_000;
+
+/// Why a node changes nothing in its store, and misses nothing there.
+const FOREIGN: &str = "the cluster does not keep its segments in the cold.store of this node; see `carillon admin status`";
 
 /// Why old messages could not be read.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -155,6 +159,7 @@ pub struct ColdTier {
     lost: LostSegments,
     reads: FailureStreak,
     uploads: FailureStreak,
+    is_foreign: AtomicBool,
 }
 
 impl ColdTier {
@@ -187,8 +192,25 @@ impl ColdTier {
             lost: LostSegments::default(),
             reads: FailureStreak::default(),
             uploads: FailureStreak::default(),
+            is_foreign: AtomicBool::new(false),
             config,
         }))
+    }
+
+    /// Says whether the store may be another one than the cluster's. The node then only reads there,
+    /// and a missing segment is no loss.
+    pub fn set_foreign(&self, is_foreign: bool) {
+        self.is_foreign.store(is_foreign, Ordering::Relaxed);
+    }
+
+    fn is_foreign(&self) -> bool {
+        self.is_foreign.load(Ordering::Relaxed)
+    }
+
+    /// The path of a segment that the node writes or deletes.
+    fn writable_path(&self, segment: SegmentId) -> anyhow::Result<Path> {
+        anyhow::ensure!(!self.is_foreign(), FOREIGN);
+        Ok(self.path(segment)?)
     }
 
     /// Empties the disk cache, which may have blocks with erased messages. Blocks the thread.
@@ -231,7 +253,7 @@ impl ColdTier {
     /// # Errors
     /// When the segment is damaged, or the store rejects the write.
     pub async fn put(&self, segment: SegmentId, bytes: ::bytes::Bytes) -> anyhow::Result<()> {
-        let path = self.path(segment)?;
+        let path = self.writable_path(segment)?;
         let check = bytes.clone();
         let checked = tokio::task::spawn_blocking(move || carillon_cold_format::check(&check));
         let checked = checked.await?;

@@ -16,7 +16,7 @@ use object_store::{ObjectMeta, ObjectStoreExt as _};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use crate::{ColdError, ColdTier, READ_LIMIT, SEGMENTS};
+use crate::{ColdError, ColdTier, FOREIGN, READ_LIMIT, SEGMENTS};
 
 /// Maximum number of lost segments that a node remembers.
 const LOST_MAX: usize = 10_000;
@@ -100,9 +100,13 @@ impl ColdTier {
         Err(self.record_loss(error))
     }
 
-    /// The error for a segment that the store does not have. It is a loss unless the whole
-    /// directory is missing, as it is on a disk that is not mounted.
+    /// The error for a segment that the store does not have. It is a loss unless the store is
+    /// foreign, or the whole directory is missing, as it is on a disk that is not mounted.
     pub(super) async fn missing(&self, segment: SegmentId) -> ColdError {
+        if self.is_foreign() {
+            let why = FOREIGN.to_owned();
+            return ColdError::Store { segment, why };
+        }
         let Some(directory) = self.missing_directory().await else {
             return damaged(segment, "the file is missing");
         };

@@ -87,7 +87,7 @@ impl ColdTier {
     /// # Errors
     /// When the store does not answer.
     pub async fn delete(&self, segment: SegmentId) -> anyhow::Result<()> {
-        self.store.delete(&self.path(segment)?).await?;
+        self.store.delete(&self.writable_path(segment)?).await?;
         self.metrics.deleted.inc();
         Ok(())
     }

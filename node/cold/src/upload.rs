@@ -115,7 +115,7 @@ impl ColdTier {
         let segment = SegmentId((clock::now().0 as u128) << TIME_SHIFT | random);
         let written = tokio::task::spawn_blocking(move || write(segment, gathered)).await?;
         let (bytes, index, uploaded) = written?;
-        let path = self.path(segment)?;
+        let path = self.writable_path(segment)?;
         let length = bytes.len() as u64;
         let once = PutOptions::from(PutMode::Create);
         failpoint::hit("cold.upload");

@@ -182,6 +182,10 @@ pub struct Config {
     pub media: Option<MediaConfig>,
     /// The cold tier. Without it all messages stay on the nodes' disks.
     pub cold: Option<ColdConfig>,
+    /// Former values of `cold.store` or `media.store` whose files are lost or no longer wanted, as
+    /// the problem `StoreMismatch` names them. Default: none.
+    #[serde(default)]
+    pub abandoned_stores: Vec<String>,
     /// The stores of backups and of the log archive.
     #[serde(default)]
     pub backups: BackupsConfig,

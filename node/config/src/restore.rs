@@ -6,7 +6,8 @@ use serde::Deserialize;
 
 use crate::{ConfigError, Mode, address};
 
-/// The backup to restore. Only the first start reads this, on the nodes that create the cluster.
+/// The backup to restore. Only a new cluster follows this. One that began otherwise reports a
+/// problem.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RestoreConfig {

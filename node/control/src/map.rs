@@ -18,6 +18,7 @@
 //! - `roles`: standbys, promotions and demotions.
 //! - `settings`: the cluster settings, and their manager.
 //! - `rules`: the placement rules.
+//! - `stores`: the stores of the cold tier and of uploaded files.
 //! - `canary`: the node that chosen clients connect to.
 //! - `events`: the cluster events.
 //! - `versions`: the cluster version.
@@ -41,6 +42,7 @@ mod rules;
 mod settings;
 mod splits;
 mod state;
+mod stores;
 mod upgrades;
 mod versions;
 
@@ -82,6 +84,7 @@ pub use self::settings::{
 };
 pub use self::splits::{SPLITS_MAX, Split, SplitError, SplitReason};
 pub use self::state::MetaState;
+pub use self::stores::{RecordStore, StoreAddress, StoreKind};
 pub use self::upgrades::{VersionedRequest, upgrade_blockers};
 pub use self::versions::{ClusterVersion, SupportedVersions};
 use crate::placement::{PROBLEM_SHARDS_MAX, Zone};

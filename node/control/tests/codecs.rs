@@ -50,7 +50,7 @@ fn map_values_round_trip() {
         Some(RestoredFrom {
             store: "s3://backups/chat".to_owned(),
             backup: "c0/2026-12-21T08-00-00Z".to_owned(),
-            is_standby: false,
+            ..RestoredFrom::default()
         })
     };
     let create = |shards: Vec<ShardDescriptor>, replication_factor, nodes| {

@@ -18,6 +18,9 @@ impl Media {
     /// Deletes expired files. `run` is 0 at first, and then the result of the previous call. The
     /// next call retries what has failed.
     pub async fn collect(&self, run: u64) -> u64 {
+        if self.check_writable().is_err() {
+            return run;
+        }
         self.delete_older(FileState::New, self.config.orphan_ttl)
             .await;
         // An upload may be repeated until its URL expires.

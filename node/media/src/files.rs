@@ -179,6 +179,30 @@ impl Files {
         owns_store(&self.cluster.meta(), is_told)
     }
 
+    /// Whether files are in use, and this node's store has none of the cluster's files. No single
+    /// file can show that, because `media.retention` deletes files that are in use.
+    ///
+    /// # Errors
+    /// When a shard or the store does not answer.
+    pub async fn lacks_files(&self) -> anyhow::Result<bool> {
+        let (router, deadline) = (&*self.router, shard_deadline());
+        let ask = |slots: SlotRange| async move {
+            let query = query::FileHolders {
+                slots,
+                of_references: false,
+                after_key: Vec::new(),
+            };
+            Ok(!router.query(query, deadline).await??.items.is_empty())
+        };
+        let has_uses = router.ask_range(SlotRange::ALL, deadline, ask).await?;
+        let sample = match &self.media {
+            Some(media) => media.sample().await?,
+            None => Vec::new(),
+        };
+        let records = self.records(&sample, shard_deadline()).await?;
+        Ok(has_uses.contains(&true) && records.iter().all(Option::is_none))
+    }
+
     /// Runs a due timer.
     ///
     /// # Errors
@@ -350,7 +374,7 @@ mod tests {
         meta.restored_from = Some(RestoredFrom {
             store: "s3://chat".to_owned(),
             backup: "source/first".to_owned(),
-            is_standby: false,
+            ..RestoredFrom::default()
         });
         assert!(!owns_store(&meta, false));
         assert!(owns_store(&meta, true));

@@ -18,6 +18,7 @@ mod s3;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::Router;
@@ -31,7 +32,7 @@ use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method};
 use object_store::path::Path;
 use object_store::signer::{SignedUrlOptions, Signer, Url};
-use object_store::{ObjectStore, ObjectStoreExt as _};
+use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _};
 use tokio::time::timeout;
 
 pub use crate::collector::COLLECT_INTERVAL;
@@ -47,6 +48,8 @@ const DELETE_TIMEOUT: Duration = Duration::from_secs(5);
 const RETAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of files of one message that are moved at the same time.
 const RETAIN_CONCURRENT_MAX: usize = 8;
+/// Maximum number of objects that show whose files a store has.
+const SAMPLE_FILES_MAX: usize = 256;
 
 /// The state of a file.
 #[derive(Debug, Clone, Copy)]
@@ -137,6 +140,7 @@ pub struct Media {
     encryption: HeaderMap,
     /// The directory that the nodes serve, if there is one.
     local: Option<Arc<LocalFiles>>,
+    is_foreign: AtomicBool,
     metrics: Metrics,
 }
 
@@ -161,6 +165,7 @@ impl Media {
                 prefix: Path::ROOT,
                 encryption: HeaderMap::new(),
                 local: Some(local),
+                is_foreign: AtomicBool::new(false),
                 config,
                 metrics,
             }));
@@ -173,6 +178,7 @@ impl Media {
             prefix,
             encryption: objects::encryption_headers(&[objects::MEDIA_VARIABLES])?,
             local: None,
+            is_foreign: AtomicBool::new(false),
             config,
             metrics,
         }))
@@ -183,6 +189,27 @@ impl Media {
         &self.config
     }
 
+    /// Says whether the store may be another one than the cluster's. The node then only reads there.
+    pub fn set_foreign(&self, is_foreign: bool) {
+        self.is_foreign.store(is_foreign, Ordering::Relaxed);
+    }
+
+    fn check_writable(&self) -> Result<(), MediaError> {
+        if self.is_foreign.load(Ordering::Relaxed) {
+            return Err(self.failed(&"the cluster does not keep its files in this media.store"));
+        }
+        Ok(())
+    }
+
+    /// Some of the sent files in the store.
+    async fn sample(&self) -> anyhow::Result<Vec<MediaId>> {
+        let all = self.files.list(Some(&self.folder(FileState::Referenced)));
+        let some: Vec<ObjectMeta> = all.take(SAMPLE_FILES_MAX).try_collect().await?;
+        let names = some.iter().filter_map(|file| file.location.filename());
+        let ids = names.filter_map(|name| u128::from_str_radix(name, 16).ok());
+        Ok(ids.map(MediaId).collect())
+    }
+
     /// The HTTP routes for the files of a directory; `None` for S3.
     pub fn routes(&self) -> Option<Router> {
         self.local.clone().map(local::routes)
@@ -191,6 +218,7 @@ impl Media {
     /// Creates the id and the signed URL for an upload. The URL accepts only a request with
     /// `mime_type` as its content type, and `size_bytes` as its content length.
     pub async fn create(&self, mime_type: &str, size_bytes: u64) -> Result<Upload, MediaError> {
+        self.check_writable()?;
         self.check_size(size_bytes)?;
         let not_allowed = || MediaError::Type(mime_type.to_owned());
         let parsed = FileType::parse(mime_type).filter(|kind| kind.is_among(&self.config.types));
@@ -263,6 +291,7 @@ impl Media {
 
     /// Deletes the objects of a file, sent or not.
     async fn delete(&self, id: MediaId) -> Result<(), MediaError> {
+        self.check_writable()?;
         let deleted = async {
             for state in [FileState::New, FileState::Referenced] {
                 if self.size(state, id).await?.is_some() {
@@ -285,6 +314,7 @@ impl Media {
         let actual = match self.size(FileState::Referenced, id).await? {
             Some(actual) => actual,
             None => {
+                self.check_writable()?;
                 // A task outlives the call. Otherwise each retry would begin a slow copy again, and
                 // leave it behind.
                 let media = self.clone();

@@ -313,6 +313,7 @@ async fn s3_upload_url_signs_the_type_and_the_length() {
         prefix: Path::from("media"),
         encryption: HeaderMap::new(),
         local: None,
+        is_foreign: Default::default(),
         metrics: Metrics::default(),
     };
     let upload = media.create("image/png", 5).await.expect("signed");

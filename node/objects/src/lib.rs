@@ -78,6 +78,23 @@ pub fn open_s3(store: &str, purposes: &[&str]) -> anyhow::Result<(Reloading<Amaz
     Ok((bucket, prefix))
 }
 
+/// The server or the account that has the bucket of a store; empty for the default one.
+///
+/// # Errors
+/// When an environment variable or a credentials file is invalid.
+pub fn endpoint(store: &str, purposes: &[&str]) -> anyhow::Result<String> {
+    let names: &[&str] = match store.split_once("://") {
+        Some(("s3", _)) => &["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"],
+        Some(("az", _)) => &["AZURE_STORAGE_ENDPOINT", "AZURE_STORAGE_ACCOUNT_NAME"],
+        _ => return Ok(String::new()),
+    };
+    let settings = Sources::new(purposes).read()?;
+    // A URL may have a password before its host.
+    let values = names.iter().filter_map(|name| settings.get(name));
+    let values: Vec<&str> = values.filter_map(|url| url.rsplit('@').next()).collect();
+    Ok(values.join(" "))
+}
+
 /// Opens or creates a store in a directory. As in a bucket, an object is durable once its write has
 /// returned: the cold tier then deletes the other copies.
 ///

@@ -8,4 +8,6 @@ mod scrubber;
 
 pub use crate::worker::collector::{SegmentCollector, referred_to, shards};
 pub use crate::worker::offloader::{Offloader, OffloaderContext};
-pub use crate::worker::scrubber::{find_damaged_segments, find_missing_segments, watch_cold_tier};
+pub use crate::worker::scrubber::{
+    find_damaged_segments, find_missing_segments, lacks_segments, watch_cold_tier,
+};

@@ -96,7 +96,8 @@ impl Offloader {
             let mut scanned = Ok(());
             for replica in replicas.all() {
                 let moving = async {
-                    if replica.shard() == META_SHARD || !replica.is_active() {
+                    let is_idle = replica.shard() == META_SHARD || !replica.is_active();
+                    if is_idle || self.cold.is_foreign() {
                         return Ok(());
                     }
                     let progress = shards.entry(replica.shard()).or_default();

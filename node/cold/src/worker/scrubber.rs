@@ -44,6 +44,21 @@ pub async fn watch_cold_tier(cold: Arc<ColdTier>, router: Arc<Router>) {
     }
 }
 
+/// Whether shards refer to a segment that the store does not have. Without `cold`, any segment
+/// counts. Records no loss.
+///
+/// # Errors
+/// When a shard or the store does not answer.
+pub async fn lacks_segments(cold: Option<&ColdTier>, router: &Router) -> anyhow::Result<bool> {
+    let mut missing = needed(router).await?;
+    if let Some(cold) = cold {
+        for present in cold.segments_before(i64::MAX).await? {
+            missing.remove(&present);
+        }
+    }
+    Ok(!missing.is_empty())
+}
+
 /// Compares the list of the store with the segments that shards refer to, and records the losses.
 ///
 /// # Errors

@@ -33,6 +33,7 @@ use super::reply::{ClusterCreated, MetaReply, MetaStateUpdated};
 use super::rules::PlacementRules;
 use super::settings::ClusterSettings;
 use super::state::MetaState;
+use super::stores::{RecordStore, STORE_TEXT_BYTES_MAX};
 use crate::map::ShardDescriptor;
 
 impl MetaState {
@@ -91,6 +92,7 @@ fn apply(state: &mut MetaState, command: MetaCommand) -> Result<MetaReply, MetaC
         MetaCommand::UpdateClusterSettings(command) => execute(state, command, settings::update),
         MetaCommand::SetCanary(command) => execute(state, command, set_canary),
         MetaCommand::PublishFilters(command) => execute(state, command, publish_filters),
+        MetaCommand::RecordStore(command) => execute(state, command, record_store),
         MetaCommand::SetNodeState(command) => execute(state, command, registry::set_node_state),
         MetaCommand::RemoveNode(command) => execute(state, command, registry::remove),
         MetaCommand::SetPreferredLeaders(command) => {
@@ -239,6 +241,7 @@ fn initial_state(command: CreateCluster) -> Result<MetaState, MetaCommandError> 
         filters: None,
         standby: source.map(roles::new_standby),
         restored_from: command.restored_from.filter(|from| !from.is_standby),
+        stores: BTreeMap::new(),
         promotion: None,
         demotion: None,
         claims: super::Claims::default(),
@@ -258,6 +261,19 @@ fn initial_state(command: CreateCluster) -> Result<MetaState, MetaCommandError> 
         reference_rebuild: None,
         events: VecDeque::new(),
     })
+}
+
+fn record_store(
+    state: &mut MetaState,
+    command: RecordStore,
+) -> Result<MetaStateUpdated, MetaCommandError> {
+    check_text(&command.address.url, STORE_TEXT_BYTES_MAX)?;
+    check_text(&command.address.endpoint, STORE_TEXT_BYTES_MAX)?;
+    let is_current = state.stores.get(&command.kind) == command.replaces.as_ref();
+    if is_current {
+        state.stores.insert(command.kind, command.address);
+    }
+    Ok(state.updated(is_current))
 }
 
 fn rotate(

@@ -25,6 +25,7 @@ use super::events::Actor;
 use super::filters::PublishFilters;
 use super::recovery::AdvanceReferenceRebuild;
 use super::reply::{ClusterCreated, MetaReply, MetaStateUpdated, MoveStarted, NodeJoined};
+use super::stores::RecordStore;
 
 /// A command with its own type of reply.
 pub trait TypedMetaCommand: Into<MetaCommand> {
@@ -58,6 +59,9 @@ pub enum MetaCommand {
     /// See [`PublishFilters`].
     #[codec(tag = 86)]
     PublishFilters(PublishFilters),
+    /// See [`RecordStore`].
+    #[codec(tag = 124)]
+    RecordStore(RecordStore),
     /// See [`SetNodeState`].
     #[codec(tag = 6)]
     SetNodeState(SetNodeState),
@@ -205,6 +209,7 @@ replies! {
     UpdateClusterSettings -> MetaStateUpdated;
     SetCanary -> MetaStateUpdated;
     PublishFilters -> MetaStateUpdated;
+    RecordStore -> MetaStateUpdated;
     SetNodeState -> MetaStateUpdated;
     RemoveNode -> MetaStateUpdated;
     SetPreferredLeaders -> MetaStateUpdated;

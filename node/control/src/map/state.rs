@@ -19,6 +19,7 @@ use super::roles::{Claims, Demotion, Promotion, Standby};
 use super::rules::PlacementRules;
 use super::settings::{ClusterSetting, ClusterSettings, Manager};
 use super::splits::Split;
+use super::stores::{StoreAddress, StoreKind};
 use super::versions::ClusterVersion;
 use super::{NodeInfo, SHARDS_MAX, ShardDescriptor, ShardMap};
 
@@ -38,6 +39,8 @@ pub struct MetaState {
     pub cluster_name: String,
     /// The backup with which the shards began; none if they began empty.
     pub restored_from: Option<RestoredFrom>,
+    /// The stores that the nodes write to. A kind is missing until a node has had such a store.
+    pub stores: BTreeMap<StoreKind, StoreAddress>,
     /// Set while the cluster is a standby.
     pub standby: Option<Standby>,
     /// Set if the cluster was a standby.

@@ -12,7 +12,7 @@ use carillon_control::map::{
 };
 use carillon_control::map::{
     AdvanceReferenceRebuild, CancelDemotion, Demote, DemotionStep, FoundClaim, PromotionMode,
-    RecordClaim, StandbyStep, UpdateDemotion,
+    RecordClaim, RecordStore, StandbyStep, StoreKind, UpdateDemotion,
 };
 use carillon_control::placement::Zone;
 use carillon_core::ids::{Epoch, LogPosition, NodeId, ReplicaId, ShardId, Slot, TimestampMs};
@@ -21,7 +21,9 @@ use carillon_core::records::RoleEpoch;
 
 use crate::stored_forms::fixture::Forms;
 use crate::stored_forms::roles::source_checkpoint;
-use crate::stored_forms::state::{canary, filters, node, restored_from, rule, shard};
+use crate::stored_forms::state::{
+    canary, filters, node, restored_from, rule, shard, store_address,
+};
 
 /// A position in the log of a shard.
 pub const POSITION: LogPosition = LogPosition {
@@ -32,6 +34,7 @@ pub const POSITION: LogPosition = LogPosition {
 
 pub fn add(forms: &mut Forms) {
     forms.add_variants(&commands());
+    forms.add_variants(&[StoreKind::Cold, StoreKind::Media]);
     let (epoch, existed) = (Epoch(300), true);
     forms.add_variants(&[
         MetaReply::Created(ClusterCreated { existed, epoch }),
@@ -100,6 +103,11 @@ fn commands() -> Vec<MetaCommand> {
         }),
         MetaCommand::RotateJoinToken(RotateJoinToken { token, at }),
         MetaCommand::PublishFilters(PublishFilters { filters: filters() }),
+        MetaCommand::RecordStore(RecordStore {
+            kind: StoreKind::Media,
+            address: store_address("s3://new"),
+            replaces: Some(store_address("s3://old")),
+        }),
         MetaCommand::SetCanary(SetCanary {
             canary: Some(canary()),
             at,

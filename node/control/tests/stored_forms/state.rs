@@ -4,7 +4,8 @@ use carillon_control::map::{
     Actor, Canary, Claims, ClusterEvent, ClusterEventKind, ClusterSetting, ClusterSettings,
     ClusterVersion, DrainStart, JoinToken, Manager, Merge, MergeReason, MergeStep, MetaState, Move,
     MoveId, MoveReason, MoveStep, NodeInfo, NodeState, PlacementRule, PlacementRules, Recovery,
-    RestoredFrom, RuleSubject, ShardDescriptor, ShardMap, Split, SplitReason,
+    RestoredFrom, RuleSubject, ShardDescriptor, ShardMap, Split, SplitReason, StoreAddress,
+    StoreKind,
 };
 use carillon_control::placement::Zone;
 use carillon_control::streams::{NodeReport, Readiness};
@@ -70,6 +71,15 @@ pub fn restored_from() -> RestoredFrom {
         store: "s3://backups".to_owned(),
         backup: "c0/monday".to_owned(),
         is_standby: false,
+        configured_backup: Some("c0/sunday".to_owned()),
+        target_time: Some(TimestampMs(406)),
+    }
+}
+
+pub fn store_address(url: &str) -> StoreAddress {
+    StoreAddress {
+        url: url.to_owned(),
+        endpoint: "https://s3".to_owned(),
     }
 }
 
@@ -203,6 +213,7 @@ fn state(map: ShardMap) -> MetaState {
         cluster_id: "c1".to_owned(),
         cluster_name: "demo".to_owned(),
         restored_from: Some(restored_from()),
+        stores: [(StoreKind::Cold, store_address("s3://old"))].into(),
         standby: Some(roles::standby()),
         promotion: Some(roles::promotion()),
         demotion: Some(roles::demotion()),

@@ -4,8 +4,8 @@
 //! leaderships (`preferred_leaders`, `disk_pressure`, `partial_partitions`, `clock_skew`). Other
 //! nodes control it through `control`. While it leads the meta group it runs the controller
 //! (`controller`). It checks data in the background (`scrub`, `findings`), reports what is wrong
-//! (`problems`), records unsafe recoveries (`rewind`), and fetches the keys of identity providers
-//! (`token_keys`). It remembers its last hour (`history`) and its `last_backup`.
+//! (`problems`, `mismatches`), records unsafe recoveries (`rewind`), and fetches the keys of identity
+//! providers (`token_keys`). It remembers its last hour (`history`) and its `last_backup`.
 //! It ends with a graceful stop (`shutdown`).
 //!
 //! Owner of the state: [`Node`] has the components; each component owns its state.
@@ -27,6 +27,7 @@ mod leader_transfers;
 mod local;
 mod media;
 mod merge_cleanup;
+mod mismatches;
 mod partial_partitions;
 mod preferred_leaders;
 mod problems;
@@ -331,6 +332,7 @@ async fn run_until(
     if policy == DamagePolicy::AcceptDataLoss && node.rewind.borrow().is_none() {
         node.begin_rewind(Vec::new()).await?;
     }
+    node.spawn_store_checks()?;
     if let Err(error) = node.start_meta().await {
         data::die_of(&error);
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use carillon_clock as clock;
 use carillon_clock::grid;
+use carillon_control::map::StoreKind;
 use carillon_core::ids::ShardId;
 use carillon_metrics::{Family, Gauge, Registry, metrics};
 use carillon_process::damage::Damage;
@@ -63,6 +64,8 @@ pub(super) struct ProblemState {
     pub passes: Mutex<BTreeMap<Pass, Progress>>,
     /// The fetching of the backup that the cluster starts from.
     pub restore: FailureStreak,
+    /// The stores of this node that are not those of the cluster.
+    pub stores: Mutex<BTreeMap<StoreKind, Problem>>,
     state_writes: FailureStreak,
     admissions: FailureStreak,
     sends: FailureStreak,
@@ -167,6 +170,7 @@ impl Node {
         let mut problems: Vec<Problem> = of_node.flatten().collect();
         problems.extend(self.reindexing());
         problems.extend(self.push_problems());
+        problems.extend(self.mismatches());
         problems.extend(self.key_fetchers.problems());
         problems
             .iter_mut()

@@ -167,7 +167,7 @@ impl Node {
         })
     }
 
-    async fn propose_meta(&self, command: impl TypedMetaCommand) {
+    pub(super) async fn propose_meta(&self, command: impl TypedMetaCommand) {
         let deadline = tokio::time::Instant::now() + TRY_TIMEOUT;
         match self.services.router.meta(command, deadline).await {
             Ok(Ok(_)) => {}

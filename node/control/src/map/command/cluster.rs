@@ -19,6 +19,10 @@ pub struct RestoredFrom {
     /// The cluster is a standby of the original one. Its shards begin empty, and load a backup
     /// through their logs.
     pub is_standby: bool,
+    /// The backup that the configuration has named; none if it has asked for the newest one.
+    pub configured_backup: Option<String>,
+    /// The point in time that the configuration has named.
+    pub target_time: Option<TimestampMs>,
 }
 
 /// Creates the cluster. Works only once.
