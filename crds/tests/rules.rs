@@ -631,26 +631,19 @@ fn running_restore_can_be_withdrawn() {
 }
 
 #[test]
-fn cold_store_can_change_until_a_member_uses_it() {
-    let (old, other) = (Some("s3://chat/old"), Some("s3://chat/other"));
-    // The store in the status, the old and the new one of the spec, whether the change is accepted.
-    for (used, before, after, is_accepted) in [
-        (None, old, other, true),
-        (None, old, None, true),
-        (old, old, other, false),
-        (old, old, None, false),
-        (old, other, other, true),
-        (old, None, None, true),
-        (old, other, old, true),
-        (old, None, other, false),
-    ] {
-        let [before, after] = [before, after].map(|store| {
-            let cold = store.map(|store| json!({"store": store}));
-            let status = json!({"coldStore": used});
-            with(&[("spec/cold", json!(cold)), ("status", status)])
-        });
-        let violated = violations(&after, Some(&before));
-        assert_eq!(violated.is_empty(), is_accepted, "{before} to {after}");
+fn spec_that_contradicts_the_data_can_be_corrected() {
+    let object = |store: &str, kind: &str| {
+        let problem = json!({"kind": kind, "severity": "Warning", "message": "", "action": "", "runbook": ""});
+        with(&[
+            ("spec/cold", json!({"store": store})),
+            ("spec/restore", json!({"store": store})),
+            ("status", json!({"clusterId": "a", "problems": [problem]})),
+        ])
+    };
+    for (kind, is_accepted) in [("OriginMismatch", true), ("NodeDown", false)] {
+        let (wrong, right) = (object("s3://wrong", kind), object("s3://right", kind));
+        let violated = violations(&right, Some(&wrong));
+        assert_eq!(violated.is_empty(), is_accepted, "{kind}: {violated:?}");
     }
 }
 

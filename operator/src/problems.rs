@@ -1,9 +1,12 @@
 //! Turns the cluster's diagnosis, `ListProblems`, into parts of the status (decision 0067). Pure.
 //!
-//! No problem changes the plan, or the condition Ready.
+//! Only a mismatch changes the plan and the condition Ready, because the spec has caused it.
+
+use std::collections::BTreeMap;
 
 use carillon_crds::ImClusterStatus;
 use carillon_crds::cluster::{ProblemSeverity, ProblemStatus};
+use carillon_operator_plan::{Mismatch, NodeId};
 use carillon_proto::{admin as proto, twin};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
@@ -24,6 +27,37 @@ pub struct Diagnosis {
     pub is_available: bool,
     /// Outages first, and then the most severe.
     pub problems: Vec<ProblemStatus>,
+    /// The most important mismatch of each node that has one.
+    pub mismatches: BTreeMap<NodeId, Mismatch>,
+}
+
+fn mismatches(problems: &[proto::Problem]) -> BTreeMap<NodeId, Mismatch> {
+    use proto::ProblemKind::{OriginMismatch, StoreMismatch};
+    let mut all = BTreeMap::<NodeId, Mismatch>::new();
+    for problem in problems {
+        let text = format!("{}; {}", problem.message, problem.action);
+        let mismatch = match (problem.kind(), problem.severity()) {
+            // Its action is not for Kubernetes.
+            (OriginMismatch, _) => Mismatch::Origin(short(&problem.message)),
+            (StoreMismatch, proto::Severity::Critical) => Mismatch::Store(format!(
+                "{} (see {})",
+                short(&text),
+                short(&problem.runbook)
+            )),
+            (StoreMismatch, _) => Mismatch::Pending(short(&text)),
+            _ => continue,
+        };
+        for node in problem.node_ids.iter().copied().map(NodeId) {
+            if all.get(&node) < Some(&mismatch) {
+                all.insert(node, mismatch.clone());
+            }
+        }
+    }
+    all
+}
+
+fn short(text: &str) -> String {
+    text.chars().take(TEXT_MAX).collect()
 }
 
 /// Converts the answer of the admin API, and limits its size.
@@ -35,7 +69,6 @@ pub fn parse(mut answer: proto::ListProblemsResponse) -> Diagnosis {
             ClusterNotStarted | ShardUnavailable | MetaGroupUnavailable
         )
     });
-    let short = |text: &str| text.chars().take(TEXT_MAX).collect::<String>();
     let problems = answer.problems.iter().take(PROBLEMS_MAX);
     let problems = problems.map(|problem| ProblemStatus {
         kind: problem.kind().name(),
@@ -55,6 +88,7 @@ pub fn parse(mut answer: proto::ListProblemsResponse) -> Diagnosis {
             proto::Health::Healthy | proto::Health::Degraded
         ),
         problems: problems.collect(),
+        mismatches: mismatches(&answer.problems),
     }
 }
 

@@ -241,7 +241,7 @@ impl<C: Connect> Reconciler<C> {
         if stored.metadata.deletion_timestamp.is_some() {
             return Ok(IDLE);
         }
-        let valid = stored.valid(objects);
+        let valid = stored.valid();
         let mistake = match valid.and_then(|cluster| self.with_valid_config(cluster)) {
             Ok(cluster) => return self.reconcile_spec(&cluster, None, objects).await,
             Err(mistake) => mistake.chars().take(MISTAKE_MAX).collect::<String>(),
@@ -409,7 +409,6 @@ impl<C: Connect> Reconciler<C> {
             certificates,
             deletion_policy,
             diagnosis,
-            cold_store: specs::cold_store(cluster, kubernetes),
             console_url: console::url(&context),
             valid_spec: json!(cluster.spec).to_string(),
             good_spec: specs::next_good(&context, &desired, observed, kubernetes),
@@ -549,8 +548,16 @@ impl<C: Connect> Reconciler<C> {
                     // The diagnosis needs no quorum, so it may succeed alone.
                     let answer = connected.observe(&addresses, &members);
                     let (answer, diagnosed) = join(answer, connected.diagnose()).await;
+                    // Without it, nothing shows that the spec fits the data.
+                    report = match (answer, &diagnosed) {
+                        (Ok(mut answer), Ok(diagnosed)) => {
+                            answer.cluster.mismatches = diagnosed.mismatches.clone();
+                            Ok(answer)
+                        }
+                        (Err(error), _) => Err(error.to_string()),
+                        (_, Err(error)) => Err(error.to_string()),
+                    };
                     diagnosis = diagnosed.ok();
-                    report = answer.map_err(|error| error.to_string());
                     admin = Some(connected);
                 }
                 Err(error) => report = Err(error.to_string()),

@@ -205,7 +205,7 @@ pub fn desired(
         role: twin!(spec.role, carillon_crds::cluster::Role => Role {
             Primary, Standby, PrimaryByFailover,
         }),
-        was_standby: status.is_some_and(|status| status.was_standby),
+        was_standby: status.and_then(|status| status.role.map(|_| status.was_standby)),
         unsupported_upgrade: unsupported_upgrade.or_else(|| files.unsupported_field.clone()),
         preflight: Preflight::Passed,
     }

@@ -15,7 +15,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
 use crate::build::{Context, stores};
-use crate::observe::{self, Kubernetes, Objects};
+use crate::observe::Kubernetes;
 
 /// On an ImCluster: the preflight tries no store. A Pod without sidecars may be unable to reach one.
 const SKIP_STORE_CHECK_ANNOTATION: &str = "carillon.dev/skip-store-check";
@@ -81,21 +81,10 @@ impl StoredCluster {
     /// Returns the ImCluster with its own spec.
     ///
     /// # Errors
-    /// What is wrong with the spec, also in view of what its Pods run.
-    pub fn valid(&self, objects: &Objects) -> Result<ImCluster, String> {
+    /// What is wrong with the spec.
+    pub fn valid(&self) -> Result<ImCluster, String> {
         let cluster = self.with_spec(self.spec()?);
-        let mut mistakes: Vec<_> = validate(&cluster).iter().map(ToString::to_string).collect();
-        let pods = Objects {
-            pods: objects.pods.clone(),
-            ..Objects::default()
-        };
-        let wanted = cluster.spec.cold.as_ref().map(|cold| &cold.store);
-        let used = cold_store(&cluster, &observe::parse(&cluster, &pods));
-        if let Some(used) = used.filter(|used| Some(used) != wanted) {
-            mistakes.push(format!(
-                "spec.cold.store: must be {used}: the members use it for old messages"
-            ));
-        }
+        let mistakes: Vec<_> = validate(&cluster).iter().map(ToString::to_string).collect();
         if mistakes.is_empty() {
             Ok(cluster)
         } else {
@@ -120,13 +109,6 @@ impl StoredCluster {
 fn of_pods(kubernetes: &Kubernetes) -> impl Iterator<Item = ImClusterSpec> {
     let specs = kubernetes.specs.values();
     specs.filter_map(|(spec, _)| parse(spec))
-}
-
-/// The store of the cold tier, once a Pod has had one.
-pub fn cold_store(cluster: &ImCluster, kubernetes: &Kubernetes) -> Option<String> {
-    let status = cluster.status.as_ref();
-    let known = status.and_then(|status| status.cold_store.clone());
-    known.or_else(|| of_pods(kubernetes).find_map(|spec| spec.cold.map(|cold| cold.store)))
 }
 
 /// Returns the spec with only the stores that the preflight must try, if there are any. A Pod gets

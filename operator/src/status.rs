@@ -42,6 +42,7 @@ const STALLING: &[&str] = &[
     "MissingApi",
     "NameConflict",
     "WrongRole",
+    "DataMismatch",
     "VolumeNotExpandable",
     "PreflightFailed",
     "CanaryFailed",
@@ -69,7 +70,6 @@ pub struct Facts<'a> {
     /// The deletion policy that the owner references now implement, if it is known.
     pub deletion_policy: Option<DeletionPolicy>,
     pub diagnosis: Option<&'a Diagnosis>,
-    pub cold_store: Option<String>,
     pub console_url: Option<String>,
     /// The last valid and the last good spec, as JSON.
     pub valid_spec: String,
@@ -155,7 +155,6 @@ pub fn status(facts: &Facts<'_>, before: &ImClusterStatus) -> ImClusterStatus {
             .clone()
             .or_else(|| before.certificates.clone()),
         deletion_policy: facts.deletion_policy.or(before.deletion_policy),
-        cold_store: facts.cold_store.clone(),
         last_valid_spec: Some(facts.valid_spec.clone()),
         last_good_spec: facts.good_spec.clone(),
         rolled_out_revisions: rolled_out(facts.desired, facts.observed)
@@ -385,6 +384,7 @@ fn weight(kind: BlockerKind) -> u32 {
         BlockerKind::Paused | BlockerKind::DataLost | BlockerKind::QuorumLost => 0,
         BlockerKind::PreflightFailed | BlockerKind::CanaryFailed => 1,
         BlockerKind::UnsupportedUpgrade
+        | BlockerKind::DataMismatch
         | BlockerKind::WrongRole
         | BlockerKind::InvalidPlacement => 2,
         BlockerKind::PodNotStarting | BlockerKind::KubernetesNodeNotReady => 3,

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use carillon_proto::v1::backend_client::BackendClient;
 use carillon_proto::v1::chat_client::ChatClient;
 use carillon_proto::v1::moderation_client::ModerationClient;
 use tonic::metadata::{Ascii, MetadataValue};
@@ -99,6 +100,12 @@ impl Target {
     pub fn moderation(&self) -> ModerationClient<InterceptedService<Channel, AuthorizationHeader>> {
         let channel = self.endpoint.connect_lazy();
         ModerationClient::with_interceptor(channel, self.authorization.clone())
+    }
+
+    /// Returns a client of the service `Backend` that connects when it is first used.
+    pub fn backend(&self) -> BackendClient<InterceptedService<Channel, AuthorizationHeader>> {
+        let channel = self.endpoint.connect_lazy();
+        BackendClient::with_interceptor(channel, self.authorization.clone())
     }
 
     /// Opens a connection, and returns a client that uses only this one.

@@ -84,7 +84,9 @@ pub(super) const RESTORE_CHANGE_RULE: &str = concat!(
     " && self.spec.restore.replacesCluster == oldSelf.status.clusterId)",
     // Or it is removed, or set back before the restored cluster serves.
     " || !has(self.spec.restore) || (has(oldSelf.spec.restore) && has(oldSelf.spec.restore.replacesCluster)",
-    " && oldSelf.spec.restore.replacesCluster == oldSelf.status.clusterId)))",
+    " && oldSelf.spec.restore.replacesCluster == oldSelf.status.clusterId)",
+    // Or it contradicts the data on the volumes, and is corrected.
+    " || (has(oldSelf.status.problems) && oldSelf.status.problems.exists(p, p.kind == 'OriginMismatch'))))",
 );
 
 /// The backup from which the cluster starts. The nodes are ready once they have restored all of it.

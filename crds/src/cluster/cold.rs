@@ -10,20 +10,9 @@ use crate::duration::{Duration, cel_at_least};
 use crate::limits::OFFLOAD_AFTER_MIN;
 use crate::quantity::SIZE_PATTERN;
 
-/// When `spec.cold.store` may change, as a rule of the whole object.
-pub(super) const COLD_CHANGE_RULE: &str = concat!(
-    // No member has used a store.
-    "!has(oldSelf.status) || !has(oldSelf.status.coldStore) || (has(self.spec.cold)",
-    // It is that store.
-    " ? self.spec.cold.store == oldSelf.status.coldStore",
-    // Or it is the same: the spec may have changed before the status.
-    " || (has(oldSelf.spec.cold) && self.spec.cold.store == oldSelf.spec.cold.store)",
-    " : !has(oldSelf.spec.cold))",
-);
-
-/// Moves old messages from the nodes' volumes to an object store. Clients read them as before. Once
-/// a member uses the store (status.coldStore), you can neither change nor remove it: it has the only
-/// copy of these messages. A change restarts the nodes one by one.
+/// Moves old messages from the nodes' volumes to an object store. Clients read them as before. The
+/// store has the only copy of these messages: the cluster is Stalled if you remove it, or name one
+/// that lacks them. A change restarts the nodes one by one.
 #[derive(KubeSchema, Serialize, Deserialize, Clone, Debug, PartialEq)]
 #[x_kube(
     validation = Rule::new("!has(self.encryption) || self.store.startsWith('s3://')").message("spec.cold.encryption requires an s3:// store; set the key of other stores on their bucket")

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backups::{Backups, RESTORE_CHANGE_RULE, ROLE_CHANGE_RULE, Restore, Role};
 use super::change::{DeletionPolicy, FailureReplacement, ScaleIn, Storage, UpdateStrategy};
-use super::cold::{COLD_CHANGE_RULE, ColdTier};
+use super::cold::ColdTier;
 use super::console::Console;
 use super::media::Media;
 use super::placement::{Placement, REPLICATION_FACTOR_CHANGE_RULE};
@@ -56,7 +56,6 @@ use crate::limits::{NAME_BYTES_MAX, NODES_MAX};
     validation = Rule::new(RESTORE_CHANGE_RULE).message("spec.restore can be added or changed only with spec.restore.replacesCluster set to status.clusterId: a restore in place deletes all data of that cluster when the restored one serves"),
     validation = Rule::new(ROLE_CHANGE_RULE).message("spec.role cannot be changed while the cluster is being created from spec.restore; wait for status.clusterId, or delete it and create it again"),
     validation = Rule::new(REPLICATION_FACTOR_CHANGE_RULE).message("spec.replicationFactor cannot be changed while the cluster is being created or restored; wait until it is Ready, or delete it and create it again"),
-    validation = Rule::new(COLD_CHANGE_RULE).message("spec.cold.store cannot be changed or removed once a member has used it (status.coldStore): it has the only copy of old messages"),
     validation = Rule::new("quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.volumeSize)) >= 0)").message("spec.storage.size must not shrink below status.volumeSize: Kubernetes cannot shrink volumes"),
     validation = Rule::new("!has(self.spec.storage.warm) || !has(oldSelf.spec.storage.warm) || quantity(self.spec.storage.warm.size).compareTo(quantity(oldSelf.spec.storage.warm.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.warmVolumeSize) && quantity(self.spec.storage.warm.size).compareTo(quantity(oldSelf.status.warmVolumeSize)) >= 0)").message("spec.storage.warm.size must not shrink below status.warmVolumeSize: Kubernetes cannot shrink volumes")
 )]
@@ -152,6 +151,12 @@ pub struct ImClusterSpec {
     /// Cold tier: an object store for old messages. If unset, they stay on the nodes' volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cold: Option<ColdTier>,
+    /// Former stores of spec.cold or spec.media whose files are LOST or no longer wanted, exactly as
+    /// the condition Stalled names them. The cluster then accepts another store without these files,
+    /// or none. A change restarts the nodes one by one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 4), inner(length(min = 1, max = 4096)))]
+    pub abandoned_stores: Vec<String>,
     /// Access to the object stores of backups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backups: Option<Backups>,

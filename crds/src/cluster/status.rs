@@ -76,6 +76,7 @@ pub struct ImClusterStatus {
     /// What the nodes report as wrong, as in 'carillon admin status': at most 16 problems, outages
     /// first. Unset also while no member answers; the condition Available is False then.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16))]
     pub problems: Vec<ProblemStatus>,
     /// When the nodes wrote the messages of the problems. While the problems stay the same, the
     /// operator renews their messages every 5 minutes.
@@ -107,8 +108,8 @@ pub struct ImClusterStatus {
     /// says. Resuming: the demotion is being cancelled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<RoleStatus>,
-    /// True for a standby, and after its promotion until spec.role is no longer Standby. Meanwhile
-    /// the operator does not demote the cluster.
+    /// True for a standby, and for an ImCluster that began with the role Standby, until the cluster
+    /// is no standby and spec.role says so. Meanwhile the operator does not demote the cluster.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_standby: bool,
     /// The progress of a standby. The operator renews it once a minute.
@@ -120,10 +121,6 @@ pub struct ImClusterStatus {
     /// The deletion policy that is in effect. It follows spec.deletionPolicy within seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deletion_policy: Option<DeletionPolicy>,
-    /// Store of the cold tier, once a member has used it. spec.cold.store cannot change after that.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 1024))]
-    pub cold_store: Option<String>,
     /// The last valid spec, as JSON. The operator uses it while the spec is invalid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_valid_spec: Option<String>,

@@ -73,7 +73,7 @@ pub(super) async fn run(
     }
     let (stored, exists) = manifest::dry_run(&connection, &name, object).await?;
     let objects = objects(&connection, &name).await?;
-    let cluster = stored.valid(&objects);
+    let cluster = stored.valid();
     let cluster = cluster.map_err(|reason| impossible(&name, &reason))?;
     let hibernated = cluster.spec.hibernated;
     if hibernated || (cluster.is_hibernating() && objects.pods.is_empty()) {

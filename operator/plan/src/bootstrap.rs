@@ -127,8 +127,13 @@ pub fn restore(
         let holds = member.node.is_some_and(|node| {
             node.state != NodeState::Lost && !node.drain.as_ref().is_some_and(|d| d.done)
         });
-        let moves_away = member.disposition == MemberDisposition::Surplus
-            && (holds || observed.cluster.is_err());
+        // A lost node may return between the release of its claim and the end of its Pod, and get
+        // replicas.
+        let has_volume = matches!(
+            member.disposition,
+            MemberDisposition::Surplus | MemberDisposition::Released
+        );
+        let moves_away = has_volume && (holds || observed.cluster.is_err());
         if member.stays() || moves_away {
             if member.pod.is_none() {
                 plan.operation(

@@ -40,8 +40,9 @@ pub struct DesiredState {
     /// The first members start from a backup.
     pub restores: bool,
     pub role: Role,
-    /// The last result of [`was_standby`](crate::was_standby).
-    pub was_standby: bool,
+    /// The last result of [`was_standby`](crate::was_standby); `None` until the cluster has
+    /// answered the operator for this ImCluster.
+    pub was_standby: Option<bool>,
     /// Why the requested version is not rolled out. `revision` then belongs to the running version.
     pub unsupported_upgrade: Option<String>,
     pub preflight: Preflight,

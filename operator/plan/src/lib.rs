@@ -30,6 +30,7 @@ mod desired;
 mod hibernation;
 mod leaving;
 mod members;
+mod mismatches;
 mod moves;
 mod nodes;
 mod observed;
@@ -53,7 +54,7 @@ pub use observed::{
     Inactive, InactiveClaim, MemberName, NodeId, NodeObservation, NodeState, ObservedState,
     PlacementState, Pod, Revision, Rule, ShardSettings, Subject, Uid, Volume, WarmClaim,
 };
-pub use observed::{ClusterRole, Promotion};
+pub use observed::{ClusterRole, Mismatch, Promotion};
 pub use roles::was_standby;
 pub use settings::{Capacity, Obstacle};
 pub use steps::{Blocker, BlockerKind, Operation, OperationKind, Plan, RoleChange, Start, Step};
@@ -115,10 +116,15 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
         rolling_update::replace_broken(desired, &members, observed, &mut plan);
         return plan;
     }
+    if let Some(reason) = mismatches::contradiction(desired, observed, &members) {
+        plan.blocker(BlockerKind::DataMismatch, None, reason);
+    }
+    let mismatch = mismatches::of_spec(desired, observed, &members);
     // A failover must not depend on a new member, which a quota may reject. With a restore in
     // place, the role of the spec is that of the restored cluster.
     if let Ok(cluster) = &observed.cluster
         && !observed.is_replaced
+        && !matches!(mismatch, Some(Mismatch::Origin(_)))
     {
         roles::plan(desired, &cluster.role, &mut plan);
     }
@@ -147,5 +153,11 @@ pub fn plan(desired: &DesiredState, observed: &ObservedState) -> Plan {
         }
     }
     nodes::unready(desired, observed, &members, &mut plan);
+    // Such a mismatch is usual during a rollout, and ends with it.
+    if let Some(Mismatch::Pending(reason)) = mismatch
+        && plan.is_empty()
+    {
+        plan.blocker(BlockerKind::Starting, None, reason.clone());
+    }
     plan
 }

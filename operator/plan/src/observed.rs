@@ -116,7 +116,7 @@ pub struct Claim {
     pub capacity_bytes: Option<u64>,
     /// The claim is being deleted. Kubernetes keeps it until its Pod is deleted.
     pub terminating: bool,
-    /// The operator has released the claim, and creates no further Pod for it.
+    /// The operator has released the claim, so its member cannot stay.
     pub released: bool,
     /// The node whose data the volume has. A reattached volume has the ID 0 until its node is up.
     pub node: Option<NodeId>,
@@ -197,6 +197,20 @@ pub struct ClusterObservation {
     /// The node that leads the meta group.
     pub meta_leader: Option<NodeId>,
     pub role: ClusterRole,
+    /// The most important mismatch of each node that reports one.
+    pub mismatches: BTreeMap<NodeId, Mismatch>,
+}
+
+/// How the configuration of a node differs from what the cluster knows about its data, in the node's
+/// words. A later variant is more important.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Mismatch {
+    /// The node has another store, and does not write to it yet.
+    Pending(String),
+    /// The node lacks a store, or its store lacks data.
+    Store(String),
+    /// The node should restore or replicate something, and the cluster began in another way.
+    Origin(String),
 }
 
 /// Whether a cluster accepts writes, or replicates another one.

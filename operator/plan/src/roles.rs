@@ -4,6 +4,7 @@
 //! Invariants:
 //! * A failover is never cancelled, turned into a switchover, or followed by a demotion that the
 //!   spec has not asked for since. It may have been requested in an emergency, without the spec.
+//! * A new ImCluster demotes no cluster that it finds on retained volumes.
 //! * A replaced cluster keeps its role, whatever the spec says.
 
 use crate::desired::{DesiredState, Role};
@@ -15,9 +16,13 @@ use crate::steps::{BlockerKind, OperationKind, Plan, RoleChange, Step};
 pub fn was_standby(desired: &DesiredState, observed: &ObservedState) -> bool {
     match observed.cluster.as_ref().map(|cluster| &cluster.role) {
         Ok(ClusterRole::Standby { .. } | ClusterRole::Promoting) => true,
-        Ok(_) => desired.was_standby && desired.role == Role::Standby,
-        Err(_) => desired.was_standby,
+        Ok(_) => expects_standby(desired) && desired.role == Role::Standby,
+        Err(_) => expects_standby(desired),
     }
+}
+
+fn expects_standby(desired: &DesiredState) -> bool {
+    desired.was_standby.unwrap_or(desired.role == Role::Standby)
 }
 
 /// Returns why no new cluster is created with this role. It may remain from an earlier cluster.
@@ -49,7 +54,7 @@ pub fn plan(desired: &DesiredState, role: &ClusterRole, plan: &mut Plan) {
         (ClusterRole::Standby { promotion, .. }, None) => {
             (*promotion == Some(Promotion::Switchover)).then_some(RoleChange::CancelPromotion)
         }
-        (ClusterRole::Primary, None) if !desired.was_standby => Some(RoleChange::Demote),
+        (ClusterRole::Primary, None) if !expects_standby(desired) => Some(RoleChange::Demote),
         (ClusterRole::Demoting | ClusterRole::Demoted, Some(_)) => Some(RoleChange::CancelDemotion),
         _ => None,
     };
@@ -75,9 +80,10 @@ pub fn plan(desired: &DesiredState, role: &ClusterRole, plan: &mut Plan) {
             promotion: Some(Promotion::Failover),
             ..
         } => "the standby replays the rest of the log archive",
-        ClusterRole::Primary if wanted.is_none() && desired.was_standby => {
-            let reason = "the standby was promoted and accepts writes, but spec.role is still \
-                          Standby: set it to Primary";
+        ClusterRole::Primary if wanted.is_none() && expects_standby(desired) => {
+            let reason = "spec.role is Standby, but the cluster accepts writes: it was promoted, or \
+                          its volumes are those of a primary. Set spec.role to Primary; for a new \
+                          standby, delete the ImCluster and its volume claims";
             return plan.blocker(BlockerKind::WrongRole, None, reason);
         }
         ClusterRole::Replaced { by } if wanted.is_some() => {

@@ -11,6 +11,7 @@
 
 use crate::desired::{DesiredState, Preflight};
 use crate::members::{Member, MemberDisposition, Members};
+use crate::mismatches::contradiction;
 use crate::nodes::progress;
 use crate::observed::{ClusterObservation, Drain, NodeObservation, NodeState, ObservedState, Pod};
 use crate::steps::{BlockerKind, OperationKind, Plan, Step};
@@ -331,6 +332,9 @@ pub fn soaking(
     observed: &ObservedState,
     members: &Members<'_>,
 ) -> Option<(BlockerKind, String)> {
+    if let Some(reason) = contradiction(desired, observed, members) {
+        return Some((BlockerKind::DataMismatch, reason));
+    }
     let mut soaked = None;
     for member in members.staying() {
         let Some(pod) = member.pod.filter(|_| !member.outdated(desired)) else {

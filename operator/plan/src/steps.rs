@@ -38,7 +38,7 @@ pub enum Step {
         /// Whether the member uses a second volume.
         warm: bool,
     },
-    /// Marks the claim so that the operator creates no further Pod for it.
+    /// Marks the claim so that its member cannot stay.
     ReleaseVolume {
         member: MemberName,
         uid: Uid,
@@ -191,6 +191,8 @@ pub enum BlockerKind {
     ChangingRole,
     /// The cluster cannot get the role that the spec asks for.
     WrongRole,
+    /// The spec contradicts the origin or the stores of the data on the volumes.
+    DataMismatch,
     /// The Kubernetes node of a member is not ready.
     KubernetesNodeNotReady,
     /// The cluster is unreachable.

@@ -195,6 +195,9 @@ fn common(context: &Context<'_>) -> Map<String, Value> {
     if let Some(cold) = &spec.cold {
         set("cold", merged(&spec.config.cold, self::cold(cold)));
     }
+    if !spec.abandoned_stores.is_empty() {
+        set("abandoned_stores", json!(spec.abandoned_stores));
+    }
     let archive = spec.backups.as_ref();
     if let Some(own) = archive.and_then(|backups| backups.encryption.as_ref()) {
         set("backups", json!({"encryption": encryption(own)}));

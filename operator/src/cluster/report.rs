@@ -90,6 +90,8 @@ pub fn parse(addresses: &MemberAddresses<'_>, answers: &Answers) -> ClusterRepor
                 some => Some(NodeId(some)),
             },
             role: cluster_role(&answers.cluster),
+            // The diagnosis has them.
+            mismatches: BTreeMap::new(),
         },
         source: answers.cluster.standby.as_ref().map(|standby| {
             // The status has whole seconds.

@@ -74,12 +74,9 @@ fn with_spec(context: &Context<'_>, spec: ImClusterSpec) -> ImCluster {
     }
 }
 
-/// Whether the change may go on if its preflight Pod cannot run. A restore in place and the first
-/// use of a cold tier cannot be undone.
-fn may_skip(cluster: &ImCluster, observed: &ObservedState, kubernetes: &Kubernetes) -> bool {
-    let adds_cold_tier = specs::cold_store(cluster, kubernetes).is_none()
-        && specs::unchecked_stores(cluster, kubernetes).is_some_and(|spec| spec.cold.is_some());
-    !observed.is_replaced && !adds_cold_tier
+/// Whether the change may go on if its preflight Pod cannot run. A restore in place cannot be undone.
+fn may_skip(observed: &ObservedState) -> bool {
+    !observed.is_replaced
 }
 
 impl<C: Connect> Reconciler<C> {
@@ -134,7 +131,7 @@ impl<C: Connect> Reconciler<C> {
             cache.preflight_passed = Some((desired.revision.clone(), Instant::now()));
         }
         let is_skipped = cache.preflight_pod_rejected.as_ref() == Some(&desired.revision);
-        let may_skip = may_skip(context.cluster, observed, kubernetes);
+        let may_skip = may_skip(observed);
         if (is_skipped && may_skip) || member.is_none() {
             return Preflight::Passed;
         }
@@ -195,9 +192,7 @@ impl<C: Connect> Reconciler<C> {
         match self.applier.create(context.cluster, &pod).await {
             // A quota or a policy may allow the members, but not this Pod. No data is deleted
             // without its check.
-            Err(error)
-                if error.is_forbidden() && may_skip(context.cluster, observed, kubernetes) =>
-            {
+            Err(error) if error.is_forbidden() && may_skip(observed) => {
                 cache.preflight_pod_rejected = Some(desired.revision.clone());
                 let note = format!("the rollout continues without its preflight Pod: {error}");
                 self.events

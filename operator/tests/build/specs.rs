@@ -33,8 +33,7 @@ fn pod_of(cluster: &ImCluster) -> Objects {
 #[test]
 fn last_valid_spec_replaces_each_kind_of_invalid_one() {
     let before = cluster(|_| ());
-    let objects = pod_of(&before);
-    assert!(changed("nodes", json!(5)).valid(&objects).is_ok());
+    assert!(changed("nodes", json!(5)).valid().is_ok());
     let window = json!({"schedule": "@daily", "duration": "1h", "timeZone": "Europe/Berln"});
     let (many, long) = (vec![0; 2_000], "a".repeat(64 << 10));
     for (field, value, said) in [
@@ -46,15 +45,9 @@ fn last_valid_spec_replaces_each_kind_of_invalid_one() {
         ("nodes", json!("three"), "invalid type"),
         ("podTemplate", json!({"affinity": {"a": many}}), "too large"),
         ("podTemplate", json!({"affinity": {"a": long}}), "too large"),
-        (
-            "cold",
-            json!({"store": "s3://other"}),
-            "must be s3://chat/old",
-        ),
-        ("cold", json!(null), "must be s3://chat/old"),
     ] {
         let stored = changed(field, value);
-        let mistake = stored.valid(&objects).expect_err("invalid");
+        let mistake = stored.valid().expect_err("invalid");
         assert!(mistake.contains(said), "{mistake}");
         assert_eq!(stored.last_valid().expect("a spec").spec, before.spec);
     }

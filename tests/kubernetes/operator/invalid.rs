@@ -264,7 +264,7 @@ async fn misspell_time_zone(chat: &ChatCluster) -> anyhow::Result<()> {
     chat.becomes(window(json!(null))).await.map(drop)
 }
 
-/// The store can be removed and corrected, until a member uses it. It has a private CA.
+/// The store can be corrected, and removed while it holds nothing. It has a private CA.
 async fn misspell_cold_store(chat: &ChatCluster) -> anyhow::Result<()> {
     let (Ok(endpoint), Ok(ca_file)) = (env::var("CARILLON_S3_TLS"), env::var("CARILLON_S3_CA"))
     else {
@@ -293,9 +293,6 @@ async fn misspell_cold_store(chat: &ChatCluster) -> anyhow::Result<()> {
     chat.change(cold("chta")).await?;
     recovers_despite(chat, "PreflightFailed", "the bucket does not exist").await?;
     chat.change(json!({"cold": null})).await?;
-    let status = chat.becomes(cold("chat")).await?.status;
-    ensure!(status.is_some_and(|status| status.cold_store.is_some()));
-    let removed = chat.change(json!({"cold": null})).await;
-    ensure!(removed.is_err(), "a store that is in use was removed");
-    Ok(())
+    chat.becomes(cold("chat")).await?;
+    chat.becomes(json!({"cold": null})).await.map(drop)
 }

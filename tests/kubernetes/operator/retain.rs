@@ -1,11 +1,16 @@
 //! Hibernation, and deletion of a cluster with and without its data.
 
+use std::env;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use carillon_crds::ImCluster;
-use carillon_e2e::chat::{ChatCluster, NAME, READY_LIMIT, is, reason, spec};
+use carillon_e2e::chat::{ChatCluster, NAME, READY_LIMIT, is, message, reason, spec};
 use carillon_e2e::{Cluster, Order, turn, until, until_gone};
+use carillon_proto::v1;
+use carillon_proto::v1::list_messages_request::Start;
+use carillon_tests::harness::skip;
+use carillon_tests::rpc;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret, Service};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt as _;
@@ -16,12 +21,17 @@ use tokio::time::{Instant, sleep};
 
 use crate::command::command;
 use crate::problems::{has_problem, reports_problem};
+use crate::standby::{backups, client, credentials};
 
 const GONE_LIMIT: Duration = Duration::from_secs(150);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const SOME_MESSAGES: u64 = 60;
 const PROGRESS_LIMIT: Duration = Duration::from_secs(60);
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
+/// A conversation with messages from September 2020.
+const OLD_POSTS: &str = "posts:al";
+const OLD_MESSAGES: i64 = 200;
+const FIRST_SENT_AT_MS: i64 = 1_600_000_000_000;
 const CLAIM: &str = "data-chat-0";
 /// The Secret with the key of APNs.
 const PUSH_SECRET: &str = "chat-push";
@@ -164,6 +174,84 @@ async fn recreated_cluster_reuses_retained_volumes() -> anyhow::Result<()> {
         .await?;
     let (report, sends) = chat.check(load).await?;
     println!("{test}: {report}; {sends}");
+    chat.remove().await
+}
+
+/// Imports old messages, and moves them to the cold tier.
+async fn offload_old_posts(chat: &ChatCluster) -> anyhow::Result<()> {
+    let messages = (1..=OLD_MESSAGES).map(|number| v1::ImportedMessage {
+        sender_id: "al".to_owned(),
+        client_message_id: format!("old{number}"),
+        content: Some(rpc::text("old")),
+        sent_at_ms: FIRST_SENT_AT_MS + number,
+        ..Default::default()
+    });
+    let request = v1::ImportMessagesRequest {
+        conversation_id: OLD_POSTS.to_owned(),
+        first_seq: 1,
+        messages: messages.collect(),
+    };
+    let target = chat.access().await?.target(&chat.address().await?)?;
+    target.backend().import_messages(request).await?;
+    let mut offload = command()?;
+    offload.args(["kubernetes", "--namespace", &chat.namespace.name]);
+    offload.args(["admin", NAME, "offload", OLD_POSTS]);
+    // Messages are offloaded only after their delivery.
+    let deadline = Instant::now() + PROGRESS_LIMIT;
+    loop {
+        let output = offload.output().await?;
+        if String::from_utf8_lossy(&output.stdout).contains("messages to the cold tier") {
+            return Ok(());
+        }
+        ensure!(Instant::now() < deadline, "{output:?}");
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs a Kubernetes: make e2e"]
+async fn spec_that_contradicts_retained_volumes_stalls_until_corrected() -> anyhow::Result<()> {
+    let test = "a spec that contradicts the data";
+    let Ok(endpoint) = env::var("CARILLON_S3") else {
+        skip(format!("{test}: CARILLON_S3 is not set"));
+        return Ok(());
+    };
+    let _turn = turn(1, Order::Normal).await?;
+    let Some(cluster) = Cluster::with_operators(test).await? else {
+        return Ok(());
+    };
+    let store = format!("s3://chat/{:08x}", rand::random::<u32>());
+    let mut cold = backups(&endpoint);
+    cold["store"] = json!(store);
+    let small = json!({"nodes": 1, "replicationFactor": 1, "deletionPolicy": "Retain"});
+    let (mut right, mut wrong) = (small.clone(), small);
+    right["cold"] = cold.clone();
+    wrong["restore"] = json!({"store": "s3://chat/backups"});
+    let chat = ChatCluster::create_with(&cluster, "mismatch", &right, vec![credentials()]).await?;
+    let before = chat.ready().await?.status.context("no status")?;
+    offload_old_posts(&chat).await?;
+    deleted(&chat).await?;
+
+    let stalls = async |said: &str| {
+        let is_stalled = |seen: &ImCluster| {
+            reason(seen) == "DataMismatch"
+                && is(seen, "Stalled", "True")
+                && message(seen, "Stalled").contains(said)
+        };
+        chat.until(said, READY_LIMIT, is_stalled).await
+    };
+    chat.apply(&spec(&wrong)?).await?;
+    stalls("spec.restore.replacesCluster").await?;
+    chat.change(json!({"restore": null})).await?;
+    stalls(&format!("set cold.store to {store}")).await?;
+    let corrected = json!({"cold": cold, "deletionPolicy": "Delete"});
+    let after = chat.becomes(corrected).await?.status.context("no status")?;
+    ensure!(after.cluster_id == before.cluster_id, "{after:?}");
+    let oldest = rpc::list_request(OLD_POSTS, Some(Start::AfterSeq(0)));
+    let mut al = client(&chat).await?;
+    let page = al.list_messages(rpc::as_user("al", oldest)).await?;
+    let first = page.get_ref().messages.first();
+    ensure!(first.is_some_and(|one| one.content().is_some()), "{page:?}");
     chat.remove().await
 }
 

@@ -1,5 +1,5 @@
 //! A standby cluster in another region: it serves reads of new messages, can be upgraded like any
-//! cluster, and takes over in a switchover through the resources.
+//! cluster, and takes over in a switchover through the resources. A second one fails over.
 
 use std::env;
 use std::time::Duration;
@@ -181,6 +181,28 @@ async fn standby_serves_reads_upgrades_and_can_be_promoted() -> anyhow::Result<(
                 "{rejected:?}"
             );
             let resumed = resume.arg("--standby-deleted").output().await?;
+            ensure!(resumed.status.success(), "{resumed:?}");
+
+            // A failover does not wait for the source, which stops when it reads the claim.
+            trial.chat.ready().await?;
+            let mut small = spec.clone();
+            (small["nodes"], small["replicationFactor"]) = (json!(1), json!(1));
+            let second =
+                ChatCluster::create_with(&trial.cluster, "failover", &small, vec![credentials()]);
+            let second = second.await?;
+            second.ready().await?;
+            reads(&second, "last").await?;
+            let seen = second.becomes(json!({"role": "PrimaryByFailover"})).await?;
+            ensure!(reason(&seen) == "AsExpected", "{}", message(&seen, "Ready"));
+            let mut there = client(&second).await?;
+            let sent = there.send_message(rpc::as_user(ANN, said("failed"))).await;
+            sent.context("the cluster rejected a message after its failover")?;
+            trial
+                .chat
+                .until("to be replaced again", READY_LIMIT, is_replaced)
+                .await?;
+            second.remove().await?;
+            let resumed = resume.output().await?;
             ensure!(resumed.status.success(), "{resumed:?}");
 
             // The node reads the changed Secret without a restart.

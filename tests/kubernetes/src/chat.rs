@@ -156,7 +156,7 @@ impl ChatCluster {
         mut secrets: Vec<Value>,
     ) -> anyhow::Result<Self> {
         let namespace = cluster.namespace(prefix).await?;
-        let (secret, entry) = make("tests", &[Scope::ChatRead, Scope::ChatWrite])?;
+        let (secret, entry) = make("tests", &[Scope::ChatRead, Scope::ChatWrite, Scope::Users])?;
         secrets.push(json!({"metadata": {"name": KEYS}, "stringData": {KEYS_FILE: entry}}));
         for secret in secrets {
             namespace.create::<Secret>(secret).await?;

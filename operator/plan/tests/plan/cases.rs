@@ -3,6 +3,7 @@
 mod canary;
 mod data_loss;
 mod hibernation;
+mod mismatches;
 mod moves;
 mod placement;
 mod roles;
@@ -58,7 +59,7 @@ pub fn desired(nodes: u32) -> DesiredState {
         },
         paused: false,
         role: Role::Primary,
-        was_standby: false,
+        was_standby: Some(false),
         hibernated: false,
         unsupported_upgrade: None,
         tolerated: Default::default(),
@@ -166,6 +167,7 @@ pub fn observed(nodes: u32) -> ObservedState {
             leaderless: 0,
             meta_leader: Some(NodeId(1)),
             role: Default::default(),
+            mismatches: BTreeMap::new(),
         }),
     }
 }

@@ -431,6 +431,7 @@ impl World {
             leaderless: leaderless.count() as u32,
             meta_leader: self.cluster.nodes.keys().copied().find(|id| self.up(*id)),
             role: Default::default(),
+            mismatches: BTreeMap::new(),
         })
     }
 

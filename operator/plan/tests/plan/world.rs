@@ -106,7 +106,7 @@ impl World {
                 },
                 paused: false,
                 role: Role::Primary,
-                was_standby: false,
+                was_standby: Some(false),
                 hibernated: false,
                 unsupported_upgrade: None,
                 tolerated: Default::default(),

@@ -107,14 +107,14 @@ fn promoted_standby_is_demoted_only_after_the_spec_has_said_primary() {
         ..observed(3)
     };
     for seen in [&with_role(standby(None)), &silent, &primary] {
-        wanted.was_standby = was_standby(&wanted, seen);
+        wanted.was_standby = Some(was_standby(&wanted, seen));
     }
     let stalled = plan(&wanted, &primary);
     assert_eq!(stalled.steps, []);
     assert!(is_blocked_by(&stalled, BlockerKind::WrongRole));
     wanted.role = Role::Primary;
     assert!(plan(&wanted, &primary).is_empty());
-    wanted.was_standby = was_standby(&wanted, &primary);
+    wanted.was_standby = Some(was_standby(&wanted, &primary));
     wanted.role = Role::Standby;
     let steps = plan(&wanted, &primary).steps;
     assert_eq!(steps, [Step::ChangeRole(RoleChange::Demote)]);

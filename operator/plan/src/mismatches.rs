@@ -1,0 +1,46 @@
+//! Reports a spec that contradicts the data on the volumes (decision 0114). The nodes find that, each
+//! for its own configuration. So only members that run the spec count.
+//!
+//! Invariants:
+//! * No further member restarts for such a spec. Repairs continue, and so does a corrected spec.
+//! * The role of the spec is not meant for a cluster of another origin.
+
+use crate::desired::DesiredState;
+use crate::members::{Member, Members};
+use crate::observed::{Mismatch, ObservedState};
+
+/// The most important mismatch of the members that run the spec.
+pub fn of_spec<'a>(
+    desired: &DesiredState,
+    observed: &'a ObservedState,
+    members: &Members<'_>,
+) -> Option<&'a Mismatch> {
+    let cluster = observed.cluster.as_ref().ok()?;
+    // With a restore in place, the spec is that of the restored cluster.
+    let runs_spec = |member: &&Member<'_>| {
+        member.pod.is_some() && !member.outdated(desired) && !observed.is_replaced
+    };
+    let members = members.all.iter().filter(runs_spec);
+    let nodes = members.filter_map(|member| member.node);
+    nodes
+        .filter_map(|node| cluster.mismatches.get(&node.id))
+        .max()
+}
+
+/// Returns how the spec contradicts the data, and what to correct.
+pub fn contradiction(
+    desired: &DesiredState,
+    observed: &ObservedState,
+    members: &Members<'_>,
+) -> Option<String> {
+    let id = &observed.cluster.as_ref().ok()?.id;
+    match of_spec(desired, observed, members)? {
+        Mismatch::Pending(_) => None,
+        Mismatch::Store(reason) => Some(format!("the spec does not fit the data: {reason}")),
+        Mismatch::Origin(reason) => Some(format!(
+            "spec.restore does not fit the data: {reason}. To keep this data, remove or correct \
+             spec.restore. To replace it with the backup, set spec.restore.replacesCluster to {id}. \
+             For a new standby, delete the ImCluster and its volume claims"
+        )),
+    }
+}
