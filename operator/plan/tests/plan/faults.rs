@@ -21,9 +21,7 @@ pub fn happen(world: &mut World) {
 
 /// Like [`happen`], but the spec stays as it is, except for its node pool.
 pub fn fail(world: &mut World) {
-    // While a volume is being deleted by hand, the cluster does not tolerate a second loss.
-    let fragile = world.claims.values().any(|claim| claim.terminating)
-        || world.warm.values().any(|claim| claim.terminating);
+    let fragile = is_fragile(world);
     match world.rng.below(400) {
         8..=14 | 25..=32 | 35..=36 if fragile => {}
         8..=11 => delete_pod(world),
@@ -43,6 +41,24 @@ pub fn fail(world: &mut World) {
         }
         _ => {}
     }
+}
+
+/// A fault that loses no data, so that it may happen during any repair.
+pub fn interrupt(world: &mut World) {
+    match world.rng.below(100) {
+        0..=3 if is_fragile(world) => {}
+        0 => delete_pod(world),
+        1 => host_dies(world),
+        2 => pod_ends(world),
+        3 => container_is_started_again(world),
+        _ => {}
+    }
+}
+
+/// While a volume is being deleted by hand, the cluster does not tolerate a second loss.
+fn is_fragile(world: &World) -> bool {
+    world.claims.values().any(|claim| claim.terminating)
+        || world.warm.values().any(|claim| claim.terminating)
 }
 
 /// Deletes the files on a member's volumes, and kills its container. The claims stay.
@@ -196,7 +212,7 @@ fn host_dies(world: &mut World) {
     }
 }
 
-fn host_comes_back(world: &mut World) {
+pub fn host_comes_back(world: &mut World) {
     let Some(name) = some_host(world, false) else {
         return;
     };
@@ -207,7 +223,7 @@ fn host_comes_back(world: &mut World) {
 }
 
 /// Whether every shard has all its replicas, they are available, and no member is being removed.
-fn whole(world: &World) -> bool {
+pub fn whole(world: &World) -> bool {
     let factor = world.desired.replication_factor as usize;
     factor > 1
         && world.cluster.factor() == factor
@@ -231,7 +247,7 @@ fn has_no_fault(world: &World) -> bool {
         && world.warm.values().all(|claim| !claim.terminating)
 }
 
-fn volume_is_deleted(world: &mut World) {
+pub fn volume_is_deleted(world: &mut World) {
     if !whole(world) {
         return;
     }

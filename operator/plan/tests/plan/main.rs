@@ -11,10 +11,12 @@ mod hibernation;
 mod invariants;
 mod kubernetes;
 mod operator;
+mod procedures;
 mod restores;
 #[path = "../../../../node/control/tests/controller/rng.rs"]
 mod rng;
 mod scaling;
+mod sites;
 mod world;
 
 use std::cell::Cell;

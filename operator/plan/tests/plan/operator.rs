@@ -11,7 +11,7 @@ use crate::kubernetes::{Claim, Pod};
 use crate::world::{World, WrongPlan};
 
 /// Probability of a stop between two steps, in percent.
-const STOPS_PERCENT: u32 = 4;
+pub const STOPS_PERCENT: u32 = 4;
 
 pub fn reconcile(world: &mut World) {
     let (desired, observed) = world.stale();
@@ -69,7 +69,11 @@ pub fn decide(desired: &DesiredState, observed: &ObservedState) -> Plan {
     one
 }
 
-fn execute(world: &mut World, (desired, observed): (&DesiredState, &ObservedState), step: Step) {
+pub fn execute(
+    world: &mut World,
+    (desired, observed): (&DesiredState, &ObservedState),
+    step: Step,
+) {
     world.note(format!("{step:?}"));
     match step {
         Step::CreateVolume {
