@@ -49,6 +49,7 @@ const STALLING: &[&str] = &[
     "UnsupportedUpgrade",
     "DataLost",
     "QuorumLost",
+    "VolumeLeftOut",
 ];
 
 pub struct Facts<'a> {
@@ -385,6 +386,7 @@ fn weight(kind: BlockerKind) -> u32 {
         BlockerKind::PreflightFailed | BlockerKind::CanaryFailed => 1,
         BlockerKind::UnsupportedUpgrade
         | BlockerKind::DataMismatch
+        | BlockerKind::VolumeLeftOut
         | BlockerKind::WrongRole
         | BlockerKind::InvalidPlacement => 2,
         BlockerKind::PodNotStarting | BlockerKind::KubernetesNodeNotReady => 3,

@@ -118,17 +118,23 @@ pub async fn keep_old_copy(cluster: &mut Cluster, id: u64) -> Result<()> {
     cluster.wait_all_leaders(RESTART_LIMIT).await
 }
 
-/// Replaces the content of a data directory, which may be a mount point, by its old copy.
-pub fn restore_old_copy(data: &Path) -> Result<()> {
+/// Deletes the content of a data directory, which may be a mount point.
+pub fn empty_data(data: &Path) -> Result<()> {
     for entry in fs::read_dir(data)? {
         let path = entry?.path();
         fs::remove_dir_all(&path).or_else(|_| fs::remove_file(&path))?;
     }
+    Ok(())
+}
+
+/// Replaces the content of a data directory by its old copy.
+pub fn restore_old_copy(data: &Path) -> Result<()> {
+    empty_data(data)?;
     copy_files(&data.with_file_name(OLD_COPY), data)
 }
 
 /// Restarts a node whenever it exits, until it runs under a new id. Removes the old one.
-async fn wait_rebuilt(cluster: &mut Cluster, old: u64) -> Result<u64> {
+pub async fn wait_rebuilt(cluster: &mut Cluster, old: u64) -> Result<u64> {
     let new = eventually(RESTART_LIMIT, async || {
         cluster.spawn_all()?;
         cluster.rebuilt_id(old).await

@@ -33,6 +33,7 @@ mod placement;
 mod power;
 mod recovery;
 mod redirects;
+mod repairs;
 mod restrictions;
 mod scaling;
 mod search;

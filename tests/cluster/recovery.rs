@@ -9,7 +9,8 @@ use carillon_client::{AdminClient, Api, text};
 use carillon_core::slots::SLOTS;
 use carillon_core::{Slot, UserId};
 use carillon_proto::admin::{
-    NodeState, PlanShardRecoveryRequest, ProblemKind, ShardStatus, UpdateClusterSettingsRequest,
+    NodeState, PlanShardRecoveryRequest, Problem, ProblemKind, ShardStatus,
+    UpdateClusterSettingsRequest,
 };
 use carillon_proto::v1;
 use carillon_proto::v1::disconnect::Reason;
@@ -21,6 +22,7 @@ use carillon_tests::session::Session;
 use carillon_tests::{eventually, rpc};
 use tokio::time::sleep;
 
+use super::damage::empty_data;
 use super::tiers::api;
 
 /// Time limit for the progress of the load.
@@ -123,7 +125,7 @@ async fn mark_all_lost(cluster: &Cluster, lost: [u64; 2], shard: u32) -> Result<
 }
 
 /// Requests the recovery of these shards, and retries until it is accepted.
-async fn recover(cluster: &Cluster, shards: &[u32]) -> Result<()> {
+pub async fn recover(cluster: &Cluster, shards: &[u32]) -> Result<()> {
     for shard in shards {
         eventually(RECOVERY_LIMIT, async || cluster.recover(*shard).await).await?;
     }
@@ -192,7 +194,7 @@ async fn recovers_shards_after_quorum_loss() {
 }
 
 /// Returns names whose slots belong to the shard.
-fn names_in(shard: &ShardStatus) -> impl Iterator<Item = String> {
+pub fn names_in(shard: &ShardStatus) -> impl Iterator<Item = String> {
     let slots = shard.slot_first..=shard.slot_last;
     let names = (0..).map(|number| format!("name{number}"));
     names.filter(move |name| slots.contains(&u32::from(Slot::of(name.as_bytes()).0)))
@@ -361,7 +363,17 @@ async fn returning_lost_nodes_cannot_form_old_quorum() {
             cluster.spawn_all()?;
             for node in lost {
                 cluster.wait_ready(node, RESTART_LIMIT).await?;
+                let asks = |problem: &Problem| problem.action.contains(&format!("uncordon {node}"));
+                cluster.wait_problem(asks).await?;
+                let log = cluster.node(node).log_text();
+                ensure!(
+                    !log.contains("replica deleted"),
+                    "node {node} has not waited"
+                );
                 cluster.set_node_state(node, NodeState::Active).await?;
+                cluster
+                    .wait_log(node, "replica deleted", RESTART_LIMIT)
+                    .await?;
             }
             wait_recovered(cluster, &cluster.node_ids()).await?;
             load.wait_progress_within(PROGRESS_LIMIT).await
@@ -446,6 +458,9 @@ async fn one_survivor_recovers_the_cluster_and_fences_the_others() {
         // Together they would be a majority of the old meta group and of the old shards.
         cluster.resume(lost[1])?;
         cluster.wait_exit(lost[1], RESTART_LIMIT).await?;
+        for old in lost {
+            empty_data(cluster.node(old).data_dir())?;
+        }
         cluster.spawn_all()?;
         for old in lost {
             let new = eventually(MOVES_LIMIT, async || cluster.rebuilt_id(old).await).await?;

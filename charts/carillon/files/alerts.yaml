@@ -44,6 +44,7 @@ groups:
       - {alert: CarillonDiskPressure, expr: 'carillon:problems{kind="DiskPressure"}', for: 1m, annotations: *problem}
       - {alert: CarillonDiskFillingUp, expr: 'carillon:problems{kind="DiskFillingUp"}', for: 5m, annotations: *problem}
       - {alert: CarillonDataDamaged, expr: 'carillon:problems{kind="DataDamaged"}', annotations: *problem}
+      - {alert: CarillonApplyFailed, expr: 'carillon:problems{kind="ApplyFailed"}', annotations: *problem}
       - {alert: CarillonReplicasDiffer, expr: 'carillon:problems{kind="ReplicasDiffer"}', annotations: *problem}
       - {alert: CarillonSegmentLost, expr: 'carillon:problems{kind="SegmentLost"}', annotations: *problem}
       - {alert: CarillonColdTierFailing, expr: 'carillon:problems{kind="ColdTierFailing"}', for: 5m, annotations: *problem}

@@ -11,6 +11,7 @@ mod canary;
 mod convert;
 mod erasure;
 mod errors;
+mod failed_entries;
 mod history;
 mod meta_recovery;
 mod observation;

@@ -93,7 +93,7 @@ impl AdminService {
             ];
         }
         response.possible_data_loss = vec![
-            "all nodes that do not answer are marked as lost, and can only return as new nodes; make sure that they are off".to_owned(),
+            "all nodes that do not answer are marked as lost, and can only return as new nodes with empty disks; make sure that they are off".to_owned(),
             "changes of nodes, placement and settings that only these nodes had".to_owned(),
         ];
         response.replicas = replicas;

@@ -109,6 +109,7 @@ impl AdminService {
                 peer_address: node.peer_address.clone(),
                 state: node_state_to_proto(meta.node_state(node.node_id)).into(),
                 replicas_placed: meta.replicas_on(node.node_id) as u32,
+                left_out: meta.left_out.contains(&node.node_id),
                 zone: node.zone.0.clone(),
                 capacity_bytes: match node.capacity_bytes {
                     u64::MAX => 0,

@@ -16,6 +16,7 @@ use carillon_proto::admin::{
 use carillon_proto::internal::StatusResponse;
 
 use crate::AdminService;
+use crate::failed_entries;
 use crate::placement::reported_work;
 use crate::quorum::{Statuses, quorums};
 
@@ -36,7 +37,13 @@ impl AdminService {
         let (meta, mut statuses) = self.observed().await;
         // Before the cluster exists, the map has no nodes.
         let own = statuses.entry(self.context.cluster.me());
-        own.or_insert_with(|| Some(self.node.status()));
+        let own = own.or_insert_with(|| Some(self.node.status()));
+        if let Some(own) = own
+            && !meta.exists()
+            && self.context.identity.has_joined()
+        {
+            own.problems.push(no_map(self.context.cluster.me()));
+        }
         // The meta group's first leader creates the cluster, so it knows what prevents that.
         if !meta.exists()
             && let Some(leader) = self
@@ -133,7 +140,8 @@ impl<'a> Diagnosis<'a> {
 
     /// Adds the general problem, unless a node has reported the cause.
     fn add_not_started(&mut self) {
-        let is_cause = |problem: &Problem| problem.kind() == Kind::ClusterNotStarted;
+        let causes = [Kind::ClusterNotStarted, Kind::MetaGroupUnavailable];
+        let is_cause = |problem: &Problem| causes.contains(&problem.kind());
         if self.problems.iter().any(is_cause) {
             return;
         }
@@ -196,6 +204,8 @@ impl<'a> Diagnosis<'a> {
 
     fn check_cluster(&mut self) {
         let work = reported_work(self.meta, self.statuses).unwrap_or_default();
+        self.problems
+            .extend(failed_entries::problems(self.meta, self.statuses));
         self.check_shards(&work.unmet);
         let rules = work.unmet.iter().filter(|goal| !goal.rule.is_empty());
         self.problems.extend(rules.map(unmet_rule));
@@ -266,8 +276,19 @@ impl<'a> Diagnosis<'a> {
                 growing.add(shard.shard_id, std::iter::empty());
             }
         }
-        let recovery = "start the nodes that are down; if their disks are lost for good: carillon admin recover-cluster";
+        // A recovery would only meet the same entry again.
+        let has_stopped = |shard: u32| {
+            let mut problems = self.problems.iter();
+            problems.any(|of| of.kind() == Kind::ApplyFailed && of.shard_ids == [shard])
+        };
+        let see_failed_entry = "see the problem ApplyFailed";
+        let recovery = if has_stopped(META_SHARD.0) {
+            see_failed_entry
+        } else {
+            "start the nodes that are down; if their disks are lost for good: carillon admin recover-cluster"
+        };
         let shard_recovery = match unavailable.shards.first() {
+            Some(shard) if has_stopped(*shard) => see_failed_entry.to_owned(),
             Some(shard) if quorums.contains_key(&META_SHARD) => format!(
                 "start the nodes that are down; if their disks are lost for good, run for each shard: carillon admin recover-shard {shard}"
             ),
@@ -315,8 +336,10 @@ impl<'a> Diagnosis<'a> {
         let others = self.answers().filter(|(other, _)| *other != node);
         let (linked, unlinked): (Vec<_>, Vec<_>) =
             others.partition(|(_, status)| status.reachable_node_ids.contains(&node.0));
-        let problem = if self.meta.node_state(node) == Some(NodeState::Lost) {
-            lost(node, self.meta.replicas_on(node))
+        let problem = if self.meta.left_out.contains(&node) && self.is_up(node) {
+            returned(node)
+        } else if self.meta.node_state(node) == Some(NodeState::Lost) {
+            lost(node, self.meta)
         } else if !self.is_up(node) && linked.is_empty() {
             self.down(node)
         } else if !unlinked.is_empty() {
@@ -415,10 +438,37 @@ fn unmet_rule(goal: &UnmetGoal) -> Problem {
     }
 }
 
-fn lost(node: NodeId, replicas: usize) -> Problem {
+/// The problem of a node that knows only that its cluster exists.
+fn no_map(node: NodeId) -> Problem {
+    let message = format!(
+        "node {node} has joined the cluster, but has not received its shard map, so it knows nothing of the other nodes"
+    );
+    let action = "ask another node, and start the nodes that are down";
+    Problem::new(Kind::MetaGroupUnavailable, Critical, message, action)
+}
+
+/// The problem of a node that runs after a recovery has left it out.
+fn returned(node: NodeId) -> Problem {
+    let message = format!(
+        "node {node} is back, and keeps the replicas that a recovery has left out: they may have acknowledged messages that the cluster lacks"
+    );
+    let action = format!(
+        "if you need them, stop the node and copy its data directory; to delete them and use the node again: carillon admin uncordon {node}"
+    );
+    Problem::new(Kind::NodeLost, Warning, message, &action)
+}
+
+fn lost(node: NodeId, meta: &MetaState) -> Problem {
     let remove = format!("carillon admin remove-node {node}");
+    let replicas = meta.replicas_on(node);
     if replicas == 0 {
-        let message = format!("node {node} is lost and has no replicas left");
+        let message = if meta.left_out.contains(&node) {
+            format!(
+                "node {node} is lost; a recovery has left it out, so its old disk may have messages that the cluster lacks"
+            )
+        } else {
+            format!("node {node} is lost and has no replicas left")
+        };
         return Problem::new(Kind::NodeLost, Info, message, &remove);
     }
     let message = format!("node {node} is lost; replicas to rebuild on other nodes: {replicas}");

@@ -26,6 +26,7 @@ use carillon_log::failpoint;
 use carillon_objects::UPLOAD_BYTES_PER_S;
 use carillon_routing::router::Router;
 use carillon_store::ShardReader;
+use carillon_worker::read_state;
 use futures_util::StreamExt as _;
 use object_store::{ObjectStoreExt as _, PutMode, PutOptions, PutPayload};
 use tokio::time::{Instant, sleep};
@@ -87,7 +88,7 @@ impl ColdTier {
                 }
                 (ranges, after)
             };
-            let (ranges, through) = tokio::task::spawn_blocking(gather).await?;
+            let (ranges, through) = read_state(gather).await?;
             if ranges.is_empty() {
                 return Ok(offloaded);
             }
@@ -159,7 +160,7 @@ impl ColdTier {
             failpoint::hit("cold.offloaded");
             let (reader, first) = (reader.clone(), range.first);
             let find = move || read::offloaded_range_at(&reader, &conversation, first);
-            let now = tokio::task::spawn_blocking(find).await.ok().flatten();
+            let now = read_state(find).await.ok().flatten();
             if now.is_some_and(|now| now.location == place) {
                 messages_of(&range)
             } else {

@@ -5,7 +5,7 @@
 //! times leave the same bytes on every replica. A rejected command changes nothing but the last
 //! number of its router.
 //!
-//! A record that does not decode makes `apply` panic, which ends the process. The state is damaged,
+//! A record that does not decode makes `apply` panic, which stops the replica. The state is damaged,
 //! and continuing would spread the damage.
 
 mod annotations;

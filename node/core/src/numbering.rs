@@ -61,29 +61,29 @@ pub struct LastCommands {
     /// One for each router, in the order of their numbers; at most [`ROUTERS_KEPT_MAX`].
     pub ids: Vec<CommandId>,
     /// The largest number that was removed from `ids` with its router.
-    pub forgotten_through: CommandNumber,
+    pub evicted_through: CommandNumber,
 }
 
 impl LastCommands {
     /// Records a command in a log entry of this time. Returns false, and changes nothing, if the
     /// command must be skipped.
     ///
-    /// A forgotten number does not stop a first attempt, or a node with a late clock could not write.
+    /// An evicted number does not stop a first attempt, or a node with a late clock could not write.
     /// Leader epochs and links keep that attempt from arriving after its resends.
     #[must_use]
     pub fn admit(&mut self, attempt: CommandAttempt, now: TimestampMs) -> bool {
         let CommandId { router, number } = attempt.id;
         let is_passed = |last: &CommandId| last.router == router && last.number >= number;
-        let may_be_forgotten = attempt.is_resent && number <= self.forgotten_through;
-        if may_be_forgotten || self.ids.iter().any(is_passed) {
+        let may_be_evicted = attempt.is_resent && number <= self.evicted_through;
+        if may_be_evicted || self.ids.iter().any(is_passed) {
             return false;
         }
         self.ids.retain(|last| last.router != router);
         let oldest_kept = CommandNumber::first_at(now.later(-NUMBER_KEPT_MS));
         let old = self.ids.partition_point(|last| last.number < oldest_kept);
         let surplus = (self.ids.len() + 1).saturating_sub(ROUTERS_KEPT_MAX);
-        for forgotten in self.ids.drain(..old.max(surplus)) {
-            self.forgotten_through = self.forgotten_through.max(forgotten.number);
+        for evicted in self.ids.drain(..old.max(surplus)) {
+            self.evicted_through = self.evicted_through.max(evicted.number);
         }
         let place = self.ids.partition_point(|last| last.number < number);
         self.ids.insert(place, attempt.id);

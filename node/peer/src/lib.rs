@@ -43,7 +43,7 @@ use futures_util::{Stream, StreamExt};
 use parking_lot::Mutex;
 use tonic::{Request, Status};
 
-pub use crate::node_control::{NodeControl, is_clock_skewed, supported_by};
+pub use crate::node_control::{NodeControl, is_clock_skewed, is_same_entry, supported_by};
 pub use crate::receive::{SnapshotInbox, read_header};
 pub use crate::replacement::shard_that_needs;
 pub use crate::service::PeerService;

@@ -8,7 +8,8 @@ use carillon_proto::admin::{
     PlanPlacementRequest, PlanPlacementResponse,
 };
 use carillon_proto::internal::{
-    BackupLocation, EraseFromDiskRequest, EraseFromDiskResponse, MetricSample, StatusResponse,
+    BackupLocation, EraseFromDiskRequest, EraseFromDiskResponse, FailedEntry, MetricSample,
+    StatusResponse,
 };
 use carillon_proto::v1::User;
 use carillon_raft::LogEnd;
@@ -76,6 +77,12 @@ pub trait NodeControl: Send + Sync + 'static {
     /// When the request cannot be stored.
     fn recover_meta_group(&self, lost: Vec<NodeId>) -> BoxFuture<'_, anyhow::Result<()>>;
 
+    /// Stores that an entry is skipped, and restarts the replica that has stopped at it.
+    ///
+    /// # Errors
+    /// When the record cannot be stored.
+    fn record_skip(&self, entry: FailedEntry) -> BoxFuture<'_, anyhow::Result<()>>;
+
     /// Stops this process for a restart. Returns false if `boot_id` names another process.
     fn request_restart(&self, boot_id: u64) -> bool;
 
@@ -112,4 +119,9 @@ pub fn supported_by(status: &StatusResponse) -> SupportedVersions {
 pub fn is_clock_skewed(status: &StatusResponse) -> bool {
     let node = status.node.as_ref();
     node.is_some_and(|node| node.clock_state() == ClockState::Skewed)
+}
+
+/// Whether two reports name the same log entry.
+pub fn is_same_entry(one: &FailedEntry, other: &FailedEntry) -> bool {
+    (one.shard_id, one.index, one.term) == (other.shard_id, other.index, other.term)
 }

@@ -1,5 +1,5 @@
-//! Decides whether a node with damaged data may delete it and join again under a new id. The data
-//! may be the last copy of something, so the other nodes must first show that they do without it.
+//! Decides whether a node with damaged data may join again under a new id. The data may be the last
+//! copy of something, so the other nodes must first show that they do without it.
 //!
 //! Has no state.
 
@@ -54,13 +54,19 @@ pub fn shard_that_needs(
     meta: &MetaState,
     statuses: &BTreeMap<NodeId, Option<StatusResponse>>,
 ) -> Option<ShardId> {
+    // A leader still counts a follower for a moment after it has exited.
+    let stays = |other: NodeId| {
+        let status = statuses.get(&other).and_then(Option::as_ref);
+        let status = status.and_then(|status| status.node.as_ref());
+        other != node && status.is_some_and(|status| !status.stopping)
+    };
     let replicas = statuses
         .values()
         .flatten()
         .flat_map(|status| &status.replicas);
     let independent = replicas.filter(|replica| {
         let group = replica.group.as_ref();
-        group.is_some_and(|group| has_majority_without(group, node))
+        group.is_some_and(|group| has_majority_among(group, stays))
     });
     let independent: BTreeSet<_> = independent
         .map(|replica| ShardId(replica.shard_id))
@@ -71,8 +77,8 @@ pub fn shard_that_needs(
     shards.find(|shard| !independent.contains(shard))
 }
 
-/// Whether most voters have the leader's log, and are not on this node.
-fn has_majority_without(group: &GroupStatus, node: NodeId) -> bool {
+/// Whether most voters have the leader's log, and are on nodes that stay.
+fn has_majority_among(group: &GroupStatus, stays: impl Fn(NodeId) -> bool) -> bool {
     let is_current = |follower: &FollowerStatus| {
         let answered = follower.answered_ms_ago;
         !follower.may_need_snapshot
@@ -83,7 +89,7 @@ fn has_majority_without(group: &GroupStatus, node: NodeId) -> bool {
         let mut followers = group.followers.iter();
         let follower = followers.find(|follower| follower.replica_id == voter.replica_id);
         // The leader is no follower.
-        voter.node_id != node.0 && follower.is_none_or(is_current)
+        stays(NodeId(voter.node_id)) && follower.is_none_or(is_current)
     });
     2 * current.count() > group.voters.len()
 }

@@ -29,10 +29,10 @@ use carillon_proto::internal::{
     EraseFromDiskResponse, FlushRequest, FlushResponse, GetActivityRequest, GetActivityResponse,
     GetLastLogPositionRequest, GetLastLogPositionResponse, GetMetricSamplesRequest,
     GetMetricSamplesResponse, IdentifyRequest, InstallSnapshotResponse, JoinRequest, JoinResponse,
-    KnownNode, MergeRequest, MergeResponse, Packet, RecoverMetaGroupRequest,
-    RecoverMetaGroupResponse, RestartRequest, RestartResponse, SnapshotChunk, SplitShardRequest,
-    SplitShardResponse, StatusRequest, StatusResponse, TransferLeaderRequest,
-    TransferLeaderResponse, UpdateAccountRequest, UpdateAccountResponse,
+    KnownNode, MergeRequest, MergeResponse, Packet, RecordSkipRequest, RecordSkipResponse,
+    RecoverMetaGroupRequest, RecoverMetaGroupResponse, RestartRequest, RestartResponse,
+    SnapshotChunk, SplitShardRequest, SplitShardResponse, StatusRequest, StatusResponse,
+    TransferLeaderRequest, TransferLeaderResponse, UpdateAccountRequest, UpdateAccountResponse,
 };
 use carillon_proto::v1::{ListRecentErrorsRequest, ListRecentErrorsResponse};
 use carillon_raft::{MembershipChange, TransferError};
@@ -406,6 +406,14 @@ impl PeerService {
         let recovered = self.node.recover_meta_group(lost).await;
         recovered.map_err(|error| Status::unavailable(format!("{error:#}")))?;
         Ok(RecoverMetaGroupResponse {})
+    }
+
+    async fn record_skip(&self, request: RecordSkipRequest) -> Result<RecordSkipResponse, Status> {
+        let missing = || Status::invalid_argument("the request has no entry");
+        let entry = request.entry.ok_or_else(missing)?;
+        let recorded = self.node.record_skip(entry).await;
+        recorded.map_err(|error| Status::unavailable(format!("{error:#}")))?;
+        Ok(RecordSkipResponse {})
     }
 
     async fn restart(&self, request: RestartRequest) -> Result<RestartResponse, Status> {

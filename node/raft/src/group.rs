@@ -221,8 +221,8 @@ impl Group {
                 .config()
                 .map_err(|error| GroupError::Config(error.to_string()))?,
         );
-        let (machine, progress) =
-            StateMachine::new(machine).map_err(|source| GroupError::Record { shard, source })?;
+        let (machine, progress) = StateMachine::new(machine, options.skipped.clone())
+            .map_err(|source| GroupError::Record { shard, source })?;
         let applied = progress.applied.borrow().map(|applied| applied.index);
         if let Some((purged, _)) = log.purged()
             && applied < Some(purged)
@@ -252,8 +252,7 @@ impl Group {
         )
         .await
         .map_err(|fatal| stopped(shard, &fatal))?;
-        let (leadership, watching) =
-            leadership::spawn_watcher(me, &raft, progress.applied.subscribe());
+        let (leadership, watching) = leadership::spawn_watcher(me, &raft, &progress);
         let reads = Arc::new(read::Reads::default());
         let reading = read::run(
             me,

@@ -65,10 +65,11 @@ pub use link::{
 };
 pub use log::LogRecord;
 pub use machine::{
-    APPLY_BYTES_MAX, APPLY_ENTRIES_MAX, CommittedEntry, FlushJob, Machine, SnapshotContent,
+    APPLY_BYTES_MAX, APPLY_ENTRIES_MAX, CommittedEntry, FailedEntry, FlushJob, Machine,
+    SnapshotContent,
 };
 pub use network::{OutgoingSnapshot, SnapshotSender};
-pub use options::{GroupOptions, GroupOptionsError};
+pub use options::{GroupOptions, GroupOptionsError, SkippedEntries};
 pub use receive::{GroupRegistry, LinkCloseReason, run_link};
 pub use recovery::{LogEnd, RecoveryError, log_end, recover_from_survivor};
 pub use types::RaftReplica;

@@ -4,6 +4,10 @@
 //! that are limited in number and bytes. Invariants: the record passed to [`Machine::apply`]
 //! describes the last entry of its batch. applied ≤ committed. The position that [`Machine::flush`]
 //! returns is ≤ applied.
+//!
+//! After a [`FailedEntry`] the adapter drops all entries, and openraft takes them as applied. So the
+//! replica still votes and stores the log, and nothing waits for it. Its log is purged only through
+//! what the machine has applied, so the next start continues at that entry.
 
 use std::any::Any;
 use std::io;
@@ -22,6 +26,7 @@ use tokio::sync::watch;
 
 use crate::applied::AppliedRecord;
 use crate::codec::CodecError;
+use crate::options::SkippedEntries;
 use crate::types::{Entry, LogId, Reply, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// Maximum number of entries in one call of [`Machine::apply`].
@@ -50,20 +55,42 @@ pub struct CommittedEntry {
     pub proposed_here: bool,
 }
 
+/// A committed entry that a machine cannot apply.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FailedEntry {
+    /// The entry's index in the log.
+    pub index: u64,
+    /// The term of the leader that wrote it.
+    pub term: u64,
+    /// See [`CommittedEntry::proposed_here`]. If so, this is no replay of an acknowledged entry.
+    pub proposed_here: bool,
+    /// A hash of the command at which the machine has failed.
+    pub command_hash: u64,
+    /// The cause, human-readable.
+    pub reason: String,
+}
+
 /// The state machine of a shard: applies committed entries.
 ///
 /// Calls never overlap, except for the job that [`Machine::flush`] returns. An implementation that
 /// cannot write its state must end the process, because a failed write is never retried.
 pub trait Machine: Send + Sync + 'static {
-    /// The applied record that is stored with the state. Called at the start. `None` for a new
-    /// replica.
+    /// The applied record that is stored with the state. `None` for a new replica.
     fn applied(&self) -> Option<Bytes>;
 
     /// Applies the entries in order, in one atomic write together with `applied`, which describes
     /// the state after the last entry. Returns the effects of the commands of each entry. They are
     /// used only if `proposed_here` is true. Entries are consecutive and never repeated within a
     /// process. After a restart they continue after [`Machine::applied`].
-    fn apply(&mut self, entries: &[CommittedEntry], applied: Bytes) -> Vec<Vec<Effects>>;
+    ///
+    /// # Errors
+    /// [`FailedEntry`]: none of the entries has changed the state. The machine gets no further
+    /// entries until a snapshot replaces its state.
+    fn apply(
+        &mut self,
+        entries: &[CommittedEntry],
+        applied: Bytes,
+    ) -> Result<Vec<Vec<Effects>>, FailedEntry>;
 
     /// Whether a batch must end with the entry that has this payload, so that the machine sees its
     /// state directly after this entry.
@@ -131,6 +158,7 @@ pub(crate) struct FlushProgress {
 pub(crate) struct Progress {
     pub(crate) applied: watch::Sender<Option<LogId>>,
     pub(crate) flushed: watch::Sender<FlushProgress>,
+    pub(crate) failed: watch::Sender<Option<FailedEntry>>,
 }
 
 /// openraft with the state machine of a shard.
@@ -140,31 +168,38 @@ pub(crate) struct StateMachine {
     machine: Box<dyn Machine>,
     record: AppliedRecord,
     progress: Progress,
+    skipped: SkippedEntries,
 }
 
 fn corrupt(error: CodecError) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
+fn record_of(machine: &dyn Machine) -> Result<AppliedRecord, CodecError> {
+    let record = machine.applied().map(AppliedRecord::decode).transpose()?;
+    Ok(record.unwrap_or_default())
+}
+
 impl StateMachine {
-    pub(crate) fn new(machine: Box<dyn Machine>) -> Result<(StateMachine, Progress), CodecError> {
-        let record = machine
-            .applied()
-            .map(AppliedRecord::decode)
-            .transpose()?
-            .unwrap_or_default();
+    pub(crate) fn new(
+        machine: Box<dyn Machine>,
+        skipped: SkippedEntries,
+    ) -> Result<(StateMachine, Progress), CodecError> {
+        let record = record_of(&*machine)?;
         let progress = Progress {
             applied: watch::Sender::new(record.last),
             flushed: watch::Sender::new(FlushProgress {
                 last: record.last,
                 ..FlushProgress::default()
             }),
+            failed: watch::Sender::new(None),
         };
         Ok((
             StateMachine {
                 machine,
                 record,
                 progress: progress.clone(),
+                skipped,
             },
             progress,
         ))
@@ -184,6 +219,10 @@ impl StateMachine {
         let Some(last) = batch.last else {
             return Ok(());
         };
+        if self.progress.failed.borrow().is_some() {
+            batch.clear();
+            return Ok(());
+        }
         if let Some(prepared) = self.machine.prepare(&batch.entries) {
             prepared.await;
         }
@@ -191,7 +230,15 @@ impl StateMachine {
         if let Some(membership) = batch.membership.take() {
             self.record.membership = membership;
         }
-        let effects = self.machine.apply(&batch.entries, self.record.encode());
+        let effects = match self.machine.apply(&batch.entries, self.record.encode()) {
+            Ok(effects) => effects,
+            Err(failed) => {
+                self.record = record_of(&*self.machine).map_err(corrupt)?;
+                self.progress.failed.send_replace(Some(failed));
+                batch.clear();
+                return Ok(());
+            }
+        };
         if effects.len() != batch.entries.len() {
             let (got, expected) = (effects.len(), batch.entries.len());
             return Err(io::Error::other(format!(
@@ -300,7 +347,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
         let mut batch = Batch::default();
-        while let Some((entry, responder)) = entries.try_next().await? {
+        while let Some((mut entry, responder)) = entries.try_next().await? {
+            let is_proposal = matches!(entry.payload, EntryPayload::Normal(_));
+            if is_proposal && self.skipped.contains(&entry.log_id) {
+                entry.payload = EntryPayload::Blank;
+            }
             batch.push(entry, responder);
             let last = batch
                 .entries
@@ -341,6 +392,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             .flushed
             .send_modify(|flushed| flushed.last = flushed.last.max(record.last));
         self.record = record;
+        // openraft installs only a snapshot that is beyond all committed entries.
+        let failed = &self.progress.failed;
+        failed.send_if_modified(|failed| failed.take().is_some());
         Ok(())
     }
 

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 
+use crate::types::LogId;
+
 /// Maximum number of entries in one append request. The log's reads limit the bytes.
 const APPEND_ENTRIES_MAX: u64 = 300;
 /// Maximum number of entries in one write to the log.
@@ -24,7 +26,21 @@ const AUTOMATIC_PURGE_KEEPS_ENTRIES: u64 = u64::MAX / 4;
 /// Maximum election timeout.
 const ELECTION_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
-/// Timeouts of a group. They must be the same on all replicas of a shard.
+/// The failed entries that operators have skipped, each as its term and its index. The proposals from
+/// there to the end of that term count as empty. So their senders can repeat them in their order.
+/// Later terms have proposals only if a replica has applied the entry: a leader applies its log first.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SkippedEntries(pub Vec<(u64, u64)>);
+
+impl SkippedEntries {
+    pub(crate) fn contains(&self, log_id: &LogId) -> bool {
+        let covers =
+            |&(term, index): &(u64, u64)| term == log_id.leader_id.term && index <= log_id.index;
+        self.0.iter().any(covers)
+    }
+}
+
+/// The options of a group. They must be the same on all replicas of a shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupOptions {
     /// Interval between the heartbeats of an idle leader. Default 150 ms.
@@ -47,6 +63,8 @@ pub struct GroupOptions {
     /// heartbeat interval. This saves half of the frames of a lone entry. The entries must be
     /// batches of `carillon_core`. Default false.
     pub has_lazy_followers: bool,
+    /// Entries that no replica could apply, and that an operator has skipped. Default: none.
+    pub skipped: SkippedEntries,
 }
 
 impl Default for GroupOptions {
@@ -58,6 +76,7 @@ impl Default for GroupOptions {
             snapshot_timeout: Duration::from_secs(3600),
             read_timeout: Duration::from_secs(2),
             has_lazy_followers: false,
+            skipped: SkippedEntries::default(),
         }
     }
 }

@@ -12,7 +12,10 @@ use parking_lot::Mutex;
 
 use crate::applied::AppliedRecord;
 use crate::log::{LogRecord, ShardLog};
-use crate::machine::{CommittedEntry, FlushJob, Machine, SnapshotContent, StateMachine};
+use crate::machine::{
+    CommittedEntry, FailedEntry, FlushJob, Machine, SnapshotContent, StateMachine,
+};
+use crate::options::SkippedEntries;
 use crate::types::TypeConfig;
 
 #[derive(Default)]
@@ -22,9 +25,13 @@ impl Machine for InMemoryMachine {
     fn applied(&self) -> Option<Bytes> {
         self.0.lock().clone()
     }
-    fn apply(&mut self, entries: &[CommittedEntry], applied: Bytes) -> Vec<Vec<Effects>> {
+    fn apply(
+        &mut self,
+        entries: &[CommittedEntry],
+        applied: Bytes,
+    ) -> Result<Vec<Vec<Effects>>, FailedEntry> {
         *self.0.lock() = Some(applied);
-        entries.iter().map(|_| Vec::new()).collect()
+        Ok(entries.iter().map(|_| Vec::new()).collect())
     }
     fn flush(&self) -> FlushJob {
         // The test suite flushes machines that have applied nothing.
@@ -70,7 +77,11 @@ impl StoreBuilder<TypeConfig, ShardLog, StateMachine, Guard> for Builder {
         options.segment_bytes = 256 * 1024;
         let engine = LogEngine::open(options).unwrap();
         let log = ShardLog::new(engine.group(GroupId(1)));
-        let (machine, _) = StateMachine::new(Box::new(InMemoryMachine::default())).unwrap();
+        let (machine, _) = StateMachine::new(
+            Box::new(InMemoryMachine::default()),
+            SkippedEntries::default(),
+        )
+        .unwrap();
         Ok((Guard { engine, _dir: dir }, log, machine))
     }
 }

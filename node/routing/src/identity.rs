@@ -20,6 +20,7 @@ use std::time::Duration;
 use carillon_control::map::{ClusterVersion, MetaState, NodeInfo, SupportedVersions};
 use carillon_control::placement::Zone;
 use carillon_core::ids::NodeId;
+use carillon_log::may_block;
 use carillon_proto::internal::peer_client::PeerClient;
 use carillon_proto::internal::{IdentifyRequest, IdentifyResponse};
 use carillon_store::Store;
@@ -80,6 +81,7 @@ pub struct Identity {
     peers: BTreeMap<NodeId, String>,
     /// The addresses in `[join]`.
     join_peers: Vec<String>,
+    has_joined: bool,
     moved: MovedNodes,
     /// While this node belongs to no cluster: the address of the last caller from a cluster of its
     /// name.
@@ -120,6 +122,7 @@ impl Identity {
         let contacts = nodes(&store, CONTACTS_RECORD, "contacts")?;
         let contacts = contacts.into_iter();
         let contacts = contacts.map(|node| (node.node_id, node.peer_address));
+        let is_own = |peer: &carillon_config::InitialPeer| peer.node_id == config.node_id;
         Ok(Self {
             own: config.node_info(&identity),
             supported: config.supported(),
@@ -131,6 +134,7 @@ impl Identity {
                 .iter()
                 .flat_map(|join| join.peers.clone())
                 .collect(),
+            has_joined: !config.initial_peers.iter().any(is_own),
             moved: MovedNodes::default(),
             caller_address: RwLock::default(),
             dialer,
@@ -149,6 +153,11 @@ impl Identity {
     /// The id of the cluster that this node belongs to, if any.
     pub fn cluster_id(&self) -> Option<String> {
         self.cluster_id.read().clone()
+    }
+
+    /// Whether this node has joined a cluster that existed, as a new node or in place of a damaged one.
+    pub fn has_joined(&self) -> bool {
+        self.has_joined
     }
 
     /// The nodes that created the cluster with this one. Empty on all nodes but the one that
@@ -469,6 +478,9 @@ impl Identity {
         }
         let known = &answer.known_identity;
         if answer.cluster_id == cluster && !known.is_empty() && *known != self.own.identity {
+            if let Err(error) = may_block(|| files::set_revoked(&config.data_dir, true)) {
+                tracing::error!(%error, "cannot record the revocation in the data directory");
+            }
             return Err(IdentityError::Revoked { node });
         }
         let handshake = Handshake::of(response.metadata()).filter(|_| answer.cluster_id == cluster);

@@ -88,6 +88,11 @@ pub struct Admission {
 }
 
 impl Admission {
+    /// The id of the new node.
+    pub fn node(&self) -> NodeId {
+        NodeId(self.answer.node_id)
+    }
+
     /// Makes an empty store that of the new node. `configured` is the id in the configuration.
     ///
     /// # Errors

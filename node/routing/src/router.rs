@@ -418,6 +418,9 @@ impl Router {
                     let error = OperationError::Overloaded { limit, max };
                     completed.push(operation.not_executed(lane.shard, error));
                 }
+                Err(AttemptError::Failed(problem)) if operation.deadline.is_some() => {
+                    completed.push((operation.sink, Err(OperationError::Internal(problem))));
+                }
                 Err(undone) => {
                     state.waiting.push_front(operation);
                     state.route = None;

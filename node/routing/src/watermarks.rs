@@ -52,7 +52,7 @@ struct BootHistory {
     /// The last batch of each process, oldest first.
     ends: Vec<Watermark>,
     /// The batches through this one may be of any process.
-    forgotten_through: u64,
+    evicted_through: u64,
 }
 
 impl Record for BootHistory {
@@ -67,7 +67,7 @@ impl BootHistory {
     fn contains(&self, batch: Watermark) -> bool {
         let covers =
             |end: &Watermark| end.boot_id == batch.boot_id && batch.sequence <= end.sequence;
-        batch.sequence <= self.forgotten_through || self.ends.iter().any(covers)
+        batch.sequence <= self.evicted_through || self.ends.iter().any(covers)
     }
 
     /// Checks the last process against the last watermark that a peer has from its node.
@@ -92,7 +92,7 @@ impl BootHistory {
 
     fn push(&mut self, start: Watermark) {
         if self.ends.len() >= BOOTS_MAX {
-            self.forgotten_through = self.ends.remove(0).sequence;
+            self.evicted_through = self.ends.remove(0).sequence;
         }
         self.ends.push(start);
     }
@@ -226,7 +226,7 @@ impl Watermarks {
         let sequence = log.durable_sequence();
         store.meta_put(WATERMARK_RECORD, &Watermark { boot_id, sequence }.encoded())?;
         if accepts_data_loss {
-            history.forgotten_through = u64::MAX;
+            history.evicted_through = u64::MAX;
         }
         let mut peers = BTreeMap::new();
         for group in log.groups().into_iter().filter(|id| *id > OWN_GROUP) {

@@ -28,7 +28,7 @@ use carillon_core::system_message::is_trimming;
 use carillon_core::{ConversationId, Seq, ShardId, Slot, SlotRange, TimestampMs};
 use carillon_log::failpoint;
 use carillon_search_index::{Document, Index, Options, Part, SearchError, Writer, open};
-use carillon_store::{ShardReader, ShardSnapshot, Store};
+use carillon_store::{ShardReader, ShardSnapshot, Store, contain};
 use carillon_worker::LocalReplicas;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -198,7 +198,10 @@ impl Indexer {
         loop {
             // Take them first, so that the pass reads a state in which the senders are erased.
             let erasures = self.sources.changes.take_erasures();
-            let passed = self.pass(runtime);
+            let passed = contain(|| self.pass(runtime)).unwrap_or_else(|interruption| {
+                self.has_write_failed = true;
+                Err(interruption.into())
+            });
             let idle = match passed.and_then(|()| self.erase(erasures)) {
                 Ok(()) if self.is_reindexing => Duration::ZERO,
                 Ok(()) if self.backlog.waits_since().is_some() => Duration::ZERO,

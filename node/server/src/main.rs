@@ -247,8 +247,8 @@ fn run(config: Config, policy: DamagePolicy, known: KnownCluster) -> anyhow::Res
     // A task that panics would leave the other tasks running with inconsistent state: end the
     // process.
     std::panic::set_hook(Box::new(|panic| {
-        if carillon_shard::prefetch::is_in_dry_run() {
-            return tracing::error!(%panic, "prefetch failed, which only slows the node; please report this");
+        if carillon_store::is_contained() {
+            return tracing::error!(%panic, "panic, which fails only its own work; please report this");
         }
         let trace = std::backtrace::Backtrace::force_capture();
         carillon_process::exit::die(&format!("panic: {panic}\n{trace}"));

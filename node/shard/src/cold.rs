@@ -4,6 +4,7 @@
 //! Has no state.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use carillon_clock as clock;
 use carillon_cold::ColdError;
@@ -12,12 +13,11 @@ use carillon_core::read::{self, RehydratedRanges, TieredView, offloaded_range_at
 use carillon_core::{CommandError, ConversationId, Seq};
 use carillon_routing::operation::{AttemptError, OperationError};
 use carillon_routing::query::{self, Answer, AnswerKind, Query, Topic};
-use carillon_store::ShardReader;
+use carillon_store::{Interruption, contain};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use crate::conversation_list_cache::ConversationListCache;
-use crate::{READ_INDEX_TIMEOUT, Replica, Services};
+use crate::{READ_INDEX_TIMEOUT, Replica};
 
 /// Maximum number of rounds in which a query fetches ranges from the cold tier. A page needs one,
 /// unless its messages name others, or their ranges move meanwhile.
@@ -25,6 +25,8 @@ const ROUNDS_MAX: usize = 64;
 /// Maximum number of small queries that read at once, and of the others. Each can hold one of tokio's
 /// 512 blocking threads, and the runtime needs a free one whenever a task waits for the disk.
 const READING_QUERIES_MAX: usize = 128;
+/// How long a query that has met a bad block waits for another leader.
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(3);
 static SMALL_QUERIES: Semaphore = Semaphore::const_new(READING_QUERIES_MAX);
 static OTHER_QUERIES: Semaphore = Semaphore::const_new(READING_QUERIES_MAX);
 
@@ -51,14 +53,10 @@ fn is_small(query: &Query) -> bool {
 /// Answers a query from a state, and reads missing ranges from the cold tier.
 ///
 /// # Errors
-/// When the query cannot be answered at all, which is a bug.
-async fn tiered_answer(
-    reader: &ShardReader,
-    lists: &Arc<ConversationListCache>,
-    services: &Services,
-    query: &Arc<Query>,
-) -> Result<Answer, AttemptError> {
-    let cold = services.cold.as_ref();
+/// When the query cannot be answered at all: it meets a bad block, or a bug.
+async fn tiered_answer(replica: &Replica, query: &Arc<Query>) -> Result<Answer, AttemptError> {
+    let (reader, lists) = (&replica.reader, &replica.shared.lists);
+    let cold = replica.services.cold.as_ref();
     // These queries are about one message. All others get placeholders for lost messages. The retry
     // of a dead letter would post the placeholder, and then delete the letter.
     let needs_message = matches!(
@@ -80,15 +78,20 @@ async fn tiered_answer(
         let permit = readers.acquire().await;
         let read = move || {
             let _permit = permit;
-            let view = TieredView::new(&reader, &rehydrated);
-            let answer = crate::query::execute(&view, &lists, &query);
-            let missing = view.missing();
-            (answer, missing, rehydrated)
+            let read = contain(|| {
+                let view = TieredView::new(&reader, &rehydrated);
+                (crate::query::execute(&view, &lists, &query), view.missing())
+            });
+            (read, rehydrated)
         };
-        let (mut answer, missing, had) = if is_small {
+        let (read, had) = if is_small {
             read()
         } else {
             tokio::task::spawn_blocking(read).await.map_err(failed)?
+        };
+        let (mut answer, missing) = match read {
+            Ok(read) => read,
+            Err(interruption) => return Err(replica.after_interruption(&interruption).await),
         };
         let Some(first) = missing.first() else {
             match &mut answer.result {
@@ -127,7 +130,36 @@ async fn tiered_answer(
 impl Replica {
     /// Answers a query from the state of this replica and the cold tier.
     pub(super) async fn tiered_answer(&self, query: &Arc<Query>) -> Result<Answer, AttemptError> {
-        tiered_answer(&self.reader, &self.shared.lists, &self.services, query).await
+        tiered_answer(self, query).await
+    }
+
+    /// Runs a read of a query on a blocking thread.
+    pub(super) async fn read_blocking<T: Send + 'static>(
+        &self,
+        read: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, AttemptError> {
+        let read = tokio::task::spawn_blocking(move || contain(read));
+        match read.await.map_err(failed)? {
+            Ok(value) => Ok(value),
+            Err(interruption) => Err(self.after_interruption(&interruption).await),
+        }
+    }
+
+    /// The error of an interrupted query. A node with a bad block transfers its leaderships, so the
+    /// query waits for that, and then goes to the next leader.
+    async fn after_interruption(&self, interruption: &Interruption) -> AttemptError {
+        if let Interruption::Panic(_) = interruption {
+            return failed(
+                "a bug or a damaged record; the log of the shard's leader has the cause",
+            );
+        }
+        let mut leadership = self.group.leadership();
+        let moved = leadership.wait_for(|now| !now.me_leading);
+        let has_others = self.group.status().voters.len() > 1;
+        if has_others && tokio::time::timeout(TAKEOVER_TIMEOUT, moved).await.is_ok() {
+            return AttemptError::Retry(None);
+        }
+        failed("its data is damaged, and no intact node can take over; see `carillon admin status`")
     }
 
     /// Loads an offloaded range back into the shard's state. A lost range is abandoned on request,
@@ -137,12 +169,12 @@ impl Replica {
         let back = |messages_lost| Answer::of(AnswerKind::Rehydrate(messages_lost));
         let (reader, of, seq) = (self.reader.clone(), conversation.clone(), query.last);
         let now = clock::trusted_now().filter(|_| !clock::is_skewed());
-        let range = tokio::task::spawn_blocking(move || {
+        let range = self.read_blocking(move || {
             let range = offloaded_range_at(&reader, &of, seq)?;
             let is_over = now.is_some_and(|now| read::is_past_retention(&reader, &range, now));
             Some((range, is_over))
         });
-        let Some((range, is_over)) = range.await.map_err(failed)? else {
+        let Some((range, is_over)) = range.await? else {
             return Ok(back(0));
         };
         let (last, location) = (range.last, range.location.clone());
@@ -151,7 +183,7 @@ impl Replica {
                 Err(error) if error.is_loss() && (query.abandon_if_lost || is_over) => {
                     let reader = self.reader.clone();
                     let read = move || read::tombstones(&reader, &range, clock::now());
-                    let values = tokio::task::spawn_blocking(read).await.map_err(failed)?;
+                    let values = self.read_blocking(read).await?;
                     Some((values.len() as u64, values))
                 }
                 Err(ColdError::Damaged { segment, .. }) => {

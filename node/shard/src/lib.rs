@@ -3,6 +3,7 @@
 //!
 //! - [`replicas`]: all replicas of the node
 //! - [`machine`], [`meta`]: the state machines of shards and of the meta group
+//! - `failures`: log entries that they cannot apply
 //! - `proposals`, `queue`, [`proposal_batcher`]: commands until they are in the Raft log
 //! - [`outcomes`]: the first replies to commands that routers may resend
 //! - `reads`, `query`: answers to queries
@@ -24,6 +25,7 @@ mod cold;
 pub mod conversation_list_cache;
 mod deferral;
 mod ephemeral;
+mod failures;
 pub mod fanout;
 pub mod flush;
 mod invitees;
@@ -32,7 +34,7 @@ pub mod machine;
 pub mod merge;
 pub mod meta;
 pub mod outcomes;
-pub mod prefetch;
+mod prefetch;
 pub mod proposal_batcher;
 mod proposal_pause;
 mod proposals;
@@ -176,6 +178,8 @@ pub struct Shared {
     pub searched: Option<Arc<Changes>>,
     /// The nodes that subscribe to topics of the shard.
     pub subscribers: Arc<Subscribers>,
+    /// The hashes of commands that have stopped a shard. The leader rejects them.
+    pub failed_commands: Arc<[u64]>,
 }
 
 impl Shared {

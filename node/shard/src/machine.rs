@@ -17,7 +17,7 @@ use carillon_core::merge::MergeState;
 use carillon_core::records::{MessageRecord, ShardClock};
 use carillon_log::failpoint;
 use carillon_raft::{
-    AppliedRecord, CommittedEntry, FlushJob, Machine, RaftReplica, SnapshotContent,
+    AppliedRecord, CommittedEntry, FailedEntry, FlushJob, Machine, RaftReplica, SnapshotContent,
 };
 use carillon_routing::convert::raft_replica;
 use carillon_routing::pushes::LiveMessage;
@@ -26,6 +26,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use crate::Shared;
+use crate::failures::{apply_contained, decoded};
 use crate::fanout::Fanout;
 use crate::flush::Flusher;
 use crate::prefetch::Prefetcher;
@@ -94,6 +95,16 @@ impl ShardMachine {
         }
     }
 
+    /// Drops what is derived from a batch that was undone.
+    fn forget_batch(&mut self) {
+        self.clock = self.state.clock();
+        self.stored.clear();
+        self.live.clear();
+        self.searched.clear();
+        self.shared.outcomes.clear();
+        self.shared.checksums.skip_waiting();
+    }
+
     /// Handles the merge of the right neighbour into this shard.
     fn on_merge_committed(&self, right: ShardId) {
         self.shared.lists.end();
@@ -134,7 +145,11 @@ impl Machine for ShardMachine {
         self.state.applied().cloned()
     }
 
-    fn apply(&mut self, entries: &[CommittedEntry], applied: Bytes) -> Vec<Vec<Effects>> {
+    fn apply(
+        &mut self,
+        entries: &[CommittedEntry],
+        applied: Bytes,
+    ) -> Result<Vec<Vec<Effects>>, FailedEntry> {
         let is_active = self.shared.is_active.load(Ordering::Acquire);
         let mut all = Vec::with_capacity(entries.len());
         let mut checksum = None;
@@ -152,111 +167,116 @@ impl Machine for ShardMachine {
                 all.push(Vec::new());
                 continue;
             };
-            let mut commands = match BatchReader::new(payload.clone()) {
-                Ok(commands) => commands,
-                Err(error) => damaged_entry(self.shard, entry.index, &error),
-            };
-            let (at, batch_context) = (commands.at(), commands.batch_context());
-            self.shared.load.applied(commands.remaining() as u64);
-            let mut effects = Vec::with_capacity(if entry.proposed_here {
-                commands.remaining()
-            } else {
-                0
-            });
-            let mut context = ApplyContext::new(self.shard, slots, at, &mut self.clock)
-                .with_merge_state(merges)
-                .with_batch_context(batch_context);
-            if !entry.proposed_here {
-                context = context.without_deliveries();
-            }
-            while let Some((command, bytes)) = commands.next_sized() {
-                let command = match command {
-                    Ok(command) => command,
-                    Err(error) => damaged_entry(self.shard, entry.index, &error),
-                };
-                if entry.proposed_here {
-                    self.shared
-                        .load
-                        .counter
-                        .lock()
-                        .count(&command, bytes, slots);
+            let effects = apply_contained(self.shard, entry, payload, |finished| {
+                let mut commands = decoded(BatchReader::new(payload.clone()));
+                let (at, batch_context) = (commands.at(), commands.batch_context());
+                self.shared.load.applied(commands.remaining() as u64);
+                let mut effects = Vec::with_capacity(if entry.proposed_here {
+                    commands.remaining()
+                } else {
+                    0
+                });
+                let mut context = ApplyContext::new(self.shard, slots, at, &mut self.clock)
+                    .with_merge_state(merges)
+                    .with_batch_context(batch_context);
+                if !entry.proposed_here {
+                    context = context.without_deliveries();
                 }
-                let id = command.id();
-                let mut effect = apply(&mut batch, &mut context, command);
-                if let Some(id) = id {
-                    self.shared.outcomes.keep_or_restore(id, &mut effect.reply);
-                }
-                if self.shared.searched.is_some() {
-                    self.searched.extend(
-                        effect
-                            .side_effect
-                            .as_ref()
-                            .and_then(SideEffect::first_stored),
-                    );
-                }
-                let stored_before = self.stored.len();
-                match effect.side_effect.take() {
-                    Some(SideEffect::Stored {
-                        conversation,
-                        seq,
-                        message,
-                    }) if is_active => {
-                        self.stored.push((conversation, seq, message));
+                while let Some((command, bytes)) = commands.next_sized() {
+                    let command = decoded(command);
+                    if entry.proposed_here {
+                        self.shared
+                            .load
+                            .counter
+                            .lock()
+                            .count(&command, bytes, slots);
                     }
-                    Some(SideEffect::StoredAfterSystemMessage {
-                        conversation,
-                        seq,
-                        system_message,
-                        message,
-                    }) if is_active => {
-                        let before = (conversation.clone(), seq.previous(), *system_message);
-                        self.stored.extend([before, (conversation, seq, message)]);
+                    let id = command.id();
+                    let mut effect = apply(&mut batch, &mut context, command);
+                    if let Some(id) = id {
+                        self.shared.outcomes.keep_or_restore(id, &mut effect.reply);
                     }
-                    Some(SideEffect::Replayed { stored, is_loaded }) => {
-                        is_replaced |= is_loaded;
-                        if self.shared.searched.is_some() {
-                            self.searched.extend(stored);
+                    if self.shared.searched.is_some() {
+                        self.searched.extend(
+                            effect
+                                .side_effect
+                                .as_ref()
+                                .and_then(SideEffect::first_stored),
+                        );
+                    }
+                    let stored_before = self.stored.len();
+                    match effect.side_effect.take() {
+                        Some(SideEffect::Stored {
+                            conversation,
+                            seq,
+                            message,
+                        }) if is_active => {
+                            self.stored.push((conversation, seq, message));
                         }
+                        Some(SideEffect::StoredAfterSystemMessage {
+                            conversation,
+                            seq,
+                            system_message,
+                            message,
+                        }) if is_active => {
+                            let before = (conversation.clone(), seq.previous(), *system_message);
+                            self.stored.extend([before, (conversation, seq, message)]);
+                        }
+                        Some(SideEffect::Replayed { stored, is_loaded }) => {
+                            is_replaced |= is_loaded;
+                            if self.shared.searched.is_some() {
+                                self.searched.extend(stored);
+                            }
+                        }
+                        Some(SideEffect::ChecksumRequested { nonce }) => {
+                            checksum = Some((nonce, entry.index))
+                        }
+                        Some(SideEffect::Split {
+                            new_shard,
+                            at,
+                            replicas,
+                        }) => split = Some((new_shard, at, replicas)),
+                        Some(SideEffect::CommitMerge { shard, slots, .. }) => {
+                            merged = Some(MergedShard { id: shard, slots })
+                        }
+                        Some(
+                            event @ (SideEffect::Delivered { .. }
+                            | SideEffect::ConversationStateChanged { .. }
+                            | SideEffect::ContactChanged { .. }
+                            | SideEffect::FeedsChanged { .. }
+                            | SideEffect::Revised { .. }
+                            | SideEffect::PresenceChanged { .. }
+                            | SideEffect::DevicesDisconnected { .. }
+                            | SideEffect::UserDisconnected { .. }
+                            | SideEffect::Reported { .. }
+                            | SideEffect::TokensRevoked { .. }
+                            | SideEffect::DeadLettersEvicted { .. }
+                            | SideEffect::Hidden { .. }),
+                        ) if entry.proposed_here => effect.side_effect = Some(event),
+                        _ => {}
                     }
-                    Some(SideEffect::ChecksumRequested { nonce }) => {
-                        checksum = Some((nonce, entry.index))
+                    for stored in &self.stored[stored_before..] {
+                        // Later commands of the batch may change the members.
+                        let subscribers = &self.shared.subscribers;
+                        subscribers.add_live_messages(&batch, stored, &mut self.live);
                     }
-                    Some(SideEffect::Split {
-                        new_shard,
-                        at,
-                        replicas,
-                    }) => split = Some((new_shard, at, replicas)),
-                    Some(SideEffect::CommitMerge { shard, slots, .. }) => {
-                        merged = Some(MergedShard { id: shard, slots })
+                    if entry.proposed_here {
+                        effects.push(effect);
                     }
-                    Some(
-                        event @ (SideEffect::Delivered { .. }
-                        | SideEffect::ConversationStateChanged { .. }
-                        | SideEffect::ContactChanged { .. }
-                        | SideEffect::FeedsChanged { .. }
-                        | SideEffect::Revised { .. }
-                        | SideEffect::PresenceChanged { .. }
-                        | SideEffect::DevicesDisconnected { .. }
-                        | SideEffect::UserDisconnected { .. }
-                        | SideEffect::Reported { .. }
-                        | SideEffect::TokensRevoked { .. }
-                        | SideEffect::DeadLettersEvicted { .. }
-                        | SideEffect::Hidden { .. }),
-                    ) if entry.proposed_here => effect.side_effect = Some(event),
-                    _ => {}
+                    *finished += 1;
                 }
-                for stored in &self.stored[stored_before..] {
-                    // Later commands of the batch may change the members.
-                    let subscribers = &self.shared.subscribers;
-                    subscribers.add_live_messages(&batch, stored, &mut self.live);
-                }
-                if entry.proposed_here {
-                    effects.push(effect);
+                merges = context.merge_state();
+                wakeups.extend_from_slice(context.wakeups());
+                effects
+            });
+            match effects {
+                Ok(effects) => all.push(effects),
+                Err(failed) => {
+                    drop(batch);
+                    self.forget_batch();
+                    return Err(failed);
                 }
             }
-            merges = context.merge_state();
-            wakeups.extend_from_slice(context.wakeups());
-            all.push(effects);
         }
         let committed = match (&split, &merged) {
             (None, None) => batch.commit_with_merge_state(&applied, self.clock, merges),
@@ -336,7 +356,7 @@ impl Machine for ShardMachine {
             self.fanout.stored(self.shard, &self.stored);
             self.stored.clear();
         }
-        all
+        Ok(all)
     }
 
     fn ends_batch(&self, payload: &Bytes) -> bool {
@@ -414,14 +434,6 @@ impl Machine for ShardMachine {
         }
         Ok(())
     }
-}
-
-/// Handles an entry that passed the log's checksums but cannot be decoded: it is from a newer
-/// release, or a bug. Ends the process, since skipping the entry would make this replica differ
-/// from the others.
-fn damaged_entry(shard: ShardId, index: u64, error: &dyn std::error::Error) -> ! {
-    tracing::error!(shard = shard.0, index, %error, "cannot decode a committed log entry: written by a newer release; upgrade this node");
-    std::process::abort()
 }
 
 fn fatal(shard: ShardId, what: &str, error: &dyn std::error::Error) -> ! {

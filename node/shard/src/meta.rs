@@ -16,10 +16,11 @@ use carillon_core::numbering::LastCommands;
 use carillon_core::records::ShardClock;
 use carillon_core::reply::Reply;
 use carillon_process::exit::die;
-use carillon_raft::{CommittedEntry, FlushJob, Machine, SnapshotContent};
+use carillon_raft::{CommittedEntry, FailedEntry, FlushJob, Machine, SnapshotContent};
 use carillon_routing::cluster::Cluster;
 use carillon_store::ShardStore;
 
+use crate::failures::{apply_contained, decoded};
 use crate::flush::Flusher;
 use crate::outcomes::Outcomes;
 use crate::snapshot::{Content, ReceivedSnapshot};
@@ -123,41 +124,46 @@ impl Machine for MetaMachine {
         self.applied.clone()
     }
 
-    fn apply(&mut self, entries: &[CommittedEntry], applied: Bytes) -> Vec<Vec<Effects>> {
+    fn apply(
+        &mut self,
+        entries: &[CommittedEntry],
+        applied: Bytes,
+    ) -> Result<Vec<Vec<Effects>>, FailedEntry> {
         let mut all = Vec::with_capacity(entries.len());
         let mut state = MetaState::clone(&self.state);
+        let mut last_commands = self.last_commands.clone();
         for entry in entries {
             let Some(payload) = &entry.payload else {
                 all.push(Vec::new());
                 continue;
             };
-            let batch = BatchReader::new(payload.clone());
-            let batch = batch.and_then(|batch| Ok((batch.at(), batch.into_bytes()?)));
-            let Ok((at, commands)) = batch else {
-                undecodable(entry.index)
-            };
-            let mut effects = Vec::with_capacity(commands.len());
-            for bytes in commands {
-                let (attempt, command) = Numbered::split(&bytes);
-                let Ok(command) = MetaCommand::decode_slice(command) else {
-                    undecodable(entry.index)
-                };
-                let is_new = attempt.is_none_or(|attempt| self.last_commands.admit(attempt, at));
-                let mut reply = if is_new {
-                    apply_and_log(&mut state, command)
-                } else {
-                    Reply::Skipped
-                };
-                if let Some(attempt) = attempt {
-                    self.outcomes.keep_or_restore(attempt.id, &mut reply);
+            let effects = apply_contained(META_SHARD, entry, payload, |finished| {
+                let batch = decoded(BatchReader::new(payload.clone()));
+                let at = batch.at();
+                let mut effects = Vec::with_capacity(batch.remaining());
+                for bytes in decoded(batch.into_bytes()) {
+                    let (attempt, command) = Numbered::split(&bytes);
+                    let command = decoded(MetaCommand::decode_slice(command));
+                    let is_new = attempt.is_none_or(|attempt| last_commands.admit(attempt, at));
+                    let mut reply = if is_new {
+                        apply_and_log(&mut state, command)
+                    } else {
+                        Reply::Skipped
+                    };
+                    if let Some(attempt) = attempt {
+                        self.outcomes.keep_or_restore(attempt.id, &mut reply);
+                    }
+                    effects.push(Effects {
+                        reply,
+                        side_effect: None,
+                    });
+                    *finished += 1;
                 }
-                effects.push(Effects {
-                    reply,
-                    side_effect: None,
-                });
-            }
-            all.push(effects);
+                effects
+            });
+            all.push(effects.inspect_err(|_| self.outcomes.clear())?);
         }
+        self.last_commands = last_commands;
         let changed = state != *self.state;
         if changed {
             self.state = Arc::new(state);
@@ -170,7 +176,7 @@ impl Machine for MetaMachine {
         if changed {
             self.publish();
         }
-        all
+        Ok(all)
     }
 
     fn flush(&self) -> FlushJob {
@@ -215,14 +221,6 @@ fn apply_and_log(state: &mut MetaState, command: MetaCommand) -> Reply {
         tracing::info!(?reply, epoch, "meta group applied a command");
     }
     Reply::Meta(reply.encoded())
-}
-
-fn undecodable(index: u64) -> ! {
-    tracing::error!(
-        index,
-        "cannot decode a committed log entry of the meta group: written by a newer release; upgrade this node"
-    );
-    std::process::abort()
 }
 
 #[cfg(test)]

@@ -59,6 +59,11 @@ impl Outcomes {
         }
     }
 
+    /// Drops all replies, because some are of commands whose changes were undone.
+    pub(crate) fn clear(&self) {
+        *self.replies.lock() = Replies::default();
+    }
+
     fn first_reply(&self, id: CommandId) -> Option<Reply> {
         let replies = self.replies.lock();
         let encoded = replies.newer.get(&id).or_else(|| replies.older.get(&id))?;

@@ -12,7 +12,7 @@ use carillon_core::command::{
     AdvanceOutbox, BatchReader, Command, Deliver, NotifyMembers, Numbered, is_exclusive_batch,
 };
 use carillon_raft::CommittedEntry;
-use carillon_store::{ShardStore, slow_reads};
+use carillon_store::{ShardBatch, ShardStore, contain, slow_reads};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -27,15 +27,6 @@ static THREADS: Semaphore = Semaphore::const_new(2 * THREADS_MAX);
 const RUNS_PER_SLOW_READ: i64 = 16;
 /// Maximum number of dry runs after the last slow read.
 const CREDIT_MAX: i64 = 4_096;
-
-tokio::task_local! {
-    static DRY_RUN: ();
-}
-
-/// Whether this thread is in a dry run. A panic there has changed nothing, so the node can continue.
-pub fn is_in_dry_run() -> bool {
-    DRY_RUN.try_with(|()| ()).is_ok()
-}
 
 /// Prefetches for the state machine of one replica.
 pub(crate) struct Prefetcher {
@@ -96,9 +87,8 @@ impl Prefetcher {
                     let mut context = ApplyContext::new(shard, slots, at, &mut clock)
                         .with_batch_context(batch_context)
                         .without_deliveries();
-                    prefetch.dry_run(|batch| {
-                        let run = || apply(batch, &mut context, command);
-                        let effect = DRY_RUN.sync_scope((), run).side_effect;
+                    let run = |batch: &mut ShardBatch<'_>| {
+                        let effect = apply(batch, &mut context, command).side_effect;
                         if let Some(SideEffect::Stored {
                             conversation,
                             seq,
@@ -108,7 +98,9 @@ impl Prefetcher {
                             let stored = (conversation, seq, message);
                             subscribers.add_live_messages(batch, &stored, &mut Vec::new());
                         }
-                    });
+                    };
+                    // The real batch meets the same failure, and reports it.
+                    let _ = contain(|| prefetch.dry_run(run));
                 }
                 drop(permit);
                 slow_reads() - before

@@ -15,7 +15,8 @@ use carillon_core::TimestampMs;
 use carillon_core::apply::{Effects, SideEffect};
 use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{
-    BATCH_HEADER_BYTES_MAX, allowed_during_merge, encode_batch_header, push_command, pushed_bytes,
+    AdvanceOutbox, BATCH_HEADER_BYTES_MAX, TypedCommand as _, allowed_during_merge,
+    encode_batch_header, push_command, pushed_bytes,
 };
 use carillon_core::reply::{MessageSent, Reply};
 use carillon_process::disk;
@@ -26,6 +27,7 @@ use carillon_routing::operation::{AttemptError, Payload, Response, Route};
 use carillon_telemetry::trace::Tracer;
 
 use crate::Replica;
+use crate::failures::command_hash;
 use crate::fanout::DeliverBatch;
 use crate::fanout::batch::{BATCH_ITEMS_MAX, DeliveryOutcome, read_batch};
 use crate::queue::{EnqueueError, Origin, Proposal, Urgency};
@@ -41,6 +43,12 @@ impl Replica {
     /// few and small.
     fn has_disk_space(&self) -> bool {
         self.services.disk_monitor.accepts_commands() || self.shard == META_SHARD
+    }
+
+    /// Whether an operator has skipped an entry because of this command.
+    fn has_failed_before(&self, command: &Bytes) -> bool {
+        let failed = &self.shared.failed_commands;
+        !failed.is_empty() && failed.contains(&command_hash(command))
     }
 
     /// Accepts an operation that is meant for `epoch`. On an error it was not accepted. Ordered
@@ -76,6 +84,10 @@ impl Replica {
                     max: self.services.disk_monitor.reserve_bytes(),
                 });
             }
+            Payload::Command(command) if self.has_failed_before(command) => {
+                let text = "this command has stopped a shard before, so this release rejects it";
+                return Err(AttemptError::Failed(text.to_owned()));
+            }
             Payload::Command(command) => {
                 let proposal = Proposal {
                     command: command.clone(),
@@ -86,11 +98,18 @@ impl Replica {
                     .map_err(|(_, problem)| to_attempt_error(problem))?;
             }
             Payload::Deliver(bytes) => {
-                let Some(items) = read_batch(bytes.clone()) else {
+                let Some(mut items) = read_batch(bytes.clone()) else {
                     return Err(AttemptError::Failed(
                         "cannot decode the delivery batch".to_owned(),
                     ));
                 };
+                // A rejected batch would hold up all later deliveries, so only the item is dropped.
+                for item in items
+                    .iter_mut()
+                    .filter(|item| self.has_failed_before(&item.command))
+                {
+                    item.command = AdvanceOutbox { items: Vec::new() }.encoded();
+                }
                 let mut queue = self.queue.lock();
                 let max = max + DELIVERIES_WAITING_EXTRA;
                 if let Err(problem) = queue.admits(epoch, items.len(), max) {
@@ -141,6 +160,9 @@ impl Replica {
     /// Accepts a command of this node itself, without an answer. It is dropped if this replica does
     /// not lead.
     pub fn propose_own(&self, command: Bytes) {
+        if self.has_failed_before(&command) {
+            return;
+        }
         // If it is dropped, the next leader finds the work and repeats it.
         let _ = self.offer(Proposal {
             command,

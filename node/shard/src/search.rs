@@ -177,7 +177,7 @@ impl Replica {
             let visible = visible.iter().map(|(id, through)| (id.as_str(), through.0));
             Ok(Scope::conversations(visible).for_reader(user.as_str()))
         };
-        tokio::task::spawn_blocking(visible).await.map_err(failed)
+        self.read_blocking(visible).await
     }
 
     /// The found messages as the user sees them now, by position. Leaves out deleted ones.

@@ -44,8 +44,8 @@ pub struct MergedShard {
 }
 
 /// The open batch of a shard, created by [`crate::ShardStore::begin`]. Readers of the shard wait
-/// while it is open. The batch changes the shard's pending writes directly, so it must be committed
-/// after the first change. Dropping it uncommitted makes the store unusable.
+/// while it is open. The batch changes the shard's pending writes directly. Dropping it without a
+/// commit undoes its changes.
 pub struct ShardBatch<'a> {
     shared: &'a Shared,
     claims: &'a Claims,
@@ -60,10 +60,11 @@ impl<'a> ShardBatch<'a> {
     pub(crate) fn new(
         shared: &'a Shared,
         claims: &'a Claims,
-        pending: MutexGuard<'a, PendingWrites>,
+        mut pending: MutexGuard<'a, PendingWrites>,
         record: &'a mut Option<ShardRecord>,
         source: Source<'a>,
     ) -> Self {
+        pending.overlay.set_savepoint();
         Self {
             pending,
             source,
@@ -255,10 +256,8 @@ impl Prefetch {
 
 impl Drop for ShardBatch<'_> {
     fn drop(&mut self) {
-        if self.open && !matches!(self.source, Source::DryRun(_)) {
-            self.shared
-                .engine
-                .poison("a batch", "the batch was dropped without a commit");
+        if self.open {
+            self.pending.overlay.roll_back();
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The database handle that the whole crate shares. This module also decides how to react to a
 //! failure of the engine.
 //!
-//! Invariant: after the first failed read or write, the store writes nothing else and has called
-//! the `on_fatal` hook.
+//! Invariant: after the first failed write, or a failed read that nothing contains, the store writes
+//! nothing else and has called the `on_fatal` hook.
 //!
 //! The state is in the default column family, which is written without a write-ahead log. The
 //! family `meta` is written with a synced write-ahead log. Because only one family has no log, a
@@ -31,6 +31,8 @@ use rocksdb::{
     SnapshotWithThreadMode, WriteBatch, WriteOptions,
 };
 
+use crate::bad_block::BadBlock;
+use crate::contain::{Interruption, is_contained};
 use crate::error::StoreError;
 use crate::metrics::{StoreMetrics, count_if_slow};
 use crate::options::{
@@ -77,6 +79,7 @@ pub(crate) struct Engine {
     /// With a warm tier: the size of the state that fits on the database's own disk, in bytes.
     hot_bytes: Option<u64>,
     poisoned: AtomicBool,
+    pub(crate) bad_block: BadBlock,
     /// Whether writers will soon have to wait, as of the last write.
     write_stalled: AtomicBool,
     /// Compactions are enabled.
@@ -115,7 +118,12 @@ impl Engine {
                 reason: "Corruption: the file CURRENT is missing".to_owned(),
             });
         }
-        let state = options.state().map_err(failed)?;
+        let bad_block = BadBlock::open(&options.path);
+        let compacts = bad_block.get().is_none();
+        let mut state = options.state().map_err(failed)?;
+        if !compacts {
+            state.set_disable_auto_compactions(true);
+        }
         let families = [
             ColumnFamilyDescriptor::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME, state),
             ColumnFamilyDescriptor::new(META, StoreOptions::meta()),
@@ -127,8 +135,9 @@ impl Engine {
             path: options.path.clone(),
             hot_bytes: options.warm.as_ref().map(|warm| warm.hot_bytes),
             poisoned: AtomicBool::new(false),
+            bad_block,
             write_stalled: AtomicBool::new(false),
-            compacts: AtomicBool::new(true),
+            compacts: AtomicBool::new(compacts),
             metrics: StoreMetrics::default(),
             failpoint: options.failpoint,
             on_fatal: options.on_fatal.clone(),
@@ -168,6 +177,12 @@ impl Engine {
     }
 
     pub(crate) fn poison_with(&self, error: StoreError) -> StoreError {
+        // A compaction that reads a bad block fails the next write.
+        if let StoreError::Poisoned { reason, .. } = &error
+            && error.is_damage()
+        {
+            self.bad_block.record(reason);
+        }
         if !self.poisoned.swap(true, Ordering::AcqRel) {
             (self.on_fatal)(&error);
         }
@@ -180,6 +195,28 @@ impl Engine {
         let error = self.poison(operation, reason);
         tracing::error!(%error, "state store failed; aborting the process");
         std::process::abort()
+    }
+
+    /// Returns the error of a read, and records a bad block. An I/O error is none: it may pass, and
+    /// may hit all nodes at once.
+    pub(crate) fn read_error(&self, error: rocksdb::Error) -> StoreError {
+        if error.kind() != ErrorKind::Corruption {
+            return StoreError::file("read", &self.path, error);
+        }
+        let reason = error.into_string();
+        self.bad_block.record(&reason);
+        self.set_compactions_enabled(false);
+        StoreError::BadBlock { reason }
+    }
+
+    /// For reads that cannot return an error: a bad block ends the contained work. Anything else
+    /// ends the process.
+    pub(crate) fn fail_read(&self, operation: &'static str, error: rocksdb::Error) -> ! {
+        let reason = error.to_string();
+        if self.read_error(error).is_damage() && is_contained() {
+            std::panic::resume_unwind(Box::new(Interruption::BadBlock(reason)));
+        }
+        self.die(operation, reason)
     }
 
     /// Returns the latest committed value of a state key.
@@ -209,7 +246,7 @@ impl Engine {
         };
         match found {
             Ok(value) => value.map(|value| Bytes::copy_from_slice(&value)),
-            Err(error) => self.die("a read", error),
+            Err(error) => self.fail_read("a read", error),
         }
     }
 
@@ -221,7 +258,7 @@ impl Engine {
         self.metrics.gets.inc_by(results.len() as u64);
         let values = results.into_iter().map(|result| match result {
             Ok(value) => value.map(|value| Bytes::copy_from_slice(&value)),
-            Err(error) => self.die("a read", error),
+            Err(error) => self.fail_read("a read", error),
         });
         values.collect()
     }
@@ -255,10 +292,8 @@ impl Engine {
             bytes += (key.len() + value.len()) as u64;
             iterator.next();
         }
-        let failed = |error: rocksdb::Error| StoreError::Scrub {
-            reason: error.into_string(),
-        };
-        iterator.status().map(|()| None).map_err(failed)
+        let read = iterator.status().map_err(|error| self.read_error(error));
+        read.map(|()| None)
     }
 
     /// Writes state. The changes are durable after the next flush.
@@ -296,8 +331,9 @@ impl Engine {
     }
 
     /// Enables or disables compactions. While they are disabled, files in level 0 do not stall
-    /// writes.
+    /// writes. A store with a bad block never enables them.
     pub(crate) fn set_compactions_enabled(&self, compacts: bool) {
+        let compacts = compacts && self.bad_block.get().is_none();
         if self.compacts.load(Ordering::Relaxed) == compacts {
             return;
         }

@@ -38,9 +38,9 @@ pub enum StoreError {
         /// The engine's error.
         reason: String,
     },
-    /// A scrub cannot read the state. The store stays usable.
-    #[error("cannot read the state store: {reason}")]
-    Scrub {
+    /// A block does not match its checksum. The store stays usable.
+    #[error("cannot read a block of the state: {reason}")]
+    BadBlock {
         /// The engine's error.
         reason: String,
     },
@@ -136,9 +136,12 @@ impl StoreError {
     #[must_use]
     pub fn is_damage(&self) -> bool {
         // RocksDB's bindings derive the kind of an error from its text in the same way.
-        matches!(self, Self::Open { reason, .. } | Self::Poisoned { reason, .. }
-            | Self::Scrub { reason }
-            if reason.starts_with("Corruption") || is_missing_file(reason))
+        match self {
+            Self::Open { reason, .. } | Self::Poisoned { reason, .. } => {
+                reason.starts_with("Corruption") || is_missing_file(reason)
+            }
+            other => matches!(other, Self::BadBlock { .. }),
+        }
     }
 
     pub(crate) fn file(operation: &'static str, path: &Path, reason: impl ToString) -> Self {

@@ -22,6 +22,8 @@
 //!   Of a value that grows by appends, it has only the last byte.
 //! - A read that memory cannot answer, and a wait for an open batch, run in
 //!   [`carillon_log::may_block`]. So they delay only their own task.
+//! - A bad block fails only the work that reads it, if that runs in [`contain`]. The store then
+//!   stops its compactions, because one that reads the block would fail all later writes.
 //! - A split is one write: after a crash there are both shards, or only the original one.
 //! - A merge is one write, too: after a crash the left shard has all slots, or the right shard
 //!   still exists and is prepared for the merge. An open writer of the right shard writes nothing
@@ -33,10 +35,12 @@
 //! column family under the prefix `FF FF`, which no slot reaches, so one ingestion can replace
 //! both. RocksDB types never leave this crate.
 
+mod bad_block;
 mod batch;
 mod cache;
 mod cache_budget;
 mod claims;
+mod contain;
 mod counting;
 mod engine;
 mod error;
@@ -55,8 +59,10 @@ mod snapshot;
 mod state_files;
 mod store;
 
+pub use bad_block::bad_block_in;
 pub use batch::{MergedShard, ShardBatch, SplitOff};
 pub use cache::CacheStats;
+pub use contain::{Interruption, contain, is_contained};
 pub use counting::CountingView;
 pub use error::StoreError;
 pub use memoizing::MemoizingView;

@@ -18,6 +18,7 @@ struct Span {
     len: u32,
 }
 
+#[derive(Clone, Copy)]
 struct PendingChange {
     hash: u64,
     key: Span,
@@ -38,6 +39,18 @@ pub(crate) struct Overlay {
     buffer: Vec<u8>,
     /// The last change of each [`chain`].
     chains: Vec<Option<u32>>,
+    savepoint: Savepoint,
+}
+
+/// What [`Overlay::roll_back`] needs.
+#[derive(Default)]
+struct Savepoint {
+    /// The number of changes at the savepoint.
+    entries: usize,
+    /// Each of these before a later write: its position, itself, and its number of bytes in `values`.
+    replaced: Vec<(usize, PendingChange, usize)>,
+    /// The values that these writes may have overwritten.
+    values: Vec<u8>,
 }
 
 /// One changed key.
@@ -59,6 +72,7 @@ impl Overlay {
     /// Sets the value of a key, or deletes the key.
     pub(crate) fn put(&mut self, hash: u64, key: &[u8], value: Option<&[u8]>) {
         let at = self.position_or_insert(hash, key);
+        self.save(at, self.entries[at].value.len);
         let pending = &mut self.entries[at];
         (pending.value.len, pending.deleted, pending.is_append) = (0, value.is_none(), false);
         self.extend(at, value.unwrap_or_default());
@@ -67,8 +81,43 @@ impl Overlay {
     /// Adds bytes to the end of a key's value.
     pub(crate) fn append(&mut self, hash: u64, key: &[u8], bytes: &[u8]) {
         let at = self.position_or_insert(hash, key);
+        self.save(at, 0);
         self.entries[at].deleted = false;
         self.extend(at, bytes);
+    }
+
+    /// Sets the state to which [`Overlay::roll_back`] returns.
+    pub(crate) fn set_savepoint(&mut self) {
+        self.savepoint.entries = self.entries.len();
+        self.savepoint.replaced.clear();
+        self.savepoint.values.clear();
+    }
+
+    /// Remembers a change from before the savepoint, and this many bytes of its value.
+    fn save(&mut self, at: usize, value_bytes: u32) {
+        if at < self.savepoint.entries {
+            let pending = self.entries[at];
+            let value = &self.buffer[pending.value.at as usize..][..value_bytes as usize];
+            self.savepoint.values.extend_from_slice(value);
+            self.savepoint.replaced.push((at, pending, value.len()));
+        }
+    }
+
+    /// Undoes all writes since the savepoint.
+    pub(crate) fn roll_back(&mut self) {
+        let mut savepoint = std::mem::take(&mut self.savepoint);
+        for (at, pending, value_bytes) in savepoint.replaced.into_iter().rev() {
+            let start = savepoint.values.len() - value_bytes;
+            let value = &mut self.buffer[pending.value.at as usize..][..value_bytes];
+            value.copy_from_slice(&savepoint.values[start..]);
+            savepoint.values.truncate(start);
+            self.entries[at] = pending;
+        }
+        for pending in self.entries.split_off(savepoint.entries).iter().rev() {
+            let chain = chain(self.bytes(pending.key));
+            self.chains[chain] = pending.previous;
+        }
+        self.table.retain(|at| (*at as usize) < savepoint.entries);
     }
 
     fn extend(&mut self, at: usize, bytes: &[u8]) {
@@ -157,8 +206,10 @@ impl Overlay {
         self.entries.clear();
         self.buffer.clear();
         self.chains.clear();
+        self.set_savepoint();
         if self.buffer.capacity() > KEEP_BYTES_MAX {
             self.buffer = Vec::new();
+            self.savepoint = Savepoint::default();
         }
         if self.entries.capacity() > KEEP_ENTRIES_MAX {
             self.entries = Vec::new();

@@ -13,8 +13,8 @@ use crate::shared::Shared;
 
 /// Reads the committed state of one shard, from any thread. Cheap to clone.
 ///
-/// Without a snapshot, every read sees the latest commit, so two reads may see different states. An
-/// engine error aborts the process (see [`crate::StoreOptions::on_fatal`]).
+/// Without a snapshot, every read sees the latest commit, so two reads may see different states. A
+/// bad block ends the work in [`crate::contain`], or else the process.
 #[derive(Clone)]
 pub struct ShardReader {
     pub(crate) shared: Arc<Shared>,

@@ -57,13 +57,13 @@ fn with_iterator(
         engine.metrics.seeks.inc();
         engine.metrics.steps.inc_by(steps);
         if let Err(error) = iterator.status() {
-            engine.die("a scan", error);
+            engine.fail_read("a scan", error);
         }
         flow
     })
 }
 
-/// Visits committed keys, of `snapshot` if given. An engine error aborts the process.
+/// Visits committed keys, of `snapshot` if given. See [`Engine::fail_read`] for errors.
 pub(crate) fn committed(
     engine: &Engine,
     snapshot: Option<&PinnedSnapshot>,

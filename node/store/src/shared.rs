@@ -198,7 +198,6 @@ impl Shared {
         } else {
             self.pending.try_lock()
         };
-        // A batch that was dropped has left uncommitted changes among the pending writes.
         let Some(mut pending) = pending.filter(|_| self.engine.check().is_ok()) else {
             self.write_pending_or_abort();
             return None;

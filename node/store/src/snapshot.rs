@@ -142,7 +142,7 @@ impl ShardSnapshot {
     /// Reads the whole shard and returns its checksum.
     ///
     /// # Errors
-    /// [`StoreError::Poisoned`]: the process must stop.
+    /// [`StoreError::BadBlock`].
     pub fn checksum(&self) -> Result<Checksum, StoreError> {
         let mut hash = Xxh3::new();
         let mut keys = 0;
@@ -171,8 +171,7 @@ impl ShardSnapshot {
     /// error, deletes the files written so far. A shard without keys has no files.
     ///
     /// # Errors
-    /// [`StoreError::Cancelled`], [`StoreError::File`]: no files remain. [`StoreError::Poisoned`]:
-    /// the process must stop.
+    /// [`StoreError::Cancelled`], [`StoreError::File`], [`StoreError::BadBlock`]: no files remain.
     pub fn write_files(
         &self,
         dir: &Path,
@@ -208,7 +207,7 @@ impl ShardSnapshot {
     /// block cache.
     ///
     /// # Errors
-    /// The error of `visit`. [`StoreError::Poisoned`]: the process must stop.
+    /// The error of `visit`, [`StoreError::BadBlock`] or [`StoreError::File`].
     pub fn each(&self, visit: &mut ScanCallback<'_>) -> Result<(), StoreError> {
         let engine = &self.reader.shared.engine;
         let slots = self.slots;
@@ -223,8 +222,6 @@ impl ShardSnapshot {
             visit(key, value)?;
             iterator.next();
         }
-        iterator
-            .status()
-            .map_err(|error| engine.poison("a scan of a snapshot", error))
+        iterator.status().map_err(|error| engine.read_error(error))
     }
 }

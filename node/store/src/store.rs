@@ -247,9 +247,15 @@ impl Store {
     /// cache are not read again.
     ///
     /// # Errors
-    /// [`StoreError::Scrub`].
+    /// [`StoreError::BadBlock`].
     pub fn scrub(&self, from: &[u8], bytes_max: u64) -> Result<Option<Vec<u8>>, StoreError> {
         self.engine.scrub(from, bytes_max)
+    }
+
+    /// The engine's error for the first block that it could not read, also before a restart.
+    #[must_use]
+    pub fn bad_block(&self) -> Option<&str> {
+        self.engine.bad_block.get()
     }
 
     /// Approximate size on disk of a slot range in bytes, without the data that is not flushed yet.

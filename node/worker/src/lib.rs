@@ -10,4 +10,4 @@ mod replica;
 
 pub use crate::due::{Claim, ShardJobs};
 pub use crate::observer::ShardObserver;
-pub use crate::replica::{LocalReplica, LocalReplicas};
+pub use crate::replica::{LocalReplica, LocalReplicas, read_state};

@@ -1,10 +1,11 @@
 //! The replicas of this node, as a worker sees them. `carillon-shard` implements both traits.
 
+use std::io;
 use std::sync::Arc;
 
 use carillon_core::read::UnreadRows;
 use carillon_core::{ShardId, UserId};
-use carillon_store::ShardReader;
+use carillon_store::{ShardReader, contain};
 use tokio::sync::Notify;
 
 use crate::due::ShardJobs;
@@ -44,4 +45,15 @@ pub trait LocalReplica: Send + Sync {
 
     /// Like [`Self::unread_rows`] for many users, in their order.
     fn unread_rows_of_all(&self, users: &[&UserId]) -> Vec<UnreadRows>;
+}
+
+/// Runs reads of a replica's state on a blocking thread.
+///
+/// # Errors
+/// When they meet a bad block or a bug, or the node stops.
+pub async fn read_state<T: Send + 'static>(
+    read: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<T> {
+    let read = tokio::task::spawn_blocking(move || contain(read)).await?;
+    read.map_err(io::Error::other)
 }

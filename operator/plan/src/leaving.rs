@@ -189,6 +189,13 @@ fn withdraw(
             // so no data is lost.
             end_pod(member, pod, observed, plan);
         }
+        (Some(claim), _)
+            if node.is_left_out && claim.node == Some(node.id) && !claim.terminating =>
+        {
+            let reason = "a recovery has left its node out, so its volume may have messages that the \
+                          cluster lacks; copy the volume if you need them, and delete its claim";
+            plan.blocker(BlockerKind::VolumeLeftOut, Some(&member.name), reason);
+        }
         (Some(claim), _) if !claim.released && !claim.terminating => {
             plan.step(Step::ReleaseVolume {
                 member: member.name.clone(),

@@ -91,6 +91,15 @@ pub fn unready(
             plan.blocker(BlockerKind::KubernetesNodeNotReady, name, reason);
             continue;
         }
+        if let Some(node) = member.node.filter(|node| node.is_left_out && node.up) {
+            let reason = format!(
+                "a recovery has left its node out, so it may have messages that the cluster lacks; \
+                 copy its volume if you need them, and run: carillon admin uncordon {}",
+                node.id.0
+            );
+            plan.blocker(BlockerKind::VolumeLeftOut, Some(&member.name), reason);
+            continue;
+        }
         let reason = match (member.pod, member.node) {
             (None, _) => "its Pod is being created".to_owned(),
             (Some(pod), _) if pod.terminating => "its Pod is terminating".to_owned(),

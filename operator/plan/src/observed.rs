@@ -315,6 +315,10 @@ pub struct NodeObservation {
     /// The node is reachable.
     pub up: bool,
     pub state: NodeState,
+    /// A recovery has left the node out, so its volume may have the only copy of acknowledged data.
+    pub is_left_out: bool,
+    /// One of its replicas has stopped at a log entry. Another release may apply it.
+    pub has_failed_entry: bool,
     /// Number of replicas that the cluster map assigns to the node.
     pub replicas: u32,
     /// All replicas have caught up with their leaders, except for entries in flight.

@@ -81,6 +81,27 @@ pub fn replace_broken(
             });
         }
     }
+    replace_stopped(desired, members, plan);
+}
+
+/// Replaces one outdated Pod whose node has stopped at a log entry, while all members run. Its shard
+/// may have no leader until then, so a drain would never begin.
+fn replace_stopped(desired: &DesiredState, members: &Members<'_>, plan: &mut Plan) {
+    let runs = |member: &Member<'_>| member.ready() && member.up() && !plan.deletes(&member.name);
+    let stopped = members.staying().find(|member| {
+        member.outdated(desired) && member.node.is_some_and(|node| node.has_failed_entry)
+    });
+    if members.staying().all(runs)
+        && let Some(member) = stopped
+        && let Some(pod) = member.pod
+    {
+        plan.step(Step::DeletePod {
+            member: member.name.clone(),
+            uid: pod.uid.clone(),
+            force: false,
+            why: "its node cannot apply a log entry, and its definition has changed".to_owned(),
+        });
+    }
 }
 
 fn broken(member: &Member<'_>, pod: &Pod, observed: &ObservedState) -> bool {
@@ -113,6 +134,8 @@ pub fn plan(
             // A superseded member may be unable to start with the new spec. It moves instead.
             (member.outdated(desired) || is_low_on_memory(member, observed))
                 && !member.is_superseded()
+                // A drain would tell its node that an operator accepts the loss of its data.
+                && !member.node.is_some_and(|node| node.is_left_out)
                 && pod.is_some_and(|pod| !broken(member, pod, observed))
         })
         .collect();

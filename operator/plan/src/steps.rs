@@ -185,6 +185,8 @@ pub enum BlockerKind {
     DataLost,
     /// Too few volumes have the cluster's data for a quorum.
     QuorumLost,
+    /// The volume of a member that a recovery has left out waits for a user's decision.
+    VolumeLeftOut,
     /// The cluster of a restore in place does not serve yet, or a standby loads a base backup.
     Restoring,
     /// A promotion or a demotion is in progress.

@@ -233,6 +233,8 @@ fn observe_node(
         member: member(addresses, node),
         up: node.up,
         state,
+        is_left_out: node.left_out,
+        has_failed_entry: node.apply_failed,
         replicas: node.replicas_placed,
         caught_up: node.up && caught_up,
         disk: Disk {

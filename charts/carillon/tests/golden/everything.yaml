@@ -627,6 +627,15 @@ spec:
           summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
             }}'
         expr: carillon:problems{kind="DataDamaged"}
+      - alert: CarillonApplyFailed
+        annotations:
+          description: Run carillon admin status. It names the affected nodes and shards,
+            and says what to do.
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
+            $labels.kind }}.md
+          summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
+            }}'
+        expr: carillon:problems{kind="ApplyFailed"}
       - alert: CarillonReplicasDiffer
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,
@@ -655,6 +664,26 @@ spec:
             }}'
         expr: carillon:problems{kind="ColdTierFailing"}
         for: 5m
+      - alert: CarillonStoreMismatch
+        annotations:
+          description: Run carillon admin status. It names the affected nodes and shards,
+            and says what to do.
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
+            $labels.kind }}.md
+          summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
+            }}'
+        expr: carillon:problems{kind="StoreMismatch"}
+        for: 5m
+      - alert: CarillonOriginMismatch
+        annotations:
+          description: Run carillon admin status. It names the affected nodes and shards,
+            and says what to do.
+          runbook_url: https://git.example.com/carillon/blob/main/docs/operate/runbooks/Carillon{{
+            $labels.kind }}.md
+          summary: '{{ $labels.job }} in {{ $labels.namespace }} has the problem {{ $labels.kind
+            }}'
+        expr: carillon:problems{kind="OriginMismatch"}
+        for: 1m
       - alert: CarillonArchiveLagging
         annotations:
           description: Run carillon admin status. It names the affected nodes and shards,

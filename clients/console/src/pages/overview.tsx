@@ -29,7 +29,7 @@ const LINKS_MAX = 8;
 /** The problems that the page Integrations has details and a test for. */
 const INTEGRATION_KINDS = /_(WEBHOOK|PUSH|NOTIFICATION|TOKEN)_/;
 /** The faults of a node cause the problems of shards, so they come first, also if they are less severe. */
-const CAUSE_KINDS = /_(NODE_\w+|DISK_STALLED|DISK_PRESSURE|DATA_DAMAGED)$/;
+const CAUSE_KINDS = /_(NODE_\w+|DISK_STALLED|DISK_PRESSURE|DATA_DAMAGED|APPLY_FAILED)$/;
 /** Webhook failures count if they are in so many last points: one minute. */
 const RECENT_POINTS = 6;
 

@@ -16,7 +16,7 @@ use carillon_clock as clock;
 use carillon_core::offloading::SegmentId;
 use carillon_core::read;
 use carillon_log::failpoint;
-use carillon_worker::LocalReplica;
+use carillon_worker::{LocalReplica, read_state};
 use tokio::time::Instant;
 
 use crate::worker::collector::{QUERY_TIMEOUT, shards};
@@ -67,7 +67,7 @@ impl Offloader {
         let before_ms = clock::ago(self.cold.config().compact_after).0;
         let (shard, mut damaged, mut small) = (replica.shard().0, 0, Vec::new());
         let (reader, slots) = (replica.reader().clone(), replica.reader().slots());
-        let uses = tokio::task::spawn_blocking(move || read::segment_uses(&reader, slots)).await?;
+        let uses = read_state(move || read::segment_uses(&reader, slots)).await?;
         let checked = &mut progress.checked;
         checked.retain(|id, then| {
             uses.get(id)
@@ -178,7 +178,7 @@ impl Offloader {
             }
             deleted * DELETED_PARTS >= written.max(1)
         };
-        let result = tokio::task::spawn_blocking(scan).await;
+        let result = read_state(scan).await;
         result.map_err(|error| ColdError::Store {
             segment,
             why: error.to_string(),
@@ -203,7 +203,7 @@ impl Offloader {
             }
             ranges
         };
-        let ranges = tokio::task::spawn_blocking(find).await?;
+        let ranges = read_state(find).await?;
         for (of, last) in &ranges {
             let deadline = Instant::now() + REHYDRATE_TIMEOUT;
             let back = self.context.router.rehydrate(of, *last, deadline);

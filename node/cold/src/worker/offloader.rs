@@ -17,9 +17,8 @@ use carillon_core::read::{self, OffloadCriteria, OffloadTimer};
 use carillon_core::{Seq, ShardId, SlotRange};
 use carillon_routing::router::Router;
 use carillon_store::{ShardReader, Store};
-use carillon_worker::{LocalReplica, LocalReplicas};
+use carillon_worker::{LocalReplica, LocalReplicas, read_state};
 use futures_util::future::join_all;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::ColdTier;
@@ -137,14 +136,14 @@ impl Offloader {
     ) -> anyhow::Result<bool> {
         let (cold, context) = (self.cold.clone(), self.context.clone());
         let reader = replica.reader().clone();
-        let due = spawn_blocking(move || due_timers(&cold, &context, &reader)).await?;
+        let due = read_state(move || due_timers(&cold, &context, &reader)).await?;
         let router = &self.context.router;
         let (mut position, mut total) = ((0, Seq(0)), 0);
         while position.0 < due.len() && replica.is_active() {
             let _alone = self.cold.lock_uploads().await;
             let (reader, due) = (replica.reader().clone(), due.clone());
             let (gathered, bytes, next) =
-                spawn_blocking(move || gather(&reader, &due, position)).await?;
+                read_state(move || gather(&reader, &due, position)).await?;
             if !gathered.is_empty() {
                 self.cold
                     .upload_and_offload(replica.reader(), gathered, router)
@@ -162,7 +161,7 @@ impl Offloader {
                 let command = read::next_offload_timer(&reader, timer, &which);
                 command.filter(|command| reader.slots().contains(command.conversation.slot()))
             };
-            let moves = spawn_blocking(move || Vec::from_iter(timers.into_iter().filter_map(next)));
+            let moves = read_state(move || Vec::from_iter(timers.into_iter().filter_map(next)));
             let (moves, deadline) = (moves.await?, Instant::now() + OFFLOAD_LIMIT);
             let moving = moves.iter().map(|one| router.command(one, deadline));
             if let Some(error) = join_all(moving).await.into_iter().find_map(Result::err) {

@@ -30,6 +30,13 @@ impl Planner<'_> {
                          it and remove it from the cluster"
                     ),
                 ),
+                None if self.state.left_out.contains(&node_id) => self.add_node_blocker(
+                    node_id,
+                    format!(
+                        "node {node_id} is reachable, but keeps replicas that a recovery has left \
+                         out; see `carillon admin status`"
+                    ),
+                ),
                 None => self.set_node_state(node_id, NodeState::Active),
             }
         }

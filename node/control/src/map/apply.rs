@@ -12,7 +12,7 @@ mod roles;
 mod settings;
 mod splits;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use carillon_core::ids::{Epoch, NodeId, ReplicaId, ShardId, TimestampMs};
 use carillon_core::merge::MergeId;
@@ -200,7 +200,7 @@ fn initial_state(command: CreateCluster) -> Result<MetaState, MetaCommandError> 
     check_text(&command.cluster_name, NODE_TEXT_BYTES_MAX)?;
     check_text(&command.join_token.0, JOIN_TOKEN_BYTES_MAX)?;
     let map = checked_map(command.nodes, command.shards, command.replication_factor)?;
-    let mut identities = std::collections::BTreeSet::new();
+    let mut identities = BTreeSet::new();
     for node in &map.nodes {
         check_node(node)?;
         let node_id = node.node_id;
@@ -257,6 +257,7 @@ fn initial_state(command: CreateCluster) -> Result<MetaState, MetaCommandError> 
         overfull_split_at: TimestampMs(0),
         merge_cancelled_at: TimestampMs(0),
         recoveries: BTreeMap::new(),
+        left_out: Vec::new(),
         rewound_at: TimestampMs(0),
         reference_rebuild: None,
         events: VecDeque::new(),

@@ -99,6 +99,9 @@ pub struct MetaState {
     pub merge_cancelled_at: TimestampMs,
     /// The running recoveries, by shard.
     pub recoveries: BTreeMap<ShardId, Recovery>,
+    /// The lost nodes that a recovery has left out. They may have the only copy of acknowledged data.
+    /// So they delete no replica, and only an operator returns them to service.
+    pub left_out: Vec<NodeId>,
     /// Identifies the last event that may have lost acknowledged data, by its time; 0: none.
     pub rewound_at: TimestampMs,
     /// Set from a rewind until all files have their references again: the first slot that remains.

@@ -154,6 +154,12 @@ fn shard_recovers_from_one_replica_and_is_replicated_again() {
         panic!("{grows:?}");
     };
     assert!(lost.iter().all(|replica| replica.node_id != node));
+
+    // The lost nodes may have newer data, so only an operator returns them to service.
+    let activates = |step: &Step| matches!(step, Step::Propose(MetaCommand::SetNodeState(_)));
+    assert!(!plan(&state, &healthy(&state)).steps.iter().any(activates));
+    set(&mut state, lost[0].node_id.0, NodeState::Active, false);
+    assert_eq!(state.left_out, [lost[1].node_id]);
 }
 
 #[test]

@@ -207,6 +207,7 @@ fn state(map: ShardMap) -> MetaState {
     let mut rules = PlacementRules::default();
     rules.insert(rule());
     MetaState {
+        left_out: vec![NodeId(3)],
         rewound_at: TimestampMs(777),
         reference_rebuild: Some(Slot(778)),
         cluster_version: ClusterVersion(2),

@@ -386,6 +386,7 @@ fn only_small_and_often_read_kinds_are_cached() {
         NOTIFICATION,
         ROLE,
         FOLLOW,
+        LAST_COMMANDS,
     ];
     assert_eq!(cached, expected);
     assert!(!is_cached(&[0, 0]));

@@ -80,7 +80,7 @@ fn resent_command_is_applied_only_if_no_attempt_was() {
     assert_applied(&mut chat, resent(attempt(2, START.later(-5))), Role::Member);
     assert_skipped(&mut chat, resent(promotion));
     assert_skipped(&mut chat, promotion);
-    // A command whose caller has given up does not overtake the router's next one.
+    // A command whose call has timed out does not overtake the router's next one.
     assert_applied(&mut chat, attempt(1, START.later(2)), Role::Member);
     assert_skipped(&mut chat, attempt(1, START.later(1)));
 }

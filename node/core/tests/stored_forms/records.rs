@@ -446,6 +446,6 @@ fn add_shard_records(forms: &mut Forms) {
             router: RouterId(300),
             number: CommandNumber(302),
         }],
-        forgotten_through: CommandNumber(301),
+        evicted_through: CommandNumber(301),
     });
 }

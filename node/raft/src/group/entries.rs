@@ -6,6 +6,8 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 
 use super::Group;
+use crate::machine::FailedEntry;
+use crate::options::SkippedEntries;
 
 /// Maximum bytes of entries that one call returns. A single larger entry is returned alone.
 const READ_BYTES_MAX: u64 = 1 << 20;
@@ -13,8 +15,8 @@ const READ_BYTES_MAX: u64 = 1 << 20;
 /// Entries of a group's log.
 #[derive(Debug, Clone)]
 pub struct Entries {
-    /// The proposed payloads with their indexes. Raft's own entries, such as memberships, are
-    /// omitted.
+    /// The proposed payloads with their indexes. Raft's own entries, such as memberships, and
+    /// skipped entries are omitted.
     pub payloads: Vec<(u64, Bytes)>,
     /// The index after the last entry that was read.
     pub next: u64,
@@ -39,11 +41,23 @@ impl Group {
                 return Ok(None);
             }
             entries.next += 1;
-            if let EntryPayload::Normal(payload) = entry.payload {
+            if let EntryPayload::Normal(payload) = entry.payload
+                && !self.inner.options.skipped.contains(&entry.log_id)
+            {
                 entries.payloads.push((entry.log_id.index, payload.0));
             }
         }
         Ok((entries.next > first).then_some(entries))
+    }
+
+    /// The entry at which this replica has stopped applying, if it has.
+    pub fn failed_entry(&self) -> Option<FailedEntry> {
+        self.inner.progress.failed.borrow().clone()
+    }
+
+    /// The entries that this replica skips. They are fixed at its start.
+    pub fn skipped(&self) -> &SkippedEntries {
+        &self.inner.options.skipped
     }
 
     /// The index of the last entry that is applied on this replica, or 0 before the first one.

@@ -11,8 +11,8 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use super::Group;
-use crate::machine::Raft;
-use crate::types::{LogId, RaftReplica, member};
+use crate::machine::{Progress, Raft};
+use crate::types::{RaftReplica, member};
 
 /// The leader of a group, as this replica knows it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub struct Leadership {
     /// The highest term in which this replica has voted, or of which it has heard.
     pub term: u64,
     /// This replica is the leader and has applied the first entry of its own term. So its state
-    /// includes everything that was committed before.
+    /// includes everything that was committed before. False after a failed entry.
     pub me_leading: bool,
     /// There is a leader, and if it is this replica, `me_leading` is true. While `ready` is false,
     /// delay requests instead of sending them to a node.
@@ -39,8 +39,9 @@ impl Group {
 pub(super) fn spawn_watcher(
     me: RaftReplica,
     raft: &Raft,
-    mut applied: watch::Receiver<Option<LogId>>,
+    progress: &Progress,
 ) -> (watch::Receiver<Leadership>, AbortHandle) {
+    let (mut applied, mut failed) = (progress.applied.subscribe(), progress.failed.subscribe());
     let mut server = raft.server_metrics();
     let (sender, receiver) = watch::channel(Leadership::default());
     let task = tokio::spawn(async move {
@@ -53,7 +54,8 @@ pub(super) fn spawn_watcher(
                 let applied_own = applied
                     .borrow_and_update()
                     .is_some_and(|applied| applied.leader_id == *own);
-                let me_leading = leading && own.node_id == me.replica.0 && applied_own;
+                let applies = failed.borrow_and_update().is_none();
+                let me_leading = leading && own.node_id == me.replica.0 && applied_own && applies;
                 let leader = server.current_leader.and_then(|id| {
                     let node = server.membership_config.get_node(&id);
                     node.map(|node| member(id, node))
@@ -78,9 +80,10 @@ pub(super) fn spawn_watcher(
                 *current = leadership;
                 changed
             });
-            // Both branches are cancel-safe: they only signal that there is a newer value.
+            // All branches are cancel-safe: they only signal that there is a newer value.
             let alive = tokio::select! {
                 changed = server.changed() => changed.is_ok(),
+                changed = failed.changed() => changed.is_ok(),
                 changed = applied.changed(), if leading && !leadership.me_leading => changed.is_ok(),
             };
             if !alive {

@@ -14,7 +14,7 @@ use carillon_core::ids::{LogPosition, NodeId, ReplicaId, ShardId};
 use carillon_core::reply::Reply;
 use carillon_log::{GroupId, LogEngine, LogOptions};
 use carillon_raft::{
-    CommittedEntry, FlushJob, Group, GroupError, GroupOptions, GroupRegistry,
+    CommittedEntry, FailedEntry, FlushJob, Group, GroupError, GroupOptions, GroupRegistry,
     LINK_BUFFER_BYTES_DEFAULT, LinkEpoch, Links, LogRecord, Machine, OutgoingSnapshot,
     ProposalOutcome, RaftReplica, SnapshotContent, SnapshotSender, run_link,
 };
@@ -49,7 +49,11 @@ impl Machine for ListMachine {
         self.0.present.lock().applied.clone()
     }
 
-    fn apply(&mut self, entries: &[CommittedEntry], applied: Bytes) -> Vec<Vec<Effects>> {
+    fn apply(
+        &mut self,
+        entries: &[CommittedEntry],
+        applied: Bytes,
+    ) -> Result<Vec<Vec<Effects>>, FailedEntry> {
         let mut state = self.0.present.lock();
         state.applied = Some(applied);
         for entry in entries {
@@ -57,15 +61,13 @@ impl Machine for ListMachine {
                 state.payloads.push((entry.index, payload.clone()));
             }
         }
-        entries
-            .iter()
-            .map(|_| {
-                vec![Effects {
-                    reply: Reply::Done,
-                    side_effect: None,
-                }]
-            })
-            .collect()
+        let done = |_| {
+            vec![Effects {
+                reply: Reply::Done,
+                side_effect: None,
+            }]
+        };
+        Ok(entries.iter().map(done).collect())
     }
 
     fn flush(&self) -> FlushJob {

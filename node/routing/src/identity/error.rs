@@ -26,7 +26,9 @@ pub enum IdentityError {
         cluster: String,
     },
     /// The meta group was recovered without this node.
-    #[error("the cluster was recovered without node {node}, and does not accept its data")]
+    #[error(
+        "the cluster was recovered without node {node}, which keeps its data because that may have newer messages; to join the recovered cluster, empty its data directory; to return to this data, see docs/operate/lost-quorum.md#undo-a-mistaken-recovery"
+    )]
     Revoked {
         /// The node id.
         node: u64,
@@ -98,7 +100,7 @@ impl IdentityError {
     /// Whether the node has lost data that the cluster relies on.
     pub fn is_damage(&self) -> bool {
         match self {
-            Self::LostDisk { .. } | Self::Revoked { .. } | Self::Rollback { .. } => true,
+            Self::LostDisk { .. } | Self::Rollback { .. } => true,
             Self::Store(error) => error.is_damage(),
             _ => false,
         }

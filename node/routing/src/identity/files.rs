@@ -12,8 +12,29 @@ const INIT: &str = "init";
 /// The peer addresses of other nodes of the cluster, one on each line.
 const PEERS: &str = carillon_proto::PEERS_FILE;
 const NEW_PEERS: &str = "peers.new";
+/// An empty file, which says that the cluster was recovered without this node.
+const REVOKED: &str = "revoked";
 /// The names of all these files.
-pub const NAMES: [&str; 3] = [INIT, PEERS, NEW_PEERS];
+pub const NAMES: [&str; 4] = [INIT, PEERS, NEW_PEERS, REVOKED];
+
+/// Records whether the cluster was recovered without this node. Otherwise such nodes could form the
+/// old cluster again while the survivors are down.
+///
+/// # Errors
+/// When the operating system reports an error.
+pub fn set_revoked(data_dir: &Path, is_revoked: bool) -> io::Result<()> {
+    if is_revoked {
+        File::create(data_dir.join(REVOKED))?.sync_all()?;
+    } else {
+        fs::remove_file(data_dir.join(REVOKED))?;
+    }
+    directory::sync(data_dir)
+}
+
+/// The last value of [`set_revoked`].
+pub fn is_revoked(data_dir: &Path) -> bool {
+    data_dir.join(REVOKED).exists()
+}
 
 /// Lets the node create a cluster once. Returns false if it belongs to one.
 ///

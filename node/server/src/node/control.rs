@@ -12,7 +12,8 @@ use carillon_proto::admin::{
     PlanPlacementResponse,
 };
 use carillon_proto::internal::{
-    BackupLocation, EraseFromDiskRequest, EraseFromDiskResponse, MetricSample, StatusResponse,
+    BackupLocation, EraseFromDiskRequest, EraseFromDiskResponse, FailedEntry, MetricSample,
+    StatusResponse,
 };
 use carillon_proto::v1::User;
 use carillon_raft::{LogEnd, Retention};
@@ -97,6 +98,10 @@ impl NodeControl for Node {
             self.rewind.subscribe().wait_for(Option::is_none).await?;
             Ok(())
         })
+    }
+
+    fn record_skip(&self, entry: FailedEntry) -> BoxFuture<'_, anyhow::Result<()>> {
+        Box::pin(Node::record_skip(self, entry))
     }
 
     fn request_restart(&self, boot_id: u64) -> bool {

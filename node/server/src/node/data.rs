@@ -2,8 +2,8 @@
 //! with damaged data must not vote, so it rebuilds itself: it joins under a new id, and the cluster
 //! copies the replicas of the old one to it.
 //!
-//! Has no state. Invariant: data is deleted only after the cluster has accepted the new node, and
-//! only while the data directory has the record of its [`Damage`].
+//! Has no state. Invariant: data is set aside only after the cluster has accepted the new node, and
+//! only while the data directory has the record of its [`Damage`]. `replaced` deletes it later.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,9 +24,10 @@ use carillon_routing::identity::{Identity, IdentityError, files, successor};
 use carillon_routing::join::{join, join_as_replacement};
 use carillon_routing::watermarks::{WatermarkError, Watermarks};
 use carillon_shard::flush::NodeLog;
-use carillon_store::{Store, StoreError, StoreOptions, WarmTier};
+use carillon_store::{Store, StoreError, StoreOptions, WarmTier, bad_block_in};
 
 use crate::node::local::{self, LocalReplicas};
+use crate::node::replaced::{self, KEPT, REPLACED};
 use crate::permissions::{self, OWN_DIRECTORIES};
 
 /// With a warm disk, the store rewrites all state at this interval: 4 MB/s for each terabyte.
@@ -210,6 +211,11 @@ async fn open_checked(
         Some(damage) => return Err(damage.into()),
         None => {}
     }
+    if files::is_revoked(&config.data_dir) {
+        let node = config.node_id;
+        anyhow::ensure!(accepts_data_loss, IdentityError::Revoked { node });
+        files::set_revoked(&config.data_dir, false)?;
+    }
     let store = open_store(config)?;
     let mut log_options = config.log.options(&config.data_dir);
     log_options.accepts_lost_end = accepts_data_loss;
@@ -243,16 +249,15 @@ async fn rebuild(config: &Config, dialer: &Dialer, damage: &Damage) -> anyhow::R
     let admission = join_as_replacement(config, dialer, damage).await?;
     let data = &config.data_dir;
     damage.write(data).context("cannot record the damage")?;
-    if let Some(warm) = &config.store.warm_dir {
-        delete_directories(warm, &[STATE])?;
-    }
-    delete_directories(data, &OWN_DIRECTORIES)?;
+    replaced::set_aside(config, admission.node())?;
+    let derived = OWN_DIRECTORIES.iter().filter(|name| !KEPT.contains(name));
+    empty_directories(derived.map(|name| data.join(name)))?;
     admission.store(&open_store(config)?, config.node())?;
     Ok(Damage::clear(data)?)
 }
 
-fn delete_directories(parent: &Path, names: &[&str]) -> anyhow::Result<()> {
-    for path in names.iter().map(|name| parent.join(name)) {
+fn empty_directories(paths: impl Iterator<Item = PathBuf>) -> anyhow::Result<()> {
+    for path in paths {
         // A directory may be a link or a mount point, so it stays.
         let entries = match fs::read_dir(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
@@ -275,7 +280,8 @@ fn delete_directories(parent: &Path, names: &[&str]) -> anyhow::Result<()> {
 }
 
 fn has_files(directory: &Path) -> bool {
-    fs::read_dir(directory).is_ok_and(|mut files| files.next().is_some())
+    let mut files = fs::read_dir(directory).into_iter().flatten().flatten();
+    files.any(|file| file.file_name() != REPLACED)
 }
 
 fn open_store(config: &Config) -> anyhow::Result<Store> {
@@ -313,7 +319,15 @@ fn open_store(config: &Config) -> anyhow::Result<Store> {
             .with_context(|| format!("cannot create {}", directory.display()))?;
     }
     options.failpoint = carillon_log::failpoint::hit;
-    options.on_fatal = Arc::new(|error| die_of(&anyhow::Error::new(error.clone())));
+    // After its first bad block a node starts again, and serves without compactions and leaderships.
+    // Only a node that fails even so stays down until its rebuild.
+    let had_bad_block = bad_block_in(&options.path).is_some();
+    options.on_fatal = Arc::new(move |error| {
+        if had_bad_block {
+            die_of(&anyhow::Error::new(error.clone()));
+        }
+        die(error)
+    });
     let opened = Store::open(&options);
     // A disk that is not mounted is no damage.
     if let (Err(error), Some(warm)) = (&opened, warm)

@@ -50,6 +50,10 @@ impl Node {
         }
         let compacts = !request.skip_compaction;
         ensure!(!compacts || self.disk_monitor.accepts_commands(), DISK_FULL);
+        ensure!(
+            !compacts || !self.has_unerasable_data(),
+            "it has damaged or left-out data, which it cannot rewrite; repeat this when `carillon admin status` shows no damaged or lost node"
+        );
         let replicas = self.catch_up_with_erasure().await?;
         if let Some(search) = &self.services.search {
             let erased = search.erase_senders(request.user_ids, compacts).await;
@@ -64,6 +68,12 @@ impl Node {
             }
         }
         Ok(EraseFromDiskResponse {})
+    }
+
+    /// Whether this node keeps data that no running replica changes, or that it cannot compact.
+    fn has_unerasable_data(&self) -> bool {
+        let is_left_out = self.cluster().meta().left_out.contains(&self.config.node());
+        is_left_out || self.damage().is_some() || self.problems.replaced_bytes.lock().is_some()
     }
 
     /// Waits until each replica here has applied what any node has. Returns them with that index.

@@ -114,17 +114,6 @@ impl Node {
         Ok(())
     }
 
-    /// Stops a replica, and leaves its state for the neighbour to absorb.
-    pub(super) async fn stop_for_merge(&self, shard: ShardId) {
-        if let Some(replica) = self.replicas().remove(shard) {
-            replica.retire().await;
-            tracing::info!(
-                shard = shard.0,
-                "replica stopped; waiting for the merge into its neighbour"
-            );
-        }
-    }
-
     /// Stops a replica whose state its neighbour has absorbed, and waits until the merge is
     /// durable.
     pub(super) async fn release_to_neighbour(&self, shard: ShardId) -> anyhow::Result<()> {

@@ -1,16 +1,16 @@
 //! Runs a node from start to stop: opens the data on disk (`data`), joins or creates the cluster, and starts
 //! the replicas that the shard map (`replicas`) or splits (`split_replicas`) place here. It ends
 //! merged replicas (`merge_cleanup`), serves clients (`serve`, `http`, `status`), and transfers
-//! leaderships (`preferred_leaders`, `disk_pressure`, `partial_partitions`, `clock_skew`). Other
+//! leaderships (`preferred_leaders`, `disk_pressure`, `partial_partitions`, `leader_transfers`). Other
 //! nodes control it through `control`. While it leads the meta group it runs the controller
 //! (`controller`). It checks data in the background (`scrub`, `findings`), reports what is wrong
 //! (`problems`, `mismatches`), records unsafe recoveries (`rewind`), and fetches the keys of identity
-//! providers (`token_keys`). It remembers its last hour (`history`) and its `last_backup`.
+//! providers (`token_keys`). It remembers its last hour (`history`), its `last_backup`, and the `skips`
+//! of log entries. After a rebuild it keeps the `replaced` data for a while.
 //! It ends with a graceful stop (`shutdown`).
 //!
 //! Owner of the state: [`Node`] has the components; each component owns its state.
 
-mod clock_skew;
 mod cold;
 mod control;
 mod controller;
@@ -31,12 +31,14 @@ mod mismatches;
 mod partial_partitions;
 mod preferred_leaders;
 mod problems;
+mod replaced;
 mod replicas;
 mod restore;
 mod rewind;
 mod scrub;
 mod serve;
 mod shutdown;
+mod skips;
 mod split_replicas;
 mod status;
 mod token_keys;
@@ -67,7 +69,7 @@ use carillon_ports::security::Security;
 use carillon_process::disk::{Disk, DiskMonitor};
 use carillon_process::task;
 use carillon_proto::admin::PlacementSummary;
-use carillon_proto::internal::BackupLocation;
+use carillon_proto::internal::{BackupLocation, SkippedEntries};
 use carillon_push::Providers;
 use carillon_push::worker::{NotificationContext, NotificationMetrics, Notifications};
 use carillon_raft::{Group, GroupRegistry, LINK_BUFFER_BYTES_DEFAULT, Links};
@@ -150,6 +152,7 @@ pub struct Node {
     metrics: carillon_metrics::Registry,
     history: History,
     last_backup: Mutex<Option<BackupLocation>>,
+    skipped: watch::Sender<SkippedEntries>,
     started: Instant,
     stopping: AtomicBool,
     /// The last contact with each node, while this node leads the meta group.
@@ -168,7 +171,7 @@ pub struct Node {
     confirmed: AtomicBool,
     /// An operator or the scrub has requested a restart of this process.
     restart: Notify,
-    /// Notified when a replica here has gained or lost slots.
+    /// Notified when a replica here has gained or lost slots, or must restart.
     slots_changed: Arc<Notify>,
 }
 
@@ -202,6 +205,7 @@ carillon_process::shareable! {
         metrics,
         history,
         last_backup,
+        skipped,
         started,
         stopping,
         liveness,
@@ -351,7 +355,7 @@ async fn run_until(
     task::spawn(node.clone().restore_preferred_leaders());
     task::spawn(node.clone().transfer_leaders_on_disk_pressure());
     task::spawn(node.clone().transfer_leaders_on_partial_partition());
-    task::spawn(node.clone().transfer_leaders_on_clock_skew());
+    task::spawn(node.clone().transfer_leaders_when_unfit());
     task::spawn(node.clone().run_controller());
     task::spawn(node.clone().drain_clients());
     task::spawn(node.clone().collect_media());
@@ -363,6 +367,8 @@ async fn run_until(
     task::spawn(node.clone().export_problems());
     task::spawn(node.clone().record_rewinds());
     task::spawn(node.clone().exit_when_revoked());
+    task::spawn(node.clone().watch_failed_entries());
+    task::spawn(node.clone().delete_replaced_data());
     node.spawn_cold_tier();
     task::spawn(run_roles(node.node_context()));
     if let Some(archive) = node.config.log_archive.clone() {
@@ -423,6 +429,7 @@ impl Node {
         } = data;
         let rewind = watch::Sender::new(rewind::read(&store)?);
         let last_backup = Mutex::new(last_backup::read(&store)?);
+        let skipped = watch::Sender::new(skips::read(&store)?);
         let data = &config.data_dir;
         let snapshots = prepare_directory(data).context("snapshots directory")?;
         let reserve = Reserve::new(&config.disk, &config.log, &config.store);
@@ -594,6 +601,7 @@ impl Node {
             metrics,
             history: History::default(),
             last_backup,
+            skipped,
             started: Instant::now(),
             stopping: AtomicBool::new(false),
             liveness: tokio::sync::Mutex::default(),

@@ -16,9 +16,11 @@ use std::time::{Duration, Instant};
 
 use carillon_clock::grid;
 use carillon_core::ids::{NodeId, ShardId};
+use carillon_proto::internal::StatusResponse;
 use carillon_raft::TransferError;
 
 use crate::node::Node;
+use crate::node::leader_transfers::applies;
 
 /// Interval between checks, and so the minimum time between two transfers. Each transfer pauses its
 /// shard for about a round trip.
@@ -100,14 +102,15 @@ impl Node {
             }
             let (up, misplaced) = self.misplaced_leaders();
             let due = timers.due(Instant::now(), after, &up, &misplaced);
-            let mut accepts = HashMap::new();
+            let mut statuses = HashMap::new();
             for misplaced in due {
-                let accepts = match accepts.entry(misplaced.preferred) {
-                    Entry::Occupied(known) => *known.get(),
+                let status = match statuses.entry(misplaced.preferred) {
+                    Entry::Occupied(known) => known.into_mut(),
                     Entry::Vacant(new) => {
-                        *new.insert(self.accepts_leaders(misplaced.preferred).await)
+                        new.insert(self.status_if_keeping_leaders(misplaced.preferred).await)
                     }
                 };
+                let accepts = (status.as_ref()).is_some_and(|of| applies(of, misplaced.shard));
                 if accepts && self.return_leader(misplaced).await {
                     break;
                 }
@@ -134,10 +137,10 @@ impl Node {
         (up.collect(), misplaced.collect())
     }
 
-    /// Whether a node would keep a leadership, and not transfer it again.
-    async fn accepts_leaders(&self, node: NodeId) -> bool {
+    /// The status of a node that would keep a leadership, and not transfer it again.
+    async fn status_if_keeping_leaders(&self, node: NodeId) -> Option<StatusResponse> {
         let status = self.status_if_able_to_lead(node).await;
-        status.is_some_and(|status| self.reaches_as_many(&status))
+        status.filter(|status| self.reaches_as_many(status))
     }
 
     /// Transfers one leadership. Returns false if the transfer failed without an effect on the

@@ -58,6 +58,8 @@ metrics! {
 pub(super) struct ProblemState {
     /// The damage that the scrub has found.
     pub damage: Mutex<Option<Damage>>,
+    /// The size of the damaged data that this node keeps from before its rebuild, if it has some.
+    pub replaced_bytes: Mutex<Option<u64>>,
     /// The checksums of the shards whose replicas differ.
     pub checksums: Mutex<BTreeMap<ShardId, Vec<ReplicaChecksum>>>,
     /// The progress of the scrub.
@@ -195,19 +197,14 @@ impl Node {
         let pending = self.log.stats().write_pending_for;
         let expiry_s = self.security.certificate_expiry_s();
         let lifetime_s = expiry_s.map(|expiry_s| expiry_s - clock::now().0 / 1_000);
-        let damage = state.damage.lock().clone();
         vec![
             if pending > WRITE_TIME_MAX {
 Some(stalled(format!("a write of the log has taken {}s", pending.as_secs())))
             } else {
 state.state_writes.error().map(|_| stalled("the state waits for flushes or compactions".to_owned()))
             },
-            damage.map(|damage| Problem::new(
-                Kind::DataDamaged,
-                Critical,
-                format!("node {node} has damaged data, and is rebuilt as soon as its shards can do without it: {damage}"),
-                "start the nodes that are down, and check this node's disk",
-            )),
+            self.damaged_data(),
+            self.replaced_data(),
             state.admissions.error().map(|_| Problem::new(
                 Kind::NodeOverloaded,
                 Warning,
@@ -234,6 +231,36 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
                 "correct the files before the node restarts",
             )),
         ]
+    }
+
+    fn damaged_data(&self) -> Option<Problem> {
+        let (node, damage) = (self.config.node_id, self.damage()?);
+        let (when, action) = match self.missing_bytes_for_copy(self.store.stats().table_bytes) {
+            0 => (
+                "as soon as other nodes have a majority and an intact replica of each of its shards".to_owned(),
+                "start the nodes that are down, and check this node's disk; if no node is intact, restore a backup",
+            ),
+            bytes => (
+                format!("once its disk has {} MiB more for the new copy", bytes.div_ceil(1 << 20)),
+                "enlarge the disk; or check that the other nodes are intact, stop this one, and empty its data directory",
+            ),
+        };
+        let message = format!("node {node} has damaged data, and is rebuilt {when}: {damage}");
+        Some(Problem::new(Kind::DataDamaged, Critical, message, action))
+    }
+
+    /// The problem of a rebuilt node whose old data takes the space that its replicas need.
+    fn replaced_data(&self) -> Option<Problem> {
+        let bytes = (*self.problems.replaced_bytes.lock())?;
+        let remaining_bytes = bytes.saturating_sub(self.store.stats().table_bytes);
+        let message = format!(
+            "node {} keeps {} MiB of damaged data until its replicas are rebuilt, and may lack the space for them",
+            self.config.node_id,
+            bytes >> 20
+        );
+        let action = "enlarge the disk; or check that the other nodes are intact, delete log/replaced and state/replaced in its directories, and restart the node";
+        (self.missing_bytes_for_copy(remaining_bytes) > 0)
+            .then(|| Problem::new(Kind::DiskFillingUp, Warning, message, action))
     }
 
     fn expiring_api_keys(&self) -> Option<Problem> {

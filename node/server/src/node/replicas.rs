@@ -181,6 +181,7 @@ impl Node {
     /// Starts and deletes replicas whenever the map or the moves change.
     pub(super) async fn watch_shard_map(self: Arc<Self>) {
         self.confirm_map_and_role().await;
+        self.learn_skips().await;
         let mut changes = self.cluster().watch_meta();
         loop {
             let meta = changes.borrow_and_update().clone();
@@ -192,6 +193,7 @@ impl Node {
             if let Err(error) = self.end_merged_replicas().await {
                 die(&format!("cannot delete merged replicas: {error:#}"));
             }
+            self.stop_replicas_for_skips().await;
             // Repeat after a deletion: another replica of the same shard may have to start.
             while self.apply_map(&meta).await {}
             tokio::select! {
@@ -248,7 +250,7 @@ impl Node {
         let duties = duties(meta, self.config.node(), &self.local.all(), &retained);
         let begun = duties.iter().filter_map(|(shard, duty)| match duty {
             Duty::Run(local) | Duty::Rebuild(local) => Some((*shard, *local)),
-            Duty::Retain | Duty::Delete(_) => None,
+            Duty::Retain(_) | Duty::Delete(_) => None,
         });
         if let Err(error) = self.record(begun.collect()).await {
             die(&format!(
@@ -261,8 +263,8 @@ impl Node {
                 Duty::Run(_) if self.replicas().get(shard).is_some() => Ok(()),
                 Duty::Run(local) => self.start_shard(meta, shard, local).await,
                 Duty::Rebuild(local) => self.rebuild_shard(meta, shard, local).await,
-                Duty::Retain => {
-                    self.stop_for_merge(shard).await;
+                Duty::Retain(reason) => {
+                    self.stop_replica(shard, reason).await;
                     Ok(())
                 }
                 Duty::Delete(local) => {
@@ -275,6 +277,14 @@ impl Node {
             }
         }
         deleted
+    }
+
+    /// Stops a replica, and keeps its data.
+    pub(super) async fn stop_replica(&self, shard: ShardId, reason: &str) {
+        if let Some(replica) = self.replicas().remove(shard) {
+            replica.retire().await;
+            tracing::info!(shard = shard.0, reason, "replica stopped");
+        }
     }
 
     /// Writes the record of local replicas. Runs on a blocking thread, because it waits for the
@@ -485,6 +495,7 @@ impl Node {
         let options = carillon_raft::GroupOptions {
             // Each node acts on its own copy of the meta state.
             has_lazy_followers: shard != META_SHARD,
+            skipped: self.skipped_in(shard),
             ..self.config.raft.group_options()
         };
         let sender: Arc<dyn SnapshotSender> = Arc::new(Sender {
@@ -510,7 +521,10 @@ impl Node {
             reader,
             self.services.clone(),
             self.config.raft.clone(),
-            shared,
+            Shared {
+                failed_commands: self.failed_commands(),
+                ..shared
+            },
             machine_ended,
         );
         self.replicas().add(replica.clone());
@@ -533,12 +547,14 @@ enum Duty {
     Run(LocalReplica),
     /// Create this replica from the existing one, and run it.
     Rebuild(LocalReplica),
-    /// Stop the replica and keep its state: the local replica of the absorbing shard has not
-    /// applied the merge yet.
-    Retain,
+    /// Stop the replica and keep its data, for this reason.
+    Retain(&'static str),
     /// Delete the replica.
     Delete(LocalReplica),
 }
+
+/// The local replica of the absorbing shard has not applied the merge yet.
+const AWAIT_MERGE: Duty = Duty::Retain("it waits for the merge into its neighbour");
 
 /// Local shards that are no longer in the map because a merge absorbed them, but that the neighbour
 /// on this node has not absorbed yet.
@@ -592,7 +608,12 @@ fn duties(
                 ..*local
             }),
             (LocalReplicaState::Live, None) if stays => Duty::Run(*local),
-            (LocalReplicaState::Live, None) if retained.contains(shard) => Duty::Retain,
+            (LocalReplicaState::Live, None) if retained.contains(shard) => AWAIT_MERGE,
+            (LocalReplicaState::Live | LocalReplicaState::Rebuilding, None)
+                if !stays && meta.left_out.contains(&me) =>
+            {
+                Duty::Retain("a recovery has left it out")
+            }
             (LocalReplicaState::Rebuilding, _) if stays => Duty::Rebuild(*local),
             (
                 LocalReplicaState::Live

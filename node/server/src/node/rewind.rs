@@ -80,6 +80,7 @@ impl Node {
         let voters = replica.map(|replica| replica.group().status().voters);
         let mut voters = voters.into_iter().flatten();
         if voters.any(|voter| rewind.lost.contains(&voter.node)) {
+            tracing::warn!("recovering the meta group from the local replica");
             self.restart_meta().await?;
         }
         let deadline = Instant::now() + TRY_TIMEOUT;
@@ -109,12 +110,9 @@ impl Node {
         }
     }
 
-    /// Stops the meta group's replica, and starts it as the only voter.
-    async fn restart_meta(self: &Arc<Self>) -> anyhow::Result<()> {
-        tracing::warn!("recovering the meta group from the local replica");
-        if let Some(replica) = self.replicas().remove(META_SHARD) {
-            replica.retire().await;
-        }
+    /// Stops the meta group's replica, and starts it again. During a recovery it is then the only voter.
+    pub(super) async fn restart_meta(self: &Arc<Self>) -> anyhow::Result<()> {
+        self.stop_replica(META_SHARD, "it restarts").await;
         // The old state machine releases the state a moment after its group has ended.
         while let Err(error) = self.start_meta().await {
             if !matches!(error.downcast_ref(), Some(StoreError::InUse { .. })) {

@@ -3,24 +3,27 @@
 //! the replicas of each shard.
 //!
 //! Has no state: `findings` keeps the progress, so a pass continues after a restart.
-//! Invariant: a damaged node stops only while the cluster can do without it.
+//! Invariant: a damaged node stops only while the cluster can do without it, and one at a time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use carillon_admin::AdminService;
-use carillon_clock as clock;
-use carillon_core::ids::ShardId;
+use carillon_clock::{self as clock, grid};
+use carillon_control::map::MetaState;
+use carillon_core::ids::{NodeId, ShardId};
 use carillon_peer::shard_that_needs;
 use carillon_process::damage::Damage;
 use carillon_process::task;
 use carillon_proto::admin::ReplicaChecksum;
+use carillon_proto::internal::StatusResponse;
 use tokio::time::sleep;
 
 use crate::node::Node;
 use crate::node::data::damage_in;
 use crate::node::findings::{Pass, Progress};
+use crate::node::leader_transfers::applies;
 
 /// Number of bytes that are read between two pauses.
 const STEP_BYTES: u64 = 256 << 10;
@@ -28,6 +31,8 @@ const STEP_BYTES: u64 = 256 << 10;
 const FIRST_PASS_WITHIN: f64 = 0.1;
 /// Interval at which a damaged node checks whether it may stop.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval at which a node checks whether a read has met a bad block.
+const BAD_BLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum interval at which a node with a due pass checks whether it leads the meta group.
 const LEADER_CHECK_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// Maximum interval at which replicas that differ are compared again.
@@ -41,11 +46,71 @@ fn due_after(delay: Duration) -> Progress {
     }
 }
 
+/// Whether a damaged node may stop for its rebuild. Of several, the one with the smallest id goes
+/// first. Each of its shards needs a majority without it, and a replica with no known damage.
+fn may_rebuild(
+    me: NodeId,
+    meta: &MetaState,
+    statuses: &BTreeMap<NodeId, Option<StatusResponse>>,
+) -> bool {
+    let goes_first = |(node, status): (&NodeId, &Option<StatusResponse>)| {
+        *node < me && status.as_ref().is_some_and(|status| status.damaged)
+    };
+    let has_source = |shard: ShardId| {
+        let mut answers = statuses.values().flatten();
+        answers.any(|status| !status.damaged && applies(status, shard))
+    };
+    let shards = meta.map.shards.iter().map(|shard| shard.shard_id);
+    let mut own = shards.filter(|shard| meta.replica_for(*shard, me).is_some());
+    !statuses.iter().any(goes_first)
+        && own.all(has_source)
+        && shard_that_needs(me, meta, statuses).is_none()
+}
+
 impl Node {
     /// Checks the data again and again. Restarts the node for a rebuild if it is damaged.
     pub(super) async fn run_scrub(self: Arc<Self>) {
+        let bad_block = async {
+            loop {
+                if let Some(reason) = self.store.bad_block() {
+                    return Damage(reason.to_owned());
+                }
+                grid::sleep(BAD_BLOCK_CHECK_INTERVAL).await;
+            }
+        };
+        let damage = tokio::select! {
+            damage = self.scrub_until_damaged() => damage,
+            damage = bad_block => damage,
+        };
+        tracing::error!(%damage, "found damage; this node restarts once the others can rebuild it");
+        self.scrub_metrics.found_damage();
+        *self.problems.damage.lock() = Some(damage.clone());
+        loop {
+            // A node that has decided to restart before it could see this damage is stopping by now.
+            sleep(CHECK_INTERVAL).await;
+            if self.restart_for_rebuild(&damage).await {
+                return;
+            }
+        }
+    }
+
+    /// What is known to be wrong with this node's data.
+    pub(super) fn damage(&self) -> Option<Damage> {
+        let bad_block = self.store.bad_block().map(|why| Damage(why.to_owned()));
+        bad_block.or_else(|| self.problems.damage.lock().clone())
+    }
+
+    /// How many more free bytes the disks need for a second copy of the state; 0 if it fits.
+    pub(super) fn missing_bytes_for_copy(&self, copy_bytes: u64) -> u64 {
+        let monitor = &self.disk_monitor;
+        let warm = monitor.warm_disk().unwrap_or_default();
+        let free_bytes = monitor.disk().free_bytes + warm.free_bytes;
+        (copy_bytes + monitor.reserve_bytes()).saturating_sub(free_bytes)
+    }
+
+    async fn scrub_until_damaged(&self) -> Damage {
         let (interval, metrics) = (self.config.store.scrub_interval, &self.scrub_metrics);
-        let damage = loop {
+        loop {
             let position = self.wait_until_due(Pass::OwnData, interval).await;
             match self.scrub(position).await {
                 Ok(()) => {
@@ -54,19 +119,13 @@ impl Node {
                     metrics.finished(clock::now().0 / 1_000);
                 }
                 Err(error) => match damage_in(&error) {
-                    Some(damage) => break damage,
+                    Some(damage) => return damage,
                     None => {
                         tracing::error!(error = format!("{error:#}"), "scrub failed; will retry")
                     }
                 },
             }
             self.end_pass(Pass::OwnData, interval);
-        };
-        tracing::error!(%damage, "scrub found damage; this node restarts once the others can rebuild it");
-        metrics.found_damage();
-        *self.problems.damage.lock() = Some(damage.clone());
-        while !self.restart_for_rebuild(&damage).await {
-            sleep(CHECK_INTERVAL).await;
         }
     }
 
@@ -207,9 +266,12 @@ impl Node {
 
     /// Returns false if the node must go on for now.
     async fn restart_for_rebuild(&self, damage: &Damage) -> bool {
+        if self.missing_bytes_for_copy(self.store.stats().table_bytes) > 0 {
+            return false;
+        }
         let mut statuses = self.calls.statuses().await;
         statuses.insert(self.config.node(), Some(self.status()));
-        if shard_that_needs(self.config.node(), &self.cluster().meta(), &statuses).is_some() {
+        if !may_rebuild(self.config.node(), &self.cluster().meta(), &statuses) {
             return false;
         }
         let (damage, data) = (damage.clone(), self.config.data_dir.clone());

@@ -7,8 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use carillon_clock as clock;
-use carillon_clock::grid;
+use carillon_clock::{self as clock, ClockState, grid};
 use carillon_control::map::{META_SHARD, MergeStep, MetaState, NodeState};
 use carillon_core::ids::{LogPosition, ShardId};
 use carillon_proto::admin::replica_status::Role as RoleStatus;
@@ -16,7 +15,7 @@ use carillon_proto::admin::{NodeStatus, ReplicaStatus};
 use carillon_proto::internal::{
     FollowerStatus, GroupStatus, RoundTrip, ShardReplica, StatusResponse, UnreachableNode,
 };
-use carillon_proto::twin;
+use carillon_proto::{admin, twin};
 use carillon_raft::{LinkStats, RaftReplica, Role};
 use carillon_routing::convert::{log_position_to_proto, replica_to_proto};
 use carillon_routing::identity::NO_CLUSTER;
@@ -25,7 +24,7 @@ use carillon_shard::{Replica, flush};
 use carillon_telemetry::metrics::MetricValues;
 use tokio::time::Instant;
 
-use crate::node::clock_skew::clock_state;
+use crate::node::skips::failed_entry;
 use crate::node::{Node, RETRY_INTERVAL};
 
 /// A starting node waits at most this long for the leaders of all its shards. Then half of them are
@@ -88,6 +87,8 @@ impl Node {
             .map(|shard| shard.shard_id)
             // A merging shard stops having a leader, and nothing waits for one.
             .filter(|shard| !is_being_merged(&meta, *shard))
+            // A stopped shard must not keep the others from clients, nor a rollout from its fix.
+            .filter(|shard| !self.has_stopped(*shard))
             .collect();
         let leaderless = here
             .iter()
@@ -110,6 +111,12 @@ impl Node {
             .map(|shard| shard.0)
             .collect();
         (!lagging.is_empty()).then(|| format!("lagging replicas of shards: {lagging:?}"))
+    }
+
+    /// Whether the local replica has stopped at an entry that it cannot apply.
+    fn has_stopped(&self, shard: ShardId) -> bool {
+        let replica = self.replicas().get(shard);
+        replica.is_some_and(|replica| replica.group().failed_entry().is_some())
     }
 
     /// Whether the local replica lags behind the committed entries.
@@ -293,8 +300,9 @@ impl Node {
             state_bytes: store.table_bytes + store.memtable_bytes,
             log_bytes: log.segments * self.config.log.segment_bytes,
             stopping: self.stopping.load(Ordering::Acquire),
-            // The answering node fills these three from the registry, and three more below.
+            // The answering node fills these four from the registry, and three more below.
             state: 0,
+            left_out: false,
             replicas_placed: 0,
             zone: String::new(),
             sends_stored: self.gateway.metrics().sends_stored(),
@@ -312,6 +320,7 @@ impl Node {
             cluster_version_max: self.config.supported().max.0,
             disk_reserve_bytes: self.disk_monitor.reserve_bytes(),
             disk_pressure: !self.disk_monitor.accepts_commands(),
+            apply_failed: replicas.iter().any(|of| self.has_stopped(of.shard())),
             clock_state: clock_state().into(),
             clock_offset_ms: clock::offset_ms(),
             requests: self.gateway.metrics().requests(),
@@ -327,6 +336,8 @@ impl Node {
             node: Some(node),
             replicas,
             problems: self.own_problems(),
+            damaged: self.damage().is_some(),
+            skipped: Some(self.skipped.borrow().clone()),
             round_trips: self.round_trips(),
             last_backup: self.last_backup.lock().clone(),
             meta_voter_node_ids: {
@@ -376,10 +387,13 @@ impl Node {
             Stopped => RoleStatus::Unknown,
         });
         let index = |position: Option<LogPosition>| position.map_or(0, |position| position.index);
+        let failed_entry = failed_entry(replica);
         ShardReplica {
             shard_id: replica.shard().0,
-            group: (status.role == Role::Leader)
+            // A leader that applies nothing does not count as one.
+            group: (status.role == Role::Leader && failed_entry.is_none())
                 .then(|| group_status(&status, self.problems.stalled(replica.shard()))),
+            failed_entry,
             merge_state: merge_state_to_proto(replica.merges()),
             persisted_merge_id: self.persisted_merge_of(replica).unwrap_or_default().0,
             status: Some(ReplicaStatus {
@@ -396,6 +410,13 @@ impl Node {
             }),
         }
     }
+}
+
+fn clock_state() -> admin::ClockState {
+    twin!(clock::state(), ClockState => admin::ClockState {
+        Synchronized, Drifting, Disputed, Skewed;
+        Unknown => admin::ClockState::Unspecified,
+    })
 }
 
 /// Whether the shard's merge into its neighbour is final.

@@ -1,10 +1,11 @@
 //! The cost of reads. Every send looks for an absent key.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use carillon_core::ids::ShardId;
 use carillon_core::{ReadView, View, keys};
-use carillon_store::{Store, StoreError, StoreOptions};
+use carillon_store::{Interruption, Store, StoreError, StoreOptions, contain};
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 
@@ -152,7 +153,7 @@ fn caches_of_all_shards_stay_within_one_limit() {
 }
 
 #[test]
-fn scrub_finds_a_flipped_bit_and_leaves_the_store_usable() {
+fn bad_block_fails_only_its_readers_and_is_remembered() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&states::options(dir.path())).unwrap();
     let mut shard = store.shard(SHARD, slots(10, 10)).unwrap();
@@ -176,6 +177,59 @@ fn scrub_finds_a_flipped_bit_and_leaves_the_store_usable() {
         bytes[100] ^= 1;
         std::fs::write(path, bytes).unwrap();
     }
+    assert_eq!(store.bad_block(), None);
+    let reader = shard.reader();
+    let failures = (0..20_000).filter_map(|id| contain(|| reader.get(&key(id))).err());
+    let failures = Vec::from_iter(failures);
+    assert!((1..2_000).contains(&failures.len()), "{}", failures.len());
+    assert!(matches!(failures[0], Interruption::BadBlock(_)));
     assert!(scrub().unwrap_err().is_damage());
+    assert!(reader.snapshot().unwrap().checksum().is_err());
+    shard.begin().commit(b"later", clock(2)).unwrap();
     store.flush().unwrap();
+    drop((reader, shard, store));
+    let store = Store::open(&states::options(dir.path())).unwrap();
+    assert!(store.bad_block().is_some());
+    store.set_compactions_enabled(true);
+    assert!(!store.rewrite(10, 11).unwrap(), "a compaction has run");
+}
+
+#[test]
+fn dropped_batch_leaves_the_committed_state() {
+    const SEED: u64 = 1;
+    println!("seed {SEED}");
+    let mut rng = SmallRng::seed_from_u64(SEED);
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::open(&StoreOptions::new(dir.path().join("state"))).unwrap();
+    let mut shard = store.shard(SHARD, slots(10, 10)).unwrap();
+    let mut committed = BTreeMap::new();
+    for round in 0..300 {
+        let (mut batch, mut changed) = (shard.begin(), committed.clone());
+        for _ in 0..rng.random_range(1..8) {
+            let key = key(rng.random_range(0..=round / 10));
+            let value = vec![rng.random::<u8>(); rng.random_range(0..20)];
+            if value.is_empty() {
+                batch.delete(&key);
+                changed.remove(&key);
+            } else {
+                batch.put(&key, &value);
+                changed.insert(key, value);
+            }
+        }
+        if rng.random_bool(0.5) {
+            batch.commit(b"applied", clock(1)).unwrap();
+            committed = changed;
+        } else {
+            drop(batch);
+        }
+        // Unlike a reader, a batch scans the pending writes.
+        let mut found = BTreeMap::new();
+        shard
+            .begin()
+            .scan(&[0, 10], &[0, 11], false, &mut |key, value| {
+                found.insert(key.to_vec(), value.to_vec());
+                ControlFlow::Continue(())
+            });
+        assert_eq!(found, committed, "round {round}");
+    }
 }

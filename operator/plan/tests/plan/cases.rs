@@ -108,6 +108,8 @@ fn node(index: u32) -> NodeObservation {
         member: Some(member(index)),
         up: true,
         state: NodeState::Active,
+        is_left_out: false,
+        has_failed_entry: false,
         replicas: 8,
         caught_up: true,
         disk: Disk {
@@ -523,6 +525,40 @@ fn member_removal_follows_the_documented_order() {
         uid,
     };
     assert_eq!(plan(&fewer, &seen).steps, [delete]);
+}
+
+#[test]
+fn volume_that_a_recovery_has_left_out_stays_until_a_user_deletes_it() {
+    let mut seen = observed(4);
+    let lost = of(&mut seen, 3);
+    (lost.up, lost.state, lost.replicas) = (false, NodeState::Lost, 0);
+    lost.is_left_out = true;
+    let kept = plan(&desired(3), &seen);
+    assert_eq!(kept.steps, []);
+    assert!(is_blocked_by(&kept, BlockerKind::VolumeLeftOut));
+    let claim = seen.claims.get_mut(&member(3));
+    claim.expect("member exists").terminating = true;
+    let steps = plan(&desired(3), &seen).steps;
+    assert!(steps.contains(&Step::RemoveNode { node: NodeId(4) }));
+}
+
+#[test]
+fn members_that_cannot_apply_an_entry_get_another_release_one_by_one() {
+    let mut seen = observed(3);
+    seen.cluster.as_mut().expect("reachable").leaderless = 1;
+    for index in 0..3 {
+        of(&mut seen, index).has_failed_entry = true;
+        pod_of(&mut seen, index).revision = Revision("buggy".to_owned());
+    }
+    let restarts = |seen: &ObservedState| {
+        let steps = plan(&desired(3), seen).steps.into_iter();
+        steps
+            .filter(|step| matches!(step, Step::DeletePod { .. }))
+            .count()
+    };
+    assert_eq!(restarts(&seen), 1);
+    of(&mut seen, 0).up = false;
+    assert_eq!(restarts(&seen), 0);
 }
 
 #[test]

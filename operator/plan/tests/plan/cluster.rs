@@ -476,6 +476,8 @@ impl World {
                 since_s: node.drain_since_s,
             }),
             restart_violations,
+            is_left_out: false,
+            has_failed_entry: false,
         }
     }
 }

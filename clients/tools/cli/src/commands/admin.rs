@@ -170,6 +170,11 @@ pub enum AdminCommand {
     /// It marks the nodes that do not answer as lost, and recovers the meta group and the shards from the
     /// others. Without --unsafe it only shows what remains.
     RecoverCluster(recover::RecoverClusterArguments),
+    /// Skip a log entry that no replica can apply
+    ///
+    /// `carillon admin status` names the entry. The entries behind it are skipped, too. The
+    /// nodes reject the command that has failed, until they run another release.
+    SkipEntry(recover::SkipEntryArguments),
     /// Compare replica checksums
     ///
     /// The exit code is 1 if they differ.
@@ -295,9 +300,14 @@ pub async fn run(
         AdminCommand::Top(arguments) => top::run(&admin, &arguments, output).await?,
         AdminCommand::Metrics(arguments) => history::metrics(&admin, &arguments, output).await?,
         AdminCommand::Load(arguments) => history::load(&admin, &arguments, output).await?,
-        AdminCommand::RecoverShard(arguments) => recover::run(&admin, &arguments, output).await?,
+        AdminCommand::RecoverShard(arguments) => {
+            recover::run(&admin, cluster, &arguments, output).await?
+        }
+        AdminCommand::SkipEntry(arguments) => {
+            recover::skip_entry(&admin, &arguments, output).await?
+        }
         AdminCommand::RecoverCluster(arguments) => {
-            recover::cluster(&admin, &arguments, output).await?
+            recover::cluster(&admin, cluster, &arguments, output).await?
         }
         AdminCommand::AbandonSegment(arguments) => {
             tiers::abandon(&admin, arguments, output).await?

@@ -1,6 +1,6 @@
 //! Commands about recoveries of shards that lost quorum.
 
-use carillon_core::ids::{Replica, ReplicaId, Slot, TimestampMs};
+use carillon_core::ids::{NodeId, Replica, ReplicaId, Slot, TimestampMs};
 
 use crate::map::command::{FinishRecovery, RecordRewind, RecoverShard};
 use crate::map::error::MetaCommandError;
@@ -11,6 +11,15 @@ use crate::map::registry::NodeState;
 use crate::map::reply::MetaStateUpdated;
 use crate::map::splits::SplitError;
 use crate::map::state::{MetaState, REVOKED_IDENTITY};
+
+impl MetaState {
+    fn leave_out(&mut self, lost: impl Iterator<Item = NodeId>) {
+        let registered = lost.filter(|node| self.node_states.contains_key(node));
+        self.left_out.extend(registered);
+        self.left_out.sort_unstable();
+        self.left_out.dedup();
+    }
+}
 
 pub(super) fn recover(
     state: &mut MetaState,
@@ -92,6 +101,7 @@ pub(super) fn recover(
     shard.preferred_leader = to.node_id;
     state.moves.remove(&shard_id);
     state.recoveries.insert(shard_id, recovery);
+    state.leave_out(lost.iter().map(|replica| replica.node_id));
     state.rewound_at = command
         .at
         .max(TimestampMs(state.rewound_at.0.saturating_add(1)));
@@ -150,6 +160,7 @@ pub(super) fn record_rewind(
             state.put_node_state(*node, NodeState::Lost, true, at);
         }
     }
+    state.leave_out(lost.iter().copied());
     state.record(at, ClusterEventKind::HistoryRewound { node_id, lost });
     state.next_epoch();
     Ok(state.updated(true))

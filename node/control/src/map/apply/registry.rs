@@ -21,6 +21,7 @@ impl MetaState {
         at: TimestampMs,
     ) {
         let from = self.node_states.insert(node_id, to).unwrap_or_default();
+        self.left_out.retain(|node| *node != node_id);
         match to {
             NodeState::Draining | NodeState::Decommissioning => {
                 let replicas = self.replicas_on(node_id) as u32;
@@ -225,6 +226,7 @@ pub(super) fn remove(
     state.map.nodes.retain(|node| node.node_id != node_id);
     state.node_states.remove(&node_id);
     state.drains.remove(&node_id);
+    state.left_out.retain(|node| *node != node_id);
     state.record(at, ClusterEventKind::NodeRemoved { node_id });
     state.next_epoch();
     Ok(state.updated(true))

@@ -74,7 +74,7 @@ fn duty_holding(
 ) -> Option<(char, u64)> {
     let duty = duties(meta, ME, local, retained).remove(&SHARD)?;
     Some(match duty {
-        Duty::Retain => ('h', 0),
+        Duty::Retain(_) => ('h', 0),
         Duty::Run(replica) => ('r', replica.replica_id.0),
         Duty::Rebuild(replica) => ('b', replica.replica_id.0),
         Duty::Delete(replica) => ('d', replica.replica_id.0),
@@ -216,7 +216,7 @@ fn prepared_shard_is_retained_until_neighbour_absorbs_it() {
     let prepared = found(merge_state(0, 4), merge_state(5, 0));
     assert!(retained(&meta, &local, &prepared));
     let holding = duties(&meta, ME, &local, &[right].into());
-    assert_eq!(holding[&right], Duty::Retain);
+    assert_eq!(holding[&right], AWAIT_MERGE);
     assert!(matches!(holding[&left], Duty::Run(_)));
     // The merge was rolled back; the neighbour has committed it; the shard is no neighbour.
     assert!(!retained(

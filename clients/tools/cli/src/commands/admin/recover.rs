@@ -1,6 +1,7 @@
 //! `carillon admin recover-shard`: shows the remaining replicas of a shard that lost quorum, and
 //! what could be lost. After a confirmation, it recovers the shard from one replica.
-//! `recover-cluster` does that for the meta group and for all shards.
+//! `recover-cluster` does that for the meta group and for all shards. `skip-entry` continues a shard
+//! whose replicas have stopped at a log entry.
 
 use std::time::Duration;
 
@@ -9,11 +10,12 @@ use carillon_client::AdminClient;
 use carillon_client::admin_proto as proto;
 use carillon_proto::json::to_value;
 use clap::Args;
+use futures_util::{StreamExt as _, TryStreamExt as _, future, stream};
 use serde_json::json;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::role;
-use crate::arguments::Output;
+use crate::arguments::{Cluster, Output};
 use crate::confirm;
 use crate::failure::advised;
 use crate::format;
@@ -22,6 +24,23 @@ use crate::output::{self, Paint};
 const RECOVERY_LIMIT: Duration = Duration::from_secs(120);
 /// Interval at which the command checks which shards have a quorum.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Time in which a node that seems lost must answer this command itself.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
+/// The name under which it asks. A read records no event.
+const PROBE_ACTOR: &str = "recovery";
+/// Maximum number of shards whose plans are requested at once.
+const PLANS_CONCURRENT_MAX: usize = 32;
+
+#[derive(Debug, Args)]
+pub struct SkipEntryArguments {
+    /// Shard ID; 0 is the meta group
+    shard: u32,
+    /// Index of the log entry
+    index: u64,
+    /// Skip it even if it may have been acknowledged
+    #[arg(long)]
+    accept_data_loss: bool,
+}
 
 #[derive(Debug, Args)]
 pub struct RecoverClusterArguments {
@@ -49,9 +68,92 @@ pub struct RecoverArguments {
     confirm: Option<String>,
 }
 
+/// Skips the entry at which the replicas of a shard have stopped.
+pub async fn skip_entry(
+    admin: &AdminClient,
+    arguments: &SkipEntryArguments,
+    output: Output,
+) -> anyhow::Result<()> {
+    let (shard, index) = (arguments.shard, arguments.index);
+    let request = proto::SkipEntryRequest {
+        shard_id: shard,
+        index,
+        accept_data_loss: arguments.accept_data_loss,
+    };
+    let answer = admin.call(request).await;
+    let answer = answer.context("the entry is not skipped on all nodes")?;
+    let text = format!(
+        "skipped entry {index} of shard {shard}; `carillon admin status` shows whether the shard continues"
+    );
+    output::result(output, &text, &to_value(&answer))
+}
+
+/// Fails if one of these nodes answers this command. It is then only cut off from the node that plans
+/// the recovery, and may have the newest copy.
+async fn check_silent(admin: &AdminClient, cluster: &Cluster, lost: &[u64]) -> anyhow::Result<()> {
+    let own = admin.get_cluster().await;
+    let own = own.context("cannot get the cluster's status")?;
+    let mut nodes = admin.list_nodes().await.context("cannot list the nodes")?;
+    nodes.retain(|node| lost.contains(&node.node_id));
+    let credentials = cluster.credentials()?;
+    let probe = async |node: &proto::NodeStatus| {
+        let address = [node.client_address.clone()];
+        let direct =
+            AdminClient::with_credentials(&address, PROBE_ACTOR, credentials.clone()).ok()?;
+        let seen = timeout(PROBE_TIMEOUT, direct.get_cluster())
+            .await
+            .ok()?
+            .ok()?;
+        let is_it = (&seen.cluster_id, seen.answering_node_id) == (&own.cluster_id, node.node_id);
+        is_it.then(|| format!("node {} at {}", node.node_id, node.client_address))
+    };
+    let answers = future::join_all(nodes.iter().map(probe)).await;
+    match Vec::from_iter(answers.into_iter().flatten()).join(", ") {
+        running if running.is_empty() => Ok(()),
+        running => Err(advised(
+            format!(
+                "no recovery was started: these nodes still run, and may have newer data: {running}"
+            ),
+            format!(
+                "repair their network to node {}; or stop them to continue without their data",
+                own.answering_node_id
+            ),
+        )),
+    }
+}
+
+/// The copy from which each shard would be recovered, and where it ends.
+async fn copies(admin: &AdminClient, shards: &[u32]) -> anyhow::Result<Vec<String>> {
+    let line = async |shard_id: u32| {
+        let plan = admin
+            .call(proto::PlanShardRecoveryRequest { shard_id })
+            .await;
+        let plan = plan.with_context(|| format!("cannot get the replicas of shard {shard_id}"))?;
+        let mut replicas = plan.replicas.iter();
+        let survivor = replicas.find(|replica| replica.replica_id == plan.survivor_replica_id);
+        anyhow::Ok(match survivor {
+            None => format!("  shard {shard_id}: no node that answers has its data"),
+            Some(copy) if copy.last_command_at_ms == 0 => {
+                format!(
+                    "  shard {shard_id}: from node {}, whose copy ends at an unknown time",
+                    copy.node_id
+                )
+            }
+            Some(copy) => format!(
+                "  shard {shard_id}: from node {}, whose copy ends at {}",
+                copy.node_id,
+                format::format_time(copy.last_command_at_ms)
+            ),
+        })
+    };
+    let lines = stream::iter(shards.iter().copied().map(line));
+    lines.buffered(PLANS_CONCURRENT_MAX).try_collect().await
+}
+
 /// Shows the remaining replicas, or recovers the shard.
 pub async fn run(
     admin: &AdminClient,
+    cluster: &Cluster,
     arguments: &RecoverArguments,
     output: Output,
 ) -> anyhow::Result<()> {
@@ -68,6 +170,12 @@ pub async fn run(
             recovery.blockers.join("; "),
         ));
     }
+    let silent = recovery
+        .replicas
+        .iter()
+        .filter(|replica| !replica.reachable);
+    let silent = Vec::from_iter(silent.map(|replica| replica.node_id));
+    check_silent(admin, cluster, &silent).await?;
     let typed = match &arguments.confirm {
         Some(typed) => typed.clone(),
         None => ask(shard, &recovery)?,
@@ -100,6 +208,7 @@ pub async fn run(
 /// Shows what remains of a cluster, or recovers it. Can be repeated after an interruption.
 pub async fn cluster(
     admin: &AdminClient,
+    cluster: &Cluster,
     arguments: &RecoverClusterArguments,
     output: Output,
 ) -> anyhow::Result<()> {
@@ -128,13 +237,6 @@ pub async fn cluster(
     let ids: Vec<u32> = shards.iter().map(|shard| shard.shard_id).collect();
     let summary =
         json!({ "nodes_down": down, "shards_unavailable": ids, "shards_without_replica": gone });
-    let plan = format!(
-        "nodes that remain: {up:?}\n\
-         nodes that do not answer, and would be marked as lost: {down:?}\n\
-         shards without a quorum (0 is the meta group): {ids:?}\n\
-         A recovery loses the messages that only the lost nodes had, and all devices read their \
-         history again."
-    );
     let done = |text: &str| output::result(output, text, &summary);
     if ids.is_empty() {
         return done("all shards have a quorum: no recovery is necessary");
@@ -145,6 +247,15 @@ pub async fn cluster(
             "start a node that has them, or restore the cluster from a backup",
         ));
     }
+    check_silent(admin, cluster, &down).await?;
+    let copies = copies(admin, &ids).await?.join("\n");
+    let plan = format!(
+        "nodes that remain: {up:?}\n\
+         nodes that do not answer, and would be marked as lost: {down:?}\n\
+         the newest copy of each shard without a quorum (0 is the meta group):\n{copies}\n\
+         A recovery loses all that the lost nodes acknowledged after these times, and all devices \
+         read their history again."
+    );
     if !arguments.unsafely {
         let advice = "Nothing was changed. If the nodes still have their disks, start them. Else run: carillon admin recover-cluster --unsafe";
         return done(&format!("{plan}\n{advice}"));

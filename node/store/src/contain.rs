@@ -1,0 +1,50 @@
+//! Lets a bad block or a panic fail one piece of work instead of the process.
+//!
+//! The core's views return no errors, so a read of a bad block unwinds to the nearest [`contain`].
+//! Without one it ends the process: no code continues with a value that it could not read.
+
+use std::any::Any;
+use std::cell::Cell;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+thread_local! {
+    static IS_CONTAINED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Why contained work has ended early.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Interruption {
+    /// It needs a block that does not match its checksum. Has the engine's error.
+    #[error("cannot read a block of the state: {0}")]
+    BadBlock(String),
+    /// It has met a bug, or a record that does not decode. Has the panic's message.
+    #[error("panic: {0}")]
+    Panic(String),
+}
+
+/// Runs work that leaves nothing half done if it ends at any point. An open [`crate::ShardBatch`]
+/// undoes its changes.
+///
+/// # Errors
+/// [`Interruption`].
+pub fn contain<T>(work: impl FnOnce() -> T) -> Result<T, Interruption> {
+    let outer = IS_CONTAINED.replace(true);
+    let result = catch_unwind(AssertUnwindSafe(work));
+    IS_CONTAINED.set(outer);
+    result.map_err(|payload| interruption(&*payload))
+}
+
+/// Whether this thread is in [`contain`]. A panic hook must let such a panic unwind.
+#[must_use]
+pub fn is_contained() -> bool {
+    IS_CONTAINED.get()
+}
+
+fn interruption(payload: &(dyn Any + Send)) -> Interruption {
+    if let Some(bad_block) = payload.downcast_ref::<Interruption>() {
+        return bad_block.clone();
+    }
+    let formatted = payload.downcast_ref::<String>().map(String::as_str);
+    let message = formatted.or_else(|| payload.downcast_ref::<&str>().copied());
+    Interruption::Panic(message.unwrap_or_default().to_owned())
+}

@@ -1,0 +1,277 @@
+//! No repair makes things worse: damage stays small, and data is deleted last.
+
+use std::fs;
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use carillon_client::{AdminClient, Client, Credentials, text};
+use carillon_proto::admin::{
+    NodeState, Problem, ProblemKind, SkipEntryRequest, UpdateClusterSettingsRequest,
+};
+use carillon_tests::harness::{
+    Cluster, ClusterOptions, FAILPOINTS, Network, RESTART_LIMIT, require_simulation,
+};
+use carillon_tests::scenario::Scenario;
+use carillon_tests::{eventually, rpc};
+use rand::SeedableRng as _;
+use rand::distr::{Alphanumeric, SampleString as _};
+use rand::rngs::StdRng;
+
+use super::backup::timeline;
+use super::damage::{empty_data, wait_rebuilt};
+use super::recovery::{names_in, recover};
+use super::tiers::{admin, api};
+
+/// With this failpoint, a node panics after it has applied a command that contains [`BUG`].
+pub const PLANTED_BUG: &str = "shard.planted_bug=error";
+pub const BUG: &str = "planted bug";
+const ACCEPT_DATA_LOSS: &str = "CARILLON_ACCEPT_DATA_LOSS";
+const GROUP: &str = "history";
+/// Number and length of the messages that fill most blocks of a table.
+const MESSAGES: usize = 100;
+const MESSAGE_CHARS: usize = 8_000;
+/// The lowest rate of snapshots, and the default.
+const SNAPSHOT_KIB_PER_S: [u32; 2] = [64, 64 << 10];
+
+/// Flips one bit of a node's largest table, at this many thirds of its size. Returns the table's name.
+pub fn flip_bit(data: &Path, thirds: u64) -> Result<PathBuf> {
+    let files = fs::read_dir(data.join("state"))?.flatten();
+    let tables = files.filter(|file| file.path().extension().is_some_and(|end| end == "sst"));
+    let sizes = tables.filter_map(|table| Some((table.metadata().ok()?.len(), table.path())));
+    let (bytes, path) = sizes.max().context("the node has no table")?;
+    let file = fs::File::options().read(true).write(true).open(&path)?;
+    let (mut byte, offset) = ([0], bytes * thirds / 3);
+    file.read_exact_at(&mut byte, offset)?;
+    file.write_all_at(&[byte[0] ^ 1], offset)?;
+    Ok(path.file_name().context("no name")?.into())
+}
+
+/// Creates a group whose messages are in a table on each node. Returns its timeline's length.
+async fn write_history(cluster: &Cluster) -> Result<usize> {
+    let (ann, mut rng) = (api(cluster, "ann")?, StdRng::seed_from_u64(1));
+    ann.create_group(Some(GROUP.into()), "History", &["bo"])
+        .await?;
+    for _ in 0..MESSAGES {
+        let words = Alphanumeric.sample_string(&mut rng, MESSAGE_CHARS);
+        ann.send(GROUP, text(words)).await?;
+    }
+    // Each replica has applied all messages after this.
+    cluster.check_checksums(RESTART_LIMIT).await?;
+    for node in cluster.node_ids() {
+        cluster.flush_shard(1, node).await?;
+    }
+    Ok(MESSAGES + 1)
+}
+
+fn is_damaged(node: u64) -> impl Fn(&Problem) -> bool {
+    move |problem| problem.kind() == ProblemKind::DataDamaged && problem.node_ids == [node]
+}
+
+async fn limit_snapshots(cluster: &Cluster, kib_per_s: u32) -> Result<()> {
+    let settings = UpdateClusterSettingsRequest {
+        snapshot_kib_per_s_max: Some(kib_per_s),
+        ..Default::default()
+    };
+    cluster.update_cluster_settings(settings).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bad_blocks_on_two_nodes_fail_no_read_and_are_deleted_last() {
+    let mut scenario = Scenario::standard();
+    (scenario.cluster.shards, scenario.limit) = (1, Duration::from_secs(240));
+    let run = scenario.run(async |cluster, load| {
+        let length = write_history(cluster).await?;
+        limit_snapshots(cluster, SNAPSHOT_KIB_PER_S[0]).await?;
+        let table = flip_bit(cluster.node(1).data_dir(), 1)?;
+        flip_bit(cluster.node(2).data_dir(), 2)?;
+        for node in [1, 2] {
+            cluster.transfer(1, node).await?;
+            ensure!(timeline(&api(cluster, "bo")?, GROUP).await?.len() == length);
+            cluster.wait_problem(is_damaged(node)).await?;
+        }
+        load.wait_progress().await?;
+
+        let new = eventually(RESTART_LIMIT, async || {
+            cluster.spawn_all()?;
+            cluster.rebuilt_id(1).await
+        });
+        let new = new.await?;
+        let replaced = cluster.node(1).data_dir().join("state/replaced");
+        let kept = replaced.join(new.to_string()).join(table);
+        ensure!(
+            kept.exists(),
+            "the old data is gone before the new is there"
+        );
+        load.wait_progress().await?;
+        ensure!(cluster.overview(2).await?.answering_node_id == 2);
+        limit_snapshots(cluster, SNAPSHOT_KIB_PER_S[1]).await?;
+        wait_rebuilt(cluster, 1).await?;
+        wait_rebuilt(cluster, 2).await?;
+        ensure!(!replaced.exists(), "the old data stays");
+        ensure!(timeline(&api(cluster, "bo")?, GROUP).await?.len() == length);
+        Ok(())
+    });
+    run.await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bad_block_of_the_only_replica_fails_only_its_reads() -> Result<()> {
+    let mut options = ClusterOptions::default();
+    (options.nodes, options.replication_factor, options.shards) = (1, 1, 1);
+    let mut cluster = Cluster::start(options).await?;
+    write_history(&cluster).await?;
+    flip_bit(cluster.node(1).data_dir(), 1)?;
+    for _ in 0..2 {
+        let bo = api(&cluster, "bo")?;
+        let error = timeline(&bo, GROUP).await.err();
+        let error = format!("{:#}", error.context("the bad block was served")?);
+        ensure!(error.contains("damaged"), "{error}");
+        cluster.wait_problem(is_damaged(1)).await?;
+        bo.send(GROUP, text("the chat continues")).await?;
+        cluster.kill9(1).await?;
+        cluster.restart(1).await?;
+    }
+    Ok(())
+}
+
+/// Waits until all replicas of a shard have stopped, and skips their entry as the problem advises.
+/// Returns whether the nodes could prove that it was not acknowledged.
+pub async fn skip_failed_entry(cluster: &Cluster, shard_id: u32) -> Result<bool> {
+    let advice = format!("skip-entry {shard_id} ");
+    let advises = |problem: &Problem| problem.action.contains(&advice);
+    let problem = cluster.wait_problem(advises).await?;
+    ensure!(problem.message.contains(BUG), "{problem:?}");
+    let (_, arguments) = problem.action.split_once(&advice).context("no command")?;
+    let (index, option) = arguments.split_once(' ').unwrap_or((arguments, ""));
+    let mut request = SkipEntryRequest {
+        shard_id,
+        index: index.parse()?,
+        accept_data_loss: false,
+    };
+    if !option.is_empty() {
+        ensure!(admin(cluster)?.call(request).await.is_err(), "no question");
+        request.accept_data_loss = true;
+    }
+    admin(cluster)?.call(request).await?;
+    Ok(!request.accept_data_loss)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failing_apply_stops_only_its_shard_until_the_entry_is_skipped() {
+    let mut scenario = Scenario::standard();
+    (scenario.cluster.shards, scenario.limit) = (2, Duration::from_secs(240));
+    let env = &mut scenario.cluster.env;
+    env.insert(FAILPOINTS.to_owned(), PLANTED_BUG.to_owned());
+    let run = scenario.run(async |cluster, load| {
+        let shards = cluster.data_shards().await?;
+        let (shard_id, mut names) = (shards[0].shard_id, names_in(&shards[1]));
+        let [user, intact] = [(); 2].map(|()| names.next().unwrap_or_default());
+        let stopped = names_in(&shards[0]).next().context("no name")?;
+        let (ann, other) = (api(cluster, &user)?, names.next().context("no name")?);
+        for group in [&intact, &stopped] {
+            let id = Some(group.as_str().into());
+            ann.create_group(id, "group", &[other.as_str()]).await?;
+        }
+        let chat = rpc::chat(&cluster.node(1).addresses().client)?;
+        let send_bug = async || {
+            let request = rpc::send_request(&stopped, "bug", rpc::text(BUG));
+            let mut chat = chat.clone();
+            chat.send_message(rpc::as_user(&user, request)).await
+        };
+        cluster.transfer(shard_id, 3).await?;
+        ensure!(send_bug().await.is_err());
+        let names_all = |problem: &Problem| {
+            problem.kind() == ProblemKind::ApplyFailed && problem.node_ids == [1, 2, 3]
+        };
+        let problem = cluster.wait_problem(names_all).await?;
+        ensure!(problem.shard_ids == [shard_id], "{problem:?}");
+        cluster.kill9(3).await?;
+        ann.send(intact.as_str(), text("hello")).await?;
+        let waits = |problem: &Problem| problem.action.contains("node 3 does not answer");
+        cluster.wait_problem(waits).await?;
+        cluster.restart(3).await?;
+        let is_proven = skip_failed_entry(cluster, shard_id).await?;
+        ensure!(
+            !is_proven,
+            "its leader may have acknowledged it before the restart"
+        );
+        load.wait_progress().await?;
+        ensure!(send_bug().await.is_err());
+        ann.send(stopped.as_str(), text("hello")).await?;
+        ensure!(timeline(&ann, &stopped).await?.len() == 2);
+
+        // The name of the operator is part of the meta group's command.
+        let addresses = cluster.client_addresses();
+        let unlucky = AdminClient::with_credentials(&addresses, BUG, Credentials::default())?;
+        let cordoned = unlucky.set_node_state(2, NodeState::Cordoned, false).await;
+        ensure!(cordoned.is_err());
+        load.wait_progress().await?;
+        ensure!(skip_failed_entry(cluster, 0).await?);
+        // The skips outlast a restart, which replays the log.
+        cluster.kill_and_restart_all().await?;
+        ensure!(cluster.node_status(2).await?.state() == NodeState::Active);
+        Ok(())
+    });
+    run.await;
+}
+
+/// Starts a node once with `--accept-data-loss`.
+pub fn spawn_accepting_data_loss(cluster: &mut Cluster, node: u64) -> Result<()> {
+    let env = &mut cluster.options_of(node).env;
+    env.insert(ACCEPT_DATA_LOSS.to_owned(), "true".to_owned());
+    let spawned = cluster.spawn(node);
+    cluster.options_of(node).env.remove(ACCEPT_DATA_LOSS);
+    spawned
+}
+
+/// Returns to the data of the nodes that a recovery on `survivor` has left out, as the manual says.
+/// Returns the survivor's new id.
+pub async fn undo_recovery(cluster: &mut Cluster, survivor: u64) -> Result<u64> {
+    let mut others = cluster.node_ids();
+    others.retain(|node| *node != survivor);
+    for node in &others {
+        cluster.wait_exit(*node, RESTART_LIMIT).await?;
+    }
+    cluster.kill9(survivor).await?;
+    for node in &others {
+        // Although no survivor answers, they do not form the old cluster again automatically.
+        cluster.spawn(*node)?;
+        ensure!(!cluster.wait_exit(*node, RESTART_LIMIT).await?.success());
+        spawn_accepting_data_loss(cluster, *node)?;
+    }
+    empty_data(cluster.node(survivor).data_dir())?;
+    wait_rebuilt(cluster, survivor).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mistaken_recovery_deletes_nothing_and_can_be_undone() -> Result<()> {
+    const ACKNOWLEDGED: usize = 80;
+    if !require_simulation() {
+        return Ok(());
+    }
+    let mut options = ClusterOptions::default();
+    (options.shards, options.network) = (1, Some(Network::simulated()));
+    let mut cluster = Cluster::start(options).await?;
+    for other in [2, 3] {
+        cluster.network()?.cut(1, other)?;
+    }
+    let address = cluster.node(2).addresses().client.clone();
+    let ann = Client::builder(vec![address]).user("ann").api()?;
+    eventually(RESTART_LIMIT, async || {
+        Ok(ann
+            .create_group(Some(GROUP.into()), "History", &["bo"])
+            .await?)
+    })
+    .await?;
+    for number in 0..ACKNOWLEDGED {
+        ann.send(GROUP, text(number.to_string())).await?;
+    }
+    recover(&cluster, &[0, 1]).await?;
+    cluster.wait_ready(1, RESTART_LIMIT).await?;
+    cluster.network()?.heal_all()?;
+    undo_recovery(&mut cluster, 1).await?;
+    ensure!(timeline(&api(&cluster, "bo")?, GROUP).await?.len() == ACKNOWLEDGED + 1);
+    cluster.check_checksums(RESTART_LIMIT).await
+}
