@@ -8,6 +8,7 @@ mod features;
 mod lost_segment;
 mod notifications;
 mod plan;
+mod procedures;
 mod round;
 
 use std::time::Duration;
@@ -15,7 +16,7 @@ use std::time::Duration;
 use anyhow::Result;
 use carillon_tests::bucket::{BUCKET, Bucket};
 use carillon_tests::harness::{
-    Cluster, ClusterOptions, HUB, Network, SmallDisk, require_simulation,
+    Cluster, ClusterOptions, FAILPOINTS, HUB, Network, SmallDisk, require_simulation,
 };
 use carillon_tests::history::History;
 use carillon_tests::load::LoadOptions;
@@ -27,6 +28,7 @@ use self::features::FeatureLoad;
 use self::plan::Plan;
 use self::round::Injector;
 use super::archive::{archived_in, now_ms};
+use super::repairs::PLANTED_BUG;
 use super::standby::{has, promote_standby};
 use super::tiers::admin;
 
@@ -80,6 +82,9 @@ fn options(plan: &Plan, bucket: &Bucket) -> ClusterOptions {
         has_volumes: true,
         ..ClusterOptions::default()
     };
+    options
+        .env
+        .insert(FAILPOINTS.to_owned(), PLANTED_BUG.to_owned());
     if plan.has_short_logs {
         options.extra_config = ClusterOptions::with_short_logs(plan.shards).extra_config;
     }
@@ -121,6 +126,12 @@ async fn run(mut scenario: Scenario, plan: &Plan) -> Result<()> {
             println!("{round:?}");
             features.during(injector.play(cluster, load, round)).await?;
         }
+        for repair in &plan.repairs {
+            println!("{repair:?}");
+            features
+                .during(procedures::run(cluster, load, repair))
+                .await?;
+        }
         features.check_pushes().await?;
         features.notifications.check().await?;
         features.check(cluster).await
@@ -137,12 +148,15 @@ async fn run(mut scenario: Scenario, plan: &Plan) -> Result<()> {
 
 fn start_standby(bucket: &Bucket) -> Result<Cluster> {
     let restore = format!("\n[restore]\nstore = \"{ARCHIVE}\"\nstandby = true\n");
+    let mut env = bucket.environment();
+    // The archive must not have a skipped entry.
+    env.insert(FAILPOINTS.to_owned(), PLANTED_BUG.to_owned());
     let options = ClusterOptions {
         nodes: 1,
         shards: 3,
         replication_factor: 1,
         extra_config: storage("standby") + &restore,
-        env: bucket.environment(),
+        env,
         is_second: true,
         ..ClusterOptions::default()
     };

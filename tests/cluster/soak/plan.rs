@@ -45,9 +45,57 @@ const LAST_FAULTS: [Fault; 8] = [
     Fault::RunningCopy,
 ];
 /// The probability that the last round has one of these.
-const LAST_FAULT_PROBABILITY: f64 = 0.75;
+const LAST_FAULT_PROBABILITY: f64 = 0.5;
 /// The probability that a segment of the cold tier is lost during the first round.
 const LOST_SEGMENT_PROBABILITY: f64 = 0.25;
+
+/// The probability that a run without such a last fault ends with two procedures.
+const PROCEDURES_PROBABILITY: f64 = 0.9;
+/// The faults that do not depend on a node's first id.
+const INTERRUPTIONS: [Fault; 3] = [Fault::Kill, Fault::Stop, Fault::Pause];
+
+/// What an operator does by the manual, or by mistake.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Procedure {
+    /// A node starts on an empty disk, and is rebuilt.
+    EmptyDisk,
+    /// The same after `carillon-node init`.
+    MistakenInit,
+    /// A node with a bad block is rebuilt.
+    BadBlock,
+    /// A command stops its shard, and is skipped.
+    SkipEntry,
+    /// A node that only hangs is marked as lost.
+    MistakenMarkLost,
+    /// An intact node starts with `--accept-data-loss`.
+    MistakenAcceptDataLoss,
+    /// A node that is only cut off recovers the meta group. The operator undoes that.
+    MistakenRecovery,
+    /// A node joins, and another one is decommissioned.
+    ReplaceNode,
+}
+
+const PROCEDURES: [Procedure; 8] = [
+    Procedure::EmptyDisk,
+    Procedure::MistakenInit,
+    Procedure::BadBlock,
+    Procedure::SkipEntry,
+    Procedure::MistakenMarkLost,
+    Procedure::MistakenAcceptDataLoss,
+    Procedure::ReplaceNode,
+    Procedure::MistakenRecovery,
+];
+
+/// A procedure, and the fault of another node during it.
+#[derive(Debug)]
+pub struct Repair {
+    pub procedure: Procedure,
+    /// Modulo the number of nodes or shards at that time.
+    pub node: usize,
+    pub delay: Duration,
+    pub fault: Fault,
+    pub duration: Duration,
+}
 
 /// An admin operation. A shard is given by a number, modulo the number of shards at that time.
 #[derive(Debug, Clone, Copy)]
@@ -90,6 +138,8 @@ pub struct Plan {
     /// A segment of the cold tier is missing or zeroed during the first round.
     pub lost_segment: Option<Damage>,
     pub rounds: Vec<Round>,
+    /// None or two, after the rounds.
+    pub repairs: Vec<Repair>,
     /// The names of all faults and failpoints that the plan could have had.
     pub possible: Vec<String>,
 }
@@ -107,11 +157,13 @@ impl Plan {
             has_heavy_load: rng.random_bool(0.1),
             lost_segment: None,
             rounds: Vec::new(),
+            repairs: Vec::new(),
             possible: Vec::new(),
         };
         plan.rounds = (0..ROUNDS).map(|_| plan.round(&mut rng)).collect();
         let last = &mut plan.rounds[ROUNDS - 1];
-        if rng.random_bool(LAST_FAULT_PROBABILITY) {
+        let has_last_fault = rng.random_bool(LAST_FAULT_PROBABILITY);
+        if has_last_fault {
             last.faults[0].1 = *LAST_FAULTS.choose(&mut rng).expect("there are faults");
         }
         // Peers recognize a copy only while they have a link to the original.
@@ -126,9 +178,15 @@ impl Plan {
         let points = plan.crashes(&mut rng).into_iter();
         plan.possible = faults
             .map(name_of)
+            .chain(PROCEDURES.map(name_of))
             .chain([lost_segment::NAME.to_owned()])
             .chain(points.map(|crash| crash.point.to_owned()))
             .collect();
+        if !has_last_fault && rng.random_bool(PROCEDURES_PROBABILITY) {
+            // Links are cut by the first ids, so the recovery can only come first.
+            let choices = [&PROCEDURES[..], &PROCEDURES[..PROCEDURES.len() - 1]];
+            plan.repairs = choices.map(|all| repair(&mut rng, all)).into();
+        }
         plan
     }
 
@@ -187,6 +245,16 @@ impl Plan {
             store_errors: rng.random_bool(0.25).then(|| rng.random()),
             duration: Duration::from_millis(rng.random_range(DURATION_MS)),
         }
+    }
+}
+
+fn repair(rng: &mut StdRng, procedures: &[Procedure]) -> Repair {
+    Repair {
+        procedure: *procedures.choose(rng).expect("there are procedures"),
+        node: usize::from(rng.random::<u8>()),
+        delay: Duration::from_millis(rng.random_range(DURATION_MS)),
+        fault: *INTERRUPTIONS.choose(rng).expect("there are faults"),
+        duration: Duration::from_millis(rng.random_range(DURATION_MS)),
     }
 }
 
