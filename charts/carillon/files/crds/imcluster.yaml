@@ -70,6 +70,17 @@ spec:
           spec:
             description: Desired state of a Carillon cluster. `kubectl explain imcluster.spec` lists all fields.
             properties:
+              abandonedStores:
+                description: |-
+                  Former stores of spec.cold or spec.media whose files are LOST or no longer wanted, exactly as
+                  the condition Stalled names them. The cluster then accepts another store without these files,
+                  or none. A change restarts the nodes one by one.
+                items:
+                  maxLength: 4096
+                  minLength: 1
+                  type: string
+                maxItems: 4
+                type: array
               auth:
                 description: Authentication of clients. If unset, no client can authenticate.
                 nullable: true
@@ -1568,9 +1579,9 @@ spec:
                     description: |-
                       The backup, CLUSTER/NAME, from status.backup of an ImBackup. If unset: the newest
                       one. Required if the store has backups of several clusters.
-                    maxLength: 129
+                    maxLength: 265
                     nullable: true
-                    pattern: ^[0-9A-Za-z-]{1,64}/[0-9A-Za-z-]{1,64}$
+                    pattern: ^[0-9A-Za-z-]{1,64}/[0-9A-Za-z-]{1,200}$
                     type: string
                   replacesCluster:
                     description: |-
@@ -2440,11 +2451,6 @@ spec:
                 minimum: 0.0
                 nullable: true
                 type: integer
-              coldStore:
-                description: Store of the cold tier, once a member has used it. spec.cold.store cannot change after that.
-                maxLength: 1024
-                nullable: true
-                type: string
               conditions:
                 default: []
                 description: |-
@@ -2691,6 +2697,7 @@ spec:
                   - runbook
                   - severity
                   type: object
+                maxItems: 16
                 type: array
               problemsTime:
                 description: |-
@@ -2908,8 +2915,8 @@ spec:
                 type: string
               wasStandby:
                 description: |-
-                  True for a standby, and after its promotion until spec.role is no longer Standby. Meanwhile
-                  the operator does not demote the cluster.
+                  True for a standby, and for an ImCluster that began with the role Standby, until the cluster
+                  is no standby and spec.role says so. Meanwhile the operator does not demote the cluster.
                 type: boolean
             type: object
         required:
@@ -2924,13 +2931,11 @@ spec:
         - message: 'spec.scaleIn.candidates must be names of members: the name of the ImCluster, ''-'' and a number'
           rule: '!has(self.spec.scaleIn) || self.spec.scaleIn.candidates.all(name, name.startsWith(self.metadata.name + ''-''))'
         - message: 'spec.restore can be added or changed only with spec.restore.replacesCluster set to status.clusterId: a restore in place deletes all data of that cluster when the restored one serves'
-          rule: '(has(self.spec.restore) ? has(oldSelf.spec.restore) && self.spec.restore == oldSelf.spec.restore : !has(oldSelf.spec.restore)) || (has(oldSelf.status) && has(oldSelf.status.clusterId) && ((has(self.spec.restore) && has(self.spec.restore.replacesCluster) && self.spec.restore.replacesCluster == oldSelf.status.clusterId) || !has(self.spec.restore) || (has(oldSelf.spec.restore) && has(oldSelf.spec.restore.replacesCluster) && oldSelf.spec.restore.replacesCluster == oldSelf.status.clusterId)))'
+          rule: '(has(self.spec.restore) ? has(oldSelf.spec.restore) && self.spec.restore == oldSelf.spec.restore : !has(oldSelf.spec.restore)) || (has(oldSelf.status) && has(oldSelf.status.clusterId) && ((has(self.spec.restore) && has(self.spec.restore.replacesCluster) && self.spec.restore.replacesCluster == oldSelf.status.clusterId) || !has(self.spec.restore) || (has(oldSelf.spec.restore) && has(oldSelf.spec.restore.replacesCluster) && oldSelf.spec.restore.replacesCluster == oldSelf.status.clusterId) || (has(oldSelf.status.problems) && oldSelf.status.problems.exists(p, p.kind == ''OriginMismatch''))))'
         - message: spec.role cannot be changed while the cluster is being created from spec.restore; wait for status.clusterId, or delete it and create it again
           rule: self.spec.role == oldSelf.spec.role || (has(oldSelf.status) && has(oldSelf.status.clusterId)) || !has(oldSelf.spec.restore) || oldSelf.spec.role == 'PrimaryByFailover'
         - message: spec.replicationFactor cannot be changed while the cluster is being created or restored; wait until it is Ready, or delete it and create it again
           rule: self.spec.replicationFactor == oldSelf.spec.replicationFactor || (has(oldSelf.status) && has(oldSelf.status.clusterId) && (!has(oldSelf.status.operation) || oldSelf.status.operation.type != 'Restoring'))
-        - message: 'spec.cold.store cannot be changed or removed once a member has used it (status.coldStore): it has the only copy of old messages'
-          rule: '!has(oldSelf.status) || !has(oldSelf.status.coldStore) || (has(self.spec.cold) ? self.spec.cold.store == oldSelf.status.coldStore || (has(oldSelf.spec.cold) && self.spec.cold.store == oldSelf.spec.cold.store) : !has(oldSelf.spec.cold))'
         - message: 'spec.storage.size must not shrink below status.volumeSize: Kubernetes cannot shrink volumes'
           rule: quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.volumeSize)) >= 0)
         - message: 'spec.storage.warm.size must not shrink below status.warmVolumeSize: Kubernetes cannot shrink volumes'
