@@ -150,15 +150,21 @@ def test_chromium_shows_the_newest_notification_and_opens_its_message(site, alic
             worker.run("""void registration.getNotifications().then(all => dispatchEvent(new NotificationEvent(
                 "notificationclick", { notification: all.find(one => one.title === "Team") })))""")
 
+        # Chromium's `getNotifications` drops those that it has stored but not yet displayed. So poll this count.
+        worker.run("""self.shownCount = 0;
+            self.show = registration.showNotification.bind(registration);
+            void (registration.showNotification = (...all) => show(...all).then(() => void shownCount++))""")
         # The provider reorders. The last push is of no known form, and must show something, too.
         for data in (message(1, "two"), message(0, "one"), "?"):
             push(data)
+        worker.wait_for("shownCount", 3)
         page.wait_for(shown(bob), ["New message: ", "Team: Alice: two"])
         click()
         page.sees(".carillon-message[data-highlighted=true]", "two")
 
         page.load(f"{site.url}carillon.js")
         push(message(2, "three"))
+        worker.wait_for("shownCount", 4)
         page.wait_for(shown(bob), ["New message: ", "Team: Alice: three"])
         worker.run("clients.openWindow = url => void (self.opened = url)")
         click()
