@@ -22,7 +22,7 @@ use carillon_core::read;
 use carillon_core::records::ERASURE_SLOT;
 use carillon_log::failpoint;
 use carillon_proto::internal::{BackupCopy, BackupProgress};
-use carillon_store::{ShardSnapshot, StoreError};
+use carillon_store::{ShardSnapshot, StoreError, contain};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -355,7 +355,7 @@ pub(super) async fn last_erasure(
         let last = owner.and_then(|of| SlotKeys(ERASURE_SLOT).last_erasure().get(of.reader()));
         (last.unwrap_or_default().at.0, snapshots)
     };
-    Ok(tokio::task::spawn_blocking(read).await?)
+    Ok(tokio::task::spawn_blocking(|| contain(read)).await??)
 }
 
 /// Splits a shard's state into chunks, and returns the segments that it refers to.

@@ -24,6 +24,7 @@ use carillon_routing::pushes::{
     send_push,
 };
 use carillon_routing::query::UserDevices;
+use carillon_store::unless_bad_block;
 use prost::Message as _;
 
 use crate::Replica;
@@ -270,9 +271,8 @@ impl Replica {
             }
             let mut message = Vec::new();
             encode_message(group, *seq, record, &mut message);
-            let with_changed = record
-                .changed
-                .zip(self.with_changed_message(group, *seq, record));
+            let entry = unless_bad_block(|| self.with_changed_message(group, *seq, record));
+            let with_changed = record.changed.zip(entry.flatten());
             let update = TimelineUpdate {
                 group: group.clone(),
                 seq: *seq,

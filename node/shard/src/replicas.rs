@@ -11,7 +11,7 @@ use carillon_core::{ConversationId, NodeId, ShardId, UserId};
 use carillon_routing::leader_epoch::LeaderEpoch;
 use carillon_routing::local::{LocalShards, RequestSource};
 use carillon_routing::operation::{AttemptError, Payload, Route};
-use carillon_store::ShardReader;
+use carillon_store::{ShardReader, unless_bad_block};
 use carillon_worker::{LocalReplica, LocalReplicas, ShardJobs};
 use parking_lot::RwLock;
 use tokio::sync::Notify;
@@ -79,10 +79,10 @@ impl LocalShards for Replicas {
         sender: &UserId,
         is_writing: bool,
     ) -> Vec<(NodeId, Vec<UserId>)> {
-        let replica = self.get(shard);
-        replica.map_or_else(Vec::new, |replica| {
-            replica.event_recipients(conversation, sender, is_writing)
-        })
+        let recipients = self.get(shard).and_then(|replica| {
+            unless_bad_block(|| replica.event_recipients(conversation, sender, is_writing))
+        });
+        recipients.unwrap_or_default()
     }
 }
 

@@ -26,7 +26,7 @@ use carillon_process::task;
 use carillon_routing::first_message::FirstMessageRules;
 use carillon_routing::operation::{CommandResult, OperationError};
 use carillon_routing::router::Router;
-use carillon_store::ShardReader;
+use carillon_store::{ShardReader, unless_bad_block};
 use carillon_worker::{Claim, ShardJobs};
 use futures_util::{StreamExt as _, stream};
 use parking_lot::Mutex;
@@ -42,9 +42,9 @@ const CONCURRENT_MAX: usize = 64;
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Time for which a timer stays claimed after it has failed.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-/// The same for a timer that needs messages which the cold tier does not return. Each attempt costs a
-/// log entry and a request to the object store, and one segment has many conversations.
-const COLD_RETRY_INTERVAL: Duration = Duration::from_secs(30);
+/// The same for a timer that needs a bad block, or messages which the cold tier does not return. An
+/// attempt can cost a log entry and a request to the object store, and a segment has many conversations.
+const UNREADABLE_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// Timeout for a command of a timer. After that it is retried.
 const SHARD_LIMIT: Duration = Duration::from_secs(10);
 
@@ -59,6 +59,14 @@ fn sender_and_conversation(reader: &ShardReader, job: &DueJob) -> Option<(UserId
     };
     let record = UserKeys::new(user).scheduled().key(id).get(reader)?;
     Some((user.clone(), record.scheduled.conversation))
+}
+
+/// Keeps a timer claimed whose data cannot be read. Its own task takes no place from other timers.
+fn postpone(claim: Claim) {
+    task::spawn(async move {
+        tokio::time::sleep(UNREADABLE_RETRY_INTERVAL).await;
+        drop(claim);
+    });
 }
 
 /// The time through which timers are due; `None` while this node must not run timers.
@@ -123,15 +131,15 @@ impl Timers {
     /// Runs a timer. Scheduled messages of one sender to one conversation run one after another,
     /// because one with files, or a first message, takes more steps than the next.
     async fn run_in_order(&self, reader: &ShardReader, queues: &SendQueues, claim: Claim) {
-        let Some(key) = sender_and_conversation(reader, &claim.job) else {
+        // The timer's command would read the same block, and stop the replica.
+        let Some(key) = unless_bad_block(|| sender_and_conversation(reader, &claim.job)) else {
+            return postpone(claim);
+        };
+        let Some(key) = key else {
             if let Err(Reason::SegmentLost | Reason::ColdTierUnavailable) =
                 self.run_claim(reader, &claim).await
             {
-                // In a task of its own, the timer takes no place from the others.
-                task::spawn(async move {
-                    tokio::time::sleep(COLD_RETRY_INTERVAL).await;
-                    drop(claim);
-                });
+                postpone(claim);
             }
             return;
         };
@@ -173,7 +181,8 @@ impl Timers {
         if let Some(record) = self.command(&command).await??
             && let Timer::Send(user, id) = &command.timer
         {
-            let account = read::user(reader, user).account;
+            let account = unless_bad_block(|| read::user(reader, user).account)
+                .ok_or_else(|| Failure::internal("the sender's account is in a bad block"))?;
             self.send(user, id, &account, *record).await?;
         }
         Ok(())

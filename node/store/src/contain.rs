@@ -34,6 +34,16 @@ pub fn contain<T>(work: impl FnOnce() -> T) -> Result<T, Interruption> {
     result.map_err(|payload| interruption(&*payload))
 }
 
+/// Runs reads whose caller can continue without them. Returns `None` if they need a bad block, which
+/// the node reports as a problem. A panic passes through, because nothing would report that.
+pub fn unless_bad_block<T>(read: impl FnOnce() -> T) -> Option<T> {
+    match contain(read) {
+        Ok(value) => Some(value),
+        Err(Interruption::BadBlock(_)) => None,
+        Err(Interruption::Panic(message)) => panic!("{message}"),
+    }
+}
+
 /// Whether this thread is in [`contain`]. A panic hook must let such a panic unwind.
 #[must_use]
 pub fn is_contained() -> bool {

@@ -62,7 +62,7 @@ mod store;
 pub use bad_block::bad_block_in;
 pub use batch::{MergedShard, ShardBatch, SplitOff};
 pub use cache::CacheStats;
-pub use contain::{Interruption, contain, is_contained};
+pub use contain::{Interruption, contain, is_contained, unless_bad_block};
 pub use counting::CountingView;
 pub use error::StoreError;
 pub use memoizing::MemoizingView;

@@ -12,6 +12,7 @@ use carillon_clock as clock;
 use carillon_core::jobs::{Due, DueJob, Job, JobSchedule, Priority, Wakeup};
 use carillon_core::keys::SlotKeys;
 use carillon_core::{ReadView, Slot, SlotRange, TimestampMs, read};
+use carillon_store::unless_bad_block;
 use hashbrown::{HashMap, HashSet};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -20,6 +21,8 @@ use tokio::sync::Notify;
 const SLOTS_MAX: usize = 512;
 /// Time after which a slot is read again for a job that was claimed, in milliseconds.
 const RECHECK_MS: i64 = 100;
+/// Time after which a slot is read again that has a bad block, in milliseconds.
+const BAD_BLOCK_RECHECK_MS: i64 = 30_000;
 
 /// The jobs of a shard, as far as its leader must remember them.
 #[derive(Default)]
@@ -113,7 +116,9 @@ impl ShardJobs {
         limit: usize,
     ) -> Vec<Claim> {
         if self.state.lock().unread.remove(&priority) {
-            let used = Vec::from_iter(read::used_slots(view, slots(), Slot(0)));
+            let used =
+                unless_bad_block(|| Vec::from_iter(read::used_slots(view, slots(), Slot(0))));
+            let used = used.unwrap_or_else(|| slots().slots().collect());
             self.state.lock().schedule.note_slots(priority, used);
         }
         let mut claims = Vec::new();
@@ -129,11 +134,16 @@ impl ShardJobs {
                 break;
             };
             let has_skipped = Cell::new(false);
-            let found = read::due_jobs(view, start, now, rest, |job| {
+            let skips = |job: &Job| {
                 let is_claimed = claimed.contains(job);
                 has_skipped.set(has_skipped.get() || is_claimed);
                 is_claimed
-            });
+            };
+            let Some(found) = unless_bad_block(|| read::due_jobs(view, start, now, rest, skips))
+            else {
+                self.note(&[start], now.later(BAD_BLOCK_RECHECK_MS));
+                continue;
+            };
             if let Some(first) = found.first {
                 self.state.lock().include(first);
             }
@@ -197,7 +207,8 @@ impl Claim {
     /// a tenth of the scan that it saves.
     pub fn finish(mut self, view: &impl ReadView) {
         let DueJob { slot, due, job } = &self.job;
-        self.needs_recheck = view.get(&SlotKeys(*slot).job(*due, job)).is_some();
+        let exists = || view.get(&SlotKeys(*slot).job(*due, job)).is_some();
+        self.needs_recheck = unless_bad_block(exists).unwrap_or(true);
     }
 }
 

@@ -10,7 +10,7 @@ use carillon_core::keys::UserKeys;
 use carillon_core::notifications::Subject;
 use carillon_core::read::prefetch;
 use carillon_core::{ReadView, TimestampMs, UserId, read};
-use carillon_store::MemoizingView;
+use carillon_store::{MemoizingView, unless_bad_block};
 use carillon_worker::{Claim, LocalReplica};
 
 use super::Notifications;
@@ -56,16 +56,18 @@ impl Notifications {
             .jobs()
             .claim(reader, || reader.slots(), priority, now, limit);
         let read_at = clock::now().max(now);
-        let view = prefetched(reader, &claims, room.sends);
+        let view = unless_bad_block(|| prefetched(reader, &claims, room.sends));
+        let view = view.unwrap_or_else(|| MemoizingView::new(reader));
         let mut found = Claimed::default();
         for claim in claims {
             if room.sends == 0 {
                 claim.put_back();
                 continue;
             }
-            let pending = notification(&claim).and_then(|(user, subject)| {
-                read::pending_notification(&view, user, subject, read_at)
-            });
+            let read = |(user, subject)| read::pending_notification(&view, user, subject, read_at);
+            let Some(pending) = unless_bad_block(|| notification(&claim).and_then(read)) else {
+                continue;
+            };
             let sends = pending.as_ref().map_or(0, Pending::due_targets).max(1);
             room.sends = room.sends.saturating_sub(sends);
             self.running(priority).fetch_add(1, Ordering::Relaxed);

@@ -15,6 +15,7 @@ use carillon_proto::v1;
 use carillon_routing::notifications::{Source, Unanswered};
 use carillon_routing::operation::OperationError;
 use carillon_routing::query;
+use carillon_store::unless_bad_block;
 use carillon_worker::LocalReplica;
 use futures_util::future::join_all;
 use tokio::time::Instant;
@@ -136,9 +137,9 @@ pub(super) struct Badges {
 }
 
 impl Badges {
-    /// Reads what the users' shard knows, so it may block.
+    /// Reads what the users' shard knows, so it may block. With a bad block, no user has a badge.
     pub fn read(replica: &dyn LocalReplica, users: &[&UserId]) -> Self {
-        let all = replica.unread_rows_of_all(users);
+        let all = unless_bad_block(|| replica.unread_rows_of_all(users)).unwrap_or_default();
         let (mut rows, mut queries) = (BTreeMap::new(), Vec::new());
         for (&user, of_user) in users.iter().zip(all) {
             queries.extend(of_user.summary_queries(user));

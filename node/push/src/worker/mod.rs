@@ -41,6 +41,7 @@ use carillon_routing::calls::PeerCalls;
 use carillon_routing::cluster::Cluster;
 use carillon_routing::router::Router;
 use carillon_routing::sessions::Sessions;
+use carillon_store::unless_bad_block;
 use carillon_worker::{LocalReplica, LocalReplicas};
 use futures_util::future::try_join_all;
 use parking_lot::Mutex;
@@ -268,7 +269,7 @@ impl Notifications {
             _ => None,
         };
         let (reader, job) = (replica.reader().clone(), job.clone());
-        let read = move || read::job_plan(&reader, &job).map(subpages);
+        let read = move || unless_bad_block(|| read::job_plan(&reader, &job))?.map(subpages);
         spawn_blocking(read).await.ok()?
     }
 

@@ -23,6 +23,7 @@ use carillon_routing::cluster::{Cluster, Routing};
 use carillon_routing::operation::{DeliverSink, OperationError};
 use carillon_routing::pushes::{LiveMessage, Push};
 use carillon_routing::router::Router;
+use carillon_store::unless_bad_block;
 use carillon_worker::ShardObserver;
 use futures_util::FutureExt as _;
 use parking_lot::{Mutex, MutexGuard};
@@ -125,7 +126,8 @@ impl Fanout {
             tokio::task::spawn_blocking(move || {
                 let mut state = me.state.lock();
                 while let Some(read) = state.next_read() {
-                    let found = MutexGuard::unlocked(&mut state, || read.run(&*me));
+                    let run = || unless_bad_block(|| read.run(&*me)).flatten();
+                    let found = MutexGuard::unlocked(&mut state, run);
                     if state.finish_read(read, found) {
                         me.wake.notify_one();
                     }
@@ -183,7 +185,11 @@ impl Fanout {
             return self.state.lock().stop_leading(shard);
         };
         tokio::task::spawn_blocking(move || {
-            let undelivered = replica.undelivered();
+            // Without the whole outbox, newer entries could overtake older ones. They wait for the
+            // next leader.
+            let Some(undelivered) = unless_bad_block(|| replica.undelivered()) else {
+                return;
+            };
             let mut state = me.state.lock();
             // The replica also had these slots during the whole read.
             let slots = replica.reader().slots();
@@ -342,7 +348,8 @@ impl Source for Fanout {
         let mut info = DeliveryInfo::of(record);
         if !record.countable || conversation.is_posts() {
             let replica = self.replicas.get(shard)?;
-            info.feed = read::feed_delivery(replica.reader(), conversation, record);
+            info.feed =
+                unless_bad_block(|| read::feed_delivery(replica.reader(), conversation, record))?;
         }
         Some(info)
     }

@@ -9,7 +9,7 @@ use carillon_core::reports::ReportId;
 use carillon_core::webhooks::{EventId, REPORT_CREATED_SEQ, TimelineId, WebhookPosition};
 use carillon_core::{ConversationId, UserId};
 use carillon_proto::v1;
-use carillon_store::ShardReader;
+use carillon_store::{ShardReader, unless_bad_block};
 use carillon_worker::LocalReplica;
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -104,7 +104,8 @@ pub fn collect(
 ) -> Round {
     let reader = replica.reader();
     if pending.lock().take_incomplete() {
-        read_markers(pending, reader);
+        // The timelines behind a bad block continue with their next event, or at the next leader.
+        unless_bad_block(|| read_markers(pending, reader));
     }
     let mut round = Round::default();
     for _ in 0..TIMELINES_MAX {
@@ -129,11 +130,12 @@ pub fn read_timeline(replica: &dyn LocalReplica, timeline: TimelineId, round: &m
     if !reader.slots().contains(timeline.slot()) {
         return;
     }
-    match timeline {
+    // Each of these reads before it changes the round. The events in a bad block keep their marker.
+    unless_bad_block(|| match timeline {
         TimelineId::Conversation(conversation) => entries(reader, conversation, round),
         TimelineId::Inbox(user) => inbox(replica, user, round),
         TimelineId::Report(id) => report(reader, id, round),
-    }
+    });
 }
 
 fn read_markers(pending: &Mutex<PendingTimelines>, reader: &ShardReader) {
