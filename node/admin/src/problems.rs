@@ -162,6 +162,12 @@ impl<'a> Diagnosis<'a> {
             return;
         }
         let (message, action) = match standby.replayed_through.map(|at| now.0 - at.0) {
+            _ if standby.step == StandbyStep::Restored => (
+                "the restored cluster accepts no writes until it is promoted".to_owned(),
+                "check its data, and run: carillon admin promote; on Kubernetes the operator does that",
+            ),
+            // A promotion replays nothing, and reports its own errors.
+            _ if matches!(standby.step, StandbyStep::Promoting { .. }) => return,
             Some(lag_ms) if lag_ms <= STANDBY_LAG_MS_MAX => return,
             Some(lag_ms) => (
                 format!("the standby is {} behind", span(lag_ms as u64)),

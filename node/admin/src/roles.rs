@@ -67,6 +67,7 @@ pub(super) async fn gets_claim(cluster: &Cluster) -> bool {
 pub(super) fn standby_to_proto(standby: &Standby) -> proto::Standby {
     let phase = match standby.step {
         StandbyStep::Claiming | StandbyStep::Promoting { .. } => proto::StandbyPhase::Promoting,
+        StandbyStep::Restored => proto::StandbyPhase::Restored,
         _ if standby.replayed_through.is_none() => proto::StandbyPhase::Loading,
         _ => proto::StandbyPhase::Replicating,
     };

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use carillon_clock::{grid, now};
-use carillon_control::map::{FoundClaim, MetaState, RecordClaim, Standby};
+use carillon_control::map::{FoundClaim, MetaState, RecordClaim, Standby, StandbyStep};
 use tokio::time::{sleep, timeout};
 
 use crate::demotion::archive_store;
@@ -218,6 +218,8 @@ struct DueClaim<'a> {
 fn due_claim(meta: &MetaState) -> Option<DueClaim<'_>> {
     let (store, source, subject) = match (&meta.standby, &meta.promotion) {
         _ if meta.claims.is_source_claimed => return None,
+        // A restore that is withdrawn must leave nothing behind.
+        (Some(one), _) if one.step == StandbyStep::Restored => return None,
         (Some(one), _) => (&one.store, &one.source_cluster_id, Subject::Standby),
         (None, Some(one)) => (&one.store, &one.source_cluster_id, Subject::Primary),
         (None, None) => return None,

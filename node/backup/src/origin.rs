@@ -16,7 +16,9 @@ pub fn other_origin(config: &RestoreConfig, meta: &MetaState) -> Option<String> 
     let standby = standby.map(|one| (&one.store, &one.source_cluster_id));
     let promoted = meta.promotion.as_ref();
     let promoted = promoted.map(|one| (&one.store, &one.source_cluster_id));
-    if let Some((store, source)) = standby.or(promoted) {
+    if let Some((store, source)) = standby.or(promoted)
+        && meta.restored_from.is_none()
+    {
         // `config.standby` does not count: the operator gives it only to the first members.
         let has_source = configured_backup(config).is_none_or(|(named, _)| named == source);
         let fits = has_store(store) && has_source && target.is_none();
@@ -30,6 +32,14 @@ pub fn other_origin(config: &RestoreConfig, meta: &MetaState) -> Option<String> 
         Some(backup) => *backup == from.backup || config.backup == from.configured_backup,
         None => from.configured_backup.is_none() && has_store(&from.store),
     };
+    let replaced = from.replaces.as_ref().map(|one| &one.cluster_id);
+    if let Some(id) = config
+        .replaces_cluster
+        .as_ref()
+        .filter(|id| replaced != Some(id))
+    {
+        return Some(format!("from a backup, but not in place of cluster {id}"));
+    }
     let fits = has_backup && target == from.target_time.map(|at| at.0) && !config.standby;
     (!fits).then(|| format!("from backup {} in {}", from.backup, from.store))
 }
@@ -56,6 +66,7 @@ mod tests {
                 is_standby: false,
                 configured_backup: named.map(str::to_owned),
                 target_time: target_ms.map(TimestampMs),
+                replaces: None,
             }),
             ..empty.clone()
         };
@@ -91,6 +102,7 @@ mod tests {
                 backup: backup.map(str::to_owned),
                 target_time: target_ms.map(|ms| UNIX_EPOCH + Duration::from_millis(ms)),
                 standby: false,
+                replaces_cluster: None,
             };
             let other = other_origin(&config, meta);
             assert_eq!(other.is_none(), fits, "{config:?}: {other:?}");

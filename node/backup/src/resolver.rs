@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 use carillon_backup_format::Manifest;
 use carillon_config::RestoreConfig;
-use carillon_control::map::{ClusterVersion, RestoredFrom};
+use carillon_control::map::{ClusterVersion, ReplacedCluster, RestoredFrom};
 use carillon_core::ids::TimestampMs;
 
 use crate::log_archiver::name_of;
@@ -27,6 +27,7 @@ pub async fn resolve_backup(
     config: &RestoreConfig,
     version: ClusterVersion,
     has_cold_tier: bool,
+    archive_store: Option<&str>,
     scratch: &Path,
 ) -> anyhow::Result<RestoredFrom> {
     let backup_store = BackupStore::open(&config.store)?;
@@ -39,13 +40,36 @@ pub async fn resolve_backup(
     }
     check(&name, &manifest, version, has_cold_tier)?;
     backup_store.check_files(&manifest, &name).await?;
+    let replaces = match &config.replaces_cluster {
+        None => None,
+        Some(id) => Some(Box::new(ReplacedCluster {
+            cluster_id: id.clone(),
+            store: claim_store(config, archive_store, id).await.to_owned(),
+            restored_through: TimestampMs(manifest.at_ms),
+        })),
+    };
     Ok(RestoredFrom {
         store: config.store.clone(),
         backup: format!("{cluster}/{name}"),
         is_standby: false,
         configured_backup: config.backup.clone(),
         target_time: target_ms(config)?.map(TimestampMs),
+        replaces,
     })
+}
+
+/// The store with the log archive of a replaced cluster: that of this cluster's archive, unless it has
+/// no files of the replaced one.
+async fn claim_store<'a>(
+    config: &'a RestoreConfig,
+    archive_store: Option<&'a str>,
+    replaced: &str,
+) -> &'a str {
+    let files = async |store: &str| BackupStore::open(store)?.directories(&[replaced]).await;
+    match archive_store {
+        Some(store) if !files(store).await.is_ok_and(|files| files.is_empty()) => store,
+        _ => &config.store,
+    }
 }
 
 /// Checks that [`resolve_backup`] would find the backup, and that the log archive reaches the

@@ -192,6 +192,7 @@ impl<'a> Follower<'a> {
         let awaiting = |after| Next::Step(StandbyStep::AwaitingBackup { after });
         let next = match &standby.step {
             StandbyStep::Promoting { .. } => return self.promote().await,
+            StandbyStep::Restored => return Ok(Next::Wait),
             StandbyStep::AwaitingBackup { after } => {
                 return self.next_base(*after, "the standby cannot replay").await;
             }

@@ -24,6 +24,9 @@ pub struct RestoreConfig {
     /// Default: false.
     #[serde(default)]
     pub standby: bool,
+    /// The id of the cluster that the restored one replaces. The restored cluster then accepts no
+    /// writes until it is promoted, which stops the old cluster and its standbys.
+    pub replaces_cluster: Option<String>,
 }
 
 impl RestoreConfig {
@@ -42,6 +45,16 @@ impl RestoreConfig {
                 "cannot be used with restore.standby: a standby replicates the newest state";
             return invalid("restore.target_time", problem.to_owned());
         }
-        Ok(())
+        let is_id = |id: &str| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let problem = match &self.replaces_cluster {
+            Some(_) if self.standby => {
+                "cannot be used with restore.standby: a standby replaces its source".to_owned()
+            }
+            Some(id) if !is_id(id) => format!(
+                "is {id:?}, must be the id of a cluster, as in `carillon admin backup list`"
+            ),
+            _ => return Ok(()),
+        };
+        invalid("restore.replaces_cluster", problem)
     }
 }

@@ -55,7 +55,7 @@ pub use self::command::{
     BeginVoterChange, CancelMerge, CancelMove, CommitMerge, CreateCluster, FinalizeUpgrade,
     FinishMerge, FinishMergeCancel, FinishMove, FinishMoveCancel, FinishRecovery, FinishSplit,
     JoinNode, MetaCommand, OperatorCommand, PrepareMerge, Promote, RecordRewind, RecoverShard,
-    RemoveNode, RestartVoterChange, RestoredFrom, RotateJoinToken, SetNodeState,
+    RemoveNode, ReplacedCluster, RestartVoterChange, RestoredFrom, RotateJoinToken, SetNodeState,
     SetPreferredLeaders, StartMerge, StartMove, StartSplit, TypedMetaCommand,
     UpdateClusterSettings, UpdateNode, UpdateStandby, WithActor,
 };

@@ -61,7 +61,7 @@ fn millis(duration: Duration) -> u64 {
 
 /// See [`Files::owns_store`]. `is_told` is `media.delete_restored_files`.
 fn owns_store(meta: &MetaState, is_told: bool) -> bool {
-    !meta.is_read_only() && (meta.restored_from.is_none() || meta.promotion.is_some() || is_told)
+    !meta.is_read_only() && (meta.restored_from.is_none() || is_told)
 }
 
 fn shard_deadline() -> Instant {
@@ -368,7 +368,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn restored_cluster_deletes_files_of_its_source_only_if_told_or_promoted() {
+    fn restored_cluster_deletes_files_of_its_source_only_if_told() {
         let mut meta = MetaState::default();
         assert!(owns_store(&meta, false));
         meta.restored_from = Some(RestoredFrom {
@@ -385,6 +385,7 @@ mod tests {
             history_generation: None,
             rewound_at: TimestampMs(0),
         });
-        assert!(owns_store(&meta, false));
+        // The backup may be of another cluster than the one that it replaces.
+        assert!(!owns_store(&meta, false));
     }
 }

@@ -1,17 +1,18 @@
 //! A restore in place (decision 0068):
 //!
 //! backup verified → new volumes created → old Pods deleted → new Pods restore the backup → the new
-//! cluster serves, and its claims are marked → it is healthy → old volumes deleted
+//! cluster serves reads, and its claims are marked → it is promoted → it is healthy → old volumes deleted
 //!
 //! Until the claims are marked, a spec without the restore starts the old volumes again.
 //!
 //! Invariants:
 //! * No Pod is created while a Pod of another set of volumes exists.
+//! * The new cluster accepts no write while the restore can be withdrawn.
 //! * Volumes that may have served are deleted only while another cluster serves with all replicas.
 
 use crate::desired::{DesiredState, Preflight};
 use crate::members::Members;
-use crate::observed::{MemberName, ObservedState, Pod};
+use crate::observed::{ClusterRole, MemberName, ObservedState, Pod};
 use crate::steps::{BlockerKind, OperationKind, Plan, Step};
 use crate::{bootstrap, nodes, volumes};
 
@@ -118,6 +119,10 @@ pub fn clear_inactive(
     let is_healthy = observed.cluster.as_ref().is_ok_and(|cluster| {
         let mut nodes = cluster.nodes.iter();
         observed.cluster_made.is_some()
+            && !matches!(
+                cluster.role,
+                ClusterRole::Standby { .. } | ClusterRole::Promoting
+            )
             && cluster.leaderless == 0
             && whole >= desired.replication_factor as usize
             && nodes.all(|node| node.caught_up || node.replicas == 0)

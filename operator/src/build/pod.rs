@@ -496,6 +496,14 @@ fn environment(context: &Context<'_>, member: &MemberName, start: &Start) -> Val
     Value::Array(all)
 }
 
+/// Makes the cluster that a Pod restores wait for its promotion, which claims the role of `old`.
+/// The spec alone must not cause this: a copy of it in another namespace replaces no cluster.
+pub fn set_replaced_cluster(old: &str, pod: &mut Object) {
+    if let Some(all) = pod.body["spec"]["containers"][0]["env"].as_array_mut() {
+        all.push(json!({"name": "CARILLON_NODE__RESTORE__REPLACES_CLUSTER", "value": old}));
+    }
+}
+
 fn mounts(context: &Context<'_>) -> Value {
     let spec = &context.cluster.spec;
     let read = |name: &str, path: &str| json!({"name": name, "mountPath": path, "readOnly": true});

@@ -241,6 +241,9 @@ impl<C: Connect> Reconciler<C> {
         let (cluster, observed) = (context.cluster, &observation.observed);
         let mut pod = pod::pod(context, files, member, start);
         pod::mount_set(&observation.kubernetes.selection.active, &mut pod);
+        if let Some(old) = &observed.replacing {
+            pod::set_replaced_cluster(old, &mut pod);
+        }
         let claim = observed.claims.get(member);
         if claim.is_some_and(|claim| claim.node.is_some()) {
             pod::relax_spread(context, &mut pod);

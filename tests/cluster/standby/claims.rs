@@ -19,10 +19,10 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-use super::{ROLE_LIMIT, has, promote_standby, send, wait_demotion};
+use super::{ROLE_LIMIT, has, promote_standby, send, wait_demotion, wait_promoted};
 use crate::archive::{archived, archived_since, now_ms, restored};
-use crate::backup::{create_groups, group};
-use crate::tiers::admin;
+use crate::backup::{address, create_groups, group, timeline, try_backup};
+use crate::tiers::{admin, api};
 
 /// Longer than a source needs to find its standby, and a node to start.
 const QUIET: Duration = Duration::from_secs(12);
@@ -64,6 +64,20 @@ pub(super) async fn check_replaced(cluster: &Cluster) -> Result<()> {
         rpc::assert_rejected(page, Code::Unavailable, "STANDBY");
     }
     check_web_port(cluster, 503).await
+}
+
+/// Checks that a standby cannot take over from a source that another cluster has replaced.
+async fn check_failover_is_refused(standby: &Cluster) -> Result<()> {
+    let request = PromoteRequest {
+        mode: PromotionMode::Failover.into(),
+        source_deleted: false,
+    };
+    admin(standby)?.call(request).await?;
+    standby
+        .wait_problem(|problem| problem.message.contains("has taken over from the source"))
+        .await?;
+    ensure!(!send(&standby.client_addresses()[0], "second").await?);
+    Ok(())
 }
 
 /// A source with three nodes, and the store of its archive.
@@ -182,15 +196,7 @@ async fn source_that_starts_after_a_failover_accepts_no_write() -> Result<()> {
     .await?;
     check_replaced(&source.cluster).await?;
 
-    let request = PromoteRequest {
-        mode: PromotionMode::Failover.into(),
-        source_deleted: false,
-    };
-    admin(&second)?.call(request).await?;
-    second
-        .wait_problem(|problem| problem.message.contains("has taken over from the source"))
-        .await?;
-    ensure!(!send(&second.client_addresses()[0], "second").await?);
+    check_failover_is_refused(&second).await?;
 
     drop((first, second));
     ensure!(source.force(true).await?.is_empty());
@@ -209,6 +215,33 @@ async fn source_that_starts_after_a_failover_accepts_no_write() -> Result<()> {
     let error = source.force(true).await?;
     ensure!(!error.is_empty(), "the call hides that the store fails");
     source.end_outage()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_takes_the_role_of_the_replaced_cluster_only_at_its_promotion() -> Result<()> {
+    let mut source = Source::start().await?;
+    let standby = source.add_standby().await?;
+    let old = source.cluster.overview(1).await?.cluster_id;
+    // The claim belongs into the store of the archive, not into that of the backup.
+    let (backups, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    try_backup(&admin(&source.cluster)?, &address(&backups), "").await?;
+    let mut options = restored(&backups, &cold, &format!("replaces_cluster = \"{old}\""));
+    options.extra_config += &format!("[log_archive]\nstore = \"{}\"\n", address(&source.store));
+    (options.nodes, options.replication_factor, options.shards) = (1, 1, 1);
+    let new = Cluster::start(options).await?;
+    ensure!(timeline(&api(&new, "ann")?, &group("ann")).await?.len() == 2);
+    ensure!(!send(&new.client_addresses()[0], "early").await?);
+    check_web_port(&new, 503).await?;
+    new.wait_problem(|problem| problem.action.contains("admin promote"))
+        .await?;
+    source.wait_writable("before").await?;
+
+    admin(&new)?.call(PromoteRequest::default()).await?;
+    ensure!(wait_promoted(&new).await?.claimed);
+    ensure!(send(&new.client_addresses()[0], "first").await?);
+    new.wait_no_problems().await?;
+    check_replaced(&source.cluster).await?;
+    check_failover_is_refused(&standby).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

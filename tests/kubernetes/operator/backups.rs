@@ -348,6 +348,12 @@ async fn restore_in_place(chat: &ChatCluster, backup: &str) -> anyhow::Result<()
         id(chat.ready().await?) != old_id,
         "the old cluster still runs"
     );
+    let mut status = command()?;
+    status.args(["kubernetes", "--namespace", &chat.namespace.name]);
+    let status = status.args(["admin", NAME, "status"]).output().await?;
+    let is_promoted =
+        String::from_utf8_lossy(&status.stdout).contains("has taken over from cluster");
+    ensure!(is_promoted, "{status:?}");
     reads(chat, "kept").await?;
     let claims = chat.namespace.api::<PersistentVolumeClaim>();
     until_gone(&claims, "data-chat-0", READY_LIMIT).await?;

@@ -195,6 +195,10 @@ fn initial_state(command: CreateCluster) -> Result<MetaState, MetaCommandError> 
     if let Some(backup) = &command.restored_from {
         check_text(&backup.store, NODE_TEXT_BYTES_MAX)?;
         check_text(&backup.backup, NODE_TEXT_BYTES_MAX)?;
+        if let Some(replaced) = &backup.replaces {
+            check_text(&replaced.store, NODE_TEXT_BYTES_MAX)?;
+            check_text(&replaced.cluster_id, NODE_TEXT_BYTES_MAX)?;
+        }
     }
     check_text(&command.cluster_id, NODE_TEXT_BYTES_MAX)?;
     check_text(&command.cluster_name, NODE_TEXT_BYTES_MAX)?;
@@ -215,10 +219,6 @@ fn initial_state(command: CreateCluster) -> Result<MetaState, MetaCommandError> 
         .nodes
         .iter()
         .map(|node| (node.node_id, NodeState::Active));
-    let source = command
-        .restored_from
-        .as_ref()
-        .filter(|from| from.is_standby);
     Ok(MetaState {
         cluster_version: command.version,
         cluster_id: command.cluster_id,
@@ -239,7 +239,7 @@ fn initial_state(command: CreateCluster) -> Result<MetaState, MetaCommandError> 
         manager: None,
         canary: None,
         filters: None,
-        standby: source.map(roles::new_standby),
+        standby: command.restored_from.as_ref().and_then(roles::new_standby),
         restored_from: command.restored_from.filter(|from| !from.is_standby),
         stores: BTreeMap::new(),
         promotion: None,

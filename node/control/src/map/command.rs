@@ -8,7 +8,7 @@ mod shards;
 use carillon_codec::{Decode, Encode, Record};
 
 pub use self::cluster::{
-    CreateCluster, FinalizeUpgrade, RecordRewind, RestoredFrom, RotateJoinToken,
+    CreateCluster, FinalizeUpgrade, RecordRewind, ReplacedCluster, RestoredFrom, RotateJoinToken,
     UpdateClusterSettings,
 };
 pub use self::nodes::{JoinNode, RemoveNode, SetNodeState, UpdateNode};

@@ -77,6 +77,10 @@ pub enum StandbyStep {
         /// Whether the standby has claimed a final checkpoint.
         is_lossless: bool,
     },
+    /// The shards have a backup that replaces the source. They replay nothing, and wait for the
+    /// promotion.
+    #[codec(tag = 8)]
+    Restored,
 }
 
 /// A consistent state of all shards of the source.

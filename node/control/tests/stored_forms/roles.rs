@@ -69,6 +69,7 @@ pub fn add(forms: &mut Forms) {
         },
         StandbyStep::Claiming,
         StandbyStep::Promoting { is_lossless: true },
+        StandbyStep::Restored,
     ]);
     forms.add_variants(&[PromotionMode::Switchover, PromotionMode::Failover]);
     forms.add_variants(&[

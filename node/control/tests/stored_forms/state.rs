@@ -4,8 +4,8 @@ use carillon_control::map::{
     Actor, Canary, Claims, ClusterEvent, ClusterEventKind, ClusterSetting, ClusterSettings,
     ClusterVersion, DrainStart, JoinToken, Manager, Merge, MergeReason, MergeStep, MetaState, Move,
     MoveId, MoveReason, MoveStep, NodeInfo, NodeState, PlacementRule, PlacementRules, Recovery,
-    RestoredFrom, RuleSubject, ShardDescriptor, ShardMap, Split, SplitReason, StoreAddress,
-    StoreKind,
+    ReplacedCluster, RestoredFrom, RuleSubject, ShardDescriptor, ShardMap, Split, SplitReason,
+    StoreAddress, StoreKind,
 };
 use carillon_control::placement::Zone;
 use carillon_control::streams::{NodeReport, Readiness};
@@ -73,6 +73,11 @@ pub fn restored_from() -> RestoredFrom {
         is_standby: false,
         configured_backup: Some("c0/sunday".to_owned()),
         target_time: Some(TimestampMs(406)),
+        replaces: Some(Box::new(ReplacedCluster {
+            cluster_id: "c2".to_owned(),
+            store: "s3://archive".to_owned(),
+            restored_through: TimestampMs(407),
+        })),
     }
 }
 

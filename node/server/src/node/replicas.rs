@@ -144,8 +144,19 @@ impl Node {
             Some(restore) => {
                 let scratch = self.snapshots.join("point");
                 let has_cold_tier = self.services.cold.is_some();
-                match carillon_backup::resolve_backup(restore, version, has_cold_tier, &scratch)
-                    .await
+                let archive = self
+                    .config
+                    .log_archive
+                    .as_ref()
+                    .map(|one| one.store.as_str());
+                match carillon_backup::resolve_backup(
+                    restore,
+                    version,
+                    has_cold_tier,
+                    archive,
+                    &scratch,
+                )
+                .await
                 {
                     Ok(restored_from) => Some(restored_from),
                     Err(error) => die(&format!(

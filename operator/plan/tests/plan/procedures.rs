@@ -47,6 +47,8 @@ enum Action {
     FinishRoles,
     RestoreInPlace,
     WithdrawRestore,
+    /// Fails over to the standby of the old cluster, after the restored one has accepted writes.
+    MistakenFailover,
     /// Waits for the end of a restore, and gives a restored cluster its standby.
     FinishRestore,
     Delete,
@@ -82,7 +84,7 @@ fn procedure(number: u64, site: usize, nodes: u32) -> Vec<Action> {
             StartPrimary,
             FinishRoles,
         ],
-        9 => vec![RestoreInPlace, FinishRestore],
+        9 => vec![RestoreInPlace, MistakenFailover, FinishRestore],
         10 => vec![RestoreInPlace, WithdrawRestore, FinishRestore],
         11 => vec![Delete, Apply(None)],
         12 => mistaken(Mistake::Restore),
@@ -179,8 +181,20 @@ impl Person {
                 all[one].restore = Some(Restore { from, in_place });
             }
             Action::WithdrawRestore => all[one].restore = None,
+            Action::MistakenFailover => {
+                if !all[one]
+                    .serving()
+                    .is_some_and(|set| set.id != self.id && is_primary(set))
+                {
+                    return false;
+                }
+                all[other].desired.role = Role::PrimaryByFailover;
+            }
             Action::FinishRestore => {
-                let id = all[one].serving().map(|set| set.id.clone());
+                let id = all[one]
+                    .serving()
+                    .filter(|set| is_primary(set))
+                    .map(|set| set.id.clone());
                 if all[one].select().is_replaced || id.is_none() || id != all[one].status_id {
                     return false;
                 }

@@ -334,7 +334,7 @@ impl Sites {
                 let from = field(&pod.revision, 2);
                 set.messages = self.backups.get(from).cloned().unwrap_or_default();
                 set.origin = Some(from.to_owned());
-                if desired.role == Role::Standby {
+                if desired.role == Role::Standby || set.replaces.is_some() {
                     set.role = standby(None);
                 }
             }
@@ -351,8 +351,18 @@ impl Sites {
             return;
         }
         if let ClusterRole::Standby { promotion, .. } = set.role {
+            if let Some(old) = &set.replaces {
+                if promotion.is_some() {
+                    self.archives.entry(old.clone()).or_default().is_claimed = true;
+                    set.role = ClusterRole::Promoting;
+                }
+                return;
+            }
             let source = set.origin.clone().expect("a standby has a source");
             let archive = self.archives.entry(source).or_default();
+            if archive.is_claimed {
+                return;
+            }
             set.messages = archive.messages.clone();
             if promotion == Some(Promotion::Failover) {
                 assert_eq!(asked, Role::PrimaryByFailover);
@@ -377,11 +387,10 @@ impl Sites {
     fn write(&mut self) {
         let mut writers = 0;
         for index in 0..self.all.len() {
-            let site = &mut self.all[index];
-            if !site.serving().is_some_and(|set| set.world.answers()) {
+            // Clients also reach a restored cluster before the operator has seen it.
+            let Some(set) = self.all[index].active().filter(|set| set.world.answers()) else {
                 continue;
-            }
-            let set = site.active().expect("it serves");
+            };
             if self.archives.get(&set.id).is_some_and(|own| own.is_claimed) {
                 let by = "the standby".to_owned();
                 set.role = ClusterRole::Replaced { by };

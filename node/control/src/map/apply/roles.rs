@@ -18,10 +18,10 @@ use crate::map::state::MetaState;
 
 type Updated = Result<MetaStateUpdated, MetaCommandError>;
 
-/// A new standby of the cluster that has made a backup.
-pub(super) fn new_standby(from: &RestoredFrom) -> Standby {
+/// The role of a cluster that starts from a backup; `None` if it is a primary at once.
+pub(super) fn new_standby(from: &RestoredFrom) -> Option<Standby> {
     let source = from.backup.split('/').next().unwrap_or_default();
-    Standby {
+    let standby = Standby {
         store: from.store.clone(),
         source_cluster_id: source.to_owned(),
         step: StandbyStep::AwaitingBackup {
@@ -31,7 +31,17 @@ pub(super) fn new_standby(from: &RestoredFrom) -> Standby {
         replayed_through: None,
         rewound_at: TimestampMs(0),
         promotion: None,
-    }
+    };
+    let Some(replaced) = from.replaces.clone() else {
+        return from.is_standby.then_some(standby);
+    };
+    Some(Standby {
+        store: replaced.store,
+        source_cluster_id: replaced.cluster_id,
+        step: StandbyStep::Restored,
+        replayed_through: Some(replaced.restored_through),
+        ..standby
+    })
 }
 
 /// Begins a new epoch. It follows the time, so that it also grows if the meta group is recovered
@@ -66,7 +76,7 @@ pub(super) fn update_standby(state: &mut MetaState, command: UpdateStandby) -> U
     };
     let is_failover = standby.promotion == Some(PromotionMode::Failover);
     let is_allowed = match (&standby.step, &step, &command.position) {
-        (Promoting { .. }, ..) => false,
+        (Promoting { .. } | StandbyStep::Restored, ..) => false,
         (_, AwaitingBackup { .. }, None) => true,
         (AwaitingBackup { .. } | Staging { .. }, Clearing { .. }, Some(_)) => true,
         (Clearing { .. }, Loading { .. }, None) => state.fits_source(),
@@ -155,6 +165,10 @@ pub(super) fn promote(state: &mut MetaState, Promote { mode, at }: Promote) -> U
         return Ok(state.updated(false));
     }
     standby.promotion = mode;
+    if standby.step == StandbyStep::Restored {
+        standby.step = StandbyStep::Promoting { is_lossless: false };
+        next_role_epoch(state, at);
+    }
     state.record(at, ClusterEventKind::PromotionRequested { mode });
     state.next_epoch();
     Ok(state.updated(true))

@@ -23,6 +23,19 @@ pub struct RestoredFrom {
     pub configured_backup: Option<String>,
     /// The point in time that the configuration has named.
     pub target_time: Option<TimestampMs>,
+    /// The cluster that the configuration has named as replaced.
+    pub replaces: Option<Box<ReplacedCluster>>,
+}
+
+/// The cluster whose role a restored one claims when it is promoted.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct ReplacedCluster {
+    /// Its id.
+    pub cluster_id: String,
+    /// The URL of the object store in which it and its standbys read the claim.
+    pub store: String,
+    /// The time of the backup. Its later changes are lost.
+    pub restored_through: TimestampMs,
 }
 
 /// Creates the cluster. Works only once.

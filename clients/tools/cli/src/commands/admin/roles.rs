@@ -71,6 +71,10 @@ fn standby_line(standby: &proto::Standby) -> String {
     let through_ms = standby.replicated_through_ms;
     let progress = match standby.phase() {
         StandbyPhase::Loading => format!("loading a base backup, {} %", standby.loaded_percent),
+        StandbyPhase::Restored => format!(
+            "restored as of {}; accepts writes after `carillon admin promote`",
+            format::format_time(through_ms)
+        ),
         _ => format!(
             "replicated through {}, lag {} s",
             format::format_time(through_ms),
