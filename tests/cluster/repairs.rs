@@ -10,8 +10,10 @@ use carillon_client::{AdminClient, Client, Credentials, text};
 use carillon_proto::admin::{
     NodeState, Problem, ProblemKind, SkipEntryRequest, UpdateClusterSettingsRequest,
 };
+use carillon_proto::v1;
 use carillon_tests::harness::{
-    Cluster, ClusterOptions, FAILPOINTS, Network, RESTART_LIMIT, require_simulation,
+    Cluster, ClusterOptions, FAILPOINTS, Network, Process, RESTART_LIMIT, SmallDisk,
+    fill_disk_except, node_binary, require_simulation, require_small_disks,
 };
 use carillon_tests::scenario::Scenario;
 use carillon_tests::{eventually, rpc};
@@ -19,8 +21,12 @@ use rand::SeedableRng as _;
 use rand::distr::{Alphanumeric, SampleString as _};
 use rand::rngs::StdRng;
 
+use super::archive::now_ms;
 use super::backup::timeline;
 use super::damage::{empty_data, wait_rebuilt};
+use super::disk_full::{CONFIG, DISK_BYTES, SHORT_BYTES};
+use super::erasure::erase;
+use super::faults::ballast;
 use super::recovery::{names_in, recover};
 use super::tiers::{admin, api};
 
@@ -36,15 +42,19 @@ const MESSAGE_CHARS: usize = 8_000;
 const SNAPSHOT_KIB_PER_S: [u32; 2] = [64, 64 << 10];
 
 /// Flips one bit of a node's largest table, at this many thirds of its size. Returns the table's name.
-pub fn flip_bit(data: &Path, thirds: u64) -> Result<PathBuf> {
+pub fn flip_bit(data: &Path, thirds: usize) -> Result<PathBuf> {
+    flip_bit_at(data, |table| Some(table.len() * thirds / 3))
+}
+
+fn flip_bit_at(data: &Path, find: impl Fn(&[u8]) -> Option<usize>) -> Result<PathBuf> {
     let files = fs::read_dir(data.join("state"))?.flatten();
     let tables = files.filter(|file| file.path().extension().is_some_and(|end| end == "sst"));
     let sizes = tables.filter_map(|table| Some((table.metadata().ok()?.len(), table.path())));
-    let (bytes, path) = sizes.max().context("the node has no table")?;
-    let file = fs::File::options().read(true).write(true).open(&path)?;
-    let (mut byte, offset) = ([0], bytes * thirds / 3);
-    file.read_exact_at(&mut byte, offset)?;
-    file.write_all_at(&[byte[0] ^ 1], offset)?;
+    let (_, path) = sizes.max().context("the node has no table")?;
+    let table = fs::read(&path)?;
+    let offset = find(&table).context("the table lacks the wanted bytes")?;
+    let file = fs::File::options().write(true).open(&path)?;
+    file.write_all_at(&[table[offset] ^ 1], offset as u64)?;
     Ok(path.file_name().context("no name")?.into())
 }
 
@@ -134,6 +144,87 @@ async fn bad_block_of_the_only_replica_fails_only_its_reads() -> Result<()> {
         cluster.restart(1).await?;
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bad_block_of_the_only_replica_holds_up_only_its_timer() -> Result<()> {
+    const SCHEDULED: usize = 15;
+    let mut options = ClusterOptions::default();
+    (options.nodes, options.replication_factor, options.shards) = (1, 1, 1);
+    let cluster = Cluster::start(options).await?;
+    let (ann, mut rng) = (api(&cluster, "ann")?, StdRng::seed_from_u64(1));
+    ann.create_group(Some(GROUP.into()), "History", &["bo"])
+        .await?;
+    let texts = [(); SCHEDULED].map(|()| Alphanumeric.sample_string(&mut rng, MESSAGE_CHARS));
+    for (number, words) in texts.iter().enumerate() {
+        let request = v1::ScheduleMessageRequest {
+            conversation_id: GROUP.to_owned(),
+            client_message_id: format!("{number:02}"),
+            content: Some(text(words.clone())),
+            expiry: None,
+            send_at_ms: now_ms() + 10_000,
+        };
+        ann.call(request).await?;
+    }
+    cluster.flush_shard(1, 1).await?;
+    // The other messages keep this block apart from the records that each send needs.
+    let wanted = &texts[SCHEDULED / 2].as_bytes()[..16];
+    flip_bit_at(cluster.node(1).data_dir(), |table| {
+        table
+            .windows(wanted.len())
+            .position(|bytes| bytes == wanted)
+    })?;
+    cluster.wait_problem(is_damaged(1)).await?;
+    eventually(RESTART_LIMIT, async || {
+        let sent = timeline(&ann, GROUP).await?;
+        let last = sent.last().and_then(v1::Message::content);
+        ensure!(
+            last.map(|content| &content.text) == texts.last(),
+            "the last message is not sent"
+        );
+        Ok(())
+    })
+    .await?;
+    ann.send(GROUP, text("the chat continues")).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rebuild_waits_for_space_and_an_erasure_for_the_rebuild() -> Result<()> {
+    if !require_small_disks() {
+        return Ok(());
+    }
+    let mut options = ClusterOptions {
+        shards: 1,
+        extra_config: CONFIG.to_owned(),
+        ..ClusterOptions::default()
+    };
+    options.small_disks.push(SmallDisk {
+        node: 3,
+        size_bytes: DISK_BYTES,
+    });
+    let mut cluster = Cluster::start(options).await?;
+    write_history(&cluster).await?;
+    fill_disk_except(&ballast(&cluster, 3), SHORT_BYTES)?;
+    flip_bit(cluster.node(3).data_dir(), 1)?;
+    ensure!(cluster.check_checksums(Duration::ZERO).await.is_err());
+    let asks = |problem: &Problem| is_damaged(3)(problem) && problem.action.contains("enlarge");
+    cluster.wait_problem(asks).await?;
+    ensure!(cluster.wait_exit(3, Duration::from_secs(15)).await.is_err());
+
+    limit_snapshots(&cluster, SNAPSHOT_KIB_PER_S[0]).await?;
+    cluster.grow_disk(3, 4 * DISK_BYTES)?;
+    eventually(RESTART_LIMIT, async || {
+        cluster.spawn_all()?;
+        cluster.rebuilt_id(3).await
+    })
+    .await?;
+    let erased = erase(&admin(&cluster)?, "bo", false).await;
+    let has_old_copy = cluster.node(3).data_dir().join("state/replaced").exists();
+    ensure!(has_old_copy && erased.is_err(), "{erased:?}");
+    limit_snapshots(&cluster, SNAPSHOT_KIB_PER_S[1]).await?;
+    wait_rebuilt(&mut cluster, 3).await?;
+    erase(&admin(&cluster)?, "bo", false).await.map(drop)
 }
 
 /// Waits until all replicas of a shard have stopped, and skips their entry as the problem advises.
@@ -245,6 +336,22 @@ pub async fn undo_recovery(cluster: &mut Cluster, survivor: u64) -> Result<u64> 
     wait_rebuilt(cluster, survivor).await
 }
 
+/// Waits until `carillon admin recover-cluster` at node 1 prints a text.
+async fn wait_recovery_plan(cluster: &Cluster, expected: &str) -> Result<()> {
+    let program = node_binary()?.with_file_name("carillon");
+    let address = cluster.node(1).addresses().client.as_str();
+    let args = ["admin", "recover-cluster", "--endpoint", address].map(Path::new);
+    eventually(RESTART_LIMIT, async || {
+        let output = tempfile::NamedTempFile::new()?;
+        let mut command = Process::start(&program, &args, &[], output.path(), None, None)?;
+        command.wait(RESTART_LIMIT).await?;
+        let printed = fs::read_to_string(output)?;
+        ensure!(printed.contains(expected), "{printed}");
+        Ok(())
+    })
+    .await
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn mistaken_recovery_deletes_nothing_and_can_be_undone() -> Result<()> {
     const ACKNOWLEDGED: usize = 80;
@@ -254,6 +361,10 @@ async fn mistaken_recovery_deletes_nothing_and_can_be_undone() -> Result<()> {
     let mut options = ClusterOptions::default();
     (options.shards, options.network) = (1, Some(Network::simulated()));
     let mut cluster = Cluster::start(options).await?;
+    api(&cluster, "ann")?
+        .send("direct:ann,bo", text("on all nodes"))
+        .await?;
+    cluster.check_checksums(RESTART_LIMIT).await?;
     for other in [2, 3] {
         cluster.network()?.cut(1, other)?;
     }
@@ -268,6 +379,16 @@ async fn mistaken_recovery_deletes_nothing_and_can_be_undone() -> Result<()> {
     for number in 0..ACKNOWLEDGED {
         ann.send(GROUP, text(number.to_string())).await?;
     }
+    wait_recovery_plan(
+        &cluster,
+        "these nodes still run, and may have newer data: node 2",
+    )
+    .await?;
+    cluster.pause(2)?;
+    cluster.pause(3)?;
+    wait_recovery_plan(&cluster, "shard 1: from node 1, whose copy ends at 2").await?;
+    cluster.resume(2)?;
+    cluster.resume(3)?;
     recover(&cluster, &[0, 1]).await?;
     cluster.wait_ready(1, RESTART_LIMIT).await?;
     cluster.network()?.heal_all()?;

@@ -29,6 +29,7 @@ use self::plan::Plan;
 use self::round::Injector;
 use super::archive::{archived_in, now_ms};
 use super::repairs::PLANTED_BUG;
+use super::standby::claims::check_replaced;
 use super::standby::{has, promote_standby};
 use super::tiers::admin;
 
@@ -138,7 +139,7 @@ async fn run(mut scenario: Scenario, plan: &Plan) -> Result<()> {
     });
     let (cluster, history) = rounds.await;
     if let Some((standby, features)) = standby.zip(features) {
-        let checked = fail_over(cluster, &standby, &history, &features).await;
+        let checked = fail_over(plan, cluster, &standby, &history, &features).await;
         // The standby prints its log when it is dropped by a panic.
         checked.expect("the failover to the standby failed");
         count("StandbyPromotion", 1);
@@ -165,9 +166,11 @@ fn start_standby(bucket: &Bucket) -> Result<Cluster> {
     Ok(standby)
 }
 
-/// Replaces the cluster with its standby, which must have everything that the clients saw.
+/// Replaces the cluster with its standby, which must have everything that the clients saw. The
+/// cluster must then stop serving users.
 async fn fail_over(
-    cluster: Cluster,
+    plan: &Plan,
+    mut cluster: Cluster,
     standby: &Cluster,
     history: &History,
     features: &FeatureLoad,
@@ -176,8 +179,17 @@ async fn fail_over(
     let archived = archived_in(&admin(&cluster)?, ARCHIVE, now_ms(), SETTLE_LIMIT).await;
     let archived_ms = archived.inspect_err(|_| cluster.print_logs())?;
     has(&admin(standby)?, archived_ms).await?;
-    drop(cluster);
+    if !plan.has_mistaken_failover {
+        cluster.kill_all().await?;
+    }
+    count("MistakenFailover", plan.has_mistaken_failover.into());
     promote_standby(standby).await?;
+    cluster.spawn_all()?;
+    cluster.wait_all_ready(SETTLE_LIMIT).await?;
+    check_replaced(&cluster)
+        .await
+        .inspect_err(|_| cluster.print_logs())?;
+    drop(cluster);
     verify_again(standby, history).await?;
     features.check(standby).await
 }

@@ -1,7 +1,7 @@
 //! A standby cluster replicates another cluster from its log archive within seconds, and serves
 //! reads. A switchover loses nothing, and a failover only what came after its last checkpoint.
 
-mod claims;
+pub mod claims;
 mod figures;
 
 use std::time::Duration;

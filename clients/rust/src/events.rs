@@ -33,7 +33,8 @@ pub enum Event {
     UnknownEntry(InboxEntry),
     /// The current end of a large group's timeline. Messages of large groups are in no inbox; read
     /// earlier ones with [`crate::Api::list_messages`]. Arrives once for each group and session,
-    /// and again in place of missed entries if the cold tier has lost some of them.
+    /// again after [`Event::HistoryChanged`], and in place of missed entries if the cold tier has
+    /// lost some of them.
     TimelineHead(TimelineHead),
     /// The next timeline entry of a large group. The entries arrive once each, in the order of
     /// `seq`, and do not move the cursor. After a reconnect, or if the application is slow,

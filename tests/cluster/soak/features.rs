@@ -7,6 +7,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -78,6 +79,22 @@ impl MessageState {
     }
 }
 
+/// What the reader's session has received in the large group.
+#[derive(Debug, Default)]
+struct Pushed {
+    /// The `seq` of each text.
+    seqs: Vec<u64>,
+    /// The entries that an application lists itself, because the history generation has changed.
+    listed: Vec<RangeInclusive<u64>>,
+}
+
+impl Pushed {
+    fn has_all(&self, sent: &[u64]) -> bool {
+        let is_pushed = |seq: &&u64| !self.listed.iter().any(|listed| listed.contains(*seq));
+        sent.iter().filter(is_pushed).eq(&self.seqs)
+    }
+}
+
 /// Repeats a call until it succeeds, or fails with a permanent error.
 pub async fn retried<T>(what: &str, call: impl AsyncFn() -> Result<T, ClientError>) -> Result<T> {
     let deadline = Instant::now() + CALL_LIMIT;
@@ -100,8 +117,7 @@ pub struct FeatureLoad {
     steps: u32,
     messages: BTreeMap<Position, MessageState>,
     pins: Vec<Position>,
-    /// The `seq` of each text that the reader's session has received in the large group.
-    pushed: watch::Receiver<Vec<u64>>,
+    pushed: watch::Receiver<Pushed>,
     pub notifications: NotificationLoad,
 }
 
@@ -295,12 +311,12 @@ impl FeatureLoad {
     /// Checks that the reader's session has received each message of the large group once, in order.
     pub async fn check_pushes(&mut self) -> Result<()> {
         let sent = self.large_group_seqs();
-        let has_last = self.pushed.wait_for(|pushed| pushed.last() == sent.last());
+        let has_all = self.pushed.wait_for(|pushed| pushed.has_all(&sent));
         // The comparison below reports a timeout.
-        let _ = timeout(CALL_LIMIT, has_last).await;
+        let _ = timeout(CALL_LIMIT, has_all).await;
         let pushed = self.pushed.borrow();
         ensure!(
-            *pushed == sent,
+            pushed.has_all(&sent),
             "the reader received {:?}, not {sent:?}",
             *pushed
         );
@@ -403,7 +419,7 @@ async fn wait_found(reader: &Api, word: &str, position: &Position) -> Result<()>
 }
 
 /// Connects the reader, and records the texts of the large group that its session receives.
-async fn receive_pushes(cluster: &Cluster) -> Result<watch::Receiver<Vec<u64>>> {
+async fn receive_pushes(cluster: &Cluster) -> Result<watch::Receiver<Pushed>> {
     let client = Client::builder(cluster.client_addresses())
         .user(READER)
         .connect()
@@ -414,13 +430,26 @@ async fn receive_pushes(cluster: &Cluster) -> Result<watch::Receiver<Vec<u64>>> 
         events.next().await.context("the session ended")?,
         Event::TimelineHead(_)
     ) {}
-    let (pushed, receiver) = watch::channel(Vec::new());
+    let (pushed, receiver) = watch::channel(Pushed::default());
     tokio::spawn(async move {
+        let mut has_changed = false;
         while let Some(event) = events.next().await {
-            if let Event::TimelineMessage(message) = event
-                && message.content().is_some()
-            {
-                pushed.send_modify(|seqs| seqs.push(message.seq));
+            match event {
+                Event::TimelineMessage(message) if message.content().is_some() => {
+                    pushed.send_modify(|pushed| pushed.seqs.push(message.seq));
+                }
+                Event::HistoryChanged { .. } => {
+                    count("HistoryChanged", 1);
+                    has_changed = true;
+                }
+                Event::TimelineHead(head) if has_changed && head.conversation_id == LARGE_GROUP => {
+                    has_changed = false;
+                    pushed.send_modify(|pushed| {
+                        let next = pushed.seqs.last().map_or(0, |seq| seq + 1);
+                        pushed.listed.push(next..=head.last_seq);
+                    });
+                }
+                _ => {}
             }
         }
         drop(client);

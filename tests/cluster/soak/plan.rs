@@ -133,6 +133,8 @@ pub struct Plan {
     pub has_small_disks: bool,
     /// A standby cluster replays the log archive, and is promoted at the end.
     pub has_standby: bool,
+    /// The cluster still runs at that promotion. Otherwise it starts again afterwards.
+    pub has_mistaken_failover: bool,
     /// The devices send ten times as often.
     pub has_heavy_load: bool,
     /// A segment of the cold tier is missing or zeroed during the first round.
@@ -155,6 +157,7 @@ impl Plan {
             has_small_disks: rng.random_bool(0.5) && may_mount(),
             has_standby: rng.random_bool(0.3),
             has_heavy_load: rng.random_bool(0.1),
+            has_mistaken_failover: false,
             lost_segment: None,
             rounds: Vec::new(),
             repairs: Vec::new(),
@@ -187,6 +190,7 @@ impl Plan {
             let choices = [&PROCEDURES[..], &PROCEDURES[..PROCEDURES.len() - 1]];
             plan.repairs = choices.map(|all| repair(&mut rng, all)).into();
         }
+        plan.has_mistaken_failover = rng.random_bool(0.5);
         plan
     }
 

@@ -52,7 +52,7 @@ pub(super) async fn check_web_port(cluster: &Cluster, expected: u16) -> Result<(
 }
 
 /// Checks that no node lets a user write, or read the outdated history.
-pub(super) async fn check_replaced(cluster: &Cluster) -> Result<()> {
+pub async fn check_replaced(cluster: &Cluster) -> Result<()> {
     wait_demotion(&admin(cluster)?, Some(DemotionPhase::Replaced)).await?;
     for address in cluster.client_addresses() {
         ensure!(

@@ -36,7 +36,7 @@ use crate::eventually;
 pub use addresses::Addresses;
 pub use admin::MergeEnd;
 pub use clocks::ClockFault;
-pub use config::{ClusterOptions, NodeOptions, SmallDisk};
+pub use config::{ClusterOptions, NodeOptions, SmallDisk, node_binary};
 pub use disk::{fill_disk_except, may_mount, require_small_disks};
 pub use http::{get as http_get, put as http_put};
 pub use network::{HUB, Network};
