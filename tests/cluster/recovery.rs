@@ -470,3 +470,47 @@ async fn one_survivor_recovers_the_cluster_and_fences_the_others() {
     });
     run.await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shard_that_loses_its_quorum_during_a_split_is_recovered() -> Result<()> {
+    // The survivor lacks the entry of the split, or has applied it.
+    for point in [None, Some("shard.split_applied")] {
+        let mut options = ClusterOptions::default();
+        (options.nodes, options.shards) = (5, 1);
+        let mut cluster = Cluster::start(options).await?;
+        let chats = Vec::from_iter((0..8).map(|number| format!("direct:ann,user{number}")));
+        for chat in &chats {
+            api(&cluster, "ann")?
+                .send(chat.as_str(), text("before"))
+                .await?;
+        }
+        let nodes = Vec::from_iter(nodes_of(&cluster.data_shards().await?[0]));
+        let lost = [nodes[1], nodes[2]];
+        cluster.transfer(1, nodes[0]).await?;
+        if let Some(point) = point {
+            cluster.arm(&lost, point)?;
+            cluster.split(1).await?;
+        }
+        for node in lost {
+            match point {
+                Some(_) => drop(cluster.wait_exit(node, RESTART_LIMIT).await?),
+                None => cluster.kill9(node).await?,
+            }
+        }
+        cluster.disarm()?;
+        cluster.split(1).await?;
+        for node in lost {
+            cluster.mark_lost(node).await?;
+        }
+        recover(&cluster, &[1]).await?;
+        wait_recovered(&cluster, &cluster.up_ids()).await?;
+        ensure!(cluster.data_shards().await?.len() == 2);
+        for chat in &chats {
+            let sent = api(&cluster, "ann")?
+                .send(chat.as_str(), text("after"))
+                .await?;
+            ensure!(sent.seq == 2, "{chat} has lost its message");
+        }
+    }
+    Ok(())
+}

@@ -1,7 +1,7 @@
 //! The observation of nodes and Raft groups: the input of a plan. The leader of the meta group
 //! collects it for each plan. Owns no state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use carillon_core::ids::{LogPosition, NodeId, Replica, ReplicaId, ShardId, TimestampMs};
 use carillon_core::merge::{MergeId, MergeState};
@@ -20,6 +20,8 @@ pub struct ClusterObservation {
     /// The replicas that are prepared for a merge and have persisted their state, each with its
     /// merge.
     pub prepared_replicas: BTreeMap<ReplicaId, MergeId>,
+    /// The replicas of data shards that run as voters, with or without a leader. An empty replica is none.
+    pub voters: BTreeSet<ReplicaId>,
     /// How long all nodes that are not lost have supported the next cluster version, in
     /// milliseconds, as far as this leader knows; 0 if one does not.
     pub next_version_ms: u64,

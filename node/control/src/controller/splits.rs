@@ -1,9 +1,9 @@
 //! Splits shards for placement rules, for the minimum number of shards, and for their size or load.
 //! Advances running splits. Owns no state.
 //!
-//! Invariants: a split finishes only when the new shard has a leader, which proves that the group
-//! has applied the split; automatic splits happen one at a time; a split for size or load starts
-//! only when the observed loads are newer than the last split or merge.
+//! Invariants: a split finishes only when the new shard has a leader, or its survivor has data,
+//! which proves that the group has applied the split; automatic splits happen one at a time; a split
+//! for size or load starts only when the observed loads are newer than the last split or merge.
 
 use std::cmp::Reverse;
 
@@ -17,7 +17,12 @@ impl Planner<'_> {
         let state = self.state;
         for (shard_id, split) in &state.splits {
             let new_shard_id = split.new_shard_id;
-            if self.observed.shards.contains_key(&new_shard_id) {
+            let is_applied = match state.survivor_of(split) {
+                Some(_) if state.recoveries.contains_key(shard_id) => continue,
+                Some(survivor) => self.observed.voters.contains(&survivor.replica_id),
+                None => self.observed.shards.contains_key(&new_shard_id),
+            };
+            if is_applied {
                 let at = self.observed.now;
                 self.propose_change(MetaCommand::FinishSplit(FinishSplit { new_shard_id, at }));
             } else if let Some(observed) = self.observed.shards.get(shard_id) {
@@ -30,7 +35,7 @@ impl Planner<'_> {
             } else {
                 let text = format!(
                     "the split of shard {shard_id} waits: the shard has no leader; restart \
-                     its unreachable nodes"
+                     its unreachable nodes, or recover it"
                 );
                 self.add_shard_blocker(*shard_id, text);
             }

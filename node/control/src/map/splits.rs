@@ -4,7 +4,8 @@
 //! A split has two steps here. Starting it assigns the ids of the new shard and its replicas.
 //! Finishing it adds the new shard to the map. In between, the shard's Raft group is told to split.
 //! The group cannot reject that, and splits only once even if it is told repeatedly. So a started
-//! split is never cancelled.
+//! split is never cancelled. If the shard is recovered meanwhile, the new one is recovered from the
+//! same node when the split finishes.
 //!
 //! The splits are part of the meta group's state. Invariants: a shard does not move while it is
 //! being split, so its replicas are those in the map; shard ids are never reused.

@@ -262,6 +262,15 @@ impl MetaState {
             .find(|running| running.move_id == move_id)
     }
 
+    /// The replica from which the new shard of a split must be recovered, if the old shard was
+    /// recovered during the split. Nothing else changes its replicas meanwhile.
+    pub fn survivor_of(&self, split: &Split) -> Option<Replica> {
+        match self.map.shard(split.shard_id)?.replicas[..] {
+            [only] if split.replicas.len() > 1 => split.replica_on(only.node_id),
+            _ => None,
+        }
+    }
+
     /// Whether the replica's node must keep it: it is in the map, in a move or a split, or retained
     /// by a recovery.
     pub fn names_replica(&self, shard_id: ShardId, replica_id: ReplicaId) -> bool {
@@ -272,7 +281,10 @@ impl MetaState {
             .into_iter()
             .flat_map(|moving| moving.add.iter().chain(&moving.remove));
         let split_off = self.split_into(shard_id);
+        // A recovered shard may split at another entry than its lost replicas did.
+        let is_recovered = split_off.is_some_and(|split| self.survivor_of(split).is_some());
         let split_off = split_off.into_iter().flat_map(|split| &split.replicas);
+        let split_off = split_off.filter(|replica| !is_recovered || !self.is_lost(replica.node_id));
         placed
             .chain(moving)
             .chain(split_off)

@@ -116,6 +116,7 @@ pub fn healthy(state: &MetaState) -> ClusterObservation {
         nodes: nodes.iter().map(|node| (*node, up)).collect(),
         shards: shards.collect(),
         prepared_replicas: BTreeMap::new(),
+        voters: Default::default(),
         next_version_ms: 0,
         archive_blocker: None,
         meta: MetaGroupObservation {

@@ -26,6 +26,7 @@ use carillon_core::merge::MergeId;
 use carillon_log::failpoint;
 use carillon_peer::{is_clock_skewed, supported_by};
 use carillon_process::task;
+use carillon_proto::admin::replica_status::Role as RoleStatus;
 use carillon_proto::admin::{
     DrainPhase, GetDrainRequest, GetDrainResponse, NodeState, PlanPlacementRequest,
     PlanPlacementResponse,
@@ -340,10 +341,23 @@ impl Node {
             failed.map(|failed| failed.error.clone())
         };
         drop(liveness);
-        let prepared_replicas = statuses
+        let replicas = statuses
             .values()
             .flatten()
-            .flat_map(|status| &status.replicas)
+            .flat_map(|status| &status.replicas);
+        let voters = replicas
+            .clone()
+            .filter(|replica| replica.shard_id != META_SHARD.0)
+            .filter_map(|replica| replica.status)
+            .filter(|status| {
+                matches!(
+                    status.role(),
+                    RoleStatus::Leader | RoleStatus::Follower | RoleStatus::Candidate
+                )
+            })
+            .map(|status| ReplicaId(status.replica_id))
+            .collect();
+        let prepared_replicas = replicas
             .filter(|replica| replica.persisted_merge_id > 0)
             .filter_map(|replica| {
                 let id = ReplicaId(replica.status?.replica_id);
@@ -358,6 +372,7 @@ impl Node {
             nodes,
             shards: shards.collect(),
             prepared_replicas,
+            voters,
             next_version_ms,
             archive_blocker,
             meta: observe_meta(self.config.node(), meta_group),

@@ -9,7 +9,6 @@ use crate::map::merges::MergeStep;
 use crate::map::recovery::{AdvanceReferenceRebuild, Recovery};
 use crate::map::registry::NodeState;
 use crate::map::reply::MetaStateUpdated;
-use crate::map::splits::SplitError;
 use crate::map::state::{MetaState, REVOKED_IDENTITY};
 
 impl MetaState {
@@ -40,16 +39,6 @@ pub(super) fn recover(
     let Some(shard) = state.map.shard(shard_id) else {
         return Err(MetaCommandError::UnknownShard { shard_id });
     };
-    if let Some(running) = state.splits.get(&shard_id) {
-        // The meta group does not know whether the survivor has already applied the split, and the
-        // new shard has lost quorum, too.
-        let new_shard_id = running.new_shard_id;
-        return Err(SplitError::Running {
-            shard_id,
-            new_shard_id,
-        }
-        .into());
-    }
     if let Some(merge) = state.merge_of(shard_id) {
         // The merge of a prepared shard must first be rolled back or committed. The other shard can
         // be recovered.
@@ -76,12 +65,21 @@ pub(super) fn recover(
             replica_id: survivor,
         });
     };
-    let (from, others) = (
-        *from,
-        living
-            .iter()
-            .filter(|replica| replica.replica_id != survivor),
-    );
+    let others = living.iter().filter(|replica| *replica != from);
+    begin(state, &command, *from, others.copied().collect(), &lost);
+    state.next_epoch();
+    Ok(state.updated(true))
+}
+
+/// Replaces the replicas of a shard in the map by a new one, which gets the data of `from`.
+pub(super) fn begin(
+    state: &mut MetaState,
+    command: &RecoverShard,
+    from: Replica,
+    others: Vec<Replica>,
+    lost: &[Replica],
+) {
+    let shard_id = command.shard_id;
     let recovery = Recovery {
         shard_id,
         from,
@@ -89,7 +87,7 @@ pub(super) fn recover(
             replica_id: state.next_replica_id,
             node_id: from.node_id,
         },
-        others: others.copied().collect(),
+        others,
         started_at: command.at,
     };
     let to = recovery.to;
@@ -116,8 +114,6 @@ pub(super) fn recover(
             lost: lost.iter().map(|replica| replica.node_id).collect(),
         },
     );
-    state.next_epoch();
-    Ok(state.updated(true))
 }
 
 pub(super) fn finish(

@@ -2,9 +2,10 @@
 
 use carillon_core::ids::{Replica, ReplicaId, ShardId};
 
+use super::recovery;
 use super::roles::check_first_slot;
 use crate::map::SHARDS_MAX;
-use crate::map::command::{FinishSplit, StartSplit};
+use crate::map::command::{FinishSplit, RecoverShard, StartSplit};
 use crate::map::error::MetaCommandError;
 use crate::map::events::ClusterEventKind;
 use crate::map::reply::MetaStateUpdated;
@@ -111,7 +112,7 @@ pub(super) fn finish(
             }),
         };
     };
-    let shard_id = split.shard_id;
+    let (shard_id, survivor) = (split.shard_id, state.survivor_of(&split));
     let shards = &mut state.map.shards;
     let index = shards.iter().position(|shard| shard.shard_id == shard_id);
     let index = index.expect("a split has a shard");
@@ -147,6 +148,21 @@ pub(super) fn finish(
             new_shard_id,
         },
     );
+    if let Some(from) = survivor {
+        let command = RecoverShard {
+            shard_id: new_shard_id,
+            survivor: from.replica_id,
+            last: Default::default(),
+            at,
+        };
+        let others = split
+            .replicas
+            .into_iter()
+            .filter(|replica| *replica != from);
+        let (lost, living): (Vec<_>, _) =
+            others.partition(|replica| state.is_lost(replica.node_id));
+        recovery::begin(state, &command, from, living, &lost);
+    }
     state.next_epoch();
     Ok(state.updated(true))
 }

@@ -62,7 +62,9 @@ pub fn check_invariants(state: &MetaState) {
                 on.sort_unstable();
                 on
             };
-            assert_eq!(on(&split.replicas), on(&shard.replicas));
+            assert!(
+                on(&split.replicas) == on(&shard.replicas) || state.survivor_of(split).is_some()
+            );
             for replica in &split.replicas {
                 assert!(replica_ids.insert(replica.replica_id));
                 assert!(replica.replica_id < state.next_replica_id);
@@ -158,7 +160,7 @@ pub fn check_change(before: &MetaState, after: &MetaState) {
         // A split keeps its replicas until it is finished, and is never cancelled.
         let made = after.map.shard(split.new_shard_id);
         let on = made.map_or(&split.replicas, |made| &made.replicas);
-        assert_eq!(*on, split.replicas);
+        assert!(*on == split.replicas || after.recoveries.contains_key(&split.new_shard_id));
         assert!(made.is_some() || after.splits.get(shard_id) == Some(split));
     }
     assert!(before.next_merge_id <= after.next_merge_id);
