@@ -396,3 +396,41 @@ async fn mistaken_recovery_deletes_nothing_and_can_be_undone() -> Result<()> {
     ensure!(timeline(&api(&cluster, "bo")?, GROUP).await?.len() == ACKNOWLEDGED + 1);
     cluster.check_checksums(RESTART_LIMIT).await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn older_nodes_stop_after_a_recovery_has_removed_them() -> Result<()> {
+    if !require_simulation() {
+        return Ok(());
+    }
+    let mut options = ClusterOptions::default();
+    (options.nodes, options.replication_factor, options.shards) = (1, 1, 1);
+    let mut cluster = Cluster::start(options).await?;
+    cluster.join().await?;
+    cluster.join().await?;
+    let settings = UpdateClusterSettingsRequest {
+        replication_factor: Some(3),
+        ..Default::default()
+    };
+    cluster.update_cluster_settings(settings).await?;
+    eventually(RESTART_LIMIT, async || {
+        let work = cluster.overview(3).await?.placement;
+        let shards = cluster.wait_idle(Duration::ZERO).await?;
+        ensure!(work.is_some_and(|work| work.converged) && shards[0].replicas.len() == 3);
+        Ok(())
+    })
+    .await?;
+    // Neither node has the survivor in its configuration.
+    cluster.pause(1)?;
+    cluster.pause(2)?;
+    recover(&cluster, &[0, 1]).await?;
+    eventually(RESTART_LIMIT, async || cluster.remove_node(2).await).await?;
+    for (node, reason) in [
+        (1, "was recovered without node 1"),
+        (2, "node 2 was removed"),
+    ] {
+        cluster.resume(node)?;
+        cluster.wait_exit(node, RESTART_LIMIT).await?;
+        cluster.wait_log(node, reason, Duration::ZERO).await?;
+    }
+    Ok(())
+}

@@ -445,7 +445,15 @@ impl Identity {
     async fn ask_peers(&self, config: &Config, marks: &Watermarks) -> Result<(), IdentityError> {
         let others = self.peers.iter();
         let others = others.filter(|(peer, _)| **peer != self.own.node_id);
-        let calls = others.map(|(_, address)| self.call_identify(address));
+        // The nodes that have joined later may be the only ones that know of a recovery.
+        let saved = may_block(|| files::read_peers(&config.data_dir)).unwrap_or_default();
+        let saved = saved
+            .iter()
+            .filter(|address| **address != self.own.peer_address);
+        let addresses = BTreeSet::from_iter(others.map(|(_, address)| address).chain(saved));
+        let calls = addresses
+            .into_iter()
+            .map(|address| self.call_identify(address));
         let mut calls: FuturesUnordered<_> = calls.collect();
         let mut deadline = Instant::now() + IDENTIFY_TIMEOUT;
         let mut checked = Ok(());

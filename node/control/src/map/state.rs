@@ -141,6 +141,8 @@ impl MetaState {
     /// copies segments before it replays their entries. None while no segment may be deleted.
     pub fn segments_referenced_through(&self, now: TimestampMs) -> Option<TimestampMs> {
         match &self.standby {
+            // The data that a recovery has left out may refer to other segments.
+            _ if !self.left_out.is_empty() => None,
             Some(standby) => standby.replayed_through.map(|at| at.min(now)),
             None => self.demotion.is_none().then_some(now),
         }

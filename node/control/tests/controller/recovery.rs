@@ -160,6 +160,7 @@ fn shard_recovers_from_one_replica_and_is_replicated_again() {
     assert!(!plan(&state, &healthy(&state)).steps.iter().any(activates));
     set(&mut state, lost[0].node_id.0, NodeState::Active, false);
     assert_eq!(state.left_out, [lost[1].node_id]);
+    assert_eq!(state.segments_referenced_through(AT), None);
 }
 
 #[test]

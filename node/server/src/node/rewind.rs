@@ -104,8 +104,13 @@ impl Node {
             let checked = self
                 .identity
                 .check_with_peers(&self.config, &self.watermarks);
-            if let Err(error @ IdentityError::Revoked { .. }) = checked.await {
-                die_of(&error.into());
+            // A removal ends the record of the revocation. A node that knows that it leaves expects one.
+            let state = meta.node_state(self.config.node());
+            let stays = state.is_some_and(|state| !state.is_leaving());
+            match checked.await {
+                Err(error @ IdentityError::Revoked { .. }) => die_of(&error.into()),
+                Err(error @ IdentityError::Removed { .. }) if stays => die_of(&error.into()),
+                _ => {}
             }
         }
     }
