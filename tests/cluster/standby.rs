@@ -4,12 +4,14 @@
 pub mod claims;
 mod figures;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use carillon_backup_format::ChunkName;
 use carillon_client::admin_proto::{
-    CancelDemotionRequest, DemoteRequest, DemotionPhase, PromoteRequest, Promotion, PromotionMode,
-    Standby, UpdateClusterSettingsRequest,
+    CancelDemotionRequest, DemoteRequest, DemotionPhase, Problem, PromoteRequest, Promotion,
+    PromotionMode, Standby, UpdateClusterSettingsRequest,
 };
 use carillon_client::{AdminClient, Client, ConversationId, text};
 use carillon_tests::harness::{Cluster, ClusterOptions, MergeEnd};
@@ -329,6 +331,28 @@ async fn promote_and_notify(standby: &Cluster, phone: &FakeDevice) -> Result<Pro
     Ok(promotion)
 }
 
+/// Checks that a standby that needs a base backup does not delete its state for a damaged one.
+async fn check_damaged_base(
+    source: &AdminClient,
+    standby: &mut Cluster,
+    store: &TempDir,
+) -> Result<()> {
+    standby.kill_all().await?;
+    try_backup(source, &address(store), "damaged").await?;
+    let is_new_chunk = |path: &PathBuf| {
+        let name = path.file_name().and_then(|name| name.to_str());
+        path.iter().any(|part| part == "damaged") && name.and_then(ChunkName::parse).is_some()
+    };
+    let chunk = files_in(store.path())?.into_iter().find(is_new_chunk);
+    let chunk = chunk.context("the backup has no file of its own")?;
+    std::fs::write(&chunk, vec![0; chunk.metadata()?.len().try_into()?])?;
+    standby.spawn_all()?;
+    standby.wait_all_ready(ROLE_LIMIT).await?;
+    let keeps_state =
+        |problem: &Problem| problem.message.contains("a failover has the data through");
+    standby.wait_problem(keeps_state).await.map(drop)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn standby_recovers_from_a_gap_and_fails_over_at_a_checkpoint() -> Result<()> {
     let (store, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
@@ -367,6 +391,7 @@ async fn standby_recovers_from_a_gap_and_fails_over_at_a_checkpoint() -> Result<
     standby
         .wait_problem(|problem| problem.message.contains("has a gap"))
         .await?;
+    check_damaged_base(&source_admin, &mut standby, &store).await?;
     for id in quiet {
         zoe.send(id, text("short")).await?;
     }

@@ -249,8 +249,11 @@ impl<'a> Follower<'a> {
         };
         let has_cold_tier = self.context.cold.is_some();
         check(&name, &manifest, self.meta.cluster_version, has_cold_tier)?;
-        // The current state is deleted next.
         backup_store.check_files(&manifest, &name).await?;
+        // The current state is deleted next, and a failover could still use it.
+        if self.standby.replayed_through.is_some() {
+            backup_store.ensure_intact(&manifest, &name, &[]).await?;
+        }
         let mut shards = Vec::new();
         for &slots in &manifest.parts {
             let part = backup_store.part(&manifest, &name, slots).await?;
