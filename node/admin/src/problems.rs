@@ -293,7 +293,11 @@ impl<'a> Diagnosis<'a> {
         } else {
             "start the nodes that are down; if their disks are lost for good: carillon admin recover-cluster"
         };
+        let is_waiting = self
+            .answers()
+            .any(|(node, _)| self.has(Kind::ClusterNotStarted, node));
         let shard_recovery = match unavailable.shards.first() {
+            _ if is_waiting => "see the problem ClusterNotStarted".to_owned(),
             Some(shard) if has_stopped(*shard) => see_failed_entry.to_owned(),
             Some(shard) if quorums.contains_key(&META_SHARD) => format!(
                 "start the nodes that are down; if their disks are lost for good, run for each shard: carillon admin recover-shard {shard}"

@@ -64,6 +64,6 @@ pub(super) async fn advance(
 
 pub(super) fn archive_store(context: &NodeContext) -> anyhow::Result<BackupStore> {
     let store = context.archive.store.as_deref();
-    let store = store.context("the leader of the meta group has no [log_archive]: configure it")?;
+    let store = store.context("the node has no [log_archive]: configure it on all nodes")?;
     context.archive.backup_store(store)
 }

@@ -80,6 +80,33 @@ async fn check_failover_is_refused(standby: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// Checks that a stopped source does not start with a configuration that lacks its last section, the
+/// log archive.
+async fn check_start_without_archive(source: &mut Cluster) -> Result<()> {
+    let mut originals = Vec::new();
+    for id in source.node_ids() {
+        let path = source.node(id).data_dir().with_file_name("node.toml");
+        let text = std::fs::read_to_string(&path)?;
+        std::fs::write(
+            &path,
+            text.split("[log_archive]").next().unwrap_or_default(),
+        )?;
+        originals.push((path, text));
+    }
+    source.spawn_all()?;
+    source
+        .wait_problem(|problem| problem.message.contains("has no [log_archive]"))
+        .await?;
+    ensure!(source.wait_ready(1, QUIET).await.is_err());
+    for problem in source.problems().await? {
+        ensure!(!problem.action.contains("recover-"), "{problem:?}");
+    }
+    source.kill_all().await?;
+    Ok(originals
+        .into_iter()
+        .try_for_each(|(path, text)| std::fs::write(path, text))?)
+}
+
 /// A source with three nodes, and the store of its archive.
 struct Source {
     cluster: Cluster,
@@ -179,6 +206,7 @@ async fn source_that_starts_after_a_failover_accepts_no_write() -> Result<()> {
     promote_standby(&first).await?;
     ensure!(send(&first.client_addresses()[0], "first").await?);
 
+    check_start_without_archive(&mut source.cluster).await?;
     source.cluster.spawn_all()?;
     let address = &source.cluster.client_addresses()[0];
     eventually(ROLE_LIMIT, async || {

@@ -315,9 +315,10 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
         let role = self.archive.role_error().map(|error| {
             let (kind, what) = match self.cluster().meta().demotion {
                 Some(_) => (Kind::ArchiveLagging, "the demotion cannot continue"),
-                None => (Kind::StandbyLagging, "the standby cannot replicate"),
+                None => (Kind::StandbyLagging, "the standby cannot continue"),
             };
-            warning(kind, check_store)(format!("{what}: {error}"))
+            let action = "follow the advice in the message; for an error of the object store, run: carillon-node --check-stores";
+warning(kind, action)(format!("{what}: {error}"))
         });
         let source = self.archive.source_error().map(|error| {
             Problem::new(
@@ -333,6 +334,16 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
                 Critical,
                 format!("node {node} waits to read whether a standby has taken over: {error}"),
                 "restore the access to the archive's store; or check that no standby was promoted, and run: carillon admin demote --cancel --force",
+            )
+        });
+        let meta = self.cluster().meta();
+        let needs_claims = meta.claims.has_had_standby && !meta.is_read_only();
+        let no_archive = (needs_claims && self.archive.store().is_none()).then(|| {
+            Problem::new(
+                Kind::ArchiveLagging,
+                Warning,
+                "the cluster has had a standby, and cannot learn of a failover without [log_archive]".to_owned(),
+                "configure it again; or if all standbys are deleted: carillon admin demote --cancel --force --standby-deleted",
             )
         });
         let registration = self.archive.registration_error().and_then(|error| {
@@ -371,6 +382,7 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
         let review = review.map(|(outage, to)| format!("{outage} ({})", shown_address(&to.url)));
         vec![
             archive.map(warning(Kind::ArchiveLagging, check_store)),
+            no_archive,
             cold.map(|error| format!("the cold tier fails: {error}"))
                 .map(warning(Kind::ColdTierFailing, check_store)),
             source.or(claim).or(role).or(registration),

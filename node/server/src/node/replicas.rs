@@ -218,14 +218,17 @@ impl Node {
     /// confirmation, because nothing could start wrongly.
     async fn confirm_map_and_role(&self) {
         let is_gone = |local: &LocalReplica| local.state == LocalReplicaState::Gone;
-        if self.archive.store().is_some() {
+        let has_archive = self.archive.store().is_some();
+        if has_archive || !self.local.all().values().all(is_gone) {
             self.confirm_map().await;
+        }
+        // A configuration that has lost its archive must not hide the claim.
+        if has_archive || self.cluster().meta().claims.has_had_standby {
+            self.gateway.set_awaits_role(true);
             carillon_backup::confirm_role(&self.node_context()).await;
             // Another node may run its replicas because it knows that the cluster is replaced.
             self.confirm_map().await;
             self.gateway.set_awaits_role(false);
-        } else if !self.local.all().values().all(is_gone) {
-            self.confirm_map().await;
         }
         self.confirmed.store(true, Ordering::Release);
     }
