@@ -434,3 +434,20 @@ async fn older_nodes_stop_after_a_recovery_has_removed_them() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_is_refused_at_a_node_that_has_missed_a_newer_survivor() -> Result<()> {
+    let options = ClusterOptions {
+        shards: 1,
+        ..ClusterOptions::default()
+    };
+    let mut cluster = Cluster::start(options).await?;
+    cluster.stop_gracefully(1).await?;
+    cluster.join().await?;
+    cluster.kill9(2).await?;
+    cluster.kill9(3).await?;
+    cluster.spawn(1)?;
+    wait_recovery_plan(&cluster, "blocked: node 4 runs, and has newer data").await?;
+    ensure!(cluster.recover(0).await.is_err());
+    Ok(())
+}

@@ -91,6 +91,10 @@ impl AdminService {
             response.blockers = vec![
                 "most voters of the meta group answer; they will elect a leader soon".to_owned(),
             ];
+        } else if let Some(node) = self.context.identity.newer_node(&meta) {
+            response.blockers = vec![format!(
+                "node {node} runs, and has newer data: it has joined while this node was away; set --endpoint to that node"
+            )];
         }
         response.possible_data_loss = vec![
             "all nodes that do not answer are marked as lost, and can only return as new nodes with empty disks; make sure that they are off".to_owned(),

@@ -56,6 +56,8 @@ const CLUSTER_KEY: &str = "carillon-cluster";
 pub const NO_CLUSTER: &str = "waiting for the initial peers to create the cluster; to create a new \
     one, run `carillon-node init` once for the peer with the smallest id";
 
+/// How long a caller counts as running. A node without all its links calls every few seconds.
+const CALLER_RUNS_FOR: Duration = Duration::from_secs(15);
 /// Interval between rounds of asking the initial peers.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout of each call.
@@ -86,6 +88,8 @@ pub struct Identity {
     /// While this node belongs to no cluster: the address of the last caller from a cluster of its
     /// name.
     caller_address: RwLock<Option<String>>,
+    /// The last caller that has joined the cluster after the map here, and when it called.
+    newer_caller: RwLock<Option<(NodeId, Instant)>>,
     dialer: Dialer,
     store: Store,
     cluster_id: RwLock<Option<String>>,
@@ -137,6 +141,7 @@ impl Identity {
             has_joined: !config.initial_peers.iter().any(is_own),
             moved: MovedNodes::default(),
             caller_address: RwLock::default(),
+            newer_caller: RwLock::default(),
             dialer,
             store,
             cluster_id: RwLock::new(cluster_id),
@@ -229,9 +234,19 @@ impl Identity {
         if is_member && self.cluster_id().is_none() {
             *self.caller_address.write() = moved::announced(metadata).map(str::to_owned);
         }
+        let node = NodeId(caller.node_id);
+        if meta.exists() && caller.cluster_id == meta.cluster_id && node >= meta.next_node_id {
+            *self.newer_caller.write() = Some((node, Instant::now()));
+        }
         let mut response = Response::new(self.identify(caller, meta));
         moved::announce(&self.own, response.metadata_mut());
         response
+    }
+
+    /// A running node of this cluster that has joined after this map. It has newer data than this node.
+    pub fn newer_node(&self, meta: &MetaState) -> Option<NodeId> {
+        let (node, called_at) = (*self.newer_caller.read())?;
+        (node >= meta.next_node_id && called_at.elapsed() < CALLER_RUNS_FOR).then_some(node)
     }
 
     fn identify(&self, request: &IdentifyRequest, meta: &MetaState) -> IdentifyResponse {

@@ -132,6 +132,10 @@ async fn copies(admin: &AdminClient, shards: &[u32]) -> anyhow::Result<Vec<Strin
         let mut replicas = plan.replicas.iter();
         let survivor = replicas.find(|replica| replica.replica_id == plan.survivor_replica_id);
         anyhow::Ok(match survivor {
+            // The command itself ends the blockers of other shards: it marks their nodes as lost.
+            _ if shard_id == 0 && !plan.blockers.is_empty() => {
+                format!("  shard 0: blocked: {}", plan.blockers.join("; "))
+            }
             None => format!("  shard {shard_id}: no node that answers has its data"),
             Some(copy) if copy.last_command_at_ms == 0 => {
                 format!(
@@ -254,7 +258,8 @@ pub async fn cluster(
          nodes that do not answer, and would be marked as lost: {down:?}\n\
          the newest copy of each shard without a quorum (0 is the meta group):\n{copies}\n\
          A recovery loses all that the lost nodes acknowledged after these times, and all devices \
-         read their history again."
+         read their history again.\n\
+         A log archive or a standby may have newer data; compare with `carillon admin backup list`."
     );
     if !arguments.unsafely {
         let advice = "Nothing was changed. If the nodes still have their disks, start them. Else run: carillon admin recover-cluster --unsafe";
