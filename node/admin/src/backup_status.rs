@@ -33,7 +33,9 @@ impl AdminService {
         _: GetBackupStatusRequest,
     ) -> Result<GetBackupStatusResponse, Status> {
         let (meta, statuses) = self.observed().await;
-        let silent = statuses.iter().filter(|(_, status)| status.is_none());
+        let silent = statuses
+            .iter()
+            .filter(|(node, status)| status.is_none() && !meta.is_superseded(**node));
         let gaps: Vec<String> = silent
             .map(|(node, _)| {
                 format!(

@@ -171,12 +171,12 @@ impl<'a> Diagnosis<'a> {
             Some(lag_ms) if lag_ms <= STANDBY_LAG_MS_MAX => return,
             Some(lag_ms) => (
                 format!("the standby is {} behind", span(lag_ms as u64)),
-                "check that the source runs and writes its log archive, and: carillon admin moves",
+                "check that the source is still the primary and writes its log archive, and: carillon admin moves",
             ),
             None if matches!(standby.step, StandbyStep::AwaitingBackup { .. }) => (
                 "the standby needs a base backup; until then it cannot be read or promoted"
                     .to_owned(),
-                "create a backup of the source in the archive's store; if the source is lost, restore a new cluster from the archive",
+                "if no other problem names the cause within 10 s, create a backup of the source in the archive's store; if the source is lost, restore a new cluster from the archive",
             ),
             None => (
                 "the standby loads a base backup; until then it cannot be read or promoted"
@@ -400,7 +400,9 @@ impl<'a> Diagnosis<'a> {
             ),
         };
         let message = format!("node {node} is unreachable{since}; {next}");
-        let action = format!("restart it; if it is lost for good: carillon admin mark-lost {node}");
+        let action = format!(
+            "restart it, or read its log if it runs; if it is lost for good: carillon admin mark-lost {node}"
+        );
         Problem::new(Kind::NodeDown, Warning, message, &action)
     }
 }
@@ -474,7 +476,7 @@ fn lost(node: NodeId, meta: &MetaState) -> Problem {
     if replicas == 0 {
         let message = if meta.left_out.contains(&node) {
             format!(
-                "node {node} is lost; a recovery has left it out, so its old disk may have messages that the cluster lacks"
+                "node {node} is lost; a recovery has left it out, so its old disk may have messages that the cluster lacks; copy them before you remove it"
             )
         } else {
             format!("node {node} is lost and has no replicas left")

@@ -335,7 +335,8 @@ impl Gateway {
         }
         // Such a call would wait for its shard, and run there before a demotion does.
         if (is_user || !is_read) && self.awaits_role.load(Ordering::Acquire) {
-            let message = "this node does not know yet whether a standby has taken over; try again";
+            let message =
+                "this node has not confirmed yet that its cluster is the primary; try again";
             return Err(Failure::new(Reason::NoLeader, message));
         }
         match &meta.standby {

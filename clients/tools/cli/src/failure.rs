@@ -128,7 +128,11 @@ fn advice_on(error: &anyhow::Error) -> Option<String> {
             let until_ms = rejection.metadata.get("until_ms")?.parse().ok()?;
             return Some(format!("try again after {}", format_time(until_ms)));
         }
-        ClientError::Unavailable { .. } | ClientError::Timeout { .. } => {
+        ClientError::Timeout { .. } => {
+            "`carillon admin status` shows what the cluster lacks; if that fails too, check \
+             --endpoint, and read the node's log: a new cluster waits for `carillon-node init`"
+        }
+        ClientError::Unavailable { .. } => {
             "start a cluster with `carillon dev`, or set the addresses of its nodes with \
              --endpoint; outside of development mode also set --ca; `carillon admin status` shows \
              the cluster's health"
