@@ -30,6 +30,9 @@ use crate::tiers::admin;
 const TIMERS_AFTER_S: u32 = 3;
 /// Time after the faults in which a node may still reach its failpoint.
 const CRASH_WAIT: Duration = Duration::from_secs(3);
+/// Time limit for a transfer with its retries. Many are impossible, and the other operations of the
+/// round would end before its faults.
+const TRANSFER_WAIT: Duration = Duration::from_millis(500);
 /// Maximum time for which clients may fail without a problem.
 const FAILING_TIME_MAX: Duration = Duration::from_secs(30);
 
@@ -108,7 +111,9 @@ impl<'a> Injector<'a> {
         // The meta group is the first shard, and neither splits nor merges.
         let data_id = |shard: usize| id(1 + shard % (shards.len() - 1));
         match operation {
-            Operation::Transfer { shard, to } => cluster.transfer(id(shard), to).await,
+            Operation::Transfer { shard, to } => {
+                timeout(TRANSFER_WAIT, cluster.transfer(id(shard), to)).await?
+            }
             Operation::Flush { shard, node } => {
                 cluster.flush_shard(id(shard), node).await.map(drop)
             }
