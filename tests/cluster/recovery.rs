@@ -9,8 +9,8 @@ use carillon_client::{AdminClient, Api, text};
 use carillon_core::slots::SLOTS;
 use carillon_core::{Slot, UserId};
 use carillon_proto::admin::{
-    NodeState, PlanShardRecoveryRequest, Problem, ProblemKind, ShardStatus,
-    UpdateClusterSettingsRequest,
+    CancelDemotionRequest, DemoteRequest, DemotionPhase, NodeState, PlanShardRecoveryRequest,
+    Problem, ProblemKind, ShardStatus, UpdateClusterSettingsRequest,
 };
 use carillon_proto::v1;
 use carillon_proto::v1::disconnect::Reason;
@@ -22,8 +22,10 @@ use carillon_tests::session::Session;
 use carillon_tests::{eventually, rpc};
 use tokio::time::sleep;
 
+use super::archive::archived;
 use super::damage::empty_data;
-use super::tiers::api;
+use super::standby::wait_demotion;
+use super::tiers::{admin, api};
 
 /// Time limit for the progress of the load.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(20);
@@ -478,12 +480,7 @@ async fn shard_that_loses_its_quorum_during_a_split_is_recovered() -> Result<()>
         let mut options = ClusterOptions::default();
         (options.nodes, options.shards) = (5, 1);
         let mut cluster = Cluster::start(options).await?;
-        let chats = Vec::from_iter((0..8).map(|number| format!("direct:ann,user{number}")));
-        for chat in &chats {
-            api(&cluster, "ann")?
-                .send(chat.as_str(), text("before"))
-                .await?;
-        }
+        send_to_many_slots(&cluster, 1).await?;
         let nodes = Vec::from_iter(nodes_of(&cluster.data_shards().await?[0]));
         let lost = [nodes[1], nodes[2]];
         cluster.transfer(1, nodes[0]).await?;
@@ -505,12 +502,51 @@ async fn shard_that_loses_its_quorum_during_a_split_is_recovered() -> Result<()>
         recover(&cluster, &[1]).await?;
         wait_recovered(&cluster, &cluster.up_ids()).await?;
         ensure!(cluster.data_shards().await?.len() == 2);
-        for chat in &chats {
-            let sent = api(&cluster, "ann")?
-                .send(chat.as_str(), text("after"))
-                .await?;
-            ensure!(sent.seq == 2, "{chat} has lost its message");
-        }
+        send_to_many_slots(&cluster, 2).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn survivor_that_has_missed_a_split_and_a_change_of_the_role_is_recovered() -> Result<()> {
+    let (store, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let mut options = archived(&store, &cold);
+    (options.nodes, options.shards) = (5, 1);
+    let mut cluster = Cluster::start(options).await?;
+    send_to_many_slots(&cluster, 1).await?;
+    let nodes = Vec::from_iter(nodes_of(&cluster.data_shards().await?[0]));
+    admin(&cluster)?.call(DemoteRequest {}).await?;
+    wait_demotion(&admin(&cluster)?, Some(DemotionPhase::Demoted)).await?;
+    cluster.stop_gracefully(nodes[0]).await?;
+    admin(&cluster)?
+        .call(CancelDemotionRequest::default())
+        .await?;
+    wait_demotion(&admin(&cluster)?, None).await?;
+    cluster.split(1).await?;
+    eventually(RECOVERY_LIMIT, async || {
+        ensure!(cluster.data_shards().await?.len() == 2);
+        Ok(())
+    })
+    .await?;
+    for node in &nodes[1..] {
+        cluster.kill9(*node).await?;
+    }
+    cluster.spawn(nodes[0])?;
+    for node in &nodes[1..] {
+        eventually(RECOVERY_LIMIT, async || cluster.mark_lost(*node).await).await?;
+    }
+    recover(&cluster, &[1]).await?;
+    wait_recovered(&cluster, &cluster.up_ids()).await?;
+    send_to_many_slots(&cluster, 2).await?;
+    cluster.check_checksums(RESTART_LIMIT).await
+}
+
+/// Sends a message to each of some conversations, and checks the `seq` that it gets.
+async fn send_to_many_slots(cluster: &Cluster, seq: u64) -> Result<()> {
+    let ann = api(cluster, "ann")?;
+    for chat in (0..8).map(|number| format!("direct:ann,user{number}")) {
+        let sent = ann.send(chat.as_str(), text("hello")).await?;
+        ensure!(sent.seq == seq, "{chat} continues with {}", sent.seq);
     }
     Ok(())
 }

@@ -91,7 +91,7 @@ pub(super) async fn wait_promoted(standby: &Cluster) -> Result<Promotion> {
 }
 
 /// Waits until the demotion is in this phase, or has ended.
-async fn wait_demotion(admin: &AdminClient, phase: Option<DemotionPhase>) -> Result<()> {
+pub(super) async fn wait_demotion(admin: &AdminClient, phase: Option<DemotionPhase>) -> Result<()> {
     eventually(ROLE_LIMIT, async || {
         let demotion = admin.get_cluster().await?.demotion;
         let now = demotion.as_ref().map(|demotion| demotion.phase());

@@ -445,7 +445,7 @@ impl AdminService {
     ) -> Result<PlanShardRecoveryResponse, Status> {
         match ShardId(request.shard_id) {
             META_SHARD => Ok(self.meta_recovery().await),
-            shard => self.recovery(shard.0).await,
+            shard => Ok(self.recovery(shard.0).await?.0),
         }
     }
 

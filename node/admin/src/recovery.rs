@@ -10,7 +10,7 @@ use std::time::Duration;
 use carillon_api::error::{Failure, Reason};
 use carillon_clock::now;
 use carillon_control::map::{MetaState, NodeState, RecoverShard, ShardDescriptor};
-use carillon_core::ids::{LogPosition as CorePosition, NodeId, Replica, ReplicaId, ShardId};
+use carillon_core::ids::{LogPosition as CorePosition, NodeId, Replica, ReplicaId, ShardId, Slot};
 use carillon_proto::admin::replica_status::Role;
 use carillon_proto::admin::{
     LogPosition, PlanShardRecoveryResponse, RecoverShardRequest, RecoverShardResponse,
@@ -38,10 +38,11 @@ fn confirmation(shard: ShardId) -> String {
 }
 
 impl AdminService {
+    /// The plan, and the last slot of its survivor if the map has another one.
     pub(super) async fn recovery(
         &self,
         shard_id: u32,
-    ) -> Result<PlanShardRecoveryResponse, Status> {
+    ) -> Result<(PlanShardRecoveryResponse, Option<Slot>), Status> {
         let shard = self.descriptor(ShardId(shard_id)).await?;
         let meta = self.context.cluster.meta();
         let statuses = self.all_statuses(Round::Own).await;
@@ -53,9 +54,14 @@ impl AdminService {
                 _ if statuses.get(&replica.node_id).is_none_or(Option::is_none) => None,
                 Some(_) => self.last_log_position(shard_id, replica).await,
             };
-            recoverable_replica(&meta, &shard, replica, status, end)
+            let slot = end.and_then(|end| u16::try_from(end.other_last_slot?).ok());
+            (
+                recoverable_replica(&meta, &shard, replica, status, end),
+                (replica.replica_id.0, slot.map(Slot)),
+            )
         });
-        let replicas = join_all(replicas).await;
+        let (replicas, slots): (Vec<_>, BTreeMap<_, _>) =
+            join_all(replicas).await.into_iter().unzip();
         let up = |node: NodeId| statuses.get(&node).is_some_and(Option::is_some);
         let answers = |id: u64| {
             let mut replicas = replicas.iter();
@@ -67,7 +73,21 @@ impl AdminService {
             let leader = of_shard.any(|replica| has_majority(replica, answers));
             leader.then_some(*node)
         });
-        Ok(assess(&meta, &shard, replicas, leader, up))
+        let mut plan = assess(&meta, &shard, replicas, leader, up);
+        let other_last_slot = slots.get(&plan.survivor_replica_id).copied().flatten();
+        if let Some(last) = other_last_slot.filter(|_| plan.blockers.is_empty()) {
+            let node = NodeId(plan.survivor_node_id);
+            match meta.missed_splits(&shard, node, last) {
+                Some(missed) => plan.possible_data_loss.extend(missed.iter().map(|other| {
+                    format!("all changes of shard {other}: this replica has missed its split, and takes its slots back")
+                })),
+                None => plan.blockers.push(format!(
+                    "the replica on node {node} has missed a split or merge that cannot be undone: its slots end at {last}, and those of shard {shard_id} at {}; start a lost node, or restore a backup",
+                    shard.slots.last
+                )),
+            }
+        }
+        Ok((plan, other_last_slot))
     }
 
     /// The end of a replica's log; `None` if its node does not answer, or has another replica.
@@ -99,7 +119,7 @@ impl AdminService {
         if let Some(running) = self.recovering(shard_id, survivor) {
             return Ok(running);
         }
-        let recovery = self.recovery(request.shard_id).await?;
+        let (recovery, other_last_slot) = self.recovery(request.shard_id).await?;
         let not_possible = |text: String| {
             let metadata = [("shard_id", shard_id.to_string())];
             status_with_reason(Reason::RecoveryNotPossible, text, metadata)
@@ -120,6 +140,7 @@ impl AdminService {
             shard_id,
             survivor,
             last: position_from_proto(last),
+            other_last_slot,
             at: now(),
         };
         self.meta_as_caller(command).await?;

@@ -69,7 +69,7 @@ pub use crate::participant::take_part;
 pub use crate::repair::{Outcome, repair};
 pub use crate::resolver::{check_restore, resolve_backup};
 pub use crate::restorer::{RestoredState, fetch};
-pub use crate::roles::{run_roles, wait_for_source};
+pub use crate::roles::{activate_recovered, run_roles, wait_for_source};
 pub use crate::source_files::copy_source_file;
 
 const MANIFEST: &str = "manifest.json";

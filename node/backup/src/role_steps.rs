@@ -28,6 +28,11 @@ pub(super) const ERROR_CHARS_MAX: usize = 1_024;
 #[error("{0}")]
 pub(super) struct NeedsBackup(pub String);
 
+/// A shard has rejected a step.
+#[derive(Debug, thiserror::Error)]
+#[error("the shard of slots {0} has other slots or is at a later step")]
+pub(super) struct OutdatedStep(SlotRange);
+
 /// Runs a step in the shard that has these slots, until it is complete. Returns the shard's clock.
 pub(super) async fn run_in_shard(
     router: &Router,
@@ -46,7 +51,7 @@ pub(super) async fn run_in_shard(
                 }
             }
             RoleProgress::Outdated => {
-                bail!("the shard of slots {slots} has other slots or is at a later step")
+                bail!(OutdatedStep(slots))
             }
             RoleProgress::Diverged => {
                 let why = format!("the log archive does not fit the state of slots {slots}");

@@ -5,14 +5,17 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
+use bytes::Bytes;
 use carillon_clock::now;
 use carillon_config::RestoreConfig;
 use carillon_control::map::{MetaState, PromotionMode, RestoredFrom};
-use carillon_core::{Slot, SlotRange};
+use carillon_core::command::RoleStep;
+use carillon_core::records::{RoleEpoch, ShardClock};
+use carillon_core::{ShardId, Slot, SlotRange};
 use tokio::time::{sleep, timeout};
 
 use crate::resolver::configured_backup;
-use crate::role_steps::{ERROR_CHARS_MAX, is_leader, until_next_step};
+use crate::role_steps::{ERROR_CHARS_MAX, OutdatedStep, is_leader, run_in_shard, until_next_step};
 use crate::standby::{FailoverTimer, Follower};
 use crate::{BackupStore, NodeContext, claims, demotion};
 
@@ -88,6 +91,37 @@ pub async fn run_roles(context: NodeContext) {
         claims::tell_source(&context),
         export_lag(&context)
     );
+}
+
+/// Lets a recovered shard of a primary accept writes. Its survivor may have missed the promotion, or
+/// the end of a demotion.
+///
+/// # Errors
+/// When the shard does not answer.
+pub async fn activate_recovered(context: &NodeContext, shard: ShardId) -> anyhow::Result<()> {
+    let meta = context.cluster.meta();
+    if meta.is_read_only() || meta.role_epoch == RoleEpoch::default() {
+        return Ok(());
+    }
+    let slots = meta.map.shard(shard).context("the shard is merged")?.slots;
+    // The survivor may have applied a running split.
+    let split = meta
+        .splits
+        .get(&shard)
+        .and_then(|split| slots.split(split.slot));
+    let slots = split.map_or(slots, |(before, _)| before);
+    let clock = ShardClock::default();
+    for step in [
+        RoleStep::Discard { from: Bytes::new() },
+        RoleStep::Activate { clock },
+    ] {
+        match run_in_shard(&context.router, slots, meta.role_epoch, step).await {
+            // The meta group was recovered from an older state than the shard.
+            Err(error) if error.is::<OutdatedStep>() => break,
+            done => _ = done?,
+        }
+    }
+    Ok(())
 }
 
 async fn run_steps(context: &NodeContext) {

@@ -102,6 +102,7 @@ fn map_values_round_trip() {
         MetaCommand::RecoverShard(RecoverShard {
             shard_id: ShardId(shard_id),
             survivor: ReplicaId(survivor),
+            other_last_slot: None,
             last: LogPosition {
                 term: 3,
                 leader: ReplicaId(7),

@@ -2,7 +2,7 @@
 
 use carillon_api::error::Failure;
 use carillon_control::map::{Merge, SupportedVersions};
-use carillon_core::ids::{NodeId, ReplicaId, ShardId};
+use carillon_core::ids::{NodeId, ReplicaId, ShardId, Slot};
 use carillon_proto::admin::{
     ClockState, GetDrainRequest, GetDrainResponse, GetLoadRequest, GetLoadResponse,
     PlanPlacementRequest, PlanPlacementResponse,
@@ -69,6 +69,12 @@ pub trait NodeControl: Send + Sync + 'static {
         &self,
         shard: ShardId,
     ) -> BoxFuture<'_, anyhow::Result<Option<(ReplicaId, LogEnd)>>>;
+
+    /// The last slot that a local replica has after its whole log, if the map has another one.
+    ///
+    /// # Errors
+    /// When the log or the state cannot be read.
+    fn other_last_slot(&self, shard: ShardId) -> BoxFuture<'_, anyhow::Result<Option<Slot>>>;
 
     /// Makes this node the only voter of the meta group, without the `lost` nodes. Continues
     /// if the result is dropped, and after a restart.

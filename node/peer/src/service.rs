@@ -390,7 +390,10 @@ impl PeerService {
         let payload = end
             .payload
             .and_then(|payload| BatchReader::new(payload).ok());
+        let slot = self.node.other_last_slot(ShardId(shard_id)).await;
+        let slot = slot.map_err(|error| Status::internal(format!("{error:#}")))?;
         Ok(GetLastLogPositionResponse {
+            other_last_slot: slot.map(|slot| slot.0.into()),
             replica_id: replica.0,
             last: end.last.map(log_position_to_proto),
             committed: end.committed.map(log_position_to_proto),

@@ -71,5 +71,5 @@ pub use machine::{
 pub use network::{OutgoingSnapshot, SnapshotSender};
 pub use options::{GroupOptions, GroupOptionsError, SkippedEntries};
 pub use receive::{GroupRegistry, LinkCloseReason, run_link};
-pub use recovery::{LogEnd, RecoveryError, log_end, recover_from_survivor};
+pub use recovery::{LogEnd, RecoveryError, log_end, recover_from_survivor, visit_unapplied};
 pub use types::RaftReplica;

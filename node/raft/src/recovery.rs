@@ -114,6 +114,27 @@ pub async fn log_end(log: GroupLog<LogRecord>, applied: Option<Bytes>) -> io::Re
     })
 }
 
+/// Visits the payloads of the entries after the applied record, which a recovery would all apply.
+///
+/// # Errors
+/// If the log or the record cannot be read.
+pub async fn visit_unapplied(
+    log: GroupLog<LogRecord>,
+    applied: Bytes,
+    mut visit: impl FnMut(Bytes),
+) -> io::Result<()> {
+    let mut log = ShardLog::new(log);
+    let next = |last: Option<LogId>| last.map_or(0, |last| last.index + 1);
+    for index in next(applied_last(Some(applied))?)..next(log_last(&mut log).await?) {
+        for entry in log.try_get_log_entries(index..index + 1).await? {
+            if let EntryPayload::Normal(payload) = entry.payload {
+                visit(payload.0);
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Recreates the group from the log of the surviving replica. The replica gets the new id `me` and
 /// is the only member of the group. The change is durable when this returns; a second call changes
 /// nothing. The replica must not be running. When it is started as `me`, its own vote makes it the

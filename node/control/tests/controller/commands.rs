@@ -141,7 +141,7 @@ fn any_command() -> impl Strategy<Value = MetaCommand> {
         1 => (1u32..4).prop_map(move |to| MetaCommand::FinalizeUpgrade(FinalizeUpgrade { to: ClusterVersion(to), at })),
         1 => "[a-z]{0,3}".prop_map(move |token| MetaCommand::RotateJoinToken(RotateJoinToken { token: JoinToken(token), at })),
         4 => (shard_id(), (1u64..30).prop_map(ReplicaId)).prop_map(move |(shard_id, survivor)| {
-            MetaCommand::RecoverShard(RecoverShard { shard_id, survivor, last: LogPosition::default(), at })
+            MetaCommand::RecoverShard(RecoverShard { shard_id, survivor, last: LogPosition::default(), other_last_slot: None, at })
         }),
         2 => (shard_id(), (9u64..30).prop_map(ReplicaId)).prop_map(move |(shard_id, replica_id)| {
             MetaCommand::FinishRecovery(FinishRecovery { shard_id, replica_id, at })

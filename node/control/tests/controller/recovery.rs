@@ -24,6 +24,7 @@ fn recover(state: &mut MetaState, survivor: Replica) -> MetaReply {
     let command = MetaCommand::RecoverShard(RecoverShard {
         shard_id: SHARD,
         survivor: survivor.replica_id,
+        other_last_slot: None,
         last: LogPosition {
             term: 3,
             leader: survivor.replica_id,

@@ -172,6 +172,7 @@ fn commands() -> Vec<MetaCommand> {
         MetaCommand::RecoverShard(RecoverShard {
             shard_id,
             survivor: ReplicaId(9),
+            other_last_slot: Some(Slot(303)),
             last: POSITION,
             at,
         }),

@@ -4,7 +4,8 @@
 
 use carillon_api::error::Failure;
 use carillon_control::map::{META_SHARD, Merge};
-use carillon_core::ids::{NodeId, ReplicaId, ShardId};
+use carillon_core::command::{BatchReader, Command, is_exclusive_batch};
+use carillon_core::ids::{NodeId, ReplicaId, ShardId, Slot};
 use carillon_log::GroupId;
 use carillon_peer::NodeControl;
 use carillon_proto::admin::{
@@ -89,6 +90,30 @@ impl NodeControl for Node {
             let applied = self.store.applied()?.remove(&shard);
             let end = carillon_raft::log_end(log, applied).await?;
             Ok(Some((local.replica_id, end)))
+        })
+    }
+
+    fn other_last_slot(&self, shard: ShardId) -> BoxFuture<'_, anyhow::Result<Option<Slot>>> {
+        Box::pin(async move {
+            let placed = self.cluster().meta().map.shard(shard).map(|of| of.slots);
+            let both = placed.zip(self.store.shards()?.remove(&shard));
+            let Some((placed, (mut slots, applied))) =
+                both.filter(|(placed, (slots, _))| placed != slots)
+            else {
+                return Ok(None);
+            };
+            carillon_raft::visit_unapplied(self.log.group(GroupId(shard.0)), applied, |payload| {
+                let batch = is_exclusive_batch(&payload).then(|| BatchReader::new(payload));
+                let command = batch.and_then(|batch| batch.ok()?.next_sized()?.0.ok());
+                let next = match command {
+                    Some(Command::Split(split)) => slots.split(split.at).map(|(before, _)| before),
+                    Some(Command::CommitMerge(merge)) => slots.joined(merge.slots),
+                    _ => None,
+                };
+                slots = next.unwrap_or(slots);
+            })
+            .await?;
+            Ok((slots != placed).then_some(slots.last))
         })
     }
 

@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use carillon_admin::{plan_placement, remaining_work};
+use carillon_backup::activate_recovered;
 use carillon_clock as clock;
 use carillon_clock::grid;
 use carillon_control::controller::{
@@ -383,6 +384,10 @@ impl Node {
         match step {
             Step::Propose(mut command) => {
                 self.archive_before_merge(&mut command).await?;
+                if let MetaCommand::FinishRecovery(finish) = &command {
+                    let activated = activate_recovered(&self.node_context(), finish.shard_id).await;
+                    activated.map_err(|error| format!("{error:#}"))?;
+                }
                 let deadline = tokio::time::Instant::now() + STEP_TIMEOUT;
                 match self.services.router.meta(command, deadline).await {
                     Ok(Ok(())) => Ok(()),

@@ -1,7 +1,8 @@
 //! Commands about recoveries of shards that lost quorum.
 
-use carillon_core::ids::{NodeId, Replica, ReplicaId, Slot, TimestampMs};
+use carillon_core::ids::{NodeId, Replica, ReplicaId, ShardId, Slot, TimestampMs};
 
+use crate::map::ShardDescriptor;
 use crate::map::command::{FinishRecovery, RecordRewind, RecoverShard};
 use crate::map::error::MetaCommandError;
 use crate::map::events::ClusterEventKind;
@@ -12,6 +13,58 @@ use crate::map::reply::MetaStateUpdated;
 use crate::map::state::{MetaState, REVOKED_IDENTITY};
 
 impl MetaState {
+    /// The shards that a recovery takes back, because the survivor on `node` has missed their splits,
+    /// and has their slots through `last`. `None` if that survivor does not fit the map: it has missed
+    /// a merge, or another node may have newer data of one of these shards.
+    pub fn missed_splits(
+        &self,
+        shard: &ShardDescriptor,
+        node: NodeId,
+        last: Slot,
+    ) -> Option<Vec<ShardId>> {
+        let (split, merge) = (
+            self.splits.get(&shard.shard_id),
+            self.merges.get(&shard.shard_id),
+        );
+        let committing = merge.filter(|merge| merge.step == MergeStep::Committing);
+        let absorbed = committing.and_then(|merge| self.map.shard(merge.absorbed_shard_id));
+        // The map follows a running split or merge later.
+        if split.is_some_and(|split| split.slot.0 - 1 == last.0)
+            || absorbed.is_some_and(|absorbed| absorbed.slots.last == last)
+        {
+            return Some(Vec::new());
+        }
+        let is_inside =
+            |of: &&ShardDescriptor| (shard.slots.first..=last).contains(&of.slots.first);
+        let inside = Vec::from_iter(self.map.shards.iter().filter(is_inside));
+        let is_at_rest = |of: &&ShardDescriptor| {
+            !self.splits.contains_key(&of.shard_id) && self.merge_of(of.shard_id).is_none()
+        };
+        let has_no_other_copy = |of: &&ShardDescriptor| {
+            let mut nodes = self
+                .replicas_of(of)
+                .into_iter()
+                .map(|replica| replica.node_id);
+            nodes.all(|other| other == node || self.is_lost(other))
+        };
+        let fits = inside.last()?.slots.last == last
+            && inside.iter().all(is_at_rest)
+            && inside[1..].iter().all(has_no_other_copy);
+        fits.then(|| inside[1..].iter().map(|of| of.shard_id).collect())
+    }
+
+    /// Removes the right neighbour of a shard from the map, and gives the shard its slots.
+    fn take_back(&mut self, neighbour: ShardId, survivor: NodeId) {
+        let shards = &mut self.map.shards;
+        let index = shards.iter().position(|of| of.shard_id == neighbour);
+        let index = index.expect("the shard was found before");
+        let removed = shards.remove(index);
+        shards[index - 1].slots.last = removed.slots.last;
+        self.moves.remove(&neighbour);
+        self.recoveries.remove(&neighbour);
+        self.leave_out(removed.nodes().into_iter().filter(|node| *node != survivor));
+    }
+
     fn leave_out(&mut self, lost: impl Iterator<Item = NodeId>) {
         let registered = lost.filter(|node| self.node_states.contains_key(node));
         self.left_out.extend(registered);
@@ -59,12 +112,20 @@ pub(super) fn recover(
         .into_iter()
         .partition(|replica| state.is_lost(replica.node_id));
     let mut found = living.iter();
-    let Some(from) = found.find(|replica| replica.replica_id == survivor) else {
+    let from = found.find(|replica| replica.replica_id == survivor);
+    let missed = from.and_then(|from| match command.other_last_slot {
+        Some(last) => state.missed_splits(shard, from.node_id, last),
+        None => Some(Vec::new()),
+    });
+    let Some((from, missed)) = from.zip(missed) else {
         return Err(MetaCommandError::NotASurvivor {
             shard_id,
             replica_id: survivor,
         });
     };
+    for neighbour in missed {
+        state.take_back(neighbour, from.node_id);
+    }
     let others = living.iter().filter(|replica| *replica != from);
     begin(state, &command, *from, others.copied().collect(), &lost);
     state.next_epoch();

@@ -153,6 +153,7 @@ pub(super) fn finish(
             shard_id: new_shard_id,
             survivor: from.replica_id,
             last: Default::default(),
+            other_last_slot: None,
             at,
         };
         let others = split

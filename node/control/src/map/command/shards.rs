@@ -180,6 +180,8 @@ pub struct RecoverShard {
     pub survivor: ReplicaId,
     /// The end of its log, for the event list.
     pub last: LogPosition,
+    /// Its last slot, if the map has another one.
+    pub other_last_slot: Option<Slot>,
     /// The proposer's clock.
     pub at: TimestampMs,
 }

@@ -136,7 +136,9 @@ async fn copies(admin: &AdminClient, shards: &[u32]) -> anyhow::Result<Vec<Strin
             _ if shard_id == 0 && !plan.blockers.is_empty() => {
                 format!("  shard 0: blocked: {}", plan.blockers.join("; "))
             }
-            None => format!("  shard {shard_id}: no node that answers has its data"),
+            None => format!(
+                "  shard {shard_id}: no node that answers has its data, unless the copy of its neighbour is older than their split"
+            ),
             Some(copy) if copy.last_command_at_ms == 0 => {
                 format!(
                     "  shard {shard_id}: from node {}, whose copy ends at an unknown time",
