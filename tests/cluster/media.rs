@@ -8,7 +8,9 @@ use anyhow::{Context as _, Result};
 use carillon_client::proto::attachment::Kind;
 use carillon_client::{Client, attaching, text};
 use carillon_proto::v1;
-use carillon_tests::harness::{Cluster, ClusterOptions, http_get, http_put};
+use carillon_tests::harness::{
+    Cluster, ClusterOptions, Syncs, http_get, http_put, require_simulation,
+};
 use carillon_tests::rpc::{self, as_user, assert_rejected};
 use tempfile::TempDir;
 use tokio::time::sleep;
@@ -100,6 +102,23 @@ pub(super) fn picture(url: &str, size_bytes: u64) -> v1::Content {
 
 fn to_bob(id: &str, content: v1::Content) -> v1::SendMessageRequest {
     rpc::send_request(&rpc::direct_id("ann", "bob"), id, content)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn uploads_to_a_hanging_disk_do_not_stop_the_node() -> Result<()> {
+    if !require_simulation() {
+        return Ok(());
+    }
+    let (cluster, _directory) = cluster().await?;
+    // One for each worker thread.
+    let (one, other) = (create(&cluster, 5).await?, create(&cluster, 5).await?);
+    cluster.set_syncs(1, Syncs::Hanging)?;
+    let both = tokio::join!(
+        put(&one.upload_url, "hello"),
+        put(&other.upload_url, "hello")
+    );
+    assert!(both.0.is_err() && both.1.is_err(), "{both:?}");
+    cluster.overview(1).await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]

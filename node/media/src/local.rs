@@ -31,6 +31,7 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::signer::{SignedUrlOptions, Signer, Url};
 use object_store::{Error, ObjectStore, ObjectStoreExt as _, WriteMultipart};
+use tokio::runtime::Handle;
 
 use crate::headers::OVERRIDE_PREFIX;
 use crate::s3::escaped;
@@ -218,7 +219,11 @@ async fn write(
 ) -> Result<(), Rejection> {
     let path = local.check(&Method::PUT, signed, &[], &headers)?;
     let signed_bytes: u64 = header_text(&headers, CONTENT_LENGTH).parse().unwrap_or(0);
-    let mut file = WriteMultipart::new(local.files.put_multipart(&path).await.map_err(failed)?);
+    // The library creates and syncs the file's directories on the calling thread.
+    let create = move || Handle::current().block_on(local.files.put_multipart(&path));
+    let created = tokio::task::spawn_blocking(create).await;
+    let created = created.unwrap_or_else(|source| Err(Error::JoinError { source }));
+    let mut file = WriteMultipart::new(created.map_err(failed)?);
     let mut pieces = body.into_data_stream();
     let mut size_bytes = 0;
     while let Some(piece) = pieces.next().await {
