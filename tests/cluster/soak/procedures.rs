@@ -84,8 +84,12 @@ pub async fn run(cluster: &mut Cluster, load: &Load, repair: &Repair) -> Result<
             })
             .await?;
             interrupt(cluster).await?;
-            eventually(SETTLE_LIMIT, async || cluster.remove_node(node).await).await?;
+            eventually(SETTLE_LIMIT, async || {
+                cluster.wait_drained(node, Duration::ZERO).await
+            })
+            .await?;
             cluster.remove(node).await?;
+            eventually(SETTLE_LIMIT, async || cluster.remove_node(node).await).await?;
         }
     }
     count(&name_of(repair.procedure), 1);
