@@ -21,9 +21,9 @@ use super::faults::ballast;
 /// The node whose disk fills up.
 const NODE: u64 = 3;
 /// Size of the small disk. The node reserves two segments and a sixteenth of the disk: 20 MiB.
-pub const DISK_BYTES: u64 = 256 << 20;
+const DISK_BYTES: u64 = 256 << 20;
 /// Free space that is less than the reserve, but more than half of it.
-pub const SHORT_BYTES: u64 = 15 << 20;
+const SHORT_BYTES: u64 = 15 << 20;
 /// One of the node's shards.
 const SHARD: u32 = 1;
 /// Free space that is less than half of the reserve: the node accepts no log entries from leaders.
@@ -37,7 +37,7 @@ const LARGE_TEXT_BYTES: usize = 16 << 10;
 /// Time limit for that, with a reserve for busy machines.
 const FILL_LIMIT: Duration = Duration::from_secs(240);
 /// Small segments, so that the log soon needs a new one.
-pub const CONFIG: &str = "\n[log]\nsegment_bytes = 2097152\n";
+const CONFIG: &str = "\n[log]\nsegment_bytes = 2097152\n";
 /// Time limit until a node has noticed disk pressure and transferred its leaders.
 const NOTICE_LIMIT: Duration = Duration::from_secs(30);
 /// Time limit for the progress of the load.

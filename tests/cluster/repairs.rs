@@ -24,7 +24,6 @@ use rand::rngs::StdRng;
 use super::archive::now_ms;
 use super::backup::timeline;
 use super::damage::{empty_data, wait_rebuilt};
-use super::disk_full::{CONFIG, DISK_BYTES, SHORT_BYTES};
 use super::erasure::erase;
 use super::faults::ballast;
 use super::recovery::{names_in, recover};
@@ -191,12 +190,13 @@ async fn bad_block_of_the_only_replica_holds_up_only_its_timer() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rebuild_waits_for_space_and_an_erasure_for_the_rebuild() -> Result<()> {
+    // Enough for the node itself, but the controller places no replica there.
+    const DISK_BYTES: u64 = 256 << 20;
     if !require_small_disks() {
         return Ok(());
     }
     let mut options = ClusterOptions {
         shards: 1,
-        extra_config: CONFIG.to_owned(),
         ..ClusterOptions::default()
     };
     options.small_disks.push(SmallDisk {
@@ -205,24 +205,27 @@ async fn rebuild_waits_for_space_and_an_erasure_for_the_rebuild() -> Result<()> 
     });
     let mut cluster = Cluster::start(options).await?;
     write_history(&cluster).await?;
-    fill_disk_except(&ballast(&cluster, 3), SHORT_BYTES)?;
     flip_bit(cluster.node(3).data_dir(), 1)?;
     ensure!(cluster.check_checksums(Duration::ZERO).await.is_err());
     let asks = |problem: &Problem| is_damaged(3)(problem) && problem.action.contains("enlarge");
     cluster.wait_problem(asks).await?;
     ensure!(cluster.wait_exit(3, Duration::from_secs(15)).await.is_err());
 
-    limit_snapshots(&cluster, SNAPSHOT_KIB_PER_S[0]).await?;
-    cluster.grow_disk(3, 4 * DISK_BYTES)?;
+    cluster.grow_disk(3, 2 * DISK_BYTES)?;
+    cluster.wait_exit(3, RESTART_LIMIT).await?;
+    fill_disk_except(&ballast(&cluster, 3), DISK_BYTES)?;
     eventually(RESTART_LIMIT, async || {
         cluster.spawn_all()?;
         cluster.rebuilt_id(3).await
     })
     .await?;
     let erased = erase(&admin(&cluster)?, "bo", false).await;
-    let has_old_copy = cluster.node(3).data_dir().join("state/replaced").exists();
-    ensure!(has_old_copy && erased.is_err(), "{erased:?}");
-    limit_snapshots(&cluster, SNAPSHOT_KIB_PER_S[1]).await?;
+    let error = format!(
+        "{:#}",
+        erased.err().context("the old copy still has the user")?
+    );
+    ensure!(error.contains("damaged or left-out data"), "{error}");
+    fs::remove_file(ballast(&cluster, 3))?;
     wait_rebuilt(&mut cluster, 3).await?;
     erase(&admin(&cluster)?, "bo", false).await.map(drop)
 }

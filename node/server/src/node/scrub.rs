@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use carillon_admin::AdminService;
 use carillon_clock::{self as clock, grid};
+use carillon_control::controller::{DISK_RESERVE_BYTES, SIZE_STEP_BYTES};
 use carillon_control::map::MetaState;
 use carillon_core::ids::{NodeId, ShardId};
 use carillon_peer::shard_that_needs;
@@ -105,7 +106,11 @@ impl Node {
         let monitor = &self.disk_monitor;
         let warm = monitor.warm_disk().unwrap_or_default();
         let free_bytes = monitor.disk().free_bytes + warm.free_bytes;
-        (copy_bytes + monitor.reserve_bytes()).saturating_sub(free_bytes)
+        // The controller places no replica without its own reserve, and rounds the free space down.
+        let reserve_bytes = monitor
+            .reserve_bytes()
+            .max(DISK_RESERVE_BYTES + 2 * SIZE_STEP_BYTES);
+        (copy_bytes + reserve_bytes).saturating_sub(free_bytes)
     }
 
     async fn scrub_until_damaged(&self) -> Damage {
