@@ -439,7 +439,7 @@ async fn older_nodes_stop_after_a_recovery_has_removed_them() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn recovery_is_refused_at_a_node_that_has_missed_a_newer_survivor() -> Result<()> {
+async fn recovery_is_rejected_at_a_node_that_has_missed_a_newer_survivor() -> Result<()> {
     let options = ClusterOptions {
         shards: 1,
         ..ClusterOptions::default()

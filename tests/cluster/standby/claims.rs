@@ -67,7 +67,7 @@ pub async fn check_replaced(cluster: &Cluster) -> Result<()> {
 }
 
 /// Checks that a standby cannot take over from a source that another cluster has replaced.
-async fn check_failover_is_refused(standby: &Cluster) -> Result<()> {
+async fn check_failover_is_rejected(standby: &Cluster) -> Result<()> {
     let request = PromoteRequest {
         mode: PromotionMode::Failover.into(),
         source_deleted: false,
@@ -224,7 +224,7 @@ async fn source_that_starts_after_a_failover_accepts_no_write() -> Result<()> {
     .await?;
     check_replaced(&source.cluster).await?;
 
-    check_failover_is_refused(&second).await?;
+    check_failover_is_rejected(&second).await?;
 
     drop((first, second));
     ensure!(source.force(true).await?.is_empty());
@@ -269,7 +269,7 @@ async fn restore_takes_the_role_of_the_replaced_cluster_only_at_its_promotion() 
     ensure!(send(&new.client_addresses()[0], "first").await?);
     new.wait_no_problems().await?;
     check_replaced(&source.cluster).await?;
-    check_failover_is_refused(&standby).await
+    check_failover_is_rejected(&standby).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
