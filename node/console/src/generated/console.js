@@ -576,7 +576,7 @@ var w4=Object.create;var eI=Object.defineProperty;var I4=Object.getOwnPropertyDe
 <p>Clients can do nothing.</p>
 <h2>Diagnosis</h2>
 <ol>
-<li>Run <code>carillon admin status</code>. It names the missing peers, or has the error of the object store.</li>
+<li>Run <code>carillon admin status</code>. It has the error of the object store. If it times out, the nodes wait for their peers or for <code>init</code>, and their logs name the missing peers.</li>
 <li>For a missing peer, read its log. On Kubernetes, run <code>kubectl describe pod POD</code> too.</li>
 </ol>
 <h2>Mitigation</h2>
