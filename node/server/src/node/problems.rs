@@ -199,7 +199,7 @@ impl Node {
         let lifetime_s = expiry_s.map(|expiry_s| expiry_s - clock::now().0 / 1_000);
         vec![
             if pending > WRITE_TIME_MAX {
-Some(stalled(format!("a write of the log has taken {}s", pending.as_secs())))
+                Some(stalled(format!("a write of the log has taken {}s", pending.as_secs())))
             } else {
 state.state_writes.error().map(|_| stalled("the state waits for flushes or compactions".to_owned()))
             },
@@ -318,7 +318,7 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
                 None => (Kind::StandbyLagging, "the standby cannot continue"),
             };
             let action = "follow the advice in the message; for an error of the object store, run: carillon-node --check-stores";
-warning(kind, action)(format!("{what}: {error}"))
+            warning(kind, action)(format!("{what}: {error}"))
         });
         let source = self.archive.source_error().map(|error| {
             Problem::new(
