@@ -128,6 +128,10 @@ fn old_volumes_stay_until_the_restored_cluster_has_all_replicas() {
         plan(&desired(3), &seen).steps[..],
         [Step::DeleteInactiveVolume { .. }]
     ));
+    let mut unpromoted = seen.clone();
+    unpromoted.cluster.as_mut().expect("it answers").role =
+        carillon_operator_plan::ClusterRole::Promoting;
+    assert_eq!(plan(&desired(3), &unpromoted).steps, []);
     of(&mut seen, 2).caught_up = false;
     assert_eq!(plan(&desired(3), &seen).steps, []);
 }
