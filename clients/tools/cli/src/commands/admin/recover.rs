@@ -282,10 +282,16 @@ pub async fn cluster(
         return Err(advised(what, format!("the name is {name:?}")));
     }
     let deadline = Instant::now() + RECOVERY_LIMIT;
+    let mut shown = String::new();
     while let Err(error) = recover_all(admin, &down).await {
         if Instant::now() >= deadline {
             return Err(error.context("the cluster is not recovered yet; run the command again"));
         }
+        let reason = format!("waiting: {error:#}");
+        if reason != shown && output != Output::Json {
+            output::note(&reason)?;
+        }
+        shown = reason;
         sleep(CHECK_INTERVAL).await;
     }
     done(
