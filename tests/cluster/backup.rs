@@ -507,7 +507,7 @@ async fn restore_without_backup_fails_with_reason() -> Result<()> {
 }
 
 /// Checks that a node exits instead of starting a restore. Returns its cluster.
-async fn check_restore_fails(options: ClusterOptions, reason: &str) -> Result<Cluster> {
+pub async fn check_restore_fails(options: ClusterOptions, reason: &str) -> Result<Cluster> {
     let mut cluster = Cluster::unstarted(options)?;
     cluster.spawn(1)?;
     let status = cluster.wait_exit(1, START_FAILURE_LIMIT).await?;

@@ -28,7 +28,9 @@ const REGISTRATION_INTERVAL: Duration = Duration::from_secs(60);
 /// Time limit of an attempt to read or write a claim.
 const STORE_TIMEOUT: Duration = Duration::from_secs(3);
 
-async fn in_time<T>(request: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+pub(super) async fn in_time<T>(
+    request: impl Future<Output = anyhow::Result<T>>,
+) -> anyhow::Result<T> {
     let answer = timeout(STORE_TIMEOUT, request).await;
     answer.with_context(|| format!("the store has not answered within {STORE_TIMEOUT:?}"))?
 }

@@ -4,18 +4,22 @@
 
 use std::path::Path;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use carillon_backup_format::Manifest;
 use carillon_config::RestoreConfig;
 use carillon_control::map::{ClusterVersion, ReplacedCluster, RestoredFrom};
 use carillon_core::ids::TimestampMs;
 
+use crate::claims::in_time;
 use crate::log_archiver::name_of;
 use crate::point_in_time::{create_backup_at, find_base};
+use crate::role_steps::Subject;
 use crate::{BackupInfo, BackupStore};
 
 /// How long before the configured point in time the log archive may end, for [`check_restore`].
 const TARGET_DISTANCE_MS_MAX: i64 = 60_000;
+/// Two random cluster IDs do not begin or end with this many equal characters.
+const SIMILAR_CHARS_MIN: usize = 12;
 
 /// Finds the configured backup, and checks that a cluster at this version can use it. If a point in
 /// time is configured, first creates a backup of it, in the directory `scratch`.
@@ -30,6 +34,7 @@ pub async fn resolve_backup(
     archive_store: Option<&str>,
     scratch: &Path,
 ) -> anyhow::Result<RestoredFrom> {
+    check_replaced(config, archive_store).await?;
     let backup_store = BackupStore::open(&config.store)?;
     let (cluster, mut name, mut manifest) = find(&backup_store, config).await?;
     if let Some(at_ms) = target_ms(config)? {
@@ -72,6 +77,38 @@ async fn claim_store<'a>(
     }
 }
 
+/// Checks that the ID of the replaced cluster is not mistyped, and that no other cluster has taken
+/// over from it. A store that does not answer passes: the promotion reads the claim again.
+async fn check_replaced(config: &RestoreConfig, archive_store: Option<&str>) -> anyhow::Result<()> {
+    let Some(id) = &config.replaces_cluster else {
+        return Ok(());
+    };
+    for url in archive_store.into_iter().chain([config.store.as_str()]) {
+        let store = BackupStore::open(url)?;
+        let clusters = in_time(store.directories(&[])).await.unwrap_or_default();
+        if clusters.contains(id) {
+            if let Ok(Some(next)) = in_time(store.claimant(id, Subject::Primary)).await {
+                bail!(
+                    "cannot replace cluster {id}: cluster {next} has taken over from it. Replace that \
+                     one; if it is lost for good, delete {} in {url}",
+                    store.claim_path(id, Subject::Primary)
+                );
+            }
+        } else if let Some(meant) = clusters.iter().find(|other| is_similar(id, other)) {
+            // An unknown ID alone is no error: a cluster need not have a backup or an archive.
+            bail!("cannot replace cluster {id}: {url} has no such cluster; did you mean {meant}?");
+        }
+    }
+    Ok(())
+}
+
+/// Whether `typed` is the start of the ID `other`, or begins or ends like it.
+fn is_similar(typed: &str, other: &str) -> bool {
+    let (typed, other) = (typed.to_ascii_lowercase(), other.as_bytes());
+    let (typed, length) = (typed.as_bytes(), typed.len().min(SIMILAR_CHARS_MIN));
+    other.starts_with(&typed[..length]) || other.ends_with(&typed[typed.len() - length..])
+}
+
 /// Checks that [`resolve_backup`] would find the backup, and that the log archive reaches the
 /// configured point in time. With `disk_bytes`, also checks that one such disk is as large as the
 /// backup's state. Then reads and verifies all files that the restore needs.
@@ -82,8 +119,10 @@ pub async fn check_restore(
     config: &RestoreConfig,
     version: ClusterVersion,
     has_cold_tier: bool,
+    archive_store: Option<&str>,
     disk_bytes: Option<u64>,
 ) -> anyhow::Result<()> {
+    check_replaced(config, archive_store).await?;
     let backup_store = BackupStore::open(&config.store)?;
     let (cluster, mut name, mut manifest) = find(&backup_store, config).await?;
     let mut checkpoints = Vec::new();

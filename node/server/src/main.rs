@@ -215,7 +215,9 @@ fn check_restore(config: &Config, disk_bytes: Option<u64>) -> anyhow::Result<()>
     let restore = config.restore.as_ref();
     let restore = restore.context("--check-restore needs the section [restore]")?;
     let (version, has_cold_tier) = (config.supported().max, config.cold.is_some());
-    let checked = carillon_backup::check_restore(restore, version, has_cold_tier, disk_bytes);
+    let archive = config.log_archive.as_ref().map(|one| one.store.as_str());
+    let checked =
+        carillon_backup::check_restore(restore, version, has_cold_tier, archive, disk_bytes);
     until_terminated(checked)
 }
 

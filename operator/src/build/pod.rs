@@ -238,7 +238,11 @@ pub fn preflight(
     pod["affinity"] = json!({"nodeAffinity": pod["affinity"]["nodeAffinity"]});
     pod["topologySpreadConstraints"] = json!([]);
     pod["initContainers"] = json!([]);
-    Object::new(POD, name, metadata, json!({"spec": pod}))
+    let mut pod = Object::new(POD, name, metadata, json!({"spec": pod}));
+    if let Some((old, _)) = super::restore_in_place(context.cluster).filter(|_| checks_backup) {
+        set_replaced_cluster(old, &mut pod);
+    }
+    pod
 }
 
 /// For each init container and sidecar, a container that only pulls its image. Its command does not

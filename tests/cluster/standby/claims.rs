@@ -21,7 +21,7 @@ use tonic_health::pb::health_client::HealthClient;
 
 use super::{ROLE_LIMIT, has, promote_standby, send, wait_demotion, wait_promoted};
 use crate::archive::{archived, archived_since, now_ms, restored};
-use crate::backup::{address, create_groups, group, timeline, try_backup};
+use crate::backup::{address, check_restore_fails, create_groups, group, timeline, try_backup};
 use crate::tiers::{admin, api};
 
 /// Longer than a source needs to find its standby, and a node to start.
@@ -64,6 +64,23 @@ pub async fn check_replaced(cluster: &Cluster) -> Result<()> {
         rpc::assert_rejected(page, Code::Unavailable, "STANDBY");
     }
     check_web_port(cluster, 503).await
+}
+
+/// Tries to write at a node that starts, until it says that another cluster has taken over.
+pub async fn check_no_write_until_replaced(address: &str) -> Result<()> {
+    eventually(ROLE_LIMIT, async || {
+        let request = rpc::send_request(&rpc::direct_id("ann", "bo"), "early", rpc::text("hello"));
+        let sent = rpc::chat(address)?
+            .send_message(rpc::as_user("ann", request))
+            .await;
+        let status = sent.expect_err("both clusters accept writes");
+        ensure!(
+            status.message().contains("has replaced this one"),
+            "{status}"
+        );
+        Ok(())
+    })
+    .await
 }
 
 /// Checks that a standby cannot take over from a source that another cluster has replaced.
@@ -209,19 +226,7 @@ async fn source_that_starts_after_a_failover_accepts_no_write() -> Result<()> {
     check_start_without_archive(&mut source.cluster).await?;
     source.cluster.spawn_all()?;
     let address = &source.cluster.client_addresses()[0];
-    eventually(ROLE_LIMIT, async || {
-        let request = rpc::send_request(&group("ann"), "early", rpc::text("hello"));
-        let sent = rpc::chat(address)?
-            .send_message(rpc::as_user("ann", request))
-            .await;
-        let status = sent.expect_err("both clusters accept writes");
-        ensure!(
-            status.message().contains("has replaced this one"),
-            "{status}"
-        );
-        Ok(())
-    })
-    .await?;
+    check_no_write_until_replaced(address).await?;
     check_replaced(&source.cluster).await?;
 
     check_failover_is_rejected(&second).await?;
@@ -253,10 +258,16 @@ async fn restore_takes_the_role_of_the_replaced_cluster_only_at_its_promotion() 
     // The claim belongs into the store of the archive, not into that of the backup.
     let (backups, cold) = (tempfile::tempdir()?, tempfile::tempdir()?);
     try_backup(&admin(&source.cluster)?, &address(&backups), "").await?;
-    let mut options = restored(&backups, &cold, &format!("replaces_cluster = \"{old}\""));
-    options.extra_config += &format!("[log_archive]\nstore = \"{}\"\n", address(&source.store));
-    (options.nodes, options.replication_factor, options.shards) = (1, 1, 1);
-    let new = Cluster::start(options).await?;
+    let replacing = |id: &str| {
+        let mut options = restored(&backups, &cold, &format!("replaces_cluster = \"{id}\""));
+        options.extra_config += &format!("[log_archive]\nstore = \"{}\"\n", address(&source.store));
+        (options.nodes, options.replication_factor, options.shards) = (1, 1, 1);
+        options
+    };
+    for mistyped in [&old[..8], &old[1..]] {
+        check_restore_fails(replacing(mistyped), &format!("did you mean {old}?")).await?;
+    }
+    let new = Cluster::start(replacing(&old)).await?;
     ensure!(timeline(&api(&new, "ann")?, &group("ann")).await?.len() == 2);
     ensure!(!send(&new.client_addresses()[0], "early").await?);
     check_web_port(&new, 503).await?;
@@ -269,6 +280,7 @@ async fn restore_takes_the_role_of_the_replaced_cluster_only_at_its_promotion() 
     ensure!(send(&new.client_addresses()[0], "first").await?);
     new.wait_no_problems().await?;
     check_replaced(&source.cluster).await?;
+    check_restore_fails(replacing(&old), "has taken over from it").await?;
     check_failover_is_rejected(&standby).await
 }
 
