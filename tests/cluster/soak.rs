@@ -29,7 +29,7 @@ use self::plan::Plan;
 use self::round::Injector;
 use super::archive::{archived_in, now_ms};
 use super::repairs::PLANTED_BUG;
-use super::standby::claims::check_replaced;
+use super::standby::claims::{check_no_write_until_replaced, check_replaced};
 use super::standby::{has, promote_standby};
 use super::tiers::admin;
 
@@ -133,7 +133,7 @@ async fn run(mut scenario: Scenario, plan: &Plan) -> Result<()> {
                 .during(procedures::run(cluster, load, repair))
                 .await?;
         }
-        features.check_pushes().await?;
+        features.check_pushes(plan.may_change_history()).await?;
         features.notifications.check().await?;
         features.check(cluster).await
     });
@@ -185,6 +185,9 @@ async fn fail_over(
     count("MistakenFailover", plan.has_mistaken_failover.into());
     promote_standby(standby).await?;
     cluster.spawn_all()?;
+    if !plan.has_mistaken_failover {
+        check_no_write_until_replaced(&cluster.client_addresses()[0]).await?;
+    }
     cluster.wait_all_ready(SETTLE_LIMIT).await?;
     check_replaced(&cluster)
         .await

@@ -309,12 +309,16 @@ impl FeatureLoad {
     }
 
     /// Checks that the reader's session has received each message of the large group once, in order.
-    pub async fn check_pushes(&mut self) -> Result<()> {
+    pub async fn check_pushes(&mut self, may_change_history: bool) -> Result<()> {
         let sent = self.large_group_seqs();
         let has_all = self.pushed.wait_for(|pushed| pushed.has_all(&sent));
         // The comparison below reports a timeout.
         let _ = timeout(CALL_LIMIT, has_all).await;
         let pushed = self.pushed.borrow();
+        ensure!(
+            may_change_history || pushed.listed.is_empty(),
+            "the reader was told that the history has changed"
+        );
         ensure!(
             pushed.has_all(&sent),
             "the reader received {:?}, not {sent:?}",

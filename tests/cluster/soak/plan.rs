@@ -194,6 +194,16 @@ impl Plan {
         plan
     }
 
+    /// Whether an operator does something after which devices must read their history again.
+    pub fn may_change_history(&self) -> bool {
+        let unsafe_steps = [
+            Procedure::MistakenAcceptDataLoss,
+            Procedure::MistakenRecovery,
+        ];
+        let mut repairs = self.repairs.iter();
+        repairs.any(|repair| unsafe_steps.contains(&repair.procedure))
+    }
+
     fn faults(&self, rng: &mut StdRng) -> Vec<Fault> {
         let mut faults = Fault::all(rng);
         if self.has_small_disks {

@@ -18,6 +18,9 @@ use crate::faults::Fault;
 use crate::recovery::{names_in, recover};
 use crate::repairs::{BUG, flip_bit, skip_failed_entry, spawn_accepting_data_loss, undo_recovery};
 
+/// Time from the read of a bad block until the cluster shows it.
+const FIND_LIMIT: Duration = Duration::from_secs(10);
+
 /// Runs a procedure with its fault, and waits until the cluster is healthy.
 pub async fn run(cluster: &mut Cluster, load: &Load, repair: &Repair) -> Result<()> {
     let nodes = cluster.node_ids();
@@ -116,16 +119,27 @@ async fn empty_disk(cluster: &mut Cluster, node: u64) -> Result<()> {
 }
 
 /// Flips a bit of a table, and reads all shards. Returns false if no read has needed that block.
-async fn damage_block(cluster: &Cluster, node: u64) -> Result<bool> {
+async fn damage_block(cluster: &mut Cluster, node: u64) -> Result<bool> {
     cluster.flush_shard(0, node).await?;
+    // A running node has nearly all blocks of so small a store in its cache.
+    cluster.kill9(node).await?;
     flip_bit(cluster.node(node).data_dir(), 1)?;
-    if cluster.check_checksums(Duration::ZERO).await.is_ok() {
-        return Ok(false);
+    if cluster.restart(node).await.is_err() {
+        // The start has needed the block.
+        return Ok(true);
     }
+    // It fails on the node that finds the block.
+    let _ = cluster.check_checksums(Duration::ZERO).await;
     let names_it = |problem: &Problem| {
         problem.kind() == ProblemKind::DataDamaged && problem.node_ids == [node]
     };
-    Ok(cluster.wait_problem(names_it).await.is_ok())
+    let found = eventually(FIND_LIMIT, async || {
+        cluster.spawn_all()?;
+        let is_named = cluster.problems().await?.iter().any(names_it);
+        anyhow::ensure!(is_named || cluster.rebuilt_id(node).await.is_ok());
+        Ok(())
+    });
+    Ok(found.await.is_ok())
 }
 
 /// Sends the planted bug to one of the shards, and returns that shard.
