@@ -8,14 +8,16 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use carillon_client::{BackendClient, Client, Credentials, Event, text};
 use carillon_proto::v1;
-use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterOptions, Network, require_simulation};
 use carillon_tests::load::{Load, SOME_MESSAGES};
 use carillon_tests::scenario::Scenario;
 use carillon_tests::session::Session;
+use carillon_tests::{eventually, rpc};
+use futures_util::future::try_join3;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tonic::Code;
 
 const NODES: u64 = 3;
 /// Time limit for the progress of the load.
@@ -121,6 +123,7 @@ fn cluster_survives_isolated_leader_in_real_time() {
 #[tokio::test(flavor = "multi_thread")]
 async fn device_of_an_isolated_node_gets_its_message_from_another() -> Result<()> {
     const DELIVERY_LIMIT: Duration = Duration::from_secs(15);
+    const CUT_DELAY: Duration = Duration::from_secs(1);
     const NO_QUORUM: Duration = Duration::from_secs(60);
     /// The SDK tries each node, and then waits at least 2.5 s. Its first waits are shorter.
     const HELLOS_MAX: u64 = (60 * 2 / 5 + 6) * NODES;
@@ -154,11 +157,30 @@ async fn device_of_an_isolated_node_gets_its_message_from_another() -> Result<()
         anyhow::Ok(())
     };
     delivered("before").await?;
-    for other in others(node) {
-        network.cut(node, other)?;
-    }
-    let arrived = timeout(DELIVERY_LIMIT, delivered("during")).await;
-    arrived.context("the device waits at the isolated node")??;
+    let poll = async |delay: Duration| {
+        sleep(delay).await;
+        let request = v1::SyncRequest {
+            inbox_cursor: 1,
+            wait_ms: 30_000,
+            ..Default::default()
+        };
+        let mut request = rpc::as_user("bob", request);
+        request.set_timeout(Duration::from_secs(33));
+        let polled = rpc::chat(&endpoint)?.sync(request).await;
+        rpc::assert_rejected(polled, Code::Unavailable, "NO_LEADER");
+        anyhow::Ok(())
+    };
+    let cut = async {
+        sleep(CUT_DELAY).await;
+        for other in others(node) {
+            network.cut(node, other)?;
+        }
+        delivered("during").await
+    };
+    // One long poll begins before the cut, and one before the node has noticed it.
+    let all = try_join3(poll(Duration::ZERO), cut, poll(2 * CUT_DELAY));
+    let arrived = timeout(CUT_DELAY + DELIVERY_LIMIT, all).await;
+    arrived.context("a client waits at the isolated node")??;
 
     let rest = Vec::from_iter(others(node));
     network.cut(rest[0], rest[1])?;

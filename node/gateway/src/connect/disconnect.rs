@@ -61,10 +61,29 @@ impl Streams {
         Err(Failure::new(Reason::NoLeader, CUT_OFF).with("shard", shard))
     }
 
+    /// Waits until [`Self::check_reachable`] fails, and returns its error. Cancel-safe.
+    pub async fn wait_until_cut_off(&self, user: &UserId) -> Failure {
+        let mut changes = self.cut_off.subscribe();
+        loop {
+            if let Err(failure) = self.check_reachable(user) {
+                return failure;
+            }
+            // This fails only without a sender, and `self` has it.
+            let _ = changes.changed().await;
+        }
+    }
+
     /// Ends the streams of the users whose shards this node is cut off from, until the node stops.
     pub async fn disconnect_cut_off(&self) {
         let mut changes = self.cut_off.subscribe();
         while changes.changed().await.is_ok() {
+            match changes.borrow().len() {
+                0 => tracing::info!("this node is no longer cut off"),
+                shards => tracing::warn!(
+                    shards,
+                    "this node is cut off; ending the streams of its clients"
+                ),
+            }
             let sessions = self.sessions.all();
             let spread_ms = sessions.len().min(CUT_OFF_SPREAD_MS_MAX) as u32;
             for session in sessions.iter().filter_map(Weak::upgrade) {

@@ -94,7 +94,18 @@ impl Drop for InboxSubscription {
 }
 
 impl Call {
-    pub(super) async fn sync(
+    pub(super) async fn sync(self, request: v1::SyncRequest) -> Result<v1::SyncResponse, Failure> {
+        let (streams, user) = (self.gateway.streams.clone(), self.user.clone());
+        // The caller of a long poll cannot tell a node that is cut off from a quiet inbox.
+        let is_long_poll = request.wait_ms > 0;
+        tokio::select! {
+            biased;
+            page = self.wait_for_page(request) => page,
+            failure = streams.wait_until_cut_off(&user), if is_long_poll => Err(failure),
+        }
+    }
+
+    async fn wait_for_page(
         mut self,
         request: v1::SyncRequest,
     ) -> Result<v1::SyncResponse, Failure> {
