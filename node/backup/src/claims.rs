@@ -22,6 +22,9 @@ use crate::{BackupStore, NodeContext};
 const CLAIM_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which other clusters look for a standby, and a standby retries its writes.
 const STANDBY_INTERVAL: Duration = Duration::from_secs(5);
+/// Time from the claim of a restored cluster to its first write. The replaced cluster reads the claim
+/// meanwhile, also if it has had no standby. It may be gone, so no answer can be awaited.
+const REPLACEMENT_DELAY: Duration = STANDBY_INTERVAL.saturating_add(CLAIM_INTERVAL);
 /// Interval at which a standby says again that it exists. Its source removes that file when an
 /// operator says that any standby is deleted.
 const REGISTRATION_INTERVAL: Duration = Duration::from_secs(60);
@@ -169,6 +172,10 @@ pub(super) async fn claim_before_promotion(
                 "cluster {first} has taken over from the source already; create this cluster again as \
                  its standby. If that cluster is lost for good, delete {path} in the archive's store"
             );
+            let origin = meta.restored_from.as_ref();
+            if origin.is_some_and(|one| one.replaces.is_some()) && !meta.claims.is_source_claimed {
+                sleep(REPLACEMENT_DELAY).await;
+            }
             record(context, meta, FoundClaim::OfSource).await
         }
         Err(error) => {

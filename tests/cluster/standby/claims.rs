@@ -277,6 +277,10 @@ async fn restore_takes_the_role_of_the_replaced_cluster_only_at_its_promotion() 
 
     admin(&new)?.call(PromoteRequest::default()).await?;
     ensure!(wait_promoted(&new).await?.claimed);
+    ensure!(
+        !send(&source.cluster.client_addresses()[0], "after").await?,
+        "both clusters accept writes"
+    );
     ensure!(send(&new.client_addresses()[0], "first").await?);
     new.wait_no_problems().await?;
     check_replaced(&source.cluster).await?;
