@@ -89,8 +89,8 @@ async fn check_replaced(config: &RestoreConfig, archive_store: Option<&str>) -> 
         if clusters.contains(id) {
             if let Ok(Some(next)) = in_time(store.claimant(id, Subject::Primary)).await {
                 bail!(
-                    "cannot replace cluster {id}: cluster {next} has taken over from it. Replace that \
-                     one; if it is lost for good, delete {} in {url}",
+                    "cannot replace cluster {id}: cluster {next} has taken over from it. For another \
+                     restore, replace that one. Only if it is lost for good, delete {} in {url}",
                     store.claim_path(id, Subject::Primary)
                 );
             }
@@ -111,7 +111,8 @@ fn is_similar(typed: &str, other: &str) -> bool {
 
 /// Checks that [`resolve_backup`] would find the backup, and that the log archive reaches the
 /// configured point in time. With `disk_bytes`, also checks that one such disk is as large as the
-/// backup's state. Then reads and verifies all files that the restore needs.
+/// backup's state. Then reads and verifies all files that the restore needs. Returns the backup, as
+/// `CLUSTER/NAME`.
 ///
 /// # Errors
 /// As [`resolve_backup`].
@@ -121,7 +122,7 @@ pub async fn check_restore(
     has_cold_tier: bool,
     archive_store: Option<&str>,
     disk_bytes: Option<u64>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<String> {
     check_replaced(config, archive_store).await?;
     let backup_store = BackupStore::open(&config.store)?;
     let (cluster, mut name, mut manifest) = find(&backup_store, config).await?;
@@ -147,7 +148,8 @@ pub async fn check_restore(
     check(&name, &manifest, version, has_cold_tier)?;
     backup_store
         .ensure_intact(&manifest, &name, &checkpoints)
-        .await
+        .await?;
+    Ok(format!("{cluster}/{name}"))
 }
 
 /// The cluster, the name and the manifest of the configured backup, or of the newest one.

@@ -218,7 +218,10 @@ fn check_restore(config: &Config, disk_bytes: Option<u64>) -> anyhow::Result<()>
     let archive = config.log_archive.as_ref().map(|one| one.store.as_str());
     let checked =
         carillon_backup::check_restore(restore, version, has_cold_tier, archive, disk_bytes);
-    until_terminated(checked)
+    until_terminated(async {
+        stderr::print(format!("backup {} is intact", checked.await?));
+        Ok(())
+    })
 }
 
 /// Loads the configuration, and waits while its `placement.zones_file` is empty.

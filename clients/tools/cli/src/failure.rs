@@ -129,7 +129,8 @@ fn advice_on(error: &anyhow::Error) -> Option<String> {
             return Some(format!("try again after {}", format_time(until_ms)));
         }
         ClientError::Timeout { .. } => {
-            "`carillon admin status` shows what the cluster lacks; if that fails too, check \
+            "a change may still take effect, so read before you repeat it; \
+             `carillon admin status` shows what the cluster lacks; if that fails too, check \
              --endpoint, and read the node's log: a new cluster waits for `carillon-node init`"
         }
         ClientError::Unavailable { .. } => {

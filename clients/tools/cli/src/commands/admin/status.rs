@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use carillon_client::AdminClient;
 use carillon_client::admin_proto as proto;
 use carillon_proto::json::to_value;
-use proto::{Health, ProblemKind, Severity};
+use proto::{DemotionPhase, Health, ProblemKind, Severity};
 use serde_json::{Value, json};
 
 use super::membership::{merge_line, sent};
@@ -46,7 +46,10 @@ fn screen(seen: &ClusterResponses, paint: Paint) -> Vec<String> {
     let cluster = &seen.cluster;
     let health = seen.diagnosis.health();
     let name = &health.to_string();
+    let mut demotion = cluster.demotion.iter();
+    let is_replaced = demotion.any(|one| one.phase() == DemotionPhase::Replaced);
     let name = match health {
+        Health::Healthy if is_replaced => paint.warn("replaced"),
         Health::Healthy => paint.good(name),
         Health::Degraded => paint.warn(name),
         Health::Unavailable | Health::Unspecified => paint.bad(name),
