@@ -89,6 +89,7 @@ nav:
   - Operate:
       - operate/README.md
       - Set up:
+          - operate/create-cluster.md
           - operate/sizing.md
           - operate/benchmark.md
           - operate/proxies.md
