@@ -32,6 +32,7 @@ use super::repairs::PLANTED_BUG;
 use super::standby::claims::{check_no_write_until_replaced, check_replaced};
 use super::standby::{has, promote_standby};
 use super::tiers::admin;
+use super::webhooks::ReceivedEvents;
 
 /// Time limit for a run.
 const RUN_LIMIT: Duration = Duration::from_secs(900);
@@ -111,6 +112,9 @@ async fn run(mut scenario: Scenario, plan: &Plan) -> Result<()> {
     let providers = FakeProviders::start().await?;
     scenario.cluster = options(plan, &bucket);
     scenario.cluster.extra_config += &providers.config(notifications::CONFIG);
+    let mut events = ReceivedEvents::listen().await?;
+    let (webhooks, _secret) = events.config(&["message_created", "message_missed"])?;
+    scenario.cluster.extra_config += &webhooks;
     let media = tempfile::tempdir()?;
     scenario.cluster.extra_config += &super::media::config(media.path());
     if plan.has_heavy_load {
@@ -134,6 +138,7 @@ async fn run(mut scenario: Scenario, plan: &Plan) -> Result<()> {
                 .await?;
         }
         features.check_pushes(plan.may_change_history()).await?;
+        features.check_webhooks(&mut events).await?;
         features.notifications.check().await?;
         features.check(cluster).await
     });

@@ -6,7 +6,7 @@
 //! arrives late changes nothing, and the model is exact after each call.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -24,6 +24,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::count;
 use super::notifications::NotificationLoad;
 use crate::tiers::{all_pages, api};
+use crate::webhooks::ReceivedEvents;
 
 const AUTHOR: &str = "author";
 const READER: &str = "reader";
@@ -324,6 +325,27 @@ impl FeatureLoad {
             "the reader received {:?}, not {sent:?}",
             *pushed
         );
+        Ok(())
+    }
+
+    /// Checks that the backend gets an event for each message that the load has sent.
+    pub async fn check_webhooks(&self, events: &mut ReceivedEvents) -> Result<()> {
+        let mut missing = BTreeSet::from_iter(self.messages.keys().cloned());
+        missing.retain(|(group, _)| [SMALL_GROUP, LARGE_GROUP].contains(&group.as_str()));
+        count("WebhookEvent", missing.len());
+        let all = async {
+            while !missing.is_empty() {
+                let message = events.next_of("message_created").await?;
+                let position = message["conversation_id"]
+                    .as_str()
+                    .zip(message["seq"].as_u64());
+                let (group, seq) = position.context("an event has no position")?;
+                missing.remove(&(group.to_owned(), seq));
+            }
+            anyhow::Ok(())
+        };
+        let received = timeout(CALL_LIMIT, all).await;
+        ensure!(missing.is_empty(), "no event for {missing:?}: {received:?}");
         Ok(())
     }
 
