@@ -998,7 +998,7 @@ var w4=Object.create;var eI=Object.defineProperty;var I4=Object.getOwnPropertyDe
 `,CarillonNodePartitioned:`<h2>Meaning</h2>
 <p>A node answers, but has no link to other nodes that answer. The network is partitioned, or nodes reject each other&#39;s certificates.</p>
 <h2>Impact</h2>
-<p>Usually none: other nodes take over the leadership of its shards. Clients of this node may see higher latency.</p>
+<p>Usually none: other nodes take over the leadership of its shards. Clients of this node may see higher latency. If it reaches no majority, it sends them to other nodes (<code>docs/operate/node-failure.md#a-node-that-is-cut-off</code>).</p>
 <h2>Diagnosis</h2>
 <ol>
 <li>Run <code>carillon admin status</code>. It names the nodes.</li>
