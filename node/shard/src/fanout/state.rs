@@ -11,18 +11,21 @@
 //! and in order, even after crashes. Entries that a split has moved to another shard never count as
 //! delivered here: the other shard has their outbox.
 
+mod read;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use carillon_core::command::{DeliverRef, TypedCommand as _};
-use carillon_core::delivery::DeliveryInfo;
 use carillon_core::ids::{ConversationId, Seq, ShardId, SlotRange, TimestampMs, UserId};
 use carillon_core::records::MessageRecord;
 use hashbrown::hash_map::Entry;
 use hashbrown::{HashMap, HashSet};
 
 use crate::fanout::batch::BatchWriter;
+use read::is_for_all;
+pub use read::{Prepared, Read, Recipients, Source};
 
 /// Maximum number of threads that read entries of lagging conversations.
 const READERS_MAX: usize = 32;
@@ -30,123 +33,6 @@ const READERS_MAX: usize = 32;
 const CONVERSATIONS_PER_READER: usize = 4;
 /// A full cache of recipients evicts one part in this many.
 const EVICTED_PARTS: usize = 16;
-/// Approximate memory of a cached conversation without its recipients, and of a recipient without the
-/// bytes of its id. Both include spare capacity and the rounding of the allocator.
-const CONVERSATION_BYTES: usize = 512;
-const RECIPIENT_BYTES: usize = 128;
-
-/// The recipients of an entry, by inbox shard.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Recipients {
-    /// For each shard: its users, and those of them whom the entry removes from the conversation. A
-    /// shard with many users has several parts.
-    pub shards: Vec<(ShardId, Vec<UserId>, Vec<UserId>)>,
-}
-
-impl Recipients {
-    fn cached_bytes(&self) -> usize {
-        let users = self.shards.iter().flat_map(|(_, users, _)| users);
-        let sizes = users.map(|user| RECIPIENT_BYTES + user.as_bytes().len());
-        CONVERSATION_BYTES + sizes.sum::<usize>()
-    }
-}
-
-/// Reads entries and recipients that are not in memory.
-pub trait Source {
-    /// An entry of a conversation.
-    fn message(
-        &self,
-        shard: ShardId,
-        conversation: &ConversationId,
-        seq: Seq,
-    ) -> Option<MessageRecord>;
-    /// The recipients of an entry; `None` if they cannot be determined now.
-    fn recipients(
-        &self,
-        shard: ShardId,
-        conversation: &ConversationId,
-        seq: Seq,
-    ) -> Option<Recipients>;
-    /// The [`DeliveryInfo`] of an entry; `None` if the shard is gone.
-    fn delivery_info(
-        &self,
-        _shard: ShardId,
-        _conversation: &ConversationId,
-        record: &MessageRecord,
-    ) -> Option<DeliveryInfo> {
-        Some(DeliveryInfo::of(record))
-    }
-    /// The envelope and the encoded `v1.Message` of an entry; `None` if the shard is gone.
-    fn encode(
-        &self,
-        shard: ShardId,
-        conversation: &ConversationId,
-        seq: Seq,
-        record: &MessageRecord,
-    ) -> Option<Bytes>;
-    /// The same for each recipient of a system message who may not see the members whom it names.
-    fn encode_concealed(
-        &self,
-        shard: ShardId,
-        conversation: &ConversationId,
-        entry: (Seq, &MessageRecord),
-        recipients: &Recipients,
-    ) -> Option<BTreeMap<UserId, Bytes>>;
-}
-
-/// The next entry of a conversation, which is not dispatched yet.
-pub struct Read {
-    shard: ShardId,
-    item: ItemRef,
-    cached: Option<Arc<Recipients>>,
-}
-
-/// All that the delivery of an entry needs besides its record.
-pub struct Prepared {
-    recipients: Arc<Recipients>,
-    message: Bytes,
-    concealed: BTreeMap<UserId, Bytes>,
-    traits: DeliveryInfo,
-}
-
-/// Whether an entry has the recipients of the message before it. A system message may change the
-/// members, and a withheld message goes to its sender only.
-fn is_for_all(record: &MessageRecord) -> bool {
-    record.countable && !record.is_withheld
-}
-
-impl Read {
-    /// Reads the entry, which may wait for the disk. `None` if that is not possible now.
-    pub fn run(&self, source: &impl Source) -> Option<(MessageRecord, Prepared)> {
-        let record = source.message(self.shard, &self.item.conversation, self.item.seq)?;
-        let prepared = self.prepare(&record, source)?;
-        Some((record, prepared))
-    }
-
-    /// Reads nothing if the entry [`is_for_all`] and its recipients are cached.
-    fn prepare(&self, record: &MessageRecord, source: &impl Source) -> Option<Prepared> {
-        let ItemRef {
-            conversation: ref id,
-            seq,
-            ..
-        } = self.item;
-        let recipients = match &self.cached {
-            Some(recipients) if is_for_all(record) => recipients.clone(),
-            _ => Arc::new(source.recipients(self.shard, id, seq)?),
-        };
-        let concealed = if record.countable {
-            BTreeMap::new()
-        } else {
-            source.encode_concealed(self.shard, id, (seq, record), &recipients)?
-        };
-        Some(Prepared {
-            message: source.encode(self.shard, id, seq, record)?,
-            traits: source.delivery_info(self.shard, id, record)?,
-            recipients,
-            concealed,
-        })
-    }
-}
 
 struct Conversation {
     shard: ShardId,
