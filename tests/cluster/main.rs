@@ -15,6 +15,7 @@ mod crash_points;
 mod damage;
 mod disk_full;
 mod erasure;
+mod fan_out;
 mod faults;
 mod feeds;
 mod filters;

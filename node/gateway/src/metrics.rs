@@ -19,13 +19,14 @@ const SEND_METHOD: &str = "SendMessage";
 pub(super) const SYNC_METHOD: &str = "Sync";
 /// The limits that protect a shard or a disk. Unlike the limits of a user, a client cannot avoid
 /// them.
-const CAPACITY_LIMITS: [&str; 6] = [
+const CAPACITY_LIMITS: [&str; 7] = [
     disk::RESERVE_LIMIT,
     "proposals_waiting_max",
     "searches_waiting_max",
     "shard_bytes_in_flight_max",
     "shard_operations_in_flight_max",
     carillon_routing::router::SEND_LIMIT,
+    carillon_routing::throttles::DELIVERY_LAG_LIMIT,
 ];
 
 metrics! {

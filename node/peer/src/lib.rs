@@ -365,6 +365,7 @@ impl Peers {
                 return;
             }
             frames::STREAMS => return self.sessions.on_streams_frame(link.peer(), frame.body),
+            frames::THROTTLES => return self.router.throttles.record(link.peer(), frame.body),
             frames::CLOCK_REQUEST => return clocks::on_request(link, frame.body),
             frames::CLOCK_ANSWER => return clocks::on_answer(link, frame.body),
             frames::ECHO_REQUEST => return round_trips::on_request(link, frame.body),

@@ -17,6 +17,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use carillon_core::ids::{NodeId, ShardId};
@@ -28,6 +29,8 @@ use crate::frame::{FrameKind, packet_length, put_frame};
 
 /// Default of `link_buffer_bytes_max`.
 pub const LINK_BUFFER_BYTES_DEFAULT: usize = 64 << 20;
+/// The most that one measurement adds to [`Link::network_round_trip`], in microseconds.
+const NETWORK_ROUND_TRIP_RISE_US_MAX: u64 = 2_000;
 /// Buffer capacity in bytes that an idle link keeps.
 const BUFFER_CAPACITY_BYTES: usize = 64 << 10;
 
@@ -99,6 +102,7 @@ pub struct Link {
     /// The epoch in which the peer last sent data.
     active_epoch: AtomicU64,
     round_trip_us: AtomicU64,
+    network_round_trip_us: AtomicU64,
     frames: AtomicU64,
     packets: AtomicU64,
     bytes: AtomicU64,
@@ -137,6 +141,7 @@ impl Link {
             state: watch::Sender::new(state),
             active_epoch: AtomicU64::new(0),
             round_trip_us: AtomicU64::new(0),
+            network_round_trip_us: AtomicU64::new(0),
             frames: AtomicU64::new(0),
             packets: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
@@ -171,6 +176,18 @@ impl Link {
     pub fn record_round_trip(&self, duration_us: u64) {
         self.round_trip_us
             .store(duration_us.max(1), Ordering::Relaxed);
+        let network_us = match self.network_round_trip_us.load(Ordering::Relaxed) {
+            0 => duration_us,
+            before_us => duration_us.min(before_us + NETWORK_ROUND_TRIP_RISE_US_MAX),
+        };
+        self.network_round_trip_us
+            .store(network_us.max(1), Ordering::Relaxed);
+    }
+
+    /// The round trip without the waits for busy nodes: a minimum that follows a longer path slowly.
+    /// Zero before the first measurement.
+    pub fn network_round_trip(&self) -> Duration {
+        Duration::from_micros(self.network_round_trip_us.load(Ordering::Relaxed))
     }
 
     /// The last round trip, in microseconds. `None` before the first one, and while the peer does

@@ -10,6 +10,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::BufMut;
 use carillon_control::map::{META_SHARD, MergeStep, MetaState};
@@ -294,6 +295,15 @@ impl Cluster {
             .values()
             .filter(|link| link.is_responsive())
             .count()
+    }
+
+    /// The longest [`Link::network_round_trip`] to a reachable node.
+    pub fn farthest_round_trip(&self) -> Duration {
+        let relays = self.relays.read();
+        let up = relays.values().filter(|link| link.is_responsive());
+        up.map(|link| link.network_round_trip())
+            .max()
+            .unwrap_or_default()
     }
 
     /// The reachable nodes, this one included.

@@ -8,6 +8,7 @@
 //! - push: see [`crate::pushes`]
 //! - leadership: the [`LeaderEpoch`] in which the sending node leads the frame's shard
 //! - clocks, echoes: see the modules `clocks` and `round_trips` of `carillon-peer`
+//! - throttles: for each conversation, the length (u8) and the bytes of its id
 //! - streams: an encoded [`NodeReport`](carillon_control::streams::NodeReport)
 //!
 //! A node ignores frames of unknown kinds. So a later release may send a new kind to nodes of this
@@ -44,6 +45,8 @@ pub const EPHEMERAL: FrameKind = FrameKind(FrameKind::USER_FIRST + 6);
 pub const EPHEMERAL_STREAMS: FrameKind = FrameKind(FrameKind::USER_FIRST + 8);
 /// The client streams of the sending node, once a second.
 pub const STREAMS: FrameKind = FrameKind(FrameKind::USER_FIRST + 9);
+/// The conversations that the sending node throttles.
+pub const THROTTLES: FrameKind = FrameKind(FrameKind::USER_FIRST + 10);
 /// A request for the clocks of the receiving node.
 pub const CLOCK_REQUEST: FrameKind = FrameKind(FrameKind::USER_FIRST + 16);
 /// The clocks of the sending node.

@@ -5,6 +5,7 @@
 //! - [`cluster`]: the cluster as this node knows it. [`operation`]: operations on shards, and their
 //!   results. [`query`]: the queries with their types of answers. [`router`]: brings operations to
 //!   the leaders of shards. [`failure`]: the errors that clients get for them.
+//!   [`throttles`]: the conversations that get no sends for a moment.
 //! - [`scatter_gather`]: sends one query to many shards. [`resolve`]: reads the messages that
 //!   references point to.
 //! - [`first_message`]: the send that begins a direct conversation, which needs up to three shards.
@@ -44,4 +45,5 @@ pub mod rounds;
 pub mod router;
 pub mod scatter_gather;
 pub mod sessions;
+pub mod throttles;
 pub mod watermarks;

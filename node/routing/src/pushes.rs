@@ -315,7 +315,7 @@ impl Push<'_> {
     }
 }
 
-fn put_id(buffer: &mut BytesMut, id: &[u8]) {
+pub(crate) fn put_id(buffer: &mut BytesMut, id: &[u8]) {
     buffer.put_u8(id.len() as u8);
     buffer.put_slice(id);
 }
@@ -407,7 +407,7 @@ impl ReceivedPush {
     }
 }
 
-fn take_id(body: &mut Bytes) -> Option<Bytes> {
+pub(crate) fn take_id(body: &mut Bytes) -> Option<Bytes> {
     let length = usize::from(body.try_get_u8().ok()?);
     (length <= body.len()).then(|| body.split_to(length))
 }

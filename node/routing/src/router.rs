@@ -55,6 +55,7 @@ use crate::router::lane::{
 };
 use crate::router::numbering::Numbering;
 pub use crate::router::send_limit::{SEND_LIMIT, SendPriority};
+use crate::throttles::{DELIVERY_LAG_LIMIT, Throttles};
 
 /// Maximum number of operations in a lane, both waiting and in flight.
 pub const LANE_OPERATIONS_MAX: usize = 100_000;
@@ -62,10 +63,16 @@ pub const LANE_OPERATIONS_MAX: usize = 100_000;
 /// Interval between checks of deadlines, while operations are outstanding.
 const DEADLINE_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
+/// Time limit for the question whether the sender is in a throttled conversation. Later frames of
+/// the sender's stream wait for the answer.
+const MEMBER_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// Routes operations of this node to the leaders of the shards.
 pub struct Router {
     cluster: Arc<Cluster>,
     send_latency_target: Duration,
+    /// The conversations for which [`Router::admit_send`] rejects sends.
+    pub throttles: Throttles,
     lanes: parking_lot::RwLock<Vec<Arc<Lane>>>,
     numbering: Numbering,
     wake: Notify,
@@ -80,6 +87,7 @@ carillon_process::shareable! {
     Router {
         cluster,
         send_latency_target,
+        throttles,
         lanes,
         numbering,
         wake,
@@ -98,6 +106,7 @@ impl Router {
         Arc::new(Self {
             cluster,
             send_latency_target,
+            throttles: Throttles::default(),
             lanes: parking_lot::RwLock::new(Vec::new()),
             numbering: Numbering::new(),
             wake: Notify::new(),
@@ -112,13 +121,24 @@ impl Router {
         self.cluster.shard_of(slot)
     }
 
-    /// Decides whether a client may send a message to the shard of `slot` now. Ask before the
+    /// The argument of [`Router::new`].
+    pub fn send_latency_target(&self) -> Duration {
+        self.send_latency_target
+    }
+
+    /// Decides whether a client may send a message to a conversation now. Ask before the
     /// message costs anything. A send that is submitted without asking is never rejected.
     ///
     /// # Errors
-    /// [`OperationError::Overloaded`] with [`SEND_LIMIT`] while the shard cannot keep up.
-    pub fn admit_send(&self, slot: Slot, priority: SendPriority) -> Result<(), OperationError> {
-        let lane = self.lane(self.shard_of(slot));
+    /// [`OperationError::Overloaded`] with [`SEND_LIMIT`] while the shard cannot keep up, or with
+    /// [`DELIVERY_LAG_LIMIT`] while the conversation is throttled.
+    pub async fn admit_send(
+        &self,
+        conversation: &ConversationId,
+        sender: &UserId,
+        priority: SendPriority,
+    ) -> Result<(), OperationError> {
+        let lane = self.lane(self.shard_of(conversation.slot()));
         let admitted = lane
             .state
             .lock()
@@ -127,7 +147,32 @@ impl Router {
         admitted.map_err(|max| OperationError::Overloaded {
             limit: SEND_LIMIT,
             max: max as u64,
-        })
+        })?;
+        // A rejection must not tell a stranger that the conversation exists. Boxed: otherwise each
+        // idle stream would hold the memory of a query.
+        if self.throttles.contains(conversation)
+            && Box::pin(self.is_member(conversation, sender)).await
+        {
+            return Err(OperationError::Overloaded {
+                limit: DELIVERY_LAG_LIMIT,
+                max: self.send_latency_target.as_millis() as u64,
+            });
+        }
+        Ok(())
+    }
+
+    /// Whether a user is a member of a conversation; false if its shard does not answer.
+    async fn is_member(&self, conversation: &ConversationId, user: &UserId) -> bool {
+        let query = query::ReadCheck {
+            user: user.clone(),
+            conversation: conversation.clone(),
+            // Each state has this position, so the leader asks no other replica.
+            read_seq: Seq(0),
+        };
+        let answer = self
+            .query(query, Instant::now() + MEMBER_CHECK_TIMEOUT)
+            .await;
+        matches!(answer, Ok(Ok(_)))
     }
 
     /// The shards for which [`Router::admit_send`] has just rejected a send.

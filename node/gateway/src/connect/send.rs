@@ -32,7 +32,9 @@ impl Reader {
             conversation: send.conversation_id.clone(),
             client_message: send.client_message_id.clone(),
         };
-        let checked = self.draft(actor, identity, send).and_then(|draft| {
+        let draft = self.draft(actor, identity, send);
+        let checked = async {
+            let draft = draft?;
             let (conversation, id) = draft.ids();
             check_agent(caller, conversation.as_bytes())?;
             let priority = if self.session.has_sends_in_flight() {
@@ -41,11 +43,13 @@ impl Reader {
                 SendPriority::Normal
             };
             let router = &streams.shards.router;
-            let admit = || router.admit_send(conversation.slot(), priority);
+            let admit = router.admit_send(conversation, actor.user, priority);
             self.retry_order
-                .admit(conversation, id, self.heard_at, admit)?;
+                .admit(conversation, id, self.heard_at, admit)
+                .await?;
             streams.intake.check(draft)
-        });
+        };
+        let checked = checked.await;
         let accepted = match checked {
             Ok(Checked::Accepted(accepted)) => Ok(accepted),
             // Boxed: otherwise each idle stream would hold the memory of a review.

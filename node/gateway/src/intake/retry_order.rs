@@ -1,4 +1,4 @@
-//! Keeps the order of a stream's sends when an overloaded shard rejects one of them.
+//! Keeps the order of a stream's sends when an overload rejects one of them.
 //!
 //! The client repeats the rejected send, and may have sent later ones before it knew. So the stream
 //! rejects the other sends to that conversation, too, until it accepts the repeated one.
@@ -34,12 +34,12 @@ pub(crate) struct RetryOrder {
 
 impl RetryOrder {
     /// Rejects a send that would overtake a rejected one. For all others, `admit` decides.
-    pub fn admit(
+    pub async fn admit(
         &mut self,
         conversation: &ConversationId,
         message: &ClientMessageId,
         now: Instant,
-        admit: impl FnOnce() -> Result<(), OperationError>,
+        admit: impl Future<Output = Result<(), OperationError>>,
     ) -> Result<(), OperationError> {
         let conversation = Some(xxh3_64(conversation.as_bytes()));
         let message = xxh3_64(message.as_bytes());
@@ -53,11 +53,12 @@ impl RetryOrder {
         if let Some(hold) = holds.find(|hold| [conversation, None].contains(&hold.conversation)) {
             return Err(hold.error.clone());
         }
-        admit().inspect_err(|error| {
+        admit.await.inspect_err(|error| {
             self.holds.push(Hold {
                 conversation: conversation.filter(|_| self.holds.len() < HOLDS_MAX),
                 message,
-                ends_at: now + HOLD_TIME,
+                // The decision may have waited for a query.
+                ends_at: now.max(Instant::now()) + HOLD_TIME,
                 error: error.clone(),
             });
         })
@@ -67,6 +68,7 @@ impl RetryOrder {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use futures_util::FutureExt as _;
 
     use super::*;
 
@@ -76,8 +78,11 @@ mod tests {
             ConversationId::parse(Bytes::from(format!("group-{group}"))).expect("an id");
         let message = ClientMessageId::parse(Bytes::from(id.to_owned())).expect("an id");
         let full = OperationError::Overloaded { limit: "", max: 0 };
-        let admit = || has_room.then_some(()).ok_or(full);
-        order.admit(&conversation, &message, now, admit).is_ok()
+        let admit = async { has_room.then_some(()).ok_or(full) };
+        order
+            .admit(&conversation, &message, now, admit)
+            .now_or_never()
+            == Some(Ok(()))
     }
 
     #[test]
@@ -92,8 +97,8 @@ mod tests {
         assert!(send(order, 1, "second", now + HOLD_TIME, true));
     }
 
-    #[test]
-    fn holds_are_bounded_and_end_without_a_retry() {
+    #[tokio::test(start_paused = true)]
+    async fn holds_are_bounded_and_end_without_a_retry() {
         let (order, now) = (&mut RetryOrder::default(), Instant::now());
         for group in 0..10 * HOLDS_MAX {
             assert!(!send(order, group, "first", now, false));

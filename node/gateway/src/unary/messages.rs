@@ -24,7 +24,9 @@ impl Call {
         let draft = Draft::send(self.actor(), request)?;
         let (conversation, _) = draft.ids();
         let router = &self.gateway.router;
-        router.admit_send(conversation.slot(), SendPriority::Normal)?;
+        router
+            .admit_send(conversation, self.actor().user, SendPriority::Normal)
+            .await?;
         let accepted = self.accept(draft).await?;
         let message = accepted.command();
         let conversation = message.conversation;

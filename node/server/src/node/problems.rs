@@ -71,6 +71,7 @@ pub(super) struct ProblemState {
     state_writes: FailureStreak,
     admissions: FailureStreak,
     sends: FailureStreak,
+    throttles: FailureStreak,
     /// The leaders with entries to apply: their applied index, and since when they have had it.
     waiting: Mutex<BTreeMap<ShardId, (Option<u64>, Instant)>>,
     metrics: Metrics,
@@ -128,6 +129,15 @@ impl Node {
                 state.sends.end();
             } else {
                 state.sends.failed(shards.join(", "));
+            }
+            match self
+                .services
+                .router
+                .throttles
+                .recent_count(self.config.node())
+            {
+                0 => state.throttles.end(),
+                count => state.throttles.failed(count.to_string()),
             }
         }
     }
@@ -216,6 +226,12 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
                 Warning,
                 format!("node {node} rejects some messages, because these shards cannot keep up: {shards}"),
                 "find the load with carillon admin top; give the shards' nodes more CPU or faster disks, or add nodes",
+            )),
+            state.throttles.error().map(|count| Problem::new(
+                Kind::NodeOverloaded,
+                Warning,
+                format!("node {node} throttles {count} of its conversations, because the members' inboxes cannot keep up"),
+                "find the busiest conversations with carillon admin top; send less to them, give the nodes more CPU, or add nodes",
             )),
             lifetime_s.filter(|left_s| *left_s < CERTIFICATE_LIFETIME_S_MIN).map(|left_s| Problem::new(
                 Kind::CertificateExpiring,

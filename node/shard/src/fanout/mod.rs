@@ -23,16 +23,18 @@ use carillon_routing::cluster::{Cluster, Routing};
 use carillon_routing::operation::{DeliverSink, OperationError};
 use carillon_routing::pushes::{LiveMessage, Push};
 use carillon_routing::router::Router;
+use carillon_routing::throttles::THROTTLE_INTERVAL;
 use carillon_store::unless_bad_block;
 use carillon_worker::ShardObserver;
 use futures_util::FutureExt as _;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use crate::deferral::{Deferral, LiveUsage, SHORT_INTERVAL_DIVISOR};
 use crate::replicas::Replicas;
 pub use batch::DeliverBatch;
-use state::{FanoutState, Recipients, Source};
+use state::{BatchLatency, FanoutState, Recipients, Source};
 
 /// Minimum time between two updates of the outbox. A crash in between only repeats deliveries.
 const ADVANCE_INTERVAL: Duration = Duration::from_millis(250);
@@ -43,6 +45,12 @@ const READ_ONLY_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Maximum number of users in one delivery command, so that a large group does not block a shard.
 const DELIVER_USERS_MAX: usize = 1_000;
+
+/// The latency of a batch at which the delivery window stops growing, without the network's part.
+/// Heavy conversations delay the commits of others by about this time.
+const BATCH_LATENCY_TARGET: Duration = Duration::from_millis(100);
+/// The round trips of a batch: to the leader of its destination, and from there to a majority.
+const ROUND_TRIPS_PER_BATCH: u32 = 2;
 
 /// The fan-out worker of a node.
 pub struct Fanout {
@@ -63,6 +71,8 @@ pub struct Fanout {
     overdue: Notify,
     /// An outbox can be advanced.
     advanced: Notify,
+    /// The state needs ticks.
+    queued: Notify,
     observer: Option<Arc<dyn ShardObserver>>,
     me: Weak<Fanout>,
 }
@@ -89,6 +99,7 @@ impl Fanout {
             wake: Notify::new(),
             overdue: Notify::new(),
             advanced: Notify::new(),
+            queued: Notify::new(),
             observer,
             me: me.clone(),
         })
@@ -121,7 +132,7 @@ impl Fanout {
     /// Reads the entries of lagging conversations on blocking threads, and dispatches them.
     fn start_readers(&self, mut state: MutexGuard<'_, FanoutState>) {
         let readers = state.start_readers();
-        drop(state);
+        self.request_ticks(state);
         for me in (0..readers).filter_map(|_| self.me.upgrade()) {
             tokio::task::spawn_blocking(move || {
                 let mut state = me.state.lock();
@@ -132,7 +143,15 @@ impl Fanout {
                         me.wake.notify_one();
                     }
                 }
+                me.request_ticks(state);
             });
+        }
+    }
+
+    fn request_ticks(&self, state: MutexGuard<'_, FanoutState>) {
+        if state.needs_ticks() {
+            drop(state);
+            self.queued.notify_one();
         }
     }
 
@@ -251,7 +270,25 @@ impl Fanout {
                 self.advance_outboxes();
             }
         };
-        tokio::join!(rounds, overdue, advances);
+        let ticks = async {
+            loop {
+                self.queued.notified().await;
+                tokio::time::sleep(THROTTLE_INTERVAL).await;
+                let mut state = self.state.lock();
+                let throttled = state.tick(self.router.send_latency_target());
+                self.start_readers(state);
+                self.router.throttles.announce(&self.cluster, &throttled);
+            }
+        };
+        tokio::join!(rounds, overdue, advances, ticks);
+    }
+
+    fn batch_latency(&self, sent_at: Instant) -> BatchLatency {
+        let network = || self.cluster.farthest_round_trip() * ROUND_TRIPS_PER_BATCH;
+        match sent_at.elapsed().checked_sub(BATCH_LATENCY_TARGET) {
+            Some(excess) if excess > network() => BatchLatency::High,
+            _ => BatchLatency::Low,
+        }
     }
 
     /// The current grouping. The state drops a read during which it has changed.
@@ -278,6 +315,7 @@ impl Fanout {
                 to,
                 batch: batch.clone(),
                 reroutes,
+                sent_at: Instant::now(),
             };
             self.router.deliver(to, batch, Arc::new(sink));
         }
@@ -387,6 +425,7 @@ struct Sink {
     to: ShardId,
     batch: Bytes,
     reroutes: u64,
+    sent_at: Instant,
 }
 
 impl DeliverSink for Sink {
@@ -396,11 +435,11 @@ impl DeliverSink for Sink {
         };
         match result {
             Ok(()) => {
-                let (is_overdue, more) = {
-                    let mut state = fanout.state.lock();
-                    state.delivered(self.to);
-                    (state.is_overdue(self.to), state.has_work())
-                };
+                let latency = fanout.batch_latency(self.sent_at);
+                let mut state = fanout.state.lock();
+                state.delivered(self.to, latency);
+                let (is_overdue, more) = (state.is_overdue(self.to), state.has_work());
+                fanout.start_readers(state);
                 fanout.advanced.notify_one();
                 if is_overdue {
                     fanout.overdue.notify_one();

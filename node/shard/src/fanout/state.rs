@@ -2,7 +2,8 @@
 //!
 //! Each destination collects one batch while another is in flight. Beyond that, conversations lag,
 //! and their entries are read from the store later. So is an entry whose recipients are not cached.
-//! A [`Read`] runs without the mutex, and each conversation has at most one.
+//! A [`Read`] runs without the mutex, and each conversation has at most one. Heavy conversations
+//! also lag while the `window` is full, and a lasting `overload` throttles them.
 //!
 //! Owner of the state: [`FanoutState`], under the mutex of the fan-out. Invariants for each
 //! conversation: delivered ≤ dispatched ≤ head; entries go to a destination in the order of their
@@ -11,7 +12,9 @@
 //! and in order, even after crashes. Entries that a split has moved to another shard never count as
 //! delivered here: the other shard has their outbox.
 
+mod overload;
 mod read;
+mod window;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -24,8 +27,11 @@ use hashbrown::hash_map::Entry;
 use hashbrown::{HashMap, HashSet};
 
 use crate::fanout::batch::BatchWriter;
+use overload::Overload;
 use read::is_for_all;
 pub use read::{Prepared, Read, Recipients, Source};
+pub use window::BatchLatency;
+use window::{LIGHT_DELIVERIES_MAX, Turn, Window};
 
 /// Maximum number of threads that read entries of lagging conversations.
 const READERS_MAX: usize = 32;
@@ -48,10 +54,33 @@ struct Conversation {
     recipients: Option<Arc<Recipients>>,
     /// The time of the last dispatched entry.
     used_at: TimestampMs,
+    /// The number of recipients of the last entry that was read.
+    recipient_count: usize,
+    /// The destination that had no room for the next entry.
+    full_destination: Option<ShardId>,
 }
 
 impl Conversation {
-    fn next_read(&self, id: ConversationId) -> Read {
+    fn new(shard: ShardId, generation: u64, delivered: Seq, head: Seq) -> Self {
+        Self {
+            shard,
+            generation,
+            delivered,
+            dispatched: delivered,
+            head,
+            outstanding: VecDeque::new(),
+            recipients: None,
+            used_at: TimestampMs(0),
+            recipient_count: 0,
+            full_destination: None,
+        }
+    }
+
+    fn is_heavy(&self) -> bool {
+        (self.head.0 - self.delivered.0) * self.recipient_count as u64 > LIGHT_DELIVERIES_MAX
+    }
+
+    fn next_read(&self, id: ConversationId, turn: Option<Turn>) -> Read {
         Read {
             shard: self.shard,
             item: ItemRef {
@@ -60,6 +89,7 @@ impl Conversation {
                 seq: self.dispatched.next(),
             },
             cached: self.recipients.clone(),
+            turn,
         }
     }
 }
@@ -77,11 +107,27 @@ struct OutboxRecovery {
     stored: HashMap<ConversationId, (Seq, Seq)>,
 }
 
+/// What a batch contains.
+#[derive(Default)]
+struct Contents {
+    items: Vec<ItemRef>,
+    /// The number of deliveries that count against the window.
+    heavy_deliveries: usize,
+}
+
+/// What an entry waits for when it cannot be dispatched.
+#[derive(PartialEq)]
+enum Wait {
+    Round,
+    Turn,
+}
+
 #[derive(Default)]
 struct Destination {
     writer: BatchWriter,
-    refs: Vec<ItemRef>,
-    under_way: Option<Vec<ItemRef>>,
+    collected: Contents,
+    under_way: Option<Contents>,
+    sent_at_tick: u64,
     /// The batch in flight was rejected because users have moved. Its entries are sent again after
     /// the next reroute.
     moved: bool,
@@ -103,8 +149,11 @@ pub struct FanoutState {
     lagging: VecDeque<ConversationId>,
     /// Those that wait for the next round, mostly because a batch is full.
     blocked: Vec<ConversationId>,
-    /// The conversations of both lists, and those with a [`Read`].
-    lagging_listed: HashSet<ConversationId>,
+    /// Has those that wait for their turn.
+    window: Window,
+    /// All of these and those with a [`Read`], with the tick at which they began to lag.
+    lagging_since: HashMap<ConversationId, u64>,
+    overload: Overload,
     readers: usize,
     advanced: BTreeMap<ShardId, HashMap<ConversationId, Seq>>,
     generation: u64,
@@ -135,7 +184,7 @@ impl FanoutState {
         self.reroutes += 1;
         for destination in self.destinations.values_mut() {
             destination.writer = BatchWriter::default();
-            destination.refs.clear();
+            destination.collected = Contents::default();
             if std::mem::take(&mut destination.moved) {
                 destination.under_way = None;
             }
@@ -205,18 +254,9 @@ impl FanoutState {
         all.retain(|(conversation, _, _)| slots.contains(conversation.slot()));
         for (conversation, delivered, head) in all {
             self.generation += 1;
+            let state = Conversation::new(shard, self.generation, delivered, head);
+            self.conversations.insert(conversation.clone(), state);
             self.list_lagging(&conversation);
-            let state = Conversation {
-                shard,
-                generation: self.generation,
-                delivered,
-                dispatched: delivered,
-                head,
-                outstanding: VecDeque::new(),
-                recipients: None,
-                used_at: TimestampMs(0),
-            };
-            self.conversations.insert(conversation, state);
         }
     }
 
@@ -263,16 +303,7 @@ impl FanoutState {
         let mut known_here = || {
             *generation += 1;
             let before = Seq(seq.0 - 1);
-            Conversation {
-                shard,
-                generation: *generation,
-                delivered: before,
-                dispatched: before,
-                head: before,
-                outstanding: VecDeque::new(),
-                recipients: None,
-                used_at: TimestampMs(0),
-            }
+            Conversation::new(shard, *generation, before, before)
         };
         let conversation = match self.conversations.entry(id.clone()) {
             Entry::Vacant(_) => {
@@ -297,8 +328,12 @@ impl FanoutState {
             conversation.dispatched.0 + 1 == seq.0 && conversation.head == conversation.dispatched;
         conversation.head = seq;
         if next_in_line && conversation.recipients.is_some() && is_for_all(record) {
-            let prepared = conversation.next_read(id.clone()).prepare(record, source);
-            if prepared.is_some_and(|prepared| self.dispatch(id, seq, record, prepared)) {
+            let prepared = conversation
+                .next_read(id.clone(), None)
+                .prepare(record, source);
+            if prepared
+                .is_some_and(|prepared| self.dispatch(id, seq, record, prepared, None).is_ok())
+            {
                 return true;
             }
         }
@@ -306,42 +341,62 @@ impl FanoutState {
         false
     }
 
-    fn has_full_batch(&self, recipients: &Recipients) -> bool {
-        let shards = recipients.shards.iter();
-        let mut destinations = shards.filter_map(|(shard, ..)| self.destinations.get(shard));
-        destinations.any(|destination| destination.writer.is_full())
+    fn is_full(&self, to: &ShardId) -> bool {
+        let destination = self.destinations.get(to);
+        destination.is_some_and(|destination| destination.writer.is_full())
     }
 
-    /// Adds the next entry of a conversation to the batches of its destinations. Returns false if a
-    /// batch is full.
+    /// The deliveries in the window. Those to a stalled destination do not count: they would stop
+    /// all others.
+    fn heavy_deliveries(&self) -> usize {
+        self.destinations
+            .values()
+            .filter(|destination| !destination.is_stalled(self.overload.now))
+            .flat_map(|destination| destination.under_way.iter().chain([&destination.collected]))
+            .map(|contents| contents.heavy_deliveries)
+            .sum()
+    }
+
+    /// Adds the next entry of a conversation to the batches of its destinations.
     fn dispatch(
         &mut self,
         id: &ConversationId,
         seq: Seq,
         record: &MessageRecord,
         prepared: Prepared,
-    ) -> bool {
+        turn: Option<&Turn>,
+    ) -> Result<(), Wait> {
         let Prepared {
             recipients,
             message,
             concealed,
             traits,
         } = prepared;
-        let is_full = self.has_full_batch(&recipients);
+        let mut shards = recipients.shards.iter().map(|(shard, ..)| *shard);
+        let full_destination = shards.find(|shard| self.is_full(shard));
         let Some(conversation) = self.conversations.get_mut(id) else {
-            return true;
+            return Ok(());
         };
         if conversation.recipients.is_none() {
             self.cached_bytes += recipients.cached_bytes();
         }
         conversation.recipients = is_for_all(record).then(|| recipients.clone());
         conversation.used_at = record.at;
-        if is_full {
-            return false;
+        conversation.recipient_count = recipients.count();
+        conversation.full_destination = full_destination;
+        let (generation, is_heavy) = (conversation.generation, conversation.is_heavy());
+        if full_destination.is_some() {
+            return Err(Wait::Round);
         }
-        let (generation, mut items) = (conversation.generation, 0);
+        if is_heavy && turn.is_none() && !self.window.is_open(self.heavy_deliveries()) {
+            return Err(Wait::Turn);
+        }
+        let mut items = 0;
         for (shard, users, leaving) in &recipients.shards {
             let destination = self.destinations.entry(*shard).or_default();
+            if is_heavy {
+                destination.collected.heavy_deliveries += users.len();
+            }
             let mut add = |message: &[u8], users: &[UserId], leaving: &[UserId]| {
                 let here = traits.among(users);
                 let entry = DeliverRef {
@@ -357,7 +412,7 @@ impl FanoutState {
                 destination
                     .writer
                     .add(message, |buffer| entry.encode(buffer));
-                destination.refs.push(ItemRef {
+                destination.collected.items.push(ItemRef {
                     conversation: id.clone(),
                     generation,
                     seq,
@@ -380,20 +435,28 @@ impl FanoutState {
                 add(&form[..], &users[..], &leaving_here[..]);
             }
         }
-        conversation.dispatched = seq;
-        conversation.outstanding.push_back(items);
+        if let Some(conversation) = self.conversations.get_mut(id) {
+            conversation.dispatched = seq;
+            conversation.outstanding.push_back(items);
+        }
         self.advance(id);
-        true
+        Ok(())
     }
 
     /// Lets the blocked conversations try again, after batches were taken.
     pub fn unblock(&mut self) {
-        self.lagging.extend(self.blocked.drain(..));
+        for id in std::mem::take(&mut self.blocked) {
+            self.enqueue(id);
+        }
     }
 
     /// Returns the number of readers to start. Each calls [`Self::next_read`] until it gets `None`.
     pub fn start_readers(&mut self) -> usize {
-        let wanted = self.lagging.len().div_ceil(CONVERSATIONS_PER_READER);
+        let mut ready = self.lagging.len();
+        if self.window.has_queue() {
+            ready += self.window.ready_turns(self.heavy_deliveries());
+        }
+        let wanted = ready.div_ceil(CONVERSATIONS_PER_READER);
         let started = wanted.min(READERS_MAX - self.readers);
         self.readers += started;
         started
@@ -401,19 +464,25 @@ impl FanoutState {
 
     /// Returns the next work of a reader, which must end with [`Self::finish_read`].
     pub fn next_read(&mut self) -> Option<Read> {
-        while let Some(id) = self.lagging.pop_front() {
-            let known = self.conversations.get(&id);
-            let Some(conversation) = known.filter(|known| known.dispatched < known.head) else {
-                self.lagging_listed.remove(&id);
-                continue;
-            };
-            match &conversation.recipients {
-                Some(recipients) if self.has_full_batch(recipients) => self.blocked.push(id),
-                _ => return Some(conversation.next_read(id)),
+        while let Some((id, turn)) = self.next_lagging() {
+            if let Some(conversation) = self.readable(&id) {
+                return Some(conversation.next_read(id, turn));
             }
+            self.window.end_turn(turn);
+            self.enqueue(id);
         }
         self.readers -= 1;
         None
+    }
+
+    /// Turns go first: the window bounds them, and nothing bounds the other conversations.
+    fn next_lagging(&mut self) -> Option<(ConversationId, Option<Turn>)> {
+        if self.window.has_queue()
+            && let Some((id, turn)) = self.window.start_turn(self.heavy_deliveries())
+        {
+            return Some((id, Some(turn)));
+        }
+        Some((self.lagging.pop_front()?, None))
     }
 
     /// Handles the result of a read. Returns whether the entry is dispatched.
@@ -426,14 +495,17 @@ impl FanoutState {
         let known = self.conversations.get(&id);
         // The leader or the routing may have changed during the read.
         let is_current = known.is_some_and(|known| known.generation == generation);
-        let is_dispatched = is_current
-            && found.is_some_and(|(record, prepared)| self.dispatch(&id, seq, &record, prepared));
-        if is_current && !is_dispatched {
+        let result = is_current.then(|| {
+            let (record, prepared) = found.ok_or(Wait::Round)?;
+            self.dispatch(&id, seq, &record, prepared, read.turn.as_ref())
+        });
+        self.window.end_turn(read.turn);
+        if result == Some(Err(Wait::Round)) {
             self.blocked.push(id);
         } else {
-            self.lagging.push_back(id);
+            self.enqueue(id);
         }
-        is_dispatched
+        result == Some(Ok(()))
     }
 
     /// The batches of a round: at most one for each destination.
@@ -454,7 +526,8 @@ impl FanoutState {
             {
                 // Otherwise a backlog would drain by only one batch in each round.
                 destination.is_overdue = destination.writer.is_full();
-                destination.under_way = Some(std::mem::take(&mut destination.refs));
+                destination.under_way = Some(std::mem::take(&mut destination.collected));
+                destination.sent_at_tick = self.overload.now;
                 out.push((*shard, destination.writer.finish()));
             }
         }
@@ -468,15 +541,19 @@ impl FanoutState {
     }
 
     /// Handles a batch that its destination has applied.
-    pub fn delivered(&mut self, to: ShardId) {
-        let Some(refs) = self
+    pub fn delivered(&mut self, to: ShardId, latency: BatchLatency) {
+        let used = self.heavy_deliveries();
+        let Some(batch) = self
             .destinations
             .get_mut(&to)
             .and_then(|destination| destination.under_way.take())
         else {
             return;
         };
-        for item in refs {
+        self.overload.is_busy |=
+            self.is_full(&to) || (batch.heavy_deliveries > 0 && self.window.is_limiting(used));
+        self.window.adapt(batch.heavy_deliveries, latency, used);
+        for item in batch.items {
             let Some(conversation) = self.conversations.get_mut(&item.conversation) else {
                 continue;
             };
@@ -567,8 +644,31 @@ impl FanoutState {
     }
 
     fn list_lagging(&mut self, id: &ConversationId) {
-        if self.lagging_listed.insert(id.clone()) {
-            self.lagging.push_back(id.clone());
+        // The caller's id may be a slice of a log entry.
+        if let Some((id, _)) = self.conversations.get_key_value(id)
+            && let Entry::Vacant(vacant) = self.lagging_since.entry(id.clone())
+        {
+            vacant.insert(self.overload.now);
+            self.enqueue(id.clone());
+        }
+    }
+
+    /// A conversation, if it has a next entry that is not known to wait for a full batch.
+    fn readable(&self, id: &ConversationId) -> Option<&Conversation> {
+        self.conversations.get(id).filter(|known| {
+            known.dispatched < known.head
+                && !known.full_destination.is_some_and(|to| self.is_full(&to))
+        })
+    }
+
+    /// Puts a listed conversation into the queue for what it needs next, or ends its listing.
+    fn enqueue(&mut self, id: ConversationId) {
+        let lags = |known: &Conversation| known.dispatched < known.head;
+        match self.readable(&id) {
+            Some(known) if known.is_heavy() => self.window.enqueue(id, known.recipient_count),
+            Some(_) => self.lagging.push_back(id),
+            None if self.conversations.get(&id).is_some_and(lags) => self.blocked.push(id),
+            None => drop(self.lagging_since.remove(&id)),
         }
     }
 }

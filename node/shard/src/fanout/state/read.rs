@@ -9,6 +9,7 @@ use carillon_core::ids::{ConversationId, Seq, ShardId, UserId};
 use carillon_core::records::MessageRecord;
 
 use super::ItemRef;
+use super::window::Turn;
 
 /// Approximate memory of a cached conversation without its recipients, and of a recipient without the
 /// bytes of its id. Both include spare capacity and the rounding of the allocator.
@@ -24,6 +25,10 @@ pub struct Recipients {
 }
 
 impl Recipients {
+    pub(super) fn count(&self) -> usize {
+        self.shards.iter().map(|(_, users, _)| users.len()).sum()
+    }
+
     pub(super) fn cached_bytes(&self) -> usize {
         let users = self.shards.iter().flat_map(|(_, users, _)| users);
         let sizes = users.map(|user| RECIPIENT_BYTES + user.as_bytes().len());
@@ -79,6 +84,7 @@ pub struct Read {
     pub(super) shard: ShardId,
     pub(super) item: ItemRef,
     pub(super) cached: Option<Arc<Recipients>>,
+    pub(super) turn: Option<Turn>,
 }
 
 /// All that the delivery of an entry needs besides its record.

@@ -1,5 +1,7 @@
 //! Tests of the batches of deliveries, without other shards.
 
+mod load;
+
 use super::*;
 use carillon_core::ids::{MessageId, TimestampMs};
 
@@ -89,6 +91,16 @@ fn outbox(delivered: u64, last: u64) -> Vec<(ConversationId, Seq, Seq)> {
     vec![(group(), Seq(delivered), Seq(last))]
 }
 
+fn numbered(number: usize) -> ConversationId {
+    ConversationId::copied(&format!("g{number}")).expect("an id")
+}
+
+/// An outbox of light conversations, of which one finds the batches full.
+fn more_than_a_batch() -> Vec<(ConversationId, Seq, Seq)> {
+    let numbers = 0..=crate::fanout::batch::BATCH_ITEMS_MAX as usize;
+    Vec::from_iter(numbers.map(|number| (numbered(number), Seq(0), Seq(1))))
+}
+
 /// Makes this node lead shard 7, with this outbox.
 fn recover(state: &mut FanoutState, undelivered: Vec<(ConversationId, Seq, Seq)>) {
     let generation = state.begin_recovery(ShardId(7));
@@ -104,8 +116,8 @@ fn leading() -> (FanoutState, FixedRecipients) {
 
 /// Lets both destinations accept their batches.
 fn deliver_both(state: &mut FanoutState) {
-    state.delivered(ShardId(1));
-    state.delivered(ShardId(2));
+    state.delivered(ShardId(1), BatchLatency::Low);
+    state.delivered(ShardId(2), BatchLatency::Low);
 }
 
 #[test]
@@ -113,9 +125,9 @@ fn outbox_advances_after_all_destinations() {
     let (mut state, source) = leading();
     state.store(ShardId(7), &group(), Seq(1), &record(true), &source);
     assert_eq!(state.batches().len(), 2);
-    state.delivered(ShardId(1));
+    state.delivered(ShardId(1), BatchLatency::Low);
     assert!(state.take_advanced().is_empty());
-    state.delivered(ShardId(2));
+    state.delivered(ShardId(2), BatchLatency::Low);
     assert_eq!(state.take_advanced()[&ShardId(7)][&group()], Seq(1));
     assert_eq!(state.undelivered(), 0);
 }
@@ -125,11 +137,11 @@ fn only_a_batch_that_missed_its_round_is_sent_before_the_next() {
     let (mut state, source) = leading();
     state.store(ShardId(7), &group(), Seq(1), &record(true), &source);
     assert_eq!(state.batches().len(), 2);
-    state.delivered(ShardId(1));
+    state.delivered(ShardId(1), BatchLatency::Low);
     state.store(ShardId(7), &group(), Seq(2), &record(true), &source);
     assert!(state.overdue_batches().is_empty());
     assert_eq!(state.batches().len(), 1);
-    state.delivered(ShardId(2));
+    state.delivered(ShardId(2), BatchLatency::Low);
     assert!(state.is_overdue(ShardId(2)) && !state.is_overdue(ShardId(1)));
     assert_eq!(state.overdue_batches().len(), 1);
 }
@@ -138,12 +150,11 @@ fn only_a_batch_that_missed_its_round_is_sent_before_the_next() {
 fn backlog_drains_without_waiting_for_rounds() {
     let (mut state, mut source) = (FanoutState::default(), two_shards());
     source.0.shards.truncate(1);
-    let last = u64::from(crate::fanout::batch::BATCH_ITEMS_MAX) + 1;
-    recover(&mut state, outbox(0, last));
+    recover(&mut state, more_than_a_batch());
     state.fill(&source);
     let mut batches = state.batches();
     while !batches.is_empty() {
-        state.delivered(ShardId(1));
+        state.delivered(ShardId(1), BatchLatency::Low);
         assert!(state.is_overdue(ShardId(1)) || state.undelivered() == 0);
         state.fill(&source);
         batches = state.overdue_batches();
@@ -158,7 +169,7 @@ fn each_destination_has_one_batch_in_flight() {
     assert_eq!(state.batches().len(), 2);
     state.store(ShardId(7), &group(), Seq(2), &record(true), &source);
     assert!(state.batches().is_empty());
-    state.delivered(ShardId(2));
+    state.delivered(ShardId(2), BatchLatency::Low);
     let next: Vec<ShardId> = state
         .batches()
         .into_iter()
@@ -373,10 +384,10 @@ fn full_destination_loses_no_entries() {
     for seq in 1..=last {
         state.store(ShardId(7), &group(), Seq(seq), &record(true), &source);
     }
-    for _ in 0..4 {
+    for _ in 0..10 {
         state.fill(&source);
         for (shard, _) in state.batches() {
-            state.delivered(shard);
+            state.delivered(shard, BatchLatency::Low);
         }
     }
     assert_eq!(state.undelivered(), 0);
@@ -429,12 +440,11 @@ fn cache_does_not_keep_the_log_entry_of_an_id() {
 #[test]
 fn blocked_conversation_continues_after_a_reroute_without_a_round() {
     let (mut state, source) = (FanoutState::default(), two_shards());
-    let last = u64::from(crate::fanout::batch::BATCH_ITEMS_MAX) + 1;
-    recover(&mut state, outbox(0, last));
+    recover(&mut state, more_than_a_batch());
     state.fill(&source);
-    assert_eq!(state.blocked, [group()]);
+    let blocked = vec![(state.blocked[0].clone(), Seq(0), Seq(1))];
     for (shard, generation) in state.reroute() {
-        state.finish_recovery(shard, generation, outbox(0, last), SlotRange::ALL);
+        state.finish_recovery(shard, generation, blocked.clone(), SlotRange::ALL);
     }
     assert_eq!(state.start_readers(), 1);
     assert_eq!(state.next_read().map(|read| read.item.seq), Some(Seq(1)));
