@@ -82,9 +82,15 @@ impl Deferral {
             self.spent_until = TimestampMs(now.0 + spent_ms + cost_ms);
             return None;
         }
-        let delay_ms = interval_ms - now.0.rem_euclid(interval_ms);
-        self.spent_until = TimestampMs(now.0 + delay_ms + burst_ms);
-        Some(Duration::from_millis(delay_ms as u64))
+        let delay = self.until_next_round(now);
+        self.spent_until = TimestampMs(now.0 + delay.as_millis() as i64 + burst_ms);
+        Some(delay)
+    }
+
+    /// The time until the next round of all nodes under steady load.
+    pub(crate) fn until_next_round(&self, now: TimestampMs) -> Duration {
+        let passed_ms = now.0.checked_rem_euclid(self.interval_ms).unwrap_or(0);
+        Duration::from_millis((self.interval_ms - passed_ms) as u64)
     }
 }
 

@@ -72,6 +72,8 @@ impl Proposal {
         match self.origin {
             Origin::Deliver { .. } => Urgency::Delivery,
             _ if is_bulk(&self.command) => Urgency::Bulk,
+            // The fan-out proposes its outbox markers when the deliveries of all nodes come.
+            Origin::Nobody if is_deferrable(&self.command) => Urgency::Delivery,
             _ if is_deferrable(&self.command) => Urgency::Deferrable,
             _ => Urgency::Urgent,
         }
@@ -417,6 +419,7 @@ mod tests {
     fn most_urgent_command_takes_all_others_along() {
         let deferrable = || Proposal {
             command: AdvanceOutbox { items: Vec::new() }.encoded(),
+            origin: Origin::Request(RequestSource::Lane { sequence: 0 }),
             ..proposal(3, 0)
         };
         let mut queue = Queue::default();

@@ -264,9 +264,12 @@ impl Fanout {
             }
         };
         let advances = async {
+            let pace = Deferral::new(self.deferral_interval);
             loop {
                 self.advanced.notified().await;
-                tokio::time::sleep(ADVANCE_INTERVAL).await;
+                // So the markers share the log entries of a round of deliveries.
+                let earliest = clock::now().later(ADVANCE_INTERVAL.as_millis() as i64);
+                tokio::time::sleep(ADVANCE_INTERVAL + pace.until_next_round(earliest)).await;
                 self.advance_outboxes();
             }
         };
