@@ -28,6 +28,8 @@ const THREE_NODES_SENDS_PER_S: u32 = 2_000;
 /// Both are several times as long as deliveries wait for each other.
 const WARM_UP: Duration = Duration::from_millis(200);
 const COUNTED_FOR: Duration = Duration::from_millis(300);
+/// Much of the work follows the time, so the counts would vary with fewer sends.
+const COUNTED_SENDS_MIN: u64 = 600;
 const LEADERS_LIMIT: Duration = Duration::from_secs(60);
 
 /// The work of all nodes for one send, including their heartbeats.
@@ -149,12 +151,13 @@ async fn start(nodes: u32, users: usize) -> Result<(Cluster, Vec<Device>)> {
 
 /// Counts under a steady load, and prints the line that `scripts/test/bench` reads.
 async fn count(cluster: &Cluster, devices: &mut [Device], sends_per_s: u32) -> Result<Counts> {
+    let counted_for = COUNTED_FOR.max(Duration::from_secs(COUNTED_SENDS_MIN) / sends_per_s);
     let each_per_s = f64::from(sends_per_s) / devices.len() as f64;
     let load = try_join_all(devices.iter_mut().map(|device| device.chat(each_per_s)));
     let scrapes = async {
         sleep(WARM_UP).await;
         let before = Scrape::of(cluster).await?;
-        sleep(COUNTED_FOR).await;
+        sleep(counted_for).await;
         anyhow::Ok((before, Scrape::of(cluster).await?))
     };
     let (before, after) = tokio::select! {
@@ -165,7 +168,7 @@ async fn count(cluster: &Cluster, devices: &mut [Device], sends_per_s: u32) -> R
     let sends = increase("carillon_gateway_sends_total{outcome=\"stored\"}")?;
     let deliveries = increase("carillon_gateway_deliveries_total")?;
     // A cluster that falls behind would have low counts.
-    let offered = f64::from(sends_per_s) * COUNTED_FOR.as_secs_f64();
+    let offered = f64::from(sends_per_s) * counted_for.as_secs_f64();
     ensure!(
         sends > 0.7 * offered && deliveries > 0.7 * sends * MEMBERS as f64,
         "about {offered} sends were offered, {sends} stored, with {deliveries} deliveries"
@@ -187,31 +190,37 @@ async fn count(cluster: &Cluster, devices: &mut [Device], sends_per_s: u32) -> R
     Ok(counts)
 }
 
+/// The bounds are about a tenth above the highest counts of several seeds. Lower them with each gain.
 #[tokio::test(flavor = "multi_thread")]
-async fn work_of_a_send_stays_bounded_when_nodes_double() -> Result<()> {
+async fn work_of_a_send_stays_within_its_bounds() -> Result<()> {
     const USERS: usize = 48;
-    const MAX: Counts = Counts {
-        entries: 1.6,
-        syncs: 4.0,
-        frames: 25.0,
-        packets: 14.0,
-    };
+    /// Nodes, and for each rate of sends: entries, syncs, frames and packets.
+    const BOUNDS: [(u32, &[(u32, [f64; 4])]); 2] = [
+        (
+            3,
+            &[
+                (1_000, [1.05, 2.2, 13.5, 6.5]),
+                (100, [3.5, 5.8, 29.0, 21.5]),
+            ],
+        ),
+        (6, &[(1_000, [1.3, 3.0, 21.5, 10.6])]),
+    ];
     if !require_simulation() {
         return Ok(());
     }
-    for nodes in [3, 6] {
+    for (nodes, rates) in BOUNDS {
         let (cluster, mut devices) = start(nodes, USERS).await?;
-        let counts = count(&cluster, &mut devices, TOTAL_SENDS_PER_S).await?;
-        let bounded = [
-            (counts.entries, MAX.entries),
-            (counts.syncs, MAX.syncs),
-            (counts.frames, MAX.frames),
-            (counts.packets, MAX.packets),
-        ];
-        ensure!(
-            bounded.iter().all(|(n, max)| *n > 0.0 && n <= max),
-            "with {nodes} nodes a send takes {counts:?}; the bounds are {MAX:?}"
-        );
+        for (sends_per_s, bounds) in rates {
+            let counts = count(&cluster, &mut devices, *sends_per_s).await?;
+            let counted = [counts.entries, counts.syncs, counts.frames, counts.packets];
+            ensure!(
+                counted
+                    .iter()
+                    .zip(bounds)
+                    .all(|(n, max)| *n > 0.0 && n <= max),
+                "with {nodes} nodes at {sends_per_s} sends/s, a send takes {counts:?}; the bounds are {bounds:?}"
+            );
+        }
     }
     Ok(())
 }
