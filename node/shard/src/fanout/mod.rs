@@ -46,9 +46,11 @@ const READ_ONLY_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Maximum number of users in one delivery command, so that a large group does not block a shard.
 const DELIVER_USERS_MAX: usize = 1_000;
 
-/// The latency of a batch at which the delivery window stops growing, without the network's part.
-/// Heavy conversations delay the commits of others by about this time.
-const BATCH_LATENCY_TARGET: Duration = Duration::from_millis(100);
+/// The delivery window shrinks when a batch takes more than this part of the latency target of sends,
+/// besides the network's time. Heavy conversations delay the commits of others by about as much.
+const BATCH_LATENCY_SHARE: f64 = 0.4;
+/// A batch may always take this long.
+const BATCH_LATENCY_MIN: Duration = Duration::from_millis(100);
 /// The round trips of a batch: to the leader of its destination, and from there to a majority.
 const ROUND_TRIPS_PER_BATCH: u32 = 2;
 
@@ -277,8 +279,11 @@ impl Fanout {
             loop {
                 self.queued.notified().await;
                 tokio::time::sleep(THROTTLE_INTERVAL).await;
+                let mut leaderless = self.cluster.routed_shards();
+                leaderless.retain(|shard| !self.has_leader(*shard));
                 let mut state = self.state.lock();
-                let throttled = state.tick(self.router.send_latency_target());
+                state.tick(|shard| !leaderless.contains(&shard));
+                let throttled = state.throttled(self.router.send_latency_target());
                 self.start_readers(state);
                 self.router.throttles.announce(&self.cluster, &throttled);
             }
@@ -286,9 +291,18 @@ impl Fanout {
         tokio::join!(rounds, overdue, advances, ticks);
     }
 
+    fn has_leader(&self, shard: ShardId) -> bool {
+        let leader = self.cluster.leader(shard);
+        leader.is_some_and(|route| self.cluster.is_up(route.node))
+    }
+
     fn batch_latency(&self, sent_at: Instant) -> BatchLatency {
+        let target = self
+            .router
+            .send_latency_target()
+            .mul_f64(BATCH_LATENCY_SHARE);
         let network = || self.cluster.farthest_round_trip() * ROUND_TRIPS_PER_BATCH;
-        match sent_at.elapsed().checked_sub(BATCH_LATENCY_TARGET) {
+        match sent_at.elapsed().checked_sub(target.max(BATCH_LATENCY_MIN)) {
             Some(excess) if excess > network() => BatchLatency::High,
             _ => BatchLatency::Low,
         }

@@ -76,6 +76,11 @@ impl Conversation {
         }
     }
 
+    /// The deliveries that are not dispatched.
+    fn backlog(&self) -> u64 {
+        (self.head.0 - self.dispatched.0) * self.recipient_count as u64
+    }
+
     fn is_heavy(&self) -> bool {
         (self.head.0 - self.delivered.0) * self.recipient_count as u64 > LIGHT_DELIVERIES_MAX
     }
@@ -107,12 +112,14 @@ struct OutboxRecovery {
     stored: HashMap<ConversationId, (Seq, Seq)>,
 }
 
-/// What a batch contains.
+/// What the fan-out keeps of a batch.
 #[derive(Default)]
-struct Contents {
+struct Batch {
     items: Vec<ItemRef>,
     /// The number of deliveries that count against the window.
     heavy_deliveries: usize,
+    /// It is in flight to an unavailable shard.
+    is_stuck: bool,
 }
 
 /// What an entry waits for when it cannot be dispatched.
@@ -125,14 +132,20 @@ enum Wait {
 #[derive(Default)]
 struct Destination {
     writer: BatchWriter,
-    collected: Contents,
-    under_way: Option<Contents>,
+    collected: Batch,
+    under_way: Option<Batch>,
     sent_at_tick: u64,
     /// The batch in flight was rejected because users have moved. Its entries are sent again after
     /// the next reroute.
     moved: bool,
     /// The collected batch waits for no round: it has missed one, or follows a full batch.
     is_overdue: bool,
+}
+
+impl Destination {
+    fn is_available(&self) -> bool {
+        self.under_way.as_ref().is_none_or(|batch| !batch.is_stuck)
+    }
 }
 
 /// The deliveries from conversations led by this node to inbox shards. Decides which batches are
@@ -155,6 +168,7 @@ pub struct FanoutState {
     lagging_since: HashMap<ConversationId, u64>,
     overload: Overload,
     readers: usize,
+    last_read_had_turn: bool,
     advanced: BTreeMap<ShardId, HashMap<ConversationId, Seq>>,
     generation: u64,
     /// Shards that were merged into their neighbours, together with their outboxes.
@@ -184,7 +198,7 @@ impl FanoutState {
         self.reroutes += 1;
         for destination in self.destinations.values_mut() {
             destination.writer = BatchWriter::default();
-            destination.collected = Contents::default();
+            destination.collected = Batch::default();
             if std::mem::take(&mut destination.moved) {
                 destination.under_way = None;
             }
@@ -346,14 +360,14 @@ impl FanoutState {
         destination.is_some_and(|destination| destination.writer.is_full())
     }
 
-    /// The deliveries in the window. Those to a stalled destination do not count: they would stop
-    /// all others.
+    /// The deliveries in the window. Those to an unavailable destination do not count: they would
+    /// stop all others.
     fn heavy_deliveries(&self) -> usize {
         self.destinations
             .values()
-            .filter(|destination| !destination.is_stalled(self.overload.now))
+            .filter(|destination| destination.is_available())
             .flat_map(|destination| destination.under_way.iter().chain([&destination.collected]))
-            .map(|contents| contents.heavy_deliveries)
+            .map(|batch| batch.heavy_deliveries)
             .sum()
     }
 
@@ -475,11 +489,15 @@ impl FanoutState {
         None
     }
 
-    /// Turns go first: the window bounds them, and nothing bounds the other conversations.
+    /// Heavy and light conversations alternate: either kind could fill all batches or readers.
     fn next_lagging(&mut self) -> Option<(ConversationId, Option<Turn>)> {
-        if self.window.has_queue()
+        let prefers_light =
+            std::mem::take(&mut self.last_read_had_turn) && !self.lagging.is_empty();
+        if !prefers_light
+            && self.window.has_queue()
             && let Some((id, turn)) = self.window.start_turn(self.heavy_deliveries())
         {
+            self.last_read_had_turn = true;
             return Some((id, Some(turn)));
         }
         Some((self.lagging.pop_front()?, None))
@@ -552,7 +570,9 @@ impl FanoutState {
         };
         self.overload.is_busy |=
             self.is_full(&to) || (batch.heavy_deliveries > 0 && self.window.is_limiting(used));
-        self.window.adapt(batch.heavy_deliveries, latency, used);
+        if !batch.is_stuck {
+            self.window.adapt(batch.heavy_deliveries, latency, used);
+        }
         for item in batch.items {
             let Some(conversation) = self.conversations.get_mut(&item.conversation) else {
                 continue;

@@ -1,25 +1,28 @@
 //! Tells an overload of the inbox shards from a burst or an outage, and names the conversations to
 //! throttle.
 //!
-//! Only a destination that applies batches, but too few, is overloaded. While it has no leader,
-//! rejecting sends would not help it, and the outbox can hold them.
+//! An overload is a backlog that grows although its destinations apply batches. Rejecting sends would
+//! not help a destination without a leader, and a backlog that shrinks needs no help.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
-use carillon_core::ids::ConversationId;
+use carillon_core::ids::{ConversationId, ShardId};
 use carillon_routing::throttles::{THROTTLE_INTERVAL, THROTTLED_TOGETHER_MAX};
 
-use super::{Destination, FanoutState};
+use super::{Conversation, FanoutState};
 
-/// A destination is stalled when its batch is in flight for this many ticks: longer than an election.
-pub(super) const STALLED_TICKS: u64 = 30;
-/// Number of busy ticks from which a queue is an overload.
+/// A destination with a leader is unavailable, too, when its batch is in flight for this many ticks.
+pub(super) const UNANSWERED_TICKS_MAX: u64 = 30;
+/// Number of busy ticks in which a burst may add to the backlog.
+const BURST_TICKS: u32 = 5;
+/// Number of busy ticks from which a backlog that has grown since is an overload.
 pub(super) const OVERLOAD_TICKS: u32 = 10;
 /// Number of ticks without a queue for which a long overload continues. Throttling empties the queue
 /// again and again.
 const CALM_TICKS: u32 = 20;
 
-/// The recent history of the queue, in ticks of [`THROTTLE_INTERVAL`].
+/// The recent history of the backlog, in ticks of [`THROTTLE_INTERVAL`].
 #[derive(Default)]
 pub(super) struct Overload {
     /// The number of ticks so far.
@@ -28,12 +31,10 @@ pub(super) struct Overload {
     pub is_busy: bool,
     /// The number of such ticks, less that of later ticks without a queue.
     busy_ticks: u32,
-}
-
-impl Destination {
-    pub(super) fn is_stalled(&self, now: u64) -> bool {
-        self.under_way.is_some() && now >= self.sent_at_tick + STALLED_TICKS
-    }
+    /// The first of the busy ticks.
+    began_at: u64,
+    /// The backlog after [`BURST_TICKS`], in deliveries.
+    burst_backlog: u64,
 }
 
 impl FanoutState {
@@ -42,38 +43,73 @@ impl FanoutState {
         self.window.has_queue() || !self.blocked.is_empty() || self.overload.busy_ticks > 0
     }
 
-    /// Advances the time. In an overload, returns the conversations that have lagged for longer than
-    /// `lag_max`. With zero, it returns none.
-    pub fn tick(&mut self, lag_max: Duration) -> Vec<ConversationId> {
+    /// Advances the time.
+    pub fn tick(&mut self, has_leader: impl Fn(ShardId) -> bool) {
         self.overload.now += 1;
-        let has_queue =
-            self.window.is_limiting(self.heavy_deliveries()) || self.has_slow_destination();
-        let overload = &mut self.overload;
-        if std::mem::take(&mut overload.is_busy) {
-            overload.busy_ticks = (overload.busy_ticks + 1).min(OVERLOAD_TICKS + CALM_TICKS);
-        } else if !has_queue {
-            overload.busy_ticks = overload.busy_ticks.saturating_sub(1);
+        let mut has_full_batch = false;
+        for (shard, to) in &mut self.destinations {
+            if let Some(batch) = &mut to.under_way {
+                batch.is_stuck |= self.overload.now >= to.sent_at_tick + UNANSWERED_TICKS_MAX
+                    || !has_leader(*shard);
+            }
+            has_full_batch |= to.writer.is_full() && to.is_available();
         }
+        if std::mem::take(&mut self.overload.is_busy) {
+            self.count_busy_tick();
+        } else if !has_full_batch && !self.window.is_limiting(self.heavy_deliveries()) {
+            self.overload.busy_ticks = self.overload.busy_ticks.saturating_sub(1);
+        }
+    }
+
+    fn count_busy_tick(&mut self) {
+        let backlog = || self.queued().map(|(_, one, _)| one.backlog()).sum();
+        match self.overload.busy_ticks + 1 {
+            1 => self.overload.began_at = self.overload.now,
+            // The cause may be an outage that this node does not know of yet.
+            BURST_TICKS if self.awaits_batch_before(self.overload.began_at) => return,
+            BURST_TICKS => self.overload.burst_backlog = backlog(),
+            OVERLOAD_TICKS if backlog() <= self.overload.burst_backlog => {
+                // The next comparison follows after as many ticks.
+                self.overload.busy_ticks = BURST_TICKS - 1;
+            }
+            _ => {}
+        }
+        self.overload.busy_ticks = (self.overload.busy_ticks + 1).min(OVERLOAD_TICKS + CALM_TICKS);
+    }
+
+    fn awaits_batch_before(&self, tick: u64) -> bool {
+        let mut destinations = self.destinations.values();
+        destinations.any(|to| to.under_way.is_some() && to.is_available() && to.sent_at_tick < tick)
+    }
+
+    /// In an overload, the conversations that have lagged for longer than `lag_max`. With zero, none.
+    pub fn throttled(&self, lag_max: Duration) -> Vec<ConversationId> {
         if self.overload.busy_ticks < OVERLOAD_TICKS || lag_max.is_zero() {
             return Vec::new();
         }
         let ticks_max = lag_max.div_duration_f64(THROTTLE_INTERVAL) as u64;
-        let lagging = self.lagging_since.iter().take(THROTTLED_TOGETHER_MAX);
-        lagging
-            .filter(|(id, since)| self.overload.now - *since > ticks_max && !self.has_outage(id))
-            .map(|(id, _)| id.clone())
-            .collect()
+        let mut late = Vec::from_iter(self.queued().filter(|(.., ticks)| *ticks > ticks_max));
+        if late.len() > THROTTLED_TOGETHER_MAX {
+            late.select_nth_unstable_by_key(THROTTLED_TOGETHER_MAX, |(_, one, _)| {
+                Reverse(one.backlog())
+            });
+            late.truncate(THROTTLED_TOGETHER_MAX);
+        }
+        late.into_iter().map(|(id, ..)| id.clone()).collect()
     }
 
-    fn has_slow_destination(&self) -> bool {
-        let mut destinations = self.destinations.values();
-        destinations.any(|to| to.writer.is_full() && !to.is_stalled(self.overload.now))
-    }
-
-    /// Whether a conversation waits for a stalled destination.
-    fn has_outage(&self, id: &ConversationId) -> bool {
-        let known = self.conversations.get(id);
-        let waits_for = known.and_then(|known| self.destinations.get(&known.full_destination?));
-        waits_for.is_some_and(|to| to.is_stalled(self.overload.now))
+    /// The lagging conversations that wait for no unavailable destination, with their lag in ticks.
+    fn queued(&self) -> impl Iterator<Item = (&ConversationId, &Conversation, u64)> {
+        self.lagging_since.iter().filter_map(|(id, since)| {
+            let conversation = self.conversations.get(id)?;
+            let full = conversation
+                .full_destination
+                .and_then(|to| self.destinations.get(&to));
+            full.is_none_or(|to| to.is_available()).then_some((
+                id,
+                conversation,
+                self.overload.now - since,
+            ))
+        })
     }
 }

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use carillon_core::command::Command;
-use carillon_core::records::Record as _;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
-use super::super::overload::{OVERLOAD_TICKS, STALLED_TICKS};
+use super::super::overload::{OVERLOAD_TICKS, UNANSWERED_TICKS_MAX};
 use super::super::window::{SIZE_INITIAL, SIZE_MIN};
 use super::*;
 use crate::fanout::batch::read_batch;
@@ -27,6 +26,8 @@ struct World {
     groups: BTreeMap<ConversationId, Group>,
     in_flight: BTreeMap<ShardId, Bytes>,
     lag_max: Duration,
+    /// Shards that are down still seem to have a leader.
+    has_silent_leaders: bool,
     throttled: Vec<ConversationId>,
 }
 
@@ -37,6 +38,7 @@ impl World {
             groups: BTreeMap::new(),
             in_flight: BTreeMap::new(),
             lag_max: Duration::from_millis(250),
+            has_silent_leaders: false,
             throttled: Vec::new(),
         }
     }
@@ -83,10 +85,11 @@ impl World {
         }
         self.in_flight.extend(self.state.batches());
         self.state.unblock();
-        self.throttled.clear();
         if self.state.needs_ticks() {
-            self.throttled = self.state.tick(self.lag_max);
+            self.state
+                .tick(|shard| self.has_silent_leaders || up.contains(&shard));
         }
+        self.throttled = self.state.throttled(self.lag_max);
         up.iter().map(|shard| self.apply(*shard, latency)).sum()
     }
 
@@ -167,16 +170,45 @@ fn only_a_lasting_backlog_throttles_and_only_its_conversation() {
 }
 
 #[test]
-fn outage_throttles_nothing_and_frees_the_window() {
-    let mut world = World::new();
-    let [affected, other] = [BOTH, FIRST].map(|shards| world.create(200, shards));
-    for _ in 0..2 * STALLED_TICKS {
-        world.send(&affected, 4);
-        world.send(&other, 1);
-        world.step(FIRST, BatchLatency::Low);
-        assert_eq!(world.throttled, []);
+fn outage_and_its_backlog_throttle_nothing_and_stop_no_other_group() {
+    for has_silent_leaders in [false, true] {
+        let mut world = World {
+            has_silent_leaders,
+            ..World::new()
+        };
+        let [affected, other] = [BOTH, FIRST].map(|shards| world.create(200, shards));
+        let (mut late_ticks, late_ticks_max) =
+            (0, 8 + u64::from(has_silent_leaders) * UNANSWERED_TICKS_MAX);
+        for _ in 0..300 {
+            world.send(&affected, 4);
+            world.send(&other, 1);
+            world.step(FIRST, BatchLatency::Low);
+            late_ticks += u64::from(!world.is_delivered(&other));
+            assert_eq!(world.throttled, []);
+        }
+        assert!(late_ticks <= late_ticks_max, "{late_ticks}");
+        for _ in 0..3 * OVERLOAD_TICKS {
+            world.send(&affected, 1);
+            world.step(BOTH, BatchLatency::High);
+            assert!(world.throttled.is_empty() && !world.is_delivered(&affected));
+        }
     }
-    assert!(world.is_delivered(&other));
+}
+
+#[test]
+fn heavy_conversation_does_not_take_all_reads() {
+    let mut world = World::new();
+    let [heavy, light] = [2, 2].map(|members| world.create(members, BOTH));
+    world.send(&heavy, 10_000);
+    world.step(BOTH, BatchLatency::Low);
+    world.send(&light, 1);
+    assert_eq!(world.state.start_readers(), 1);
+    for _ in 0..2 {
+        let read = world.state.next_read().expect("both lag");
+        let found = read.run(&two_shards());
+        world.state.finish_read(read, found);
+    }
+    assert_eq!(world.state.conversations[&light].dispatched, Seq(1));
 }
 
 #[test]
