@@ -975,7 +975,7 @@ var w4=Object.create;var eI=Object.defineProperty;var I4=Object.getOwnPropertyDe
 <h2>Escalate when</h2>
 <p>The moves make no progress, or a second node fails.</p>
 `,CarillonNodeOverloaded:`<h2>Meaning</h2>
-<p>A node sheds load (<code>docs/operate/overload.md</code>). It is short of CPU time, and rejects new connections and streams (<code>carillon_overload_level</code> 1), or reads too (2). Or a shard cannot keep up, and the node rejects some sends to it.</p>
+<p>A node sheds load (<code>docs/operate/overload.md</code>). It is short of CPU time, and rejects new connections and streams (<code>carillon_overload_level</code> 1), or reads too (2). Or a shard cannot keep up, and the node rejects some sends to it. Or inboxes cannot keep up, and the node throttles the conversations that fill them.</p>
 <h2>Impact</h2>
 <p>Clients connect to another node. If all nodes are overloaded, no new client can connect, and at level 2 conversations do not load. The SDKs repeat rejected sends, so messages arrive, but slowly.</p>
 <h2>Diagnosis</h2>
@@ -991,6 +991,7 @@ var w4=Object.create;var eI=Object.defineProperty;var I4=Object.getOwnPropertyDe
 <li>One node is overloaded, the others are idle: run <code>carillon admin top</code> to compare their leaders and sessions. <code>carillon admin rolling-restart N</code> spreads its clients over the other nodes.</li>
 <li>The Kubernetes node is slow, or shared with other workloads: raise the CPU limit of the Pod, or move the Pod.</li>
 <li>A shard is slow, and its nodes have CPU time left: see <a href="#/runbooks/CarillonDiskStalled">CarillonDiskStalled</a>.</li>
+<li>A node throttles conversations: find them (<code>docs/operate/console.md#find-a-hot-conversation</code>), and set slow mode or slow down their bots. If CPU time is left and the disks are slow, raise <code>clients.load_shedding_delay</code>.</li>
 <li>All nodes are overloaded: add nodes. Until they are ready, find the clients that send the most requests. <code>clients.calls_per_s</code> limits each user.</li>
 </ul>
 <h2>Escalate when</h2>

@@ -231,7 +231,7 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
                 Kind::NodeOverloaded,
                 Warning,
                 format!("node {node} throttles {count} of its conversations, because the members' inboxes cannot keep up"),
-                "find the busiest conversations with carillon admin top; send less to them, give the nodes more CPU, or add nodes",
+                "find them on the page Load of the console; set slow mode in them, give the nodes more CPU, or add nodes",
             )),
             lifetime_s.filter(|left_s| *left_s < CERTIFICATE_LIFETIME_S_MIN).map(|left_s| Problem::new(
                 Kind::CertificateExpiring,
