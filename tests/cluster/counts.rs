@@ -194,8 +194,10 @@ async fn count(cluster: &Cluster, devices: &mut [Device], sends_per_s: u32) -> R
 #[tokio::test(flavor = "multi_thread")]
 async fn work_of_a_send_stays_within_its_bounds() -> Result<()> {
     const USERS: usize = 48;
-    /// Nodes, and for each rate of sends: entries, syncs, frames and packets.
-    const BOUNDS: [(u32, &[(u32, [f64; 4])]); 2] = [
+    /// Sends per second; entries, syncs, frames and packets.
+    type Bound = (u32, [f64; 4]);
+    /// By the number of nodes.
+    const BOUNDS: [(u32, &[Bound]); 2] = [
         (
             3,
             &[

@@ -149,7 +149,7 @@ impl Router {
             max: max as u64,
         })?;
         // A rejection must not tell a stranger that the conversation exists. Boxed: otherwise each
-        // idle stream would hold the memory of a query.
+        // send would take the memory of a query.
         if self.throttles.contains(conversation)
             && Box::pin(self.is_member(conversation, sender)).await
         {

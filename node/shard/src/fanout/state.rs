@@ -56,7 +56,7 @@ struct Conversation {
     used_at: TimestampMs,
     /// The number of recipients of the last entry that was read.
     recipient_count: usize,
-    /// The destination that had no room for the next entry.
+    /// The destination whose full batch has stopped the next entry.
     full_destination: Option<ShardId>,
 }
 

@@ -1,5 +1,5 @@
 //! The delivery window: bounds the deliveries of heavy conversations that are dispatched and not
-//! applied. Their other entries wait in the outbox, where they delay nobody else, and not in the
+//! applied. Their other entries wait in the outbox, where they delay no command, and not in the
 //! queues of shards (`docs/internals/decisions/0117-delivery-window.md`).
 //!
 //! A delivery is one entry for one user. Its cost varies a hundredfold with the size of the store,
