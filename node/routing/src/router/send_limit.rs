@@ -26,13 +26,16 @@ const PERIOD: Duration = Duration::from_millis(250);
 const SLOW_PERIODS_MIN: u32 = 2;
 /// A queue whose latency falls by this much in a period is draining, and starts no limit.
 const DRAIN_MIN: Duration = Duration::from_millis(25);
-/// Time without a rejection after which the limit ends.
+/// Time without a rejection, or without a send that has waited, after which the limit ends.
 const CALM_TIME: Duration = Duration::from_secs(2);
 /// The lane allows this multiple of the latency without a queue. From about 2, the fastest sends of
 /// a full queue would raise the limit again and again.
 const UNQUEUED_LATENCY_TIMES: f64 = 1.5;
 /// The part of the limit that is open to [`SendPriority::Low`].
 const LOW_PRIORITY_SHARE: f64 = 0.75;
+/// A send has waited if it uses this part of the allowed time in a queue. A full queue of sends with
+/// a low priority uses a quarter at least.
+const WAITED_SHARE: f64 = 0.2;
 
 /// Decides which sends an overloaded shard rejects first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,6 +79,8 @@ impl Period {
 struct Limit {
     sends_max: f64,
     ends_at: Instant,
+    /// The last answer to a send that has waited.
+    waited_at: Instant,
 }
 
 /// The adaptive limit of one lane.
@@ -168,15 +173,27 @@ impl SendLimit {
         self.period.answers = self.period.answers.saturating_add(1);
         self.period.latency_min = self.period.latency_min.min(latency);
         self.period.had_queue |= start.found_queue;
+        // Rejections alone must not keep a limit: bursts exceed their mean rate on an idle shard, too.
+        let wait_max = self.allowed_latency().saturating_sub(self.unqueued_latency);
+        let has_waited = latency >= self.unqueued_latency + wait_max.mul_f64(WAITED_SHARE);
+        match &mut self.limit {
+            Some(limit) if has_waited => limit.waited_at = now,
+            Some(limit) if now >= limit.waited_at + CALM_TIME => self.limit = None,
+            _ => {}
+        }
         if now >= self.period.began_at + PERIOD && !self.latency_target.is_zero() {
             self.end_period(now);
         }
     }
 
+    fn allowed_latency(&self) -> Duration {
+        let allowed = self.unqueued_latency.mul_f64(UNQUEUED_LATENCY_TIMES);
+        allowed.max(self.latency_target)
+    }
+
     fn end_period(&mut self, now: Instant) {
         let period = std::mem::replace(&mut self.period, Period::new(now));
-        let allowed = self.unqueued_latency.mul_f64(UNQUEUED_LATENCY_TIMES);
-        let allowed = allowed.max(self.latency_target);
+        let allowed = self.allowed_latency();
         let is_slow = period.latency_min > allowed;
         let is_draining = period.latency_min + DRAIN_MIN <= self.previous_latency_min;
         self.previous_latency_min = period.latency_min;
@@ -194,7 +211,11 @@ impl SendLimit {
             }
         } else if self.slow_periods >= SLOW_PERIODS_MIN {
             let ends_at = now + CALM_TIME;
-            self.limit = Some(Limit { sends_max, ends_at });
+            self.limit = Some(Limit {
+                sends_max,
+                ends_at,
+                waited_at: now,
+            });
         }
     }
 }
@@ -300,6 +321,7 @@ mod tests {
         let unqueued = limit.entered(0, now);
         limit.answered(unqueued, now + latency);
         limit.limit = Some(Limit {
+            waited_at: now,
             sends_max: 1_000.0,
             ends_at: now + CALM_TIME,
         });
@@ -390,5 +412,33 @@ mod tests {
     fn target_of_zero_rejects_nothing() {
         let outcome = Shard::new(Duration::ZERO).offer(4, 10_000);
         assert_eq!(outcome.rejected, [0, 0]);
+    }
+
+    #[test]
+    fn bursts_keep_no_limit_on_a_shard_that_is_fast_again() {
+        const BURST: usize = 40;
+        for latency in [5 * MS, 200 * MS] {
+            let mut now = Instant::now();
+            let mut limit = SendLimit::new(TARGET, now);
+            limit.unqueued_latency = latency;
+            limit.limit = Some(Limit {
+                sends_max: 16.0,
+                ends_at: now + CALM_TIME,
+                waited_at: now,
+            });
+            let admitted = [(); 5].map(|()| {
+                let mut starts = Vec::new();
+                while starts.len() < BURST
+                    && limit.admit(starts.len(), SendPriority::Low, now).is_ok()
+                {
+                    starts.push(limit.entered(starts.len(), now));
+                }
+                now += latency;
+                starts.iter().for_each(|start| limit.answered(*start, now));
+                now += 700 * MS;
+                starts.len()
+            });
+            assert!(admitted[0] < BURST && admitted[4] == BURST, "{admitted:?}");
+        }
     }
 }
