@@ -53,15 +53,22 @@ pub(super) async fn check_web_port(cluster: &Cluster, expected: u16) -> Result<(
 
 /// Checks that no node lets a user write, or read the outdated history.
 pub async fn check_replaced(cluster: &Cluster) -> Result<()> {
+    /// Followers learn of a commit some milliseconds after their leader.
+    const FOLLOWERS_LIMIT: Duration = Duration::from_millis(500);
     wait_demotion(&admin(cluster)?, Some(DemotionPhase::Replaced)).await?;
     for address in cluster.client_addresses() {
+        let page = eventually(FOLLOWERS_LIMIT, async || {
+            let request = rpc::as_user("ann", rpc::list_request(&group("ann"), None));
+            let page = rpc::chat(&address)?.list_messages(request).await;
+            let is_rejected = matches!(&page, Err(status) if status.code() == Code::Unavailable);
+            ensure!(is_rejected, "{address} still serves: {page:?}");
+            Ok(page)
+        });
+        rpc::assert_rejected(page.await?, Code::Unavailable, "STANDBY");
         ensure!(
             !send(&address, "late").await?,
             "both clusters accept writes"
         );
-        let request = rpc::as_user("ann", rpc::list_request(&group("ann"), None));
-        let page = rpc::chat(&address)?.list_messages(request).await;
-        rpc::assert_rejected(page, Code::Unavailable, "STANDBY");
     }
     check_web_port(cluster, 503).await
 }
