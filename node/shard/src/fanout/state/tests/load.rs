@@ -243,3 +243,15 @@ fn random_load_is_delivered_in_order_and_leaves_nothing_behind() {
     assert_eq!((state.undelivered(), state.heavy_deliveries()), (0, 0));
     assert!(state.lagging_since.is_empty() && !state.needs_ticks());
 }
+
+#[test]
+fn lost_leadership_frees_the_window() {
+    let mut world = World::new();
+    let group = world.create(500, BOTH);
+    world.send(&group, 100);
+    world.step(BOTH, BatchLatency::Low);
+    assert!(world.state.window.has_queue());
+    world.state.stop_leading(ShardId(7));
+    world.step(BOTH, BatchLatency::Low);
+    assert!(!world.state.window.has_queue());
+}
