@@ -319,6 +319,13 @@ pub enum SideEffect {
         /// The new inbox entries. Users who already had the entry are omitted.
         deliveries: Vec<Delivery>,
     },
+    /// A run of messages was delivered to inboxes and can be pushed to devices.
+    RunDelivered {
+        /// The position of the first message in its conversation.
+        first: Seq,
+        /// The new inbox entries of each message.
+        deliveries: Vec<Vec<Delivery>>,
+    },
     /// A user's conversation state changed. The user's devices can be notified.
     ConversationStateChanged {
         /// The user.
@@ -461,7 +468,20 @@ pub struct Delivery {
 ///
 /// # Panics
 /// When a record of the state does not decode.
-pub fn apply<V: View>(view: &mut V, context: &mut ApplyContext<'_>, command: Command) -> Effects {
+pub fn apply<V: View>(
+    view: &mut V,
+    context: &mut ApplyContext<'_>,
+    mut command: Command,
+) -> Effects {
+    // The other recipients get the entry. Otherwise a later entry that is only for them would
+    // overtake it, and they would take its repetition for a duplicate.
+    if command.remove_moved_recipients(context.slots) {
+        let mut effects = apply(view, context, command);
+        if effects.reply == Reply::Done {
+            effects.reply = Reply::Moved;
+        }
+        return effects;
+    }
     if !command.is_within(context.slots) {
         // The command was proposed before a split, or by a node that does not know of the split.
         return Effects::reply(Reply::Moved);

@@ -50,7 +50,7 @@ pub use self::push::{
 };
 pub use self::roles::{RoleStep, RunRoleStep};
 pub use self::shards::{
-    AdvanceOutbox, AdvanceWebhooks, ChangeDeadLetter, Checksum, CommitMerge, Deliver,
+    AdvanceOutbox, AdvanceWebhooks, ChangeDeadLetter, Checksum, CommitMerge, Deliver, DeliverRun,
     MoveOffloadTimer, NextVersion, Offload, PrepareMerge, Rehydrate, RollbackMerge, RunTimer,
     Split,
 };
@@ -61,7 +61,7 @@ pub use self::users::{
 };
 use crate::conversation_state::ConversationState;
 use crate::devices::{ConcurrentDevices, DeviceEvent};
-use crate::ids::{ConversationId, Slot, SlotRange};
+use crate::ids::{ConversationId, Slot, SlotRange, UserId};
 use crate::numbering::CommandId;
 use crate::records::{ContactRecord, ScheduledRecord, SupportRecord, UserRecord};
 use crate::reply::{
@@ -119,12 +119,15 @@ pub trait RoutedCommand: TypedCommand {
     fn slot(&self) -> Slot;
 }
 
-/// The field of a command, if it has the name `conversation`.
-macro_rules! if_conversation {
-    (conversation, $field:expr) => {
+/// The field of a command, if its name is the wanted one.
+macro_rules! if_named {
+    (conversation, conversation, $field:expr) => {
         Some($field)
     };
-    ($other:ident, $field:expr) => {
+    (user, user, $field:expr) => {
+        Some($field)
+    };
+    ($wanted:ident, $other:ident, $field:expr) => {
         None
     };
 }
@@ -193,9 +196,20 @@ macro_rules! commands {
             pub fn conversation(&self) -> Option<&ConversationId> {
                 match self {
                     $($($(Command::$command(_command) => {
-                        if_conversation!($subject, &_command.$subject)
+                        if_named!(conversation, $subject, &_command.$subject)
                     })?)+)+
                     Command::Numbered(numbered) => numbered.command.conversation(),
+                    _ => None,
+                }
+            }
+
+            /// The user who determines the command's shard, if one does.
+            pub fn user(&self) -> Option<&UserId> {
+                match self {
+                    $($($(Command::$command(_command) => {
+                        if_named!(user, $subject, &_command.$subject)
+                    })?)+)+
+                    Command::Numbered(numbered) => numbered.command.user(),
                     _ => None,
                 }
             }
@@ -314,6 +328,7 @@ commands! {
         24 Rehydrate(conversation) -> ();
         126 MoveOffloadTimer(conversation) -> ();
         25 Deliver() -> (), IS_REPEATABLE;
+        33 DeliverRun() -> (), IS_REPEATABLE;
         26 UpdateConversationState(user) -> Box<ConversationState>;
         27 NotifyHidden(user) -> Box<ConversationState>;
         28 AnnotateMessage(conversation) -> MessageChanged;
@@ -400,13 +415,21 @@ impl Command {
         }
     }
 
-    /// Whether a shard with these slots owns all data that the command affects.
+    /// Removes the recipients of a delivery who are not in these slots. Returns whether there were any.
+    pub(crate) fn remove_moved_recipients(&mut self, slots: SlotRange) -> bool {
+        let (Command::Deliver(Deliver { users, .. })
+        | Command::DeliverRun(DeliverRun { users, .. })) = self
+        else {
+            return false;
+        };
+        let before = users.len();
+        users.retain(|user| slots.contains(user.slot()));
+        users.len() < before
+    }
+
+    /// Whether a shard with these slots owns the data that the command affects, except recipients.
     pub(crate) fn is_within(&self, slots: SlotRange) -> bool {
         match self {
-            Command::Deliver(deliver) => {
-                let mut users = deliver.users.iter();
-                users.all(|user| slots.contains(user.slot()))
-            }
             Command::RunRoleStep(run) => slots.contains(run.slots.first),
             Command::Numbered(Numbered { attempt, command }) => {
                 slots.contains(attempt.slot) && command.is_within(slots)

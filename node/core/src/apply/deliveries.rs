@@ -5,22 +5,26 @@
 //! user's own messages are in their inbox for their other devices. They neither count as unread nor
 //! move the read position.
 
-use super::inbox::append_entry;
+use super::inbox::{append_encoded, append_entry};
 use super::notifications::{self, Delivered};
 use super::rewind::rewind;
 use super::unread::{add, clear_read_timeline_only, discount, leave, read_through};
 use super::{Apply, ApplyContext, Delivery, SideEffect, contacts, following, names, webhooks};
-use crate::command::Deliver;
+use crate::command::{Deliver, DeliverRun};
 use crate::consent::InvitationChange;
+use crate::delivery::DeliveryInfo;
 use crate::error::CommandError;
 use crate::feeds::FeedDelivery;
-use crate::ids::{InboxSeq, Seq};
-use crate::inbox;
+use crate::ids::{ConversationId, InboxSeq, Seq, TimestampMs, UserId};
+use crate::inbox::{self, PAGE_ENTRIES};
 use crate::keys::{BlockKind, UserKeys};
-use crate::records::{ALL_TIMELINE_ONLY, InboxRecord, SKIP_STRIDES, Skips};
+use crate::records::{ALL_TIMELINE_ONLY, ConversationRow, InboxRecord, SKIP_STRIDES, Skips};
 use crate::settings::GroupSize;
 use crate::user_settings::NotificationLevel;
 use crate::view::View;
+
+/// The part of a notification's delay that may have passed before its run is applied, in milliseconds.
+const RUN_AGE_MS_MAX: i64 = 1_000;
 
 impl Apply for Deliver {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
@@ -36,15 +40,7 @@ impl Apply for Deliver {
             0
         };
         let mut deliveries = Vec::with_capacity(capacity);
-        let mut record = InboxRecord {
-            conversation: self.conversation,
-            seq: self.seq,
-            sender_is_self: false,
-            countable: self.countable,
-            previous: InboxSeq(0),
-            counted: 0,
-            skips: Skips::default(),
-        };
+        let mut record = unlinked(self.conversation, self.seq, self.countable);
         for user in self.users {
             let keys = UserKeys::new(&user);
             let row_key = keys.rows().key(&record.conversation);
@@ -74,21 +70,7 @@ impl Apply for Deliver {
             let inbox_seq = head.last.next();
             record.sender_is_self = user == self.sender;
             let counts = self.countable && !record.sender_is_self;
-            record.previous = row.last_inbox_seq;
-            row.delivered += 1;
-            row.counted += u64::from(counts);
-            record.counted = row.counted;
-            for (level, stride) in SKIP_STRIDES.into_iter().enumerate() {
-                let on_level = row.delivered.is_multiple_of(stride);
-                record.skips[level] = if on_level {
-                    std::mem::replace(&mut row.skips[level], inbox_seq)
-                } else {
-                    InboxSeq(0)
-                };
-            }
-            row.last_delivered = self.seq;
-            row.newest_at = row.newest_at.max(self.at);
-            row.last_inbox_seq = inbox_seq;
+            link(&mut record, &mut row, inbox_seq, self.at);
             if self.countable || was_outside || self.delivery_info.contact_link.is_some() {
                 row.activate(self.seq, self.at);
             } else if let Some(last) = self.delivery_info.last_message {
@@ -121,11 +103,9 @@ impl Apply for Deliver {
             if row.left {
                 leave(view, &keys, &record.conversation, &mut row);
             } else if counts {
-                let level = row.preferences.level(self.at);
                 // An imported message is not new.
-                let is_new = self.delivery_info.reads.is_none();
-                if is_new && level.is_none_or(|level| level == NotificationLevel::All) {
-                    row.preferences.archived = false;
+                if self.delivery_info.reads.is_none() {
+                    unarchive(&mut row, self.at);
                 }
                 if self.seq > row.read_seq {
                     row.unread += 1;
@@ -164,6 +144,7 @@ impl Apply for Deliver {
                     delivery_info: &self.delivery_info,
                     row: &row,
                     was_outside,
+                    waits_since: cx.at,
                 };
                 notifications::delivered(view, cx, &user, &delivered);
             }
@@ -188,5 +169,160 @@ impl Apply for Deliver {
             deliveries,
         });
         Ok(())
+    }
+}
+
+impl Apply for DeliverRun {
+    fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
+        let mut deliveries = vec![Vec::new(); self.messages.len()];
+        let mut record = unlinked(self.conversation.clone(), self.first, true);
+        // The users for whom the run is a repetition, or the start of a membership.
+        let mut others = Vec::new();
+        for user in &self.users {
+            let keys = UserKeys::new(user);
+            let row_key = keys.rows().key(&self.conversation);
+            let mut row = row_key.get(view).unwrap_or_default();
+            if row.left || !(Seq(1)..self.first).contains(&row.last_delivered) {
+                others.push(user.clone());
+                continue;
+            }
+            let mut head = inbox::head(view, &keys);
+            let (mut inbox_seq, mut first_received) = (head.last, None);
+            cx.scratch.clear();
+            for ((seq, at, sender), deliveries) in self.entries().zip(&mut deliveries) {
+                inbox_seq = inbox_seq.next();
+                (record.seq, record.sender_is_self) = (seq, user == sender);
+                link(&mut record, &mut row, inbox_seq, at);
+                row.activate(seq, at);
+                if !record.sender_is_self {
+                    unarchive(&mut row, at);
+                    row.unread += u32::from(seq > row.read_seq);
+                    first_received.get_or_insert(inbox_seq);
+                }
+                inbox::encode(&mut cx.scratch, inbox_seq, &record);
+                if inbox_seq.0.is_multiple_of(PAGE_ENTRIES) || seq.next() == self.end() {
+                    append_encoded(view, cx, &keys, &mut head, inbox_seq);
+                    cx.scratch.clear();
+                }
+                if cx.with_deliveries {
+                    deliveries.push(Delivery {
+                        user: user.clone(),
+                        inbox_seq,
+                        unread: row.unread,
+                        mentions: row.mentions,
+                    });
+                }
+            }
+            cx.save(view, &row_key, &row);
+            if cx.batch.push_delay_ms.is_some() && head.has_push_targets {
+                self.notify(view, cx, user, &row);
+            }
+            if let Some(first) = first_received.filter(|_| cx.batch.webhooks.missed) {
+                webhooks::mark_pending(view, cx, &keys.webhook(), first.0 - 1);
+            }
+        }
+        if !others.is_empty() {
+            self.deliver_each(view, cx, &others, &mut deliveries)?;
+        }
+        cx.side_effect = cx.with_deliveries.then_some(SideEffect::RunDelivered {
+            first: self.first,
+            deliveries,
+        });
+        Ok(())
+    }
+}
+
+impl DeliverRun {
+    fn entries(&self) -> impl Iterator<Item = (Seq, TimestampMs, &UserId)> {
+        let entries = (self.first.0..).zip(&self.messages);
+        entries.map(|(seq, (at, sender))| (Seq(seq), *at, sender))
+    }
+
+    fn notify(
+        &self,
+        view: &mut impl View,
+        cx: &mut ApplyContext<'_>,
+        user: &UserId,
+        row: &ConversationRow,
+    ) {
+        for (seq, at, sender) in self.entries().filter(|(.., sender)| *sender != user) {
+            let delivered = Delivered {
+                entry: &unlinked(self.conversation.clone(), seq, true),
+                sender,
+                delivery_info: DeliveryInfo::NONE,
+                row,
+                was_outside: false,
+                waits_since: at.clamp(cx.at.later(-RUN_AGE_MS_MAX), cx.at),
+            };
+            notifications::delivered(view, cx, user, &delivered);
+        }
+    }
+
+    fn deliver_each(
+        &self,
+        view: &mut impl View,
+        cx: &mut ApplyContext<'_>,
+        users: &[UserId],
+        all: &mut [Vec<Delivery>],
+    ) -> Result<(), CommandError> {
+        for ((seq, at, sender), all) in self.entries().zip(all) {
+            let deliver = Deliver {
+                conversation: self.conversation.clone(),
+                seq,
+                at,
+                sender: sender.clone(),
+                countable: true,
+                delivery_info: DeliveryInfo::default(),
+                users: users.to_vec(),
+                leaving: Vec::new(),
+            };
+            deliver.apply(view, cx)?;
+            if let Some(SideEffect::Delivered { deliveries, .. }) = cx.side_effect.take() {
+                all.extend(deliveries);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// An inbox entry before [`link`].
+fn unlinked(conversation: ConversationId, seq: Seq, countable: bool) -> InboxRecord {
+    InboxRecord {
+        conversation,
+        seq,
+        sender_is_self: false,
+        countable,
+        previous: InboxSeq(0),
+        counted: 0,
+        skips: Skips::default(),
+    }
+}
+
+/// Links an inbox entry to the earlier ones of its conversation, and makes it the last of the row.
+#[inline]
+fn link(record: &mut InboxRecord, row: &mut ConversationRow, inbox_seq: InboxSeq, at: TimestampMs) {
+    record.previous = row.last_inbox_seq;
+    row.delivered += 1;
+    row.counted += u64::from(record.countable && !record.sender_is_self);
+    record.counted = row.counted;
+    for (level, stride) in SKIP_STRIDES.into_iter().enumerate() {
+        let on_level = row.delivered.is_multiple_of(stride);
+        record.skips[level] = if on_level {
+            std::mem::replace(&mut row.skips[level], inbox_seq)
+        } else {
+            InboxSeq(0)
+        };
+    }
+    row.last_delivered = record.seq;
+    row.newest_at = row.newest_at.max(at);
+    row.last_inbox_seq = inbox_seq;
+}
+
+/// Takes a conversation out of the archive for a new message, unless the user has muted it.
+#[inline]
+fn unarchive(row: &mut ConversationRow, at: TimestampMs) {
+    let level = row.preferences.level(at);
+    if level.is_none_or(|level| level == NotificationLevel::All) {
+        row.preferences.archived = false;
     }
 }

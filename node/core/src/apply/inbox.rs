@@ -39,11 +39,24 @@ pub(super) fn append_entry(
     mut head: InboxHead,
     entry: &impl Record,
 ) {
-    let opens_page = head.last.0.is_multiple_of(PAGE_ENTRIES) || head.last == head.expired_through;
-    head.last = head.last.next();
-    let (key, before) = (keys.inbox().key(page_of(head.last)), head);
+    let last = head.last.next();
     cx.scratch.clear();
-    inbox::encode(&mut cx.scratch, head.last, entry);
+    inbox::encode(&mut cx.scratch, last, entry);
+    append_encoded(view, cx, keys, &mut head, last);
+}
+
+/// The same for the entries through `last`, which are encoded in `cx.scratch` and share a page.
+#[inline]
+pub(super) fn append_encoded(
+    view: &mut impl View,
+    cx: &mut ApplyContext<'_>,
+    keys: &UserKeys<'_>,
+    head: &mut InboxHead,
+    last: InboxSeq,
+) {
+    let opens_page = head.last.0.is_multiple_of(PAGE_ENTRIES) || head.last == head.expired_through;
+    head.last = last;
+    let (key, before) = (keys.inbox().key(page_of(last)), *head);
     if opens_page {
         // A read of the page stops at a put, and searches no older files.
         view.put(&key, &cx.scratch);
@@ -60,9 +73,9 @@ pub(super) fn append_entry(
         head.timed_through = head.last;
         cx.set_job(view, &keys.expiring(due, head.last.next()));
     }
-    ensure_timer(view, cx, keys, &mut head);
-    if opens_page || head != before {
-        cx.save(view, &keys.inbox_head(), &head);
+    ensure_timer(view, cx, keys, head);
+    if opens_page || *head != before {
+        cx.save(view, &keys.inbox_head(), head);
     }
 }
 

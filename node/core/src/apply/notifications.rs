@@ -189,6 +189,8 @@ pub(super) struct Delivered<'a> {
     pub row: &'a ConversationRow,
     /// The user was no member before it.
     pub was_outside: bool,
+    /// The start of the delay of its notification.
+    pub waits_since: TimestampMs,
 }
 
 /// Handles a delivery to a user.
@@ -242,7 +244,7 @@ pub(super) fn delivered(
         };
         let (subject, when) = (
             Subject::Conversation(conversation.clone()),
-            (priority, cx.at),
+            (priority, delivered.waits_since),
         );
         add(view, cx, (user, &listed), &subject, news, when);
     }

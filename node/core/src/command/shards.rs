@@ -32,6 +32,37 @@ pub struct Deliver {
     pub leaving: Vec<UserId>,
 }
 
+impl Deliver {
+    /// Whether the entry may be part of a [`DeliverRun`]: a message that does nothing but count.
+    pub fn is_ordinary(&self) -> bool {
+        self.countable
+            && self.delivery_info == *DeliveryInfo::NONE
+            && self.leaving.is_empty()
+            && !self.conversation.is_posts()
+    }
+}
+
+/// Delivers consecutive [ordinary](Deliver::is_ordinary) messages, like a [`Deliver`] for each. It
+/// writes a user's row and inbox page once.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct DeliverRun {
+    /// The conversation.
+    pub conversation: ConversationId,
+    /// The first message.
+    pub first: Seq,
+    /// For each message: when it was accepted, and its sender.
+    pub messages: Vec<(TimestampMs, UserId)>,
+    /// The recipients in this shard.
+    pub users: Vec<UserId>,
+}
+
+impl DeliverRun {
+    /// The position after the last message.
+    pub fn end(&self) -> Seq {
+        Seq(self.first.0 + self.messages.len() as u64)
+    }
+}
+
 /// Records that entries were delivered to the inboxes.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub struct AdvanceOutbox {

@@ -1,7 +1,7 @@
 //! Expiry of old inbox entries, which changes nothing else.
 
 use carillon_core::apply::EXPIRED_TOGETHER;
-use carillon_core::command::{AdvanceWebhooks, Deliver, RunTimer};
+use carillon_core::command::{AdvanceWebhooks, Deliver, DeliverRun, RunTimer};
 use carillon_core::delivery::{DeliveryInfo, Mentions};
 use carillon_core::read::inbox_page;
 use carillon_core::webhooks::{TimelineId, WebhookPolicy, WebhookPosition};
@@ -203,4 +203,23 @@ fn query_during_an_expiry_sees_the_end_and_no_gap() {
         let mut entries = (page.expired_through.0 + 1..).zip(&page.entries);
         assert!(entries.all(|(expected, (at, _))| at.0 == expected));
     }
+}
+
+#[test]
+fn run_writes_the_row_and_each_page_once_and_expires() {
+    let mut chat = chat();
+    for first in (1..600).step_by(50) {
+        let (_, cost) = chat.apply_counted(DeliverRun {
+            conversation: conversation(DIRECT),
+            first: Seq(first),
+            messages: vec![(chat.now, user("al")); 50],
+            users: vec![user("bo")],
+        });
+        // At most two pages, the head for each, a timer and the row. The first run creates the row.
+        assert!(first == 1 || cost.writes <= 6, "{cost:?}");
+    }
+    assert_eq!(chat.left(), Vec::from_iter(1..=600));
+    assert_eq!(chat.read(DIRECT, "bo", 130, None), Ok((130, 470)));
+    chat.expire(32 * DAY_MS);
+    assert_eq!(chat.keys_of(keys::INBOX), 0);
 }

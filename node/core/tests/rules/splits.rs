@@ -1,7 +1,7 @@
 //! Splits: both shards continue with the previous state, and reject commands for slots of the other
 //! one.
 
-use carillon_core::command::{AddMembers, AdvanceOutbox, Deliver, Split};
+use carillon_core::command::{AddMembers, AdvanceOutbox, Deliver, DeliverRun, Split};
 use carillon_core::records::{Record, ShardClock};
 use carillon_core::reply::MessageSent;
 use carillon_core::*;
@@ -94,8 +94,6 @@ fn split_shards_accept_only_their_own_slots() {
             .into(),
             read_through(&names.group[other], &names.user[other], 1, None).into(),
             deliver(vec![user(&names.user[other])]).into(),
-            // A delivery to users of both shards is rejected as a whole.
-            deliver(vec![user(&names.user[1 - other]), user(&names.user[other])]).into(),
         ] {
             let effects = apply_within(&mut chat, shard, slots, command);
             assert_eq!((effects.reply, effects.side_effect), (Reply::Moved, None));
@@ -149,4 +147,40 @@ fn split_shards_continue_with_the_previous_state() {
         }
     }
     assert_ne!(ids[0], ids[1], "both shards assigned the same message id");
+}
+
+#[test]
+fn delivery_to_both_sides_of_a_split_is_not_overtaken() {
+    let (slots, after) = halves();
+    let names = named(after.first);
+    let [stays, moved] = [0, 1].map(|side| user(&names.user[side]));
+    let (mut chat, both) = (Chat::new(), vec![stays.clone(), moved]);
+    let deliver = |seq, users| Deliver {
+        conversation: conversation("elsewhere"),
+        seq: Seq(seq),
+        at: START,
+        sender: user("al"),
+        countable: true,
+        delivery_info: Default::default(),
+        users,
+        leaving: Vec::new(),
+    };
+    let run = DeliverRun {
+        conversation: conversation("elsewhere"),
+        first: Seq(2),
+        messages: vec![(START, user("al")); 2],
+        users: both.clone(),
+    };
+    for command in [Command::from(deliver(1, both)), run.into()] {
+        assert_eq!(
+            apply_within(&mut chat, 1, slots, command).reply,
+            Reply::Moved
+        );
+    }
+    // The other user has left the conversation.
+    let effects = apply_within(&mut chat, 1, slots, deliver(4, vec![stays]));
+    assert!(
+        matches!(&effects.side_effect, Some(SideEffect::Delivered { deliveries, .. }) if deliveries[0].unread == 4),
+        "{effects:?}"
+    );
 }

@@ -383,6 +383,12 @@ fn shard_commands() -> Vec<Command> {
             users: vec![id("bob")],
             leaving: vec![id("cy")],
         }),
+        Command::from(DeliverRun {
+            conversation: id("team"),
+            first: Seq(300),
+            messages: vec![(TimestampMs(400), id("ann"))],
+            users: vec![id("bob")],
+        }),
         Command::from(AdvanceOutbox {
             items: vec![(id("team"), Seq(300))],
         }),

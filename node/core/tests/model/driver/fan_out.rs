@@ -4,7 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use carillon_core::command::{AdvanceOutbox, Deliver};
+use carillon_core::apply::Delivery;
+use carillon_core::command::{AdvanceOutbox, Deliver, DeliverRun};
 use carillon_core::delivery::DeliveryInfo;
 use carillon_core::{
     ConversationId, Effects, InboxSeq, Reply, Seq, SideEffect, SlotRange, UserId, read,
@@ -24,9 +25,15 @@ impl Driver {
         let position = self.position(of);
         let end = self.chat.end(of);
         let last = Seq(end.0.min(position.0 + entries));
+        // Every other call joins ordinary messages into a run for each shard.
+        let has_runs = self.deliveries.len().is_multiple_of(2);
+        let mut runs = [Vec::new(), Vec::new()];
         for seq in (position.0 + 1..=last.0).map(Seq) {
             let message = read::message(&self.view, of, seq).expect("the message is stored");
             let recipients = read::recipients(&self.view, of, seq);
+            if !message.countable {
+                runs.iter_mut().for_each(|run| self.deliver_run(run));
+            }
             self.check_deletion(of, seq, &recipients);
             let leaving = recipients.iter().filter(|(_, leaves)| *leaves);
             let leaving: Vec<_> = leaving.map(|(user, _)| user.clone()).collect();
@@ -55,14 +62,25 @@ impl Driver {
                         .collect(),
                     users,
                 };
-                self.deliver(&command);
-                self.deliveries.push(command);
+                let (run, joins) = (&mut runs[index], has_runs && command.is_ordinary());
+                let follows =
+                    |last: &Deliver| last.seq.next() == seq && last.users == command.users;
+                if !joins || !run.last().is_some_and(follows) {
+                    self.deliver_run(run);
+                }
+                if joins {
+                    run.push(command);
+                } else {
+                    self.deliver(&command);
+                    self.deliveries.push(command);
+                }
                 if crash && seq == last && index == 0 {
                     self.positions.clear();
                     return;
                 }
             }
         }
+        runs.iter_mut().for_each(|run| self.deliver_run(run));
         if crash {
             self.positions.clear();
         } else {
@@ -106,7 +124,37 @@ impl Driver {
         timeline.entries[seq.0 as usize - 1].to = Some(expected_entry);
     }
 
+    fn deliver_run(&mut self, run: &mut Vec<Deliver>) {
+        let Some(first) = run.first() else { return };
+        let effects = self.apply(DeliverRun {
+            conversation: first.conversation.clone(),
+            first: first.seq,
+            messages: Vec::from_iter(run.iter().map(|one| (one.at, one.sender.clone()))),
+            users: first.users.clone(),
+        });
+        let Some(SideEffect::RunDelivered { deliveries, .. }) = effects.side_effect else {
+            panic!("unexpected effects of a run: {effects:?}");
+        };
+        assert_eq!(deliveries.len(), run.len());
+        for (command, mut actual) in run.drain(..).zip(deliveries) {
+            actual.sort_by_key(|one| command.users.iter().position(|user| *user == one.user));
+            self.check_new_entries(&command, actual);
+            self.deliveries.push(command);
+        }
+    }
+
     fn deliver(&mut self, command: &Deliver) {
+        let effects = self.apply(command.clone());
+        assert_eq!(effects.reply, Reply::Done);
+        let actual = match effects.side_effect {
+            Some(SideEffect::Delivered { deliveries, .. }) => deliveries,
+            None => Vec::new(),
+            other => panic!("unexpected side effect of a delivery: {other:?}"),
+        };
+        self.check_new_entries(command, actual);
+    }
+
+    fn check_new_entries(&mut self, command: &Deliver, actual: Vec<Delivery>) {
         let Deliver {
             conversation,
             seq,
@@ -114,8 +162,6 @@ impl Driver {
             users,
             ..
         } = command;
-        let effects = self.apply(command.clone());
-        assert_eq!(effects.reply, Reply::Done);
         let mut expected = Vec::new();
         for user in users {
             let mentions = delivery_info.mentions.include(user);
@@ -125,11 +171,6 @@ impl Driver {
                 expected.push((user.clone(), inbox_seq, unread));
             }
         }
-        let actual = match effects.side_effect {
-            Some(SideEffect::Delivered { deliveries, .. }) => deliveries,
-            None => Vec::new(),
-            other => panic!("unexpected side effect of a delivery: {other:?}"),
-        };
         let actual: Vec<_> = actual
             .into_iter()
             .map(|delivery| {
