@@ -18,7 +18,7 @@ use super::tiers::api;
 
 /// Each user owns a group, whose other members are the next users.
 const MEMBERS: usize = 10;
-/// Number of members who have a group open.
+/// Number of members who have a group open, unless all have.
 const WATCHERS: usize = 3;
 const SHARDS_PER_NODE: u32 = 2;
 /// The rate that clusters of all sizes get.
@@ -75,12 +75,18 @@ struct Device {
 }
 
 impl Device {
-    async fn connect(cluster: &Cluster, number: usize, users: usize, seed: u64) -> Result<Self> {
+    async fn connect(
+        cluster: &Cluster,
+        number: usize,
+        users: usize,
+        watchers: usize,
+        seed: u64,
+    ) -> Result<Self> {
         let mut rng = StdRng::seed_from_u64(seed);
         let addresses = cluster.client_addresses();
         let address = &addresses[rng.random_range(0..addresses.len())];
         let (mut session, _) = Session::open(address, &user(number), "phone", None).await?;
-        let open = (0..WATCHERS).map(|back| group((number + users - back) % users));
+        let open = (0..watchers).map(|back| group((number + users - back) % users));
         let watch = v1::Watch {
             conversation_ids: open.collect(),
             user_ids: Vec::new(),
@@ -132,7 +138,7 @@ async fn create_group(cluster: &Cluster, owner: usize, users: usize) -> Result<(
     Ok(())
 }
 
-async fn start(nodes: u32, users: usize) -> Result<(Cluster, Vec<Device>)> {
+async fn start(nodes: u32, users: usize, watchers: usize) -> Result<(Cluster, Vec<Device>)> {
     let seed = carillon_tests::load::seed();
     println!("run again with CARILLON_TEST_SEED={seed}");
     let mut rng = StdRng::seed_from_u64(seed);
@@ -144,7 +150,8 @@ async fn start(nodes: u32, users: usize) -> Result<(Cluster, Vec<Device>)> {
     .await?;
     cluster.wait_preferred_leaders(LEADERS_LIMIT).await?;
     try_join_all((0..users).map(|owner| create_group(&cluster, owner, users))).await?;
-    let devices = (0..users).map(|number| Device::connect(&cluster, number, users, rng.random()));
+    let devices =
+        (0..users).map(|number| Device::connect(&cluster, number, users, watchers, rng.random()));
     let devices = try_join_all(devices).await?;
     Ok((cluster, devices))
 }
@@ -196,22 +203,24 @@ async fn work_of_a_send_stays_within_its_bounds() -> Result<()> {
     const USERS: usize = 48;
     /// Sends per second; entries, syncs, frames and packets.
     type Bound = (u32, [f64; 4]);
-    /// By the number of nodes.
-    const BOUNDS: [(u32, &[Bound]); 2] = [
+    /// By the number of nodes and of watchers.
+    const BOUNDS: [(u32, usize, &[Bound]); 3] = [
         (
             3,
+            WATCHERS,
             &[
                 (1_000, [1.05, 2.2, 13.5, 6.5]),
                 (100, [3.5, 5.8, 29.0, 21.5]),
             ],
         ),
-        (6, &[(1_000, [1.3, 3.0, 21.5, 10.6])]),
+        (3, MEMBERS, &[(100, [1.95, 4.4, 23.0, 16.8])]),
+        (6, WATCHERS, &[(1_000, [1.3, 3.0, 21.5, 10.6])]),
     ];
     if !require_simulation() {
         return Ok(());
     }
-    for (nodes, rates) in BOUNDS {
-        let (cluster, mut devices) = start(nodes, USERS).await?;
+    for (nodes, watchers, rates) in BOUNDS {
+        let (cluster, mut devices) = start(nodes, USERS, watchers).await?;
         for (sends_per_s, bounds) in rates {
             let counts = count(&cluster, &mut devices, *sends_per_s).await?;
             let counted = [counts.entries, counts.syncs, counts.frames, counts.packets];
@@ -220,7 +229,7 @@ async fn work_of_a_send_stays_within_its_bounds() -> Result<()> {
                     .iter()
                     .zip(bounds)
                     .all(|(n, max)| *n > 0.0 && n <= max),
-                "with {nodes} nodes at {sends_per_s} sends/s, a send takes {counts:?}; the bounds are {bounds:?}"
+                "with {nodes} nodes and {watchers} watchers at {sends_per_s} sends/s, a send takes {counts:?}; the bounds are {bounds:?}"
             );
         }
     }
@@ -230,7 +239,7 @@ async fn work_of_a_send_stays_within_its_bounds() -> Result<()> {
 async fn measure(nodes: u32) -> Result<()> {
     const USERS: usize = 300;
     ensure!(require_simulation(), "the counts need the simulation");
-    let (cluster, mut devices) = start(nodes, USERS).await?;
+    let (cluster, mut devices) = start(nodes, USERS, WATCHERS).await?;
     for sends_per_s in [TOTAL_SENDS_PER_S, THREE_NODES_SENDS_PER_S * nodes / 3] {
         count(&cluster, &mut devices, sends_per_s).await?;
     }

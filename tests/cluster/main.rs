@@ -13,6 +13,7 @@ mod containers;
 mod counts;
 mod crash_points;
 mod damage;
+mod delivery_buffer;
 mod disk_full;
 mod erasure;
 mod fan_out;

@@ -55,16 +55,19 @@ pub struct Envelope {
     pub message_id: MessageId,
     /// It is a direct message in a watched conversation, so the node reports its delivery.
     pub is_watched: bool,
+    /// It has been in a delivery buffer, so its age is not a time for which a device has waited.
+    pub was_buffered: bool,
 }
 
 impl Envelope {
-    const BYTES: usize = 8 + 1;
+    const BYTES: usize = 8 + 1 + 1;
 
     /// Starts a delivery or a push; the encoded message must follow.
     pub fn encoded(self) -> Vec<u8> {
         let mut out = Vec::with_capacity(Self::BYTES);
         out.put_u64_le(self.message_id.0);
         out.put_u8(self.is_watched.into());
+        out.put_u8(self.was_buffered.into());
         out
     }
 
@@ -73,6 +76,7 @@ impl Envelope {
         let envelope = Self {
             message_id: MessageId(bytes.try_get_u64_le().ok()?),
             is_watched: bytes.try_get_u8().ok()? != 0,
+            was_buffered: bytes.try_get_u8().ok()? != 0,
         };
         Some((envelope, bytes))
     }

@@ -28,9 +28,9 @@ pub struct RaftConfig {
     #[serde(with = "humantime_serde")]
     pub batch_linger_max: Duration,
     /// Under steady load, deliveries to inboxes, cursors and read marks are collected for this time,
-    /// so that they need few log entries. An inbox gets a message up to this much later than an open
+    /// so that they need few log entries. A device gets a message up to this much later than an open
     /// conversation. While few clients use live messages, deliveries wait a fifth of it. Use the same
-    /// value on all nodes. At most 250ms; 0s defers nothing. Default: 50ms.
+    /// value on all nodes. At most 250ms; 0s defers and buffers nothing. Default: 50ms.
     #[serde(with = "humantime_serde")]
     pub deferral_interval: Duration,
     /// Maximum number of log entries of a shard that are proposed and not applied. Default: 4.

@@ -16,6 +16,7 @@
 //! which checks the cluster version.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use carillon_codec::{Encode as _, Reader};
 use carillon_core::ids::{NodeId, ShardId};
 use carillon_core::records::Record as _;
 use carillon_core::reply::Reply;
@@ -122,7 +123,10 @@ fn write_attempt_result(buffer: &mut BytesMut, result: &AttemptResult) {
             buffer.put_u8(STATUS_ANSWER);
             buffer.put_slice(answer);
         }
-        Ok(Response::Delivered) => buffer.put_u8(STATUS_DELIVERED),
+        Ok(Response::Delivered(answer)) => {
+            buffer.put_u8(STATUS_DELIVERED);
+            answer.write(buffer);
+        }
         Err(AttemptError::Retry(hint)) => {
             buffer.put_u8(STATUS_RETRY);
             buffer.put_u64_le(hint.map_or(0, |route| route.node.0));
@@ -152,7 +156,10 @@ pub fn read_attempt_result(mut body: Bytes) -> Option<AttemptResult> {
     Some(match body.get_u8() {
         STATUS_REPLY => Ok(Response::Reply(Reply::decode(&body).ok()?)),
         STATUS_ANSWER => Ok(Response::Answer(body)),
-        STATUS_DELIVERED => Ok(Response::Delivered),
+        STATUS_DELIVERED => {
+            let answer = Reader::shared("batch answer", &body).read_all();
+            Ok(Response::Delivered(answer.ok()?))
+        }
         STATUS_RETRY if body.len() == 8 + LeaderEpoch::BYTES => {
             let (node, epoch) = (body.get_u64_le(), LeaderEpoch::read(&mut body)?);
             Err(AttemptError::Retry((node != 0).then_some(Route {
@@ -193,13 +200,14 @@ mod tests {
     use futures_util::StreamExt as _;
 
     use super::*;
+    use crate::operation::BatchAnswer;
 
     #[test]
     fn answers_round_trip() {
         for result in [
             Ok(Response::Reply(Reply::Done)),
             Ok(Response::Answer(Bytes::from_static(b"answer"))),
-            Ok(Response::Delivered),
+            Ok(Response::Delivered(BatchAnswer::BufferLost)),
             Err(AttemptError::Retry(None)),
             Err(AttemptError::Retry(Some(Route {
                 node: NodeId(2),

@@ -7,6 +7,7 @@ use std::any::type_name;
 use std::fmt;
 
 use bytes::Bytes;
+use carillon_codec::{Decode, Encode};
 use carillon_control::map::{ClusterVersion, MetaCommandError, MetaReply, TypedMetaCommand};
 use carillon_core::command::TypedCommand;
 use carillon_core::error::CommandError;
@@ -155,10 +156,36 @@ pub trait CommandSink: Send + Sync {
     fn complete(&self, context: RequestContext, result: Result<Reply, OperationError>);
 }
 
+/// Identifies the delivery buffer of a shard's leader, until that loses its runs. Random.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Decode, Encode)]
+pub struct BufferId(pub u64);
+
+/// The number of a run in a delivery buffer. Later runs have higher numbers.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Decode, Encode)]
+pub struct RunNumber(pub u64);
+
+/// The answer of a shard to a delivery batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Decode, Encode)]
+pub enum BatchAnswer {
+    /// Each delivery is applied, or is in the buffer.
+    #[codec(tag = 1)]
+    Accepted {
+        /// The leader's buffer.
+        buffer: BufferId,
+        /// The last run with a delivery of this batch; `None` if all are applied.
+        last_run: Option<RunNumber>,
+        /// All earlier runs are applied.
+        first_pending: RunNumber,
+    },
+    /// The batch follows deliveries in a buffer that is lost. It must be sent again after them.
+    #[codec(tag = 2)]
+    BufferLost,
+}
+
 /// Receives the result of a delivery batch.
 pub trait DeliverSink: Send + Sync {
-    /// The destination shard has applied the batch, or the node is stopping.
-    fn delivered(&self, result: Result<(), OperationError>);
+    /// The destination shard has answered, or the node is stopping.
+    fn delivered(&self, result: Result<BatchAnswer, OperationError>);
 }
 
 /// The request of an operation to the leader.
@@ -191,8 +218,8 @@ pub enum Response {
     Reply(Reply),
     /// The answer to a query: an encoded [`Answer`](crate::query::Answer).
     Answer(Bytes),
-    /// The acknowledgement of a delivery batch.
-    Delivered,
+    /// The answer to a delivery batch.
+    Delivered(BatchAnswer),
 }
 
 impl Response {

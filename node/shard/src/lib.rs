@@ -8,6 +8,7 @@
 //! - [`outcomes`]: the first replies to commands that routers may resend
 //! - `reads`, `query`: answers to queries
 //! - [`fanout`]: delivery of stored messages to inboxes
+//! - `deliveries`, `delivery_buffer`: its batches at the shard of the inboxes
 //! - [`timers`]: expiry, retention and scheduled messages
 //! - `subscribers`, `publish`: the nodes with streams that need news of the shard
 //! - [`merge`]: the steps of a merge
@@ -24,6 +25,8 @@ pub mod checksums;
 mod cold;
 pub mod conversation_list_cache;
 mod deferral;
+mod deliveries;
+mod delivery_buffer;
 mod ephemeral;
 mod failures;
 pub mod fanout;
@@ -205,6 +208,8 @@ pub struct Replica {
     subscribers: Arc<Subscribers>,
     /// Notified when the queue is paused and no proposed entry is in flight.
     idle: Notify,
+    /// Notified when the delivery buffer gets its first open run, and when a run ends.
+    runs_changed: Notify,
     /// Whether the replica is being deleted.
     retired: AtomicBool,
     machine_ended: Mutex<Option<MachineEnded>>,
@@ -226,6 +231,7 @@ carillon_process::shareable! {
         shared,
         subscribers,
         idle,
+        runs_changed,
         retired,
         machine_ended,
         timers,
@@ -255,6 +261,7 @@ impl Replica {
             subscribers: shared.subscribers.clone(),
             shared,
             idle: Notify::new(),
+            runs_changed: Notify::new(),
             retired: AtomicBool::new(false),
             machine_ended: Mutex::new(machine_ended),
             timers: Mutex::new(None),
@@ -334,8 +341,16 @@ impl Replica {
         queue.is_ready().then(|| queue.leadership().epoch)
     }
 
-    /// Handles leadership changes of the group until it ends.
+    /// Handles leadership changes and due runs until the group ends.
     pub async fn run(self: Arc<Self>) {
+        // Cancel-safe: a run is released without an await.
+        tokio::select! {
+            () = self.follow_leadership() => {}
+            () = self.release_due_runs() => {}
+        }
+    }
+
+    async fn follow_leadership(self: &Arc<Self>) {
         let mut leadership = self.group.leadership();
         let mut merges = self.shared.merges.subscribe();
         let mut routed = None;

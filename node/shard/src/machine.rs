@@ -28,6 +28,7 @@ use tokio::sync::oneshot;
 use crate::Shared;
 use crate::failures::{apply_contained, decoded};
 use crate::fanout::Fanout;
+use crate::fanout::batch::LiveRecipients;
 use crate::flush::Flusher;
 use crate::prefetch::Prefetcher;
 use crate::snapshot::{Content, ReceivedSnapshot, clock_of};
@@ -44,6 +45,8 @@ pub struct ShardMachine {
     stored: Vec<(ConversationId, Seq, MessageRecord)>,
     /// The live messages among them, each with its node.
     live: Vec<(NodeId, LiveMessage)>,
+    /// The users who get these, for each stored entry.
+    live_recipients: Vec<LiveRecipients>,
     /// Stored messages for the search index, if search is enabled.
     searched: Vec<(ConversationId, Seq)>,
     /// Dropped with the machine, after the store's shard. This resolves [`MachineEnded`].
@@ -79,6 +82,7 @@ impl ShardMachine {
             fanout,
             stored: Vec::new(),
             live: Vec::new(),
+            live_recipients: Vec::new(),
             searched: Vec::new(),
             _lives: lives,
         };
@@ -100,6 +104,7 @@ impl ShardMachine {
         self.clock = self.state.clock();
         self.stored.clear();
         self.live.clear();
+        self.live_recipients.clear();
         self.searched.clear();
         self.shared.outcomes.clear();
         self.shared.checksums.skip_waiting();
@@ -241,6 +246,7 @@ impl Machine for ShardMachine {
                         }
                         Some(
                             event @ (SideEffect::Delivered { .. }
+                            | SideEffect::RunDelivered { .. }
                             | SideEffect::ConversationStateChanged { .. }
                             | SideEffect::ContactChanged { .. }
                             | SideEffect::FeedsChanged { .. }
@@ -258,7 +264,10 @@ impl Machine for ShardMachine {
                     for stored in &self.stored[stored_before..] {
                         // Later commands of the batch may change the members.
                         let subscribers = &self.shared.subscribers;
+                        let live_before = self.live.len();
                         subscribers.add_live_messages(&batch, stored, &mut self.live);
+                        self.live_recipients
+                            .push(LiveRecipients::of(&self.live[live_before..]));
                     }
                     if entry.proposed_here {
                         effects.push(effect);
@@ -351,10 +360,13 @@ impl Machine for ShardMachine {
             let slots = self.state.slots();
             self.stored
                 .retain(|(conversation, ..)| slots.contains(conversation.slot()));
+            self.live_recipients = vec![LiveRecipients::default(); self.stored.len()];
         }
         if !self.stored.is_empty() {
-            self.fanout.stored(self.shard, &self.stored);
+            self.fanout
+                .stored(self.shard, &self.stored, &self.live_recipients);
             self.stored.clear();
+            self.live_recipients.clear();
         }
         Ok(all)
     }

@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use carillon_core::apply::{ApplyContext, SideEffect, apply};
 use carillon_core::command::{
-    AdvanceOutbox, BatchReader, Command, Deliver, NotifyMembers, Numbered, is_exclusive_batch,
+    AdvanceOutbox, BatchReader, Command, Deliver, DeliverRun, NotifyMembers, Numbered,
+    is_exclusive_batch,
 };
 use carillon_raft::CommittedEntry;
 use carillon_store::{ShardBatch, ShardStore, contain, slow_reads};
@@ -125,6 +126,14 @@ fn parts(command: Command) -> Vec<Command> {
                     ..all.clone()
                 })
             }))
+        }
+        Command::DeliverRun(mut all) => {
+            let users = std::mem::take(&mut all.users).into_iter();
+            let one = |user| DeliverRun {
+                users: vec![user],
+                ..all.clone()
+            };
+            users.map(one).map(Command::DeliverRun).collect()
         }
         Command::AdvanceOutbox(all) => {
             let one = |item| Command::AdvanceOutbox(AdvanceOutbox { items: vec![item] });

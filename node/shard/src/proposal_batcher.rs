@@ -148,7 +148,7 @@ impl ProposalBatcher {
                     self.bulk_added.notify_one();
                 }
             }
-            Urgency::Deferrable | Urgency::Delivery => {
+            Urgency::WithRun | Urgency::Deferrable | Urgency::Delivery => {
                 if self.deferred.lock().add(replica, urgency) {
                     self.rescheduled.notify_one();
                 }

@@ -11,14 +11,13 @@ use bytes::{Bytes, BytesMut};
 use carillon_api::convert::Envelope;
 use carillon_clock as clock;
 use carillon_control::map::META_SHARD;
-use carillon_core::TimestampMs;
 use carillon_core::apply::{Effects, SideEffect};
 use carillon_core::batch_context::BatchContext;
 use carillon_core::command::{
-    AdvanceOutbox, BATCH_HEADER_BYTES_MAX, TypedCommand as _, allowed_during_merge,
-    encode_batch_header, push_command, pushed_bytes,
+    BATCH_HEADER_BYTES_MAX, allowed_during_merge, encode_batch_header, push_command, pushed_bytes,
 };
 use carillon_core::reply::{MessageSent, Reply};
+use carillon_core::{Seq, TimestampMs};
 use carillon_process::disk;
 use carillon_raft::ProposalOutcome;
 use carillon_routing::leader_epoch::LeaderEpoch;
@@ -28,7 +27,6 @@ use carillon_telemetry::trace::Tracer;
 
 use crate::Replica;
 use crate::failures::command_hash;
-use crate::fanout::DeliverBatch;
 use crate::fanout::batch::{BATCH_ITEMS_MAX, DeliveryOutcome, read_batch};
 use crate::queue::{EnqueueError, Origin, Proposal, Urgency};
 
@@ -46,7 +44,7 @@ impl Replica {
     }
 
     /// Whether an operator has skipped an entry because of this command.
-    fn has_failed_before(&self, command: &Bytes) -> bool {
+    pub(super) fn has_failed_before(&self, command: &Bytes) -> bool {
         let failed = &self.shared.failed_commands;
         !failed.is_empty() && failed.contains(&command_hash(command))
     }
@@ -89,6 +87,7 @@ impl Replica {
                 return Err(AttemptError::Failed(text.to_owned()));
             }
             Payload::Command(command) => {
+                self.release_for_command(command);
                 let proposal = Proposal {
                     command: command.clone(),
                     origin: Origin::Request(source),
@@ -98,49 +97,13 @@ impl Replica {
                     .map_err(|(_, problem)| to_attempt_error(problem))?;
             }
             Payload::Deliver(bytes) => {
-                let Some(mut items) = read_batch(bytes.clone()) else {
+                let Some(batch) = read_batch(bytes.clone()) else {
                     return Err(AttemptError::Failed(
                         "cannot decode the delivery batch".to_owned(),
                     ));
                 };
-                // A rejected batch would hold up all later deliveries, so only the item is dropped.
-                for item in items
-                    .iter_mut()
-                    .filter(|item| self.has_failed_before(&item.command))
-                {
-                    item.command = AdvanceOutbox { items: Vec::new() }.encoded();
-                }
-                let mut queue = self.queue.lock();
-                let max = max + DELIVERIES_WAITING_EXTRA;
-                if let Err(problem) = queue.admits(epoch, items.len(), max) {
-                    // Looking up the leader needs the same lock.
-                    drop(queue);
-                    return Err(to_attempt_error(problem));
-                }
-                let (count, batch) = (items.len(), self.answer_batch(items.len(), source));
-                for item in items {
-                    let origin = Origin::Deliver {
-                        batch: batch.clone(),
-                        message: item.message,
-                    };
-                    if queue
-                        .push(
-                            Proposal {
-                                command: item.command,
-                                origin,
-                                epoch,
-                            },
-                            max,
-                        )
-                        .is_err()
-                    {
-                        unreachable!("the queue accepted the whole batch under this lock");
-                    }
-                }
-                let urgency = queue.urgency(self.config.entries_in_flight_max);
-                drop(queue);
-                self.list(urgency);
-                self.services.batcher.queued(count);
+                self.accept_batch(epoch, batch, source, max + DELIVERIES_WAITING_EXTRA)
+                    .map_err(to_attempt_error)?;
             }
             Payload::Query(query) => {
                 let leadership = self.queue.lock().leadership();
@@ -179,7 +142,7 @@ impl Replica {
             }
             Origin::Request(_) => self.config.proposals_waiting_max,
             // The node's own commands may exceed the limit, because they drain queues.
-            Origin::Deliver { .. } | Origin::Nobody => {
+            Origin::Deliver { .. } | Origin::Run { .. } | Origin::Nobody => {
                 self.config.proposals_waiting_max + DELIVERIES_WAITING_EXTRA
             }
         };
@@ -227,7 +190,7 @@ impl Replica {
                 self.arm_when_time_is_trusted();
                 return entries;
             };
-            let epoch;
+            let (epoch, runs);
             let proposals = {
                 let mut queue = self.queue.lock();
                 if !queue.proposable(self.config.entries_in_flight_max) {
@@ -235,9 +198,13 @@ impl Replica {
                 }
                 queue.entries_in_flight += 1;
                 epoch = queue.leadership().epoch;
+                let before = queue.len();
+                queue.release_ready_runs();
+                runs = queue.len() - before;
                 queue.dequeue(self.config.entry_bytes_max)
             };
             self.services.batcher.dequeued(proposals.len(), true);
+            self.services.batcher.queued(runs);
             let (payload, origins) = encode_entry(proposals, self.batch_context(), at);
             self.services.metrics.entry_proposed(origins.len());
             let (me, proposed) = (self.clone(), Instant::now());
@@ -364,11 +331,18 @@ impl Replica {
                     self.services.router.answer(self.shard, &source, result);
                 }
                 Origin::Deliver { batch, .. } => {
+                    if effect.reply != Reply::Done {
+                        // Its successors may be in a run, which must not pass its repetition.
+                        self.queue.lock().buffer.clear();
+                    }
                     batch.item_ended(match effect.reply {
                         Reply::Moved => DeliveryOutcome::Moved,
                         Reply::ReadOnly => DeliveryOutcome::ReadOnly,
                         _ => DeliveryOutcome::Applied,
                     });
+                }
+                Origin::Run { number, .. } => {
+                    self.on_run_ended(number, effect.reply == Reply::Done)
                 }
                 Origin::Nobody => {}
             }
@@ -382,6 +356,11 @@ impl Replica {
 
     /// Records the trace span of a completed command.
     fn trace(&self, tracer: &Tracer, origin: &Origin, effect: &Effects, proposed: Instant) {
+        let delivered = |message: &[u8], seq, users| {
+            if let Some((envelope, _)) = Envelope::open(message) {
+                tracer.delivered(self.shard, envelope.message_id, seq, proposed, users);
+            }
+        };
         match (origin, &effect.reply, &effect.side_effect) {
             (
                 Origin::Request(_),
@@ -398,15 +377,16 @@ impl Replica {
                 Some(SideEffect::Delivered {
                     deliveries, seq, ..
                 }),
+            ) => delivered(message, *seq, deliveries.len()),
+            (
+                Origin::Run { messages, .. },
+                _,
+                Some(SideEffect::RunDelivered { first, deliveries }),
             ) => {
-                if let Some((envelope, _)) = Envelope::open(message) {
-                    tracer.delivered(
-                        self.shard,
-                        envelope.message_id,
-                        *seq,
-                        proposed,
-                        deliveries.len(),
-                    );
+                for ((seq, message), users) in (first.0..).zip(messages).zip(deliveries) {
+                    if !users.is_empty() {
+                        delivered(message, Seq(seq), users.len());
+                    }
                 }
             }
             _ => {}
@@ -448,23 +428,10 @@ impl Replica {
                 } else {
                     DeliveryOutcome::NotApplied
                 }),
+                Origin::Run { number, .. } => self.on_run_ended(number, false),
                 Origin::Nobody => {}
             }
         }
-    }
-
-    fn answer_batch(&self, items: usize, source: RequestSource) -> Arc<DeliverBatch> {
-        let (shard, router) = (self.shard, self.services.router.clone());
-        let answer = move |outcome| {
-            let settled = match outcome {
-                DeliveryOutcome::Applied => Ok(Response::Delivered),
-                DeliveryOutcome::NotApplied => Err(AttemptError::Retry(None)),
-                DeliveryOutcome::Moved => Err(AttemptError::Moved),
-                DeliveryOutcome::ReadOnly => Ok(Response::Reply(Reply::ReadOnly)),
-            };
-            router.answer(shard, &source, settled);
-        };
-        DeliverBatch::new(items, Box::new(answer))
     }
 }
 

@@ -48,10 +48,7 @@ impl Replica {
                 },
                 Origin::Deliver { message, .. },
             ) => {
-                if let Some(observer) = &self.services.observer {
-                    let mut users = deliveries.iter().map(|delivery| &delivery.user);
-                    observer.delivered(self.shard, &mut users);
-                }
+                self.report_deliveries(deliveries);
                 if *changes_feeds {
                     self.notify_feeds(deliveries.iter().map(|delivery| &delivery.user));
                 }
@@ -63,6 +60,17 @@ impl Replica {
                     self.push_invitations(kind, message, deliveries)
                 } else {
                     self.push_entry(kind, message, deliveries.iter().map(target_of))
+                }
+            }
+            (SideEffect::RunDelivered { deliveries, .. }, Origin::Run { messages, .. }) => {
+                // Each user who got a message of the run got the last one.
+                self.report_deliveries(deliveries.last().map_or(&[], Vec::as_slice));
+                for (message, deliveries) in messages.iter().zip(deliveries) {
+                    self.push_entry(
+                        EntryKind::Message,
+                        message,
+                        deliveries.iter().map(target_of),
+                    );
                 }
             }
             (
@@ -166,6 +174,13 @@ impl Replica {
                 }
             }
             _ => {}
+        }
+    }
+
+    fn report_deliveries(&self, deliveries: &[Delivery]) {
+        if let Some(observer) = &self.services.observer {
+            let mut users = deliveries.iter().map(|delivery| &delivery.user);
+            observer.delivered(self.shard, &mut users);
         }
     }
 
@@ -301,6 +316,7 @@ impl Replica {
         let mut out = Envelope {
             message_id: record.message_id,
             is_watched,
+            was_buffered: false,
         }
         .encoded();
         if conversation.is_posts() {
@@ -336,7 +352,7 @@ impl Replica {
         let encode = |message: &v1::Message| {
             let envelope = Envelope {
                 message_id: record.message_id,
-                is_watched: false,
+                ..Envelope::default()
             };
             let mut out = envelope.encoded();
             message.encode_raw(&mut out);

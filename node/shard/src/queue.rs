@@ -8,6 +8,8 @@
 //! While the shard is prepared for a merge, only commands that are allowed then leave the queue;
 //! the others keep their order. While the queue is paused, no command leaves it.
 //!
+//! The delivery buffer ends with the epoch, too.
+//!
 //! Invariants: the newest known leader epoch never decreases; an epoch that has ended never becomes
 //! current again; each command is answered exactly once.
 
@@ -18,9 +20,13 @@ use bytes::Bytes;
 use carillon_core::command::{
     allowed_during_merge, is_bulk, is_deferrable, is_exclusive, pushed_bytes,
 };
+use carillon_core::ids::UserId;
 use carillon_routing::leader_epoch::LeaderEpoch;
 use carillon_routing::local::RequestSource;
+use carillon_routing::operation::RunNumber;
+use tokio::time::Instant;
 
+use crate::delivery_buffer::{DeliveryBuffer, ReleasedRun};
 use crate::fanout::DeliverBatch;
 
 /// Number of waiting commands from which all are urgent, so that deferred ones never fill a queue.
@@ -31,6 +37,8 @@ const DEFERRED_COMMANDS_MAX: usize = 512;
 /// bulk commands before their turn.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
+    /// Not while the delivery buffer has an open run, whose entry will take the command along.
+    WithRun,
     /// Within `raft.deferral_interval`.
     #[default]
     Deferrable,
@@ -53,6 +61,13 @@ pub enum Origin {
         /// The encoded `v1.Message`, for pushes to online users.
         message: Bytes,
     },
+    /// The delivery buffer.
+    Run {
+        /// The run.
+        number: RunNumber,
+        /// Its messages, as in a delivery.
+        messages: Vec<Bytes>,
+    },
     /// No recipient: a command of this node itself.
     Nobody,
 }
@@ -68,10 +83,11 @@ pub struct Proposal {
 }
 
 impl Proposal {
-    fn urgency(&self) -> Urgency {
+    fn urgency(&self, has_open_runs: bool) -> Urgency {
         match self.origin {
             Origin::Deliver { .. } => Urgency::Delivery,
             _ if is_bulk(&self.command) => Urgency::Bulk,
+            Origin::Nobody if is_deferrable(&self.command) && has_open_runs => Urgency::WithRun,
             // The fan-out proposes its outbox markers when the deliveries of all nodes come.
             Origin::Nobody if is_deferrable(&self.command) => Urgency::Delivery,
             _ if is_deferrable(&self.command) => Urgency::Deferrable,
@@ -117,6 +133,8 @@ pub struct Queue {
     passing: usize,
     /// Number of entries that are proposed and not applied.
     pub entries_in_flight: usize,
+    /// The deliveries for which no device waits.
+    pub buffer: DeliveryBuffer,
 }
 
 impl Queue {
@@ -129,8 +147,14 @@ impl Queue {
         if let Err(problem) = self.admits(proposal.epoch, 1, waiting_max) {
             return Err((proposal, problem));
         }
+        self.push_admitted(proposal, waiting_max);
+        Ok(())
+    }
+
+    /// Adds a proposal that the queue [admits](Self::admits).
+    pub fn push_admitted(&mut self, proposal: Proposal, waiting_max: usize) {
         let is_crowded = self.len() >= DEFERRED_COMMANDS_MAX.min(waiting_max / 2).max(1);
-        match proposal.urgency() {
+        match proposal.urgency(self.buffer.has_open_runs()) {
             _ if is_crowded => {
                 self.release_bulk();
                 self.append(proposal, Urgency::Urgent);
@@ -138,7 +162,45 @@ impl Queue {
             Urgency::Bulk => self.bulk.push(proposal),
             urgency => self.append(proposal, urgency),
         }
-        Ok(())
+    }
+
+    /// Adds released runs. The buffer limits their number.
+    pub fn push_runs(&mut self, runs: impl IntoIterator<Item = ReleasedRun>, urgency: Urgency) {
+        for run in runs {
+            let proposal = Proposal {
+                command: run.command,
+                origin: Origin::Run {
+                    number: run.number,
+                    messages: run.messages,
+                },
+                epoch: self.leadership.epoch,
+            };
+            self.append(proposal, urgency);
+        }
+    }
+
+    /// Releases the runs that are old enough to join an entry.
+    pub fn release_ready_runs(&mut self) {
+        let now = Instant::now();
+        while let Some(run) = self.buffer.release_ready(now) {
+            self.push_runs([run], Urgency::Delivery);
+        }
+    }
+
+    /// Releases the runs of users. Returns all their runs that are not applied.
+    pub fn release_runs_of<'a>(
+        &mut self,
+        users: impl IntoIterator<Item = &'a UserId>,
+        urgency: Urgency,
+    ) -> Vec<RunNumber> {
+        let runs = Vec::from_iter(users.into_iter().flat_map(|user| self.buffer.runs_of(user)));
+        for number in &runs {
+            let run = self.buffer.release(*number);
+            self.push_runs(run, urgency);
+            // It may have been released before, with a lower urgency.
+            self.urgency = self.urgency.max(urgency);
+        }
+        runs
     }
 
     fn append(&mut self, proposal: Proposal, urgency: Urgency) {
@@ -205,6 +267,9 @@ impl Queue {
             is_leader,
             ready,
         };
+        if epoch != known.epoch || is_leader != known.is_leader {
+            self.buffer.clear();
+        }
         self.remove_stale()
     }
 
@@ -215,6 +280,7 @@ impl Queue {
             return Vec::new();
         }
         self.leadership.epoch = epoch.next();
+        self.buffer.clear();
         self.remove_stale()
     }
 
@@ -248,7 +314,7 @@ impl Queue {
     }
 
     /// Number of waiting commands.
-    fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.waiting.len() + self.bulk.len()
     }
 
@@ -280,10 +346,10 @@ impl Queue {
             && self.next().is_some()
     }
 
-    /// How soon the next entry is needed; `None` if none can be proposed now.
+    /// How soon the next entry is needed; `None` if none is needed or can be proposed now.
     pub fn urgency(&self, entries_in_flight_max: usize) -> Option<Urgency> {
-        self.proposable(entries_in_flight_max)
-            .then_some(self.urgency)
+        let is_needed = self.urgency > Urgency::WithRun || !self.buffer.has_open_runs();
+        (is_needed && self.proposable(entries_in_flight_max)).then_some(self.urgency)
     }
 
     /// The index of the first command that can be proposed now.
@@ -343,6 +409,7 @@ impl Queue {
             ready: false,
         };
         self.passing = 0;
+        self.buffer.clear();
         self.waiting.drain(..).chain(self.bulk.drain(..)).collect()
     }
 }

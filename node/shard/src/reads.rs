@@ -79,6 +79,7 @@ impl Replica {
             // Subscribe before reading, so that later changes are pushed.
             self.subscribers.update(subscribe);
         }
+        self.release_for_query(&query).await;
         match &query {
             Query::Rehydrate(query) => return self.rehydrate(query).await,
             Query::Offload(query) => return self.offload(query.conversation.clone()).await,

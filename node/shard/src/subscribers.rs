@@ -4,7 +4,7 @@
 //! Owner of the state: the leader, in memory, with a mutex for each kind of topic: pushes of one
 //! kind do not wait for the others. Gateways subscribe, and subscribe again at each new leader.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use carillon_api::convert::encode_message;
@@ -17,9 +17,15 @@ use carillon_routing::pushes::{FeedTopic, LiveMessage};
 use carillon_routing::query::{self, Topic, TopicRequest};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::fanout::batch::LiveRecipients;
 
 /// Time in which all nodes have certainly subscribed at a new leader.
 const SETTLING: Duration = Duration::from_secs(5);
+/// Time after a subscription to an inbox in which the node waits for all deliveries. Those under way
+/// may have had a live message that the present stream did not get.
+const NEW_SUBSCRIPTION: Duration = Duration::from_secs(1);
 
 /// The subscribed nodes of the topics of one kind, by the id of the user or conversation. Each node
 /// may have reported a value of the type `T` with its subscription.
@@ -103,6 +109,26 @@ impl<T> TopicSubscribers<T> {
     }
 }
 
+/// The streams and waiting calls of a user on one node.
+#[derive(Default)]
+pub struct NodeListeners {
+    /// The time of the subscription, if there is only one of them.
+    single_since: Option<Instant>,
+}
+
+impl TopicSubscribers<NodeListeners> {
+    /// Whether a stream or call of the user may learn of a message only from its delivery.
+    pub fn waits(&self, user: &UserId, live: &LiveRecipients, now: Instant) -> bool {
+        let mut nodes = self.subscriptions(user.as_bytes()).iter();
+        nodes.any(|(node, there)| {
+            there
+                .single_since
+                .is_none_or(|since| now < since + NEW_SUBSCRIPTION)
+                || !live.contains(*node, user)
+        })
+    }
+}
+
 /// The users who watch a conversation on one node.
 #[derive(Default)]
 pub struct NodeWatchers {
@@ -117,7 +143,7 @@ pub struct NodeWatchers {
 #[derive(Default)]
 pub struct Subscribers {
     /// The inboxes of users: the nodes with sessions of a user.
-    pub inboxes: Mutex<TopicSubscribers>,
+    pub inboxes: Mutex<TopicSubscribers<NodeListeners>>,
     /// The timelines of large groups and rooms, with the number of participants on each node.
     pub timelines: Mutex<TopicSubscribers<u32>>,
     /// The presence of users: the nodes with streams that watch a user.
@@ -143,7 +169,12 @@ impl Subscribers {
 
     fn set(&self, topic: &Topic, node: NodeId, request: Option<&TopicRequest>) {
         let subscribers = match topic {
-            Topic::Inbox(_) => &self.inboxes,
+            Topic::Inbox(_) => {
+                let listeners = request.map(|request| NodeListeners {
+                    single_since: (request.participant_count == 1).then(Instant::now),
+                });
+                return self.inboxes.lock().set(topic, node, listeners);
+            }
             Topic::Presence(_) => &self.presence,
             Topic::Feed(FeedTopic::User(_)) => &self.feeds,
             Topic::Feed(FeedTopic::Source(_)) => &self.feed_sources,

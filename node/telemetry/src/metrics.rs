@@ -67,6 +67,8 @@ metrics! {
             "Terms in which a replica on this node became the leader, by election or transfer");
         commands_skipped: Counter = ("commands_skipped",
             "Resent commands that a replica on this node did not apply a second time");
+        deliveries_buffered: Counter = ("deliveries_buffered",
+            "Deliveries of one message to one user that a leader on this node buffered, as no device waited");
     }
 }
 
@@ -74,6 +76,11 @@ impl NodeMetrics {
     /// Entries that leaders here proposed.
     pub fn entries_proposed(&self) -> u64 {
         self.entries_proposed.get()
+    }
+
+    /// Counts deliveries that have entered a delivery buffer.
+    pub fn deliveries_buffered(&self, deliveries: usize) {
+        self.deliveries_buffered.inc_by(deliveries as u64);
     }
 
     /// Counts an entry that a leader here proposed, and its number of commands.
@@ -219,7 +226,7 @@ metric_values! {
     operations_in_flight: u64 as ConstGauge = ("operations_in_flight",
         "Client operations in flight on this node");
     deliveries_pending: u64 as ConstGauge = ("deliveries_pending",
-        "Messages stored by leaders on this node, but not yet in all inboxes");
+        "Messages stored by leaders on this node, but not yet in all inboxes or their delivery buffers");
     webhook_lag_seconds: u64 as ConstGauge = ("webhook_lag_seconds",
         "Age of the oldest event that the application backend has not accepted, in seconds");
     notifications_lag_seconds: u64 as ConstGauge = ("notifications_lag_seconds",

@@ -132,7 +132,10 @@ pub fn relay_seeds() -> Vec<Vec<u8>> {
         named("Answer", joined(&[&[4, 0], number])),
         named("Push", joined(&[&[0], one, b"x\x03ann", number, one, one])),
         named("Push", timeline),
-        named("Deliveries", joined(&[one, one, b"x", one, b"y"])),
+        named(
+            "Deliveries",
+            joined(&[one, &[1, 1], number, one, b"x", one, b"y", one, b"z"]),
+        ),
         named("Push", joined(&[b"\x08\x04team", number, b"ann"])),
     ];
     seeds.extend(

@@ -59,6 +59,7 @@ impl Reader {
             for id in &self.watched {
                 subscriptions.unwatch(id, user, self.number);
                 subscriptions.watch(id, user, self.number, &self.session, is_live);
+                subscriptions.await_deliveries(user, id);
             }
         }
         self.set_watched(user, ids);
@@ -80,6 +81,10 @@ impl Reader {
         let subscriptions = &self.streams.live.subscriptions;
         for id in self.watched.iter().filter(|id| !ids.contains(id)) {
             subscriptions.unwatch(id, user, self.number);
+            if self.gets_live_messages {
+                // The device now shows its conversation list, which follows the inbox.
+                subscriptions.await_deliveries(user, id);
+            }
             // A stream is always in its broadcasts.
             if !id.is_broadcast() && self.session.leave_room(id) {
                 subscriptions.leave_room(user, id.clone());

@@ -121,9 +121,9 @@ impl Live {
         self.registry.add(user, listener, listeners_max)
     }
 
-    /// Removes a listener. If it was the user's last one, the shard leader is told.
+    /// Removes a listener. The shard's leader must know whether the user has none, one or more.
     pub fn unlisten(&self, user: &UserId, listener: &Listener) {
-        if self.registry.remove(user, listener) {
+        if let Some(0 | 1) = self.registry.remove(user, listener) {
             self.subscriptions.listeners_changed(user.clone());
         }
     }
@@ -178,7 +178,7 @@ impl Live {
             }
         }
         self.push_rounds.add(wakers);
-        if queued > 0 && envelope != Envelope::default() {
+        if queued > 0 && envelope != Envelope::default() && !envelope.was_buffered {
             // The id has the time of the log entry, also for an imported message. The estimates of
             // the cluster time differ a little between nodes, so the age can be negative.
             let age_ms = u64::try_from(now().0 - envelope.message_id.at().0).unwrap_or(0);

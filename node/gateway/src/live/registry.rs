@@ -139,21 +139,17 @@ impl Registry {
         }
     }
 
-    /// Removes a listener. Returns true if it was the user's last one.
-    pub fn remove(&self, user: &UserId, listener: &Listener) -> bool {
+    /// Removes a listener. Returns the number of the user's others; `None` if it was removed before.
+    pub fn remove(&self, user: &UserId, listener: &Listener) -> Option<usize> {
         let mut stripe = self.stripe(user.as_bytes()).lock();
-        let Some(listeners) = stripe.get_mut(user.as_bytes()) else {
-            return false;
-        };
-        let Some(index) = listeners.iter().position(|other| other.is(listener)) else {
-            return false;
-        };
+        let listeners = stripe.get_mut(user.as_bytes())?;
+        let index = listeners.iter().position(|other| other.is(listener))?;
         listeners.swap_remove(index);
-        let last = listeners.is_empty();
-        if last {
+        let others = listeners.len();
+        if others == 0 {
             stripe.remove(user.as_bytes());
         }
-        last
+        Some(others)
     }
 
     /// Whether a listener is neither removed nor replaced.
@@ -192,11 +188,15 @@ impl Registry {
         }
     }
 
+    /// The number of listeners of the user's inbox.
+    pub fn count(&self, user: &UserId) -> usize {
+        let stripe = self.stripe(user.as_bytes()).lock();
+        stripe.get(user.as_bytes()).map_or(0, Vec::len)
+    }
+
     /// Whether the user's inbox has listeners.
     pub fn contains(&self, user: &UserId) -> bool {
-        self.stripe(user.as_bytes())
-            .lock()
-            .contains_key(user.as_bytes())
+        self.count(user) > 0
     }
 
     /// Pushes an entry to all listeners of the user. Adds the wakers that must be woken to send it.
@@ -333,12 +333,12 @@ mod tests {
         let failure = third.err().expect("the user has too many listeners");
         assert_eq!(failure.reason, Reason::RateLimited);
         assert_eq!(push(), PushResult::NotQueued);
-        assert!(!registry.remove(&alice, &one), "another listener is left");
-        assert!(!registry.remove(&alice, &one), "only once");
+        assert_eq!(registry.remove(&alice, &one), Some(1));
+        assert_eq!(registry.remove(&alice, &one), None, "only once");
         assert!(registry.contains(&alice));
-        assert!(registry.remove(&alice, &two));
+        assert_eq!(registry.remove(&alice, &two), Some(0));
         assert!(!registry.contains(&alice));
-        assert!(!registry.remove(&alice, &two));
+        assert_eq!(registry.remove(&alice, &two), None);
     }
 
     #[test]

@@ -123,6 +123,7 @@ struct NeededTopic {
 /// What a query says about a topic, besides its id.
 enum Details {
     None,
+    Inbox { listeners: u32 },
     Timeline(TimelineRequest),
     Watchers(WatchersRequest),
 }
@@ -132,6 +133,7 @@ impl Details {
     fn users(&self) -> (&[UserId], u32) {
         match self {
             Details::None => (&[], 0),
+            Details::Inbox { listeners } => (&[], *listeners),
             Details::Timeline(request) => (&request.users, request.participant_count),
             Details::Watchers(request) => (&request.users, request.count),
         }
@@ -263,12 +265,23 @@ impl Subscriptions {
 
     /// Passes a live message to its watchers. Returns the number of streams that send it.
     pub fn on_live_message(&self, live: &LiveMessage) -> u64 {
-        let queued = self.watchers.push_live_message(live);
-        if queued.is_none() {
+        let (queued, missed) = self.watchers.push_live_message(live).unwrap_or_else(|| {
             // The leader does not know that no stream watches the conversation.
             self.mark(Topic::Watchers(live.conversation.clone()));
+            (0, live.users.clone())
+        });
+        for user in &missed {
+            self.await_deliveries(user, &live.conversation);
         }
-        queued.unwrap_or(0)
+        queued
+    }
+
+    /// Ends the buffering of deliveries whose live messages the user does not see: a new subscription
+    /// to the inbox does that. Direct messages to a connected user are never buffered.
+    pub fn await_deliveries(&self, user: &UserId, conversation: &ConversationId) {
+        if !conversation.is_direct() {
+            self.mark(Topic::Inbox(user.clone()));
+        }
     }
 
     /// Passes the next entry of a timeline to the streams of its subscribers.
@@ -466,7 +479,11 @@ impl Subscriptions {
     /// at most `users_max` users.
     fn request(&self, topic: &Topic, users_max: usize) -> Option<Details> {
         let is_needed = match topic {
-            Topic::Inbox(user) | Topic::LargeGroups(user) => self.registry.contains(user),
+            Topic::Inbox(user) => {
+                let listeners = self.registry.count(user) as u32;
+                return (listeners > 0).then_some(Details::Inbox { listeners });
+            }
+            Topic::LargeGroups(user) => self.registry.contains(user),
             Topic::Timeline(id) => {
                 return self.timelines.request(id, users_max).map(Details::Timeline);
             }
@@ -486,7 +503,7 @@ impl Subscriptions {
                 participant_count,
                 live_user_count: match &needed.details {
                     Details::Watchers(request) => request.live_count,
-                    Details::None | Details::Timeline(_) => 0,
+                    Details::None | Details::Inbox { .. } | Details::Timeline(_) => 0,
                 },
             }
         });

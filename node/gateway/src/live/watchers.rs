@@ -270,25 +270,31 @@ impl Watchers {
     }
 
     /// Sends a live message at once to the streams that ask for it, except to slow ones. Returns
-    /// their number; `None` if no stream watches the conversation.
-    pub fn push_live_message(&self, live: &LiveMessage) -> Option<u64> {
+    /// their number, and the users without such a stream; `None` if no stream watches the conversation.
+    pub fn push_live_message(&self, live: &LiveMessage) -> Option<(u64, Vec<UserId>)> {
         let mut frame = BytesMut::new();
         put_live_message(&mut frame, &live.message);
         let (mut wakers, mut queued) = (Vec::with_capacity(live.users.len()), 0);
+        let mut missed = Vec::new();
         {
             let state = self.state.lock();
             let users = &state.conversations.get(&live.conversation)?.users;
-            let watchers = live.users.iter().filter_map(|user| users.get(user));
-            for watcher in watchers.flatten() {
-                if watcher.gets_live_message(live.revision.0)
-                    && let Some(session) = watcher.session.upgrade()
-                {
-                    queued += u64::from(session.try_push_encoded(&frame, &mut wakers));
+            for user in &live.users {
+                let before = queued;
+                for watcher in users.get(user).into_iter().flatten() {
+                    if watcher.gets_live_message(live.revision.0)
+                        && let Some(session) = watcher.session.upgrade()
+                    {
+                        queued += u64::from(session.try_push_encoded(&frame, &mut wakers));
+                    }
+                }
+                if queued == before {
+                    missed.push(user.clone());
                 }
             }
         }
         wakers.into_iter().for_each(Waker::wake);
-        Some(queued)
+        Some((queued, missed))
     }
 
     fn advance(

@@ -67,7 +67,8 @@ pub struct TopicRequest {
     /// A timeline: users with streams on the node, to check for membership. Watchers: the watching
     /// users, unless there are too many for ephemeral events.
     pub users: Vec<UserId>,
-    /// The number of users on the node who are in the room, or who watch.
+    /// The number of users on the node who are in the room, or who watch. An inbox: the number of
+    /// its streams and waiting calls.
     pub participant_count: u32,
     /// Watchers: this many at the start of `users` have a stream that asks for live messages.
     pub live_user_count: u32,

@@ -16,6 +16,11 @@ pub trait Subject: Sync {
         true
     }
 
+    /// The user, if the field is the id of one.
+    fn user(&self) -> Option<&UserId> {
+        None
+    }
+
     /// Checks an id that is still the text of a client.
     fn check(&self) -> Result<(), ParseIdError> {
         Ok(())
@@ -45,7 +50,6 @@ macro_rules! of_one_slot {
 
 of_one_slot! {
     slot: Slot => *slot,
-    id: UserId => id.slot(),
     id: ConversationId => id.slot(),
     id: MediaId => id.slot(),
     holder: Holder => holder.slot(),
@@ -54,6 +58,20 @@ of_one_slot! {
     request: TopicRequest => request.topic.slot(),
     query: SourceQuery => query.conversation.slot(),
     query: SummaryQuery => query.conversation.slot(),
+}
+
+impl Subject for UserId {
+    fn span(&self) -> SlotRange {
+        self.slot().into()
+    }
+
+    fn is_several(&self) -> bool {
+        false
+    }
+
+    fn user(&self) -> Option<&UserId> {
+        Some(self)
+    }
 }
 
 /// The id of a conversation in a client's request.

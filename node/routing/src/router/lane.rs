@@ -382,7 +382,10 @@ pub(super) fn finish(completed: CompletedOperations) {
             Sink::Command { sink, context } => {
                 sink.complete(context, result.and_then(Response::into_reply));
             }
-            Sink::Deliver(sink) => sink.delivered(result.map(drop)),
+            Sink::Deliver(sink) => sink.delivered(result.and_then(|response| match response {
+                Response::Delivered(answer) => Ok(answer),
+                other => Err(OperationError::unexpected_answer("a delivery", other)),
+            })),
         }
     }
 }

@@ -21,7 +21,11 @@ use self::fixture::{
 use super::breaker::UNANSWERED_MAX;
 use super::*;
 use crate::leader_epoch::LeaderEpoch;
+use crate::operation::BatchAnswer;
 use crate::operation::Route;
+
+/// The router treats all answers to a batch alike.
+const DELIVERED: Response = Response::Delivered(BatchAnswer::BufferLost);
 
 #[tokio::test]
 async fn retried_operations_keep_their_order() {
@@ -185,7 +189,7 @@ async fn operations_follow_their_slots_after_split() {
     );
     for operation in again {
         let settled = match operation.request {
-            7 => Ok(Response::Delivered),
+            7 => Ok(DELIVERED),
             request => replied(request),
         };
         fixture.settle(operation, settled);
@@ -413,7 +417,7 @@ async fn operations_fail_at_their_deadline_in_every_state() {
     let again = fixture.third.wait_for(2).await;
     assert_eq!(requests(&again), [2, 0]);
     fixture.settle(again[0], replied(2));
-    fixture.settle(again[1], Ok(Response::Delivered));
+    fixture.settle(again[1], Ok(DELIVERED));
     assert_eq!(fixture.outcomes.of(2), Some(Ok(reply(2))));
     assert_eq!(fixture.outcomes.of(0), Some(Ok(Reply::Done)));
     assert_eq!((fixture.router.outstanding(), fixture.lane_keeps()), (0, 0));
@@ -485,7 +489,7 @@ async fn overload_is_reported_but_deliveries_are_retried() {
     tokio::spawn(fixture.router.clone().run());
     let again = fixture.third.wait_for(1).await;
     assert_eq!(requests(&again), [0]);
-    fixture.settle(again[0], Ok(Response::Delivered));
+    fixture.settle(again[0], Ok(DELIVERED));
     assert_eq!(fixture.outcomes.of(0), Some(Ok(Reply::Done)));
 }
 

@@ -1,12 +1,17 @@
 //! The encoding of a delivery batch for one shard, and its combined result.
 //!
-//! Encoding, little-endian: number of items (u32); then for each item the length (u32) and encoding
-//! of the core `Deliver` command, and the length (u32) and encoding of the `v1.Message` for pushes.
+//! Encoding, little-endian: number of items (u32); the [`BatchHeader`] as two flags (u8) and a buffer's
+//! id (u64); then three parts for each item, each after its length (u32): the core `Deliver` command,
+//! the `v1.Message` for pushes, and the [`LiveRecipients`].
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use carillon_core::ids::{NodeId, UserId};
+use carillon_routing::operation::{BatchAnswer, BufferId};
+use carillon_routing::pushes::LiveMessage;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Size of a batch in bytes from which no further item is added.
 pub const BATCH_BYTES_TARGET: usize = 512 << 10;
@@ -15,8 +20,61 @@ pub const BATCH_BYTES_TARGET: usize = 512 << 10;
 pub const BATCH_ITEMS_MAX: u32 = 8_192;
 
 /// Maximum number of items in a received batch. Its last entry may have many: one for each part of
-/// the recipients, and for each user who gets their own form of a concealed entry.
-const RECEIVED_ITEMS_MAX: u32 = 2 * BATCH_ITEMS_MAX;
+/// the recipients, and for each user who gets their own form of a concealed entry. A repeated batch
+/// also has the items of a lost buffer.
+const RECEIVED_ITEMS_MAX: u32 = 3 * BATCH_ITEMS_MAX;
+
+/// Size of all that precedes the items.
+const HEADER_BYTES: usize = 4 + 1 + 1 + 8;
+
+/// What a batch says about the delivery buffer of its destination.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct BatchHeader {
+    /// Earlier deliveries of the sender may still be in this buffer, so no other accepts the batch.
+    pub follows: Option<BufferId>,
+    /// The sender can keep the batch until its runs are applied.
+    pub may_buffer: bool,
+}
+
+/// The users who got an entry as a live message: for each a hash (u64) of the id and the node.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LiveRecipients(Bytes);
+
+impl LiveRecipients {
+    /// The recipients of the pushes of one entry. A direct message has none: its sender waits for the
+    /// receipt that follows the delivery.
+    pub fn of(pushes: &[(NodeId, LiveMessage)]) -> Self {
+        let mut hashes = Vec::new();
+        for (node, live) in pushes
+            .iter()
+            .filter(|(_, live)| !live.conversation.is_direct())
+        {
+            hashes.extend(live.users.iter().flat_map(|user| Self::hash(*node, user)));
+        }
+        Self(hashes.into())
+    }
+
+    /// Whether a stream of the user on this node is among them.
+    pub fn contains(&self, node: NodeId, user: &UserId) -> bool {
+        self.0.as_chunks().0.contains(&Self::hash(node, user))
+    }
+
+    /// Those who are also among `others`.
+    pub fn among(&self, others: &Self) -> Self {
+        let (own, others) = (self.0.as_chunks::<8>().0, others.0.as_chunks().0);
+        Self(
+            own.iter()
+                .filter(|hash| others.contains(hash))
+                .flatten()
+                .copied()
+                .collect(),
+        )
+    }
+
+    fn hash(node: NodeId, user: &UserId) -> [u8; 8] {
+        xxh3_64_with_seed(user.as_bytes(), node.0).to_le_bytes()
+    }
+}
 
 /// Builds one batch after the other.
 #[derive(Default)]
@@ -30,19 +88,44 @@ pub struct BatchWriter {
 
 impl BatchWriter {
     /// Adds a delivery. `command` appends the encoded `Deliver` command.
-    pub fn add(&mut self, message: &[u8], command: impl FnOnce(&mut BytesMut)) {
+    pub fn add(
+        &mut self,
+        message: &[u8],
+        live: &LiveRecipients,
+        command: impl FnOnce(&mut BytesMut),
+    ) {
         if self.items == 0 {
             self.buffer.reserve(self.expected_bytes);
-            self.buffer.put_u32_le(0);
         }
+        self.reserve_header();
         let start = self.buffer.len();
         self.buffer.put_u32_le(0);
         command(&mut self.buffer);
         let length = (self.buffer.len() - start - 4) as u32;
         self.buffer[start..start + 4].copy_from_slice(&length.to_le_bytes());
-        self.buffer.put_u32_le(message.len() as u32);
-        self.buffer.put_slice(message);
+        for part in [message, &live.0] {
+            self.buffer.put_u32_le(part.len() as u32);
+            self.buffer.put_slice(part);
+        }
         self.items += 1;
+    }
+
+    /// Adds the items of a finished batch.
+    pub fn add_batch(&mut self, mut batch: &[u8]) {
+        self.reserve_header();
+        self.buffer.put_slice(&batch[HEADER_BYTES..]);
+        self.items += batch.get_u32_le();
+    }
+
+    fn reserve_header(&mut self) {
+        if self.buffer.is_empty() {
+            self.buffer.put_bytes(0, HEADER_BYTES);
+        }
+    }
+
+    /// The size of the batch so far.
+    pub fn bytes(&self) -> usize {
+        self.buffer.len()
     }
 
     /// The number of items.
@@ -55,10 +138,15 @@ impl BatchWriter {
         self.buffer.len() >= BATCH_BYTES_TARGET || self.items >= BATCH_ITEMS_MAX
     }
 
-    /// Returns the encoded batch, which must have items, and starts the next one.
-    pub fn finish(&mut self) -> Bytes {
+    /// Returns the encoded batch, and starts the next one.
+    pub fn finish(&mut self, header: BatchHeader) -> Bytes {
+        self.reserve_header();
         let mut batch = std::mem::take(&mut self.buffer);
-        batch[..4].copy_from_slice(&self.items.to_le_bytes());
+        let mut start = &mut batch[..HEADER_BYTES];
+        start.put_u32_le(self.items);
+        start.put_u8(header.may_buffer.into());
+        start.put_u8(header.follows.is_some().into());
+        start.put_u64_le(header.follows.map_or(0, |buffer| buffer.0));
         self.items = 0;
         let smaller = self.expected_bytes - self.expected_bytes / 8;
         self.expected_bytes = smaller.max(batch.len());
@@ -72,10 +160,20 @@ pub struct BatchItem {
     pub command: Bytes,
     /// The envelope and the encoded `v1.Message`.
     pub message: Bytes,
+    /// The users of any shard who have the message already.
+    pub live: LiveRecipients,
+}
+
+/// A decoded batch.
+pub struct ReceivedBatch {
+    /// Its header.
+    pub header: BatchHeader,
+    /// Its deliveries. A batch without any asks which runs are applied.
+    pub items: Vec<BatchItem>,
 }
 
 /// Decodes a batch; `None` if it is malformed.
-pub fn read_batch(mut bytes: Bytes) -> Option<Vec<BatchItem>> {
+pub fn read_batch(mut bytes: Bytes) -> Option<ReceivedBatch> {
     let part = |bytes: &mut Bytes| {
         if bytes.len() < 4 {
             return None;
@@ -83,10 +181,14 @@ pub fn read_batch(mut bytes: Bytes) -> Option<Vec<BatchItem>> {
         let length = bytes.get_u32_le() as usize;
         (length <= bytes.len()).then(|| bytes.split_to(length))
     };
-    if bytes.len() < 4 {
+    if bytes.len() < HEADER_BYTES {
         return None;
     }
     let count = bytes.get_u32_le();
+    let header = BatchHeader {
+        may_buffer: bytes.get_u8() != 0,
+        follows: (bytes.get_u8() != 0).then_some(BufferId(bytes.get_u64_le())),
+    };
     if count > RECEIVED_ITEMS_MAX {
         return None;
     }
@@ -95,9 +197,10 @@ pub fn read_batch(mut bytes: Bytes) -> Option<Vec<BatchItem>> {
         items.push(BatchItem {
             command: part(&mut bytes)?,
             message: part(&mut bytes)?,
+            live: LiveRecipients(part(&mut bytes)?),
         });
     }
-    bytes.is_empty().then_some(items)
+    bytes.is_empty().then_some(ReceivedBatch { header, items })
 }
 
 /// The result of a delivery or of a whole batch. The result of a batch is the highest one of its
@@ -114,21 +217,37 @@ pub enum DeliveryOutcome {
     ReadOnly = 3,
 }
 
-/// Answers for a whole batch once all items have completed.
+/// Answers for a whole batch once it is closed and all items have completed.
 pub struct DeliverBatch {
+    /// The items that have not completed, and one more until the batch is closed.
     remaining: AtomicUsize,
     outcome: AtomicU8,
-    answer: Box<dyn Fn(DeliveryOutcome) + Send + Sync>,
+    answer: OnceLock<BatchAnswer>,
+    send: Box<dyn Fn(DeliveryOutcome, BatchAnswer) + Send + Sync>,
 }
 
 impl DeliverBatch {
-    /// Creates it for a number of items. `answer` is called once, with the combined result.
-    pub fn new(items: usize, answer: Box<dyn Fn(DeliveryOutcome) + Send + Sync>) -> Arc<Self> {
+    /// Creates it without items. `send` is called once, with the combined result.
+    pub fn new(send: Box<dyn Fn(DeliveryOutcome, BatchAnswer) + Send + Sync>) -> Arc<Self> {
         Arc::new(Self {
-            remaining: AtomicUsize::new(items),
+            remaining: AtomicUsize::new(1),
             outcome: AtomicU8::new(DeliveryOutcome::Applied as u8),
-            answer,
+            answer: OnceLock::new(),
+            send,
         })
+    }
+
+    /// Adds an item, which must call [`Self::item_ended`].
+    pub fn add_item(self: &Arc<Self>) -> Arc<Self> {
+        self.remaining.fetch_add(1, Ordering::AcqRel);
+        self.clone()
+    }
+
+    /// Called after the last item is added. `answer` holds if all are applied.
+    pub fn close(&self, answer: BatchAnswer) {
+        if self.answer.set(answer).is_ok() {
+            self.item_ended(DeliveryOutcome::Applied);
+        }
     }
 
     /// Records the result of one item.
@@ -136,13 +255,16 @@ impl DeliverBatch {
         if outcome != DeliveryOutcome::Applied {
             self.outcome.fetch_max(outcome as u8, Ordering::AcqRel);
         }
-        if self.remaining.fetch_sub(1, Ordering::AcqRel) == 1 {
-            (self.answer)(match self.outcome.load(Ordering::Acquire) {
+        if self.remaining.fetch_sub(1, Ordering::AcqRel) == 1
+            && let Some(answer) = self.answer.get()
+        {
+            let outcome = match self.outcome.load(Ordering::Acquire) {
                 0 => DeliveryOutcome::Applied,
                 1 => DeliveryOutcome::NotApplied,
                 2 => DeliveryOutcome::Moved,
                 _ => DeliveryOutcome::ReadOnly,
-            });
+            };
+            (self.send)(outcome, *answer);
         }
     }
 }
@@ -153,12 +275,16 @@ mod tests {
 
     #[test]
     fn batches_round_trip_and_reject_truncation() {
-        let mut writer = BatchWriter::default();
-        writer.add(b"message", |buffer| buffer.put_slice(b"command"));
-        writer.add(b"", |buffer| buffer.put_slice(b"c2"));
-        let bytes = writer.finish();
-        let items = read_batch(bytes.clone()).expect("intact");
-        assert_eq!(items.len(), 2);
+        let (mut writer, live) = (BatchWriter::default(), LiveRecipients("12345678".into()));
+        writer.add(b"message", &live, |buffer| buffer.put_slice(b"command"));
+        writer.add(b"", &live, |buffer| buffer.put_slice(b"c2"));
+        let sent = BatchHeader {
+            follows: Some(BufferId(0)),
+            may_buffer: true,
+        };
+        let bytes = writer.finish(sent);
+        let ReceivedBatch { header, items } = read_batch(bytes.clone()).expect("intact");
+        assert_eq!((header, items.len(), &items[0].live), (sent, 2, &live));
         assert_eq!(
             (&items[0].command[..], &items[0].message[..]),
             (&b"command"[..], &b"message"[..])
@@ -166,21 +292,23 @@ mod tests {
         for end in 0..bytes.len() {
             assert!(read_batch(bytes.slice(..end)).is_none(), "cut at {end}");
         }
-        writer.add(b"next", |buffer| buffer.put_slice(b"c3"));
-        let items = read_batch(writer.finish()).expect("intact");
-        assert_eq!((items.len(), &items[0].message[..]), (1, &b"next"[..]));
+        writer.add_batch(&bytes);
+        writer.add(b"next", &live, |buffer| buffer.put_slice(b"c3"));
+        let items = read_batch(writer.finish(sent)).expect("intact").items;
+        assert_eq!((items.len(), &items[2].message[..]), (3, &b"next"[..]));
     }
 
     #[test]
     fn batch_answers_once_after_all_items() {
         let answers = Arc::new(parking_lot::Mutex::new(Vec::new()));
         let seen = answers.clone();
-        let batch = DeliverBatch::new(4, Box::new(move |outcome| seen.lock().push(outcome)));
-        batch.item_ended(DeliveryOutcome::Applied);
-        batch.item_ended(DeliveryOutcome::Moved);
-        batch.item_ended(DeliveryOutcome::NotApplied);
+        let batch = DeliverBatch::new(Box::new(move |outcome, _| seen.lock().push(outcome)));
+        batch.add_item().item_ended(DeliveryOutcome::Applied);
+        batch.add_item().item_ended(DeliveryOutcome::Moved);
+        let last = batch.add_item();
+        batch.close(BatchAnswer::BufferLost);
         assert!(answers.lock().is_empty());
-        batch.item_ended(DeliveryOutcome::Applied);
+        last.item_ended(DeliveryOutcome::NotApplied);
         assert_eq!(*answers.lock(), [DeliveryOutcome::Moved]);
     }
 }

@@ -20,7 +20,7 @@ use carillon_core::ids::{ConversationId, NodeId, Seq, ShardId, UserId};
 use carillon_core::read;
 use carillon_core::records::MessageRecord;
 use carillon_routing::cluster::{Cluster, Routing};
-use carillon_routing::operation::{DeliverSink, OperationError};
+use carillon_routing::operation::{BatchAnswer, DeliverSink, OperationError};
 use carillon_routing::pushes::{LiveMessage, Push};
 use carillon_routing::router::Router;
 use carillon_routing::throttles::THROTTLE_INTERVAL;
@@ -34,6 +34,7 @@ use tokio::time::Instant;
 use crate::deferral::{Deferral, LiveUsage, SHORT_INTERVAL_DIVISOR};
 use crate::replicas::Replicas;
 pub use batch::DeliverBatch;
+use batch::LiveRecipients;
 use state::{BatchLatency, FanoutState, Recipients, Source};
 
 /// Minimum time between two updates of the outbox. A crash in between only repeats deliveries.
@@ -108,8 +109,13 @@ impl Fanout {
     }
 
     /// Notifies the worker about entries stored in a shard led here, in order. Not called for
-    /// conversations that a split has moved away since.
-    pub fn stored(&self, shard: ShardId, entries: &[(ConversationId, Seq, MessageRecord)]) {
+    /// conversations that a split has moved away since. `live` has an element for each entry.
+    pub fn stored(
+        &self,
+        shard: ShardId,
+        entries: &[(ConversationId, Seq, MessageRecord)],
+        live: &[LiveRecipients],
+    ) {
         if let Some(replica) = self.replicas.get(shard) {
             replica.push_timeline_entries(entries);
         }
@@ -120,8 +126,8 @@ impl Fanout {
         self.live_usage.count_stored(entries.len());
         let mut state = self.state.lock();
         let mut has_dispatched = false;
-        for (conversation, seq, record) in entries {
-            has_dispatched |= state.stored(shard, conversation, *seq, record, self);
+        for ((conversation, seq, record), live) in entries.iter().zip(live) {
+            has_dispatched |= state.stored(shard, conversation, *seq, record, live, self);
         }
         // Only a round repeats a read that has failed.
         let needs_round = has_dispatched || state.has_work();
@@ -231,7 +237,7 @@ impl Fanout {
         }
     }
 
-    /// Number of entries stored here that are not in all inboxes yet.
+    /// Number of entries stored here that not all inbox shards have accepted.
     pub fn undelivered(&self) -> u64 {
         self.state.lock().undelivered()
     }
@@ -273,6 +279,7 @@ impl Fanout {
                 let earliest = clock::now().later(ADVANCE_INTERVAL.as_millis() as i64);
                 tokio::time::sleep(ADVANCE_INTERVAL + pace.until_next_round(earliest)).await;
                 self.advance_outboxes();
+                self.check_buffered();
             }
         };
         let ticks = async {
@@ -289,6 +296,19 @@ impl Fanout {
             }
         };
         tokio::join!(rounds, overdue, advances, ticks);
+    }
+
+    /// Asks for buffered deliveries if no other batch does. A sent round schedules the next check.
+    fn check_buffered(&self) {
+        // Looking up a leader locks its queue, so the state must not be locked meanwhile.
+        let shards = self.state.lock().buffering_shards();
+        for shard in &shards {
+            let leader = self.cluster.leader(*shard);
+            self.state.lock().check_buffered(*shard, leader);
+        }
+        if !shards.is_empty() {
+            self.send_batches(FanoutState::overdue_batches);
+        }
     }
 
     fn has_leader(&self, shard: ShardId) -> bool {
@@ -321,7 +341,6 @@ impl Fanout {
     fn send_batches(&self, take: fn(&mut FanoutState) -> Vec<(ShardId, Bytes)>) {
         let mut state = self.state.lock();
         let batches = take(&mut state);
-        let reroutes = state.reroutes();
         state.unblock();
         self.start_readers(state);
         // Entries without recipients are delivered without a batch.
@@ -331,7 +350,6 @@ impl Fanout {
                 fanout: self.me.clone(),
                 to,
                 batch: batch.clone(),
-                reroutes,
                 sent_at: Instant::now(),
             };
             self.router.deliver(to, batch, Arc::new(sink));
@@ -441,20 +459,26 @@ struct Sink {
     fanout: Weak<Fanout>,
     to: ShardId,
     batch: Bytes,
-    reroutes: u64,
     sent_at: Instant,
 }
 
 impl DeliverSink for Sink {
-    fn delivered(&self, result: Result<(), OperationError>) {
+    fn delivered(&self, result: Result<BatchAnswer, OperationError>) {
         let Some(fanout) = self.fanout.upgrade() else {
             return;
         };
         match result {
-            Ok(()) => {
+            Ok(answer) => {
                 let latency = fanout.batch_latency(self.sent_at);
                 let mut state = fanout.state.lock();
-                state.delivered(self.to, latency);
+                if let Some(batch) = state.answered(self.to, answer, latency) {
+                    drop(state);
+                    return Sink {
+                        batch,
+                        ..self.clone()
+                    }
+                    .send(&fanout);
+                }
                 let (is_overdue, more) = (state.is_overdue(self.to), state.has_work());
                 fanout.start_readers(state);
                 fanout.advanced.notify_one();
@@ -467,7 +491,7 @@ impl DeliverSink for Sink {
             }
             Err(OperationError::ShuttingDown) => {}
             Err(OperationError::Moved) => {
-                fanout.state.lock().moved(self.to, self.reroutes);
+                fanout.state.lock().moved(self.to);
                 fanout.wake.notify_one();
             }
             // The batch waits here, since it would block the reads in its lane.

@@ -6,12 +6,13 @@
 //! also lag while the `window` is full, and a lasting `overload` throttles them.
 //!
 //! Owner of the state: [`FanoutState`], under the mutex of the fan-out. Invariants for each
-//! conversation: delivered ≤ dispatched ≤ head; entries go to a destination in the order of their
-//! seq. A destination has at most one batch in flight, so a batch is applied after all earlier
-//! ones. Together with the idempotency of the inbox shards, each entry is delivered exactly once
+//! conversation: delivered ≤ accepted ≤ dispatched ≤ head; entries go to a destination in the order of their
+//! seq. A destination has at most one batch in flight, and keeps that order for each user (see
+//! `destination`). Together with the idempotency of the inbox shards, each entry is delivered exactly once
 //! and in order, even after crashes. Entries that a split has moved to another shard never count as
 //! delivered here: the other shard has their outbox.
 
+mod destination;
 mod overload;
 mod read;
 mod window;
@@ -23,10 +24,12 @@ use bytes::Bytes;
 use carillon_core::command::{DeliverRef, TypedCommand as _};
 use carillon_core::ids::{ConversationId, Seq, ShardId, SlotRange, TimestampMs, UserId};
 use carillon_core::records::MessageRecord;
+use carillon_routing::operation::{BatchAnswer, Route};
 use hashbrown::hash_map::Entry;
 use hashbrown::{HashMap, HashSet};
 
-use crate::fanout::batch::BatchWriter;
+use crate::fanout::batch::LiveRecipients;
+use destination::Destination;
 use overload::Overload;
 use read::is_for_all;
 pub use read::{Prepared, Read, Recipients, Source};
@@ -37,19 +40,56 @@ use window::{LIGHT_DELIVERIES_MAX, Turn, Window};
 const READERS_MAX: usize = 32;
 /// Number of lagging conversations for which one more thread starts.
 const CONVERSATIONS_PER_READER: usize = 4;
+/// The age from which an accepted entry is on the devices that waited for it, in milliseconds.
+const ARRIVAL_MS: i64 = 100;
 /// A full cache of recipients evicts one part in this many.
 const EVICTED_PARTS: usize = 16;
+
+/// How far the dispatched entries of a conversation have passed a step.
+struct Progress {
+    through: Seq,
+    /// For each later entry: the number of its items that have not.
+    outstanding: VecDeque<usize>,
+}
+
+impl Progress {
+    fn new(through: Seq) -> Self {
+        Self {
+            through,
+            outstanding: VecDeque::new(),
+        }
+    }
+
+    fn count_item(&mut self, seq: Seq) {
+        let index = seq.0.checked_sub(self.through.0 + 1);
+        if let Some(remaining) = index.and_then(|index| self.outstanding.get_mut(index as usize)) {
+            *remaining = remaining.saturating_sub(1);
+        }
+    }
+
+    /// Returns whether `through` has grown.
+    fn advance(&mut self) -> bool {
+        let before = self.through;
+        while self.outstanding.front() == Some(&0) {
+            self.outstanding.pop_front();
+            self.through.0 += 1;
+        }
+        self.through > before
+    }
+}
 
 struct Conversation {
     shard: ShardId,
     /// Distinguishes this state from an earlier one of the same conversation.
     generation: u64,
-    delivered: Seq,
+    /// The entries that are in all inboxes.
+    delivered: Progress,
+    /// Also those in delivery buffers.
+    accepted: Progress,
     dispatched: Seq,
     head: Seq,
-    /// For each dispatched and undelivered entry: the number of destinations that have not applied
-    /// it.
-    outstanding: VecDeque<usize>,
+    /// The users who show all entries from this one through `head` as live messages.
+    live: (Seq, LiveRecipients),
     /// Valid until the next system message.
     recipients: Option<Arc<Recipients>>,
     /// The time of the last dispatched entry.
@@ -65,15 +105,33 @@ impl Conversation {
         Self {
             shard,
             generation,
-            delivered,
+            delivered: Progress::new(delivered),
+            accepted: Progress::new(delivered),
             dispatched: delivered,
             head,
-            outstanding: VecDeque::new(),
+            live: (head, LiveRecipients::default()),
             recipients: None,
             used_at: TimestampMs(0),
             recipient_count: 0,
             full_destination: None,
         }
+    }
+
+    fn add_entry(&mut self, seq: Seq, at: TimestampMs, live: &LiveRecipients) {
+        if self.live.1 != *live {
+            // A device drops a live message while it lacks the entry before it.
+            let has_arrived =
+                self.accepted.through == self.head && at > self.used_at.later(ARRIVAL_MS);
+            let shown = if has_arrived {
+                live.clone()
+            } else {
+                live.among(&self.live.1)
+            };
+            if shown != self.live.1 {
+                self.live = (seq, shown);
+            }
+        }
+        self.head = seq;
     }
 
     /// The deliveries that are not dispatched.
@@ -82,7 +140,7 @@ impl Conversation {
     }
 
     fn is_heavy(&self) -> bool {
-        (self.head.0 - self.delivered.0) * self.recipient_count as u64 > LIGHT_DELIVERIES_MAX
+        (self.head.0 - self.accepted.through.0) * self.recipient_count as u64 > LIGHT_DELIVERIES_MAX
     }
 
     fn next_read(&self, id: ConversationId, turn: Option<Turn>) -> Read {
@@ -112,40 +170,11 @@ struct OutboxRecovery {
     stored: HashMap<ConversationId, (Seq, Seq)>,
 }
 
-/// What the fan-out keeps of a batch.
-#[derive(Default)]
-struct Batch {
-    items: Vec<ItemRef>,
-    /// The number of deliveries that count against the window.
-    heavy_deliveries: usize,
-    /// It is in flight to an unavailable shard.
-    is_stuck: bool,
-}
-
 /// What an entry waits for when it cannot be dispatched.
 #[derive(PartialEq)]
 enum Wait {
     Round,
     Turn,
-}
-
-#[derive(Default)]
-struct Destination {
-    writer: BatchWriter,
-    collected: Batch,
-    under_way: Option<Batch>,
-    sent_at_tick: u64,
-    /// The batch in flight was rejected because users have moved. Its entries are sent again after
-    /// the next reroute.
-    moved: bool,
-    /// The collected batch waits for no round: it has missed one, or follows a full batch.
-    is_overdue: bool,
-}
-
-impl Destination {
-    fn is_available(&self) -> bool {
-        self.under_way.as_ref().is_none_or(|batch| !batch.is_stuck)
-    }
 }
 
 /// The deliveries from conversations led by this node to inbox shards. Decides which batches are
@@ -173,8 +202,6 @@ pub struct FanoutState {
     generation: u64,
     /// Shards that were merged into their neighbours, together with their outboxes.
     merged_away: HashSet<ShardId>,
-    /// The number of reroutes.
-    reroutes: u64,
 }
 
 impl FanoutState {
@@ -195,14 +222,9 @@ impl FanoutState {
     /// restarts the recovery of all shards led here, as in [`FanoutState::begin_recovery`]. So
     /// nothing is sent after a dropped entry.
     pub fn reroute(&mut self) -> Vec<(ShardId, u64)> {
-        self.reroutes += 1;
-        for destination in self.destinations.values_mut() {
-            destination.writer = BatchWriter::default();
-            destination.collected = Batch::default();
-            if std::mem::take(&mut destination.moved) {
-                destination.under_way = None;
-            }
-        }
+        self.destinations
+            .values_mut()
+            .for_each(Destination::reroute);
         let recovering = self.recovering.keys();
         let shards: Vec<ShardId> = self.leader_of.iter().chain(recovering).copied().collect();
         shards
@@ -211,21 +233,10 @@ impl FanoutState {
             .collect()
     }
 
-    /// The number of reroutes so far.
-    pub fn reroutes(&self) -> u64 {
-        self.reroutes
-    }
-
-    /// Handles a batch that was rejected because some of its users are in another shard. `reroutes`
-    /// is the number of reroutes when the batch was sent.
-    pub fn moved(&mut self, to: ShardId, reroutes: u64) {
-        let Some(destination) = self.destinations.get_mut(&to) else {
-            return;
-        };
-        if reroutes < self.reroutes {
-            destination.under_way = None;
-        } else {
-            destination.moved = true;
+    /// Handles a batch that was rejected because some of its users are in another shard.
+    pub fn moved(&mut self, to: ShardId) {
+        if let Some(destination) = self.destinations.get_mut(&to) {
+            destination.moved();
         }
     }
 
@@ -303,6 +314,7 @@ impl FanoutState {
         id: &ConversationId,
         seq: Seq,
         record: &MessageRecord,
+        live: &LiveRecipients,
         source: &impl Source,
     ) -> bool {
         if let Some(recovery) = self.recovering.get_mut(&shard) {
@@ -340,7 +352,7 @@ impl FanoutState {
         }
         let next_in_line =
             conversation.dispatched.0 + 1 == seq.0 && conversation.head == conversation.dispatched;
-        conversation.head = seq;
+        conversation.add_entry(seq, record.at, live);
         if next_in_line && conversation.recipients.is_some() && is_for_all(record) {
             let prepared = conversation
                 .next_read(id.clone(), None)
@@ -399,6 +411,10 @@ impl FanoutState {
         conversation.recipient_count = recipients.count();
         conversation.full_destination = full_destination;
         let (generation, is_heavy) = (conversation.generation, conversation.is_heavy());
+        let live = match &conversation.live {
+            (since, live) if *since <= seq => live.clone(),
+            _ => LiveRecipients::default(),
+        };
         if full_destination.is_some() {
             return Err(Wait::Round);
         }
@@ -425,7 +441,7 @@ impl FanoutState {
                 };
                 destination
                     .writer
-                    .add(message, |buffer| entry.encode(buffer));
+                    .add(message, &live, |buffer| entry.encode(buffer));
                 destination.collected.items.push(ItemRef {
                     conversation: id.clone(),
                     generation,
@@ -449,11 +465,11 @@ impl FanoutState {
                 add(&form[..], &users[..], &leaving_here[..]);
             }
         }
-        if let Some(conversation) = self.conversations.get_mut(id) {
+        self.advance(id, generation, |conversation| {
             conversation.dispatched = seq;
-            conversation.outstanding.push_back(items);
-        }
-        self.advance(id);
+            conversation.accepted.outstanding.push_back(items);
+            conversation.delivered.outstanding.push_back(items);
+        });
         Ok(())
     }
 
@@ -536,20 +552,22 @@ impl FanoutState {
 
     /// The batches that wait for no round, and can be sent now.
     pub fn overdue_batches(&mut self) -> Vec<(ShardId, Bytes)> {
-        let mut out = Vec::new();
-        for (shard, destination) in &mut self.destinations {
-            if destination.under_way.is_none()
-                && std::mem::take(&mut destination.is_overdue)
-                && destination.writer.items() > 0
-            {
-                // Otherwise a backlog would drain by only one batch in each round.
-                destination.is_overdue = destination.writer.is_full();
-                destination.under_way = Some(std::mem::take(&mut destination.collected));
-                destination.sent_at_tick = self.overload.now;
-                out.push((*shard, destination.writer.finish()));
-            }
+        let all = self.destinations.iter_mut();
+        all.filter_map(|(shard, to)| Some((*shard, to.send_overdue(&self.overload)?)))
+            .collect()
+    }
+
+    /// The shards whose delivery buffers may have entries from here.
+    pub fn buffering_shards(&self) -> Vec<ShardId> {
+        let buffering = self.destinations.iter().filter(|(_, to)| to.has_kept());
+        buffering.map(|(shard, _)| *shard).collect()
+    }
+
+    /// Must be called for each of these about four times a second. It may make a batch overdue.
+    pub fn check_buffered(&mut self, to: ShardId, leader: Option<Route>) {
+        if let Some(destination) = self.destinations.get_mut(&to) {
+            destination.check_kept(leader);
         }
-        out
     }
 
     /// Whether the next batch of a destination waits for no round.
@@ -558,50 +576,63 @@ impl FanoutState {
         destination.is_some_and(|destination| destination.is_overdue)
     }
 
-    /// Handles a batch that its destination has applied.
-    pub fn delivered(&mut self, to: ShardId, latency: BatchLatency) {
+    /// Handles the answer to a batch. Returns a batch that must be sent in its place.
+    pub fn answered(
+        &mut self,
+        to: ShardId,
+        answer: BatchAnswer,
+        latency: BatchLatency,
+    ) -> Option<Bytes> {
         let used = self.heavy_deliveries();
-        let Some(batch) = self
-            .destinations
-            .get_mut(&to)
-            .and_then(|destination| destination.under_way.take())
+        let destination = self.destinations.get_mut(&to)?;
+        let BatchAnswer::Accepted {
+            buffer,
+            last_run,
+            first_pending,
+        } = answer
         else {
-            return;
+            return destination.repeat(&self.overload);
         };
+        let batch = destination.under_way.take()?;
         self.overload.is_busy |=
             self.is_full(&to) || (batch.heavy_deliveries > 0 && self.window.is_limiting(used));
         if !batch.is_stuck {
             self.window.adapt(batch.heavy_deliveries, latency, used);
         }
-        for item in batch.items {
-            let Some(conversation) = self.conversations.get_mut(&item.conversation) else {
-                continue;
-            };
-            if conversation.generation != item.generation || item.seq <= conversation.delivered {
-                continue;
-            }
-            let index = (item.seq.0 - conversation.delivered.0 - 1) as usize;
-            if let Some(remaining) = conversation.outstanding.get_mut(index) {
-                *remaining = remaining.saturating_sub(1);
-            }
-            self.advance(&item.conversation);
+        self.count_items(&batch.items[batch.repeated..], |of| &mut of.accepted);
+        let destination = self.destinations.get_mut(&to)?;
+        for applied in destination.accepted(batch, buffer, last_run, first_pending) {
+            self.count_items(&applied.items, |of| &mut of.delivered);
+        }
+        None
+    }
+
+    fn count_items(&mut self, items: &[ItemRef], step: fn(&mut Conversation) -> &mut Progress) {
+        for item in items {
+            self.advance(&item.conversation, item.generation, |of| {
+                step(of).count_item(item.seq)
+            });
         }
     }
 
-    fn advance(&mut self, id: &ConversationId) {
-        let Some(conversation) = self.conversations.get_mut(id) else {
+    /// Changes the progress of a conversation, unless its state is another one by now.
+    fn advance(
+        &mut self,
+        id: &ConversationId,
+        generation: u64,
+        change: impl FnOnce(&mut Conversation),
+    ) {
+        let known = self.conversations.get_mut(id);
+        let Some(conversation) = known.filter(|known| known.generation == generation) else {
             return;
         };
-        let before = conversation.delivered;
-        while conversation.outstanding.front() == Some(&0) {
-            conversation.outstanding.pop_front();
-            conversation.delivered.0 += 1;
-        }
-        if conversation.delivered > before {
+        change(conversation);
+        conversation.accepted.advance();
+        if conversation.delivered.advance() {
             self.advanced
                 .entry(conversation.shard)
                 .or_default()
-                .insert(id.clone(), conversation.delivered);
+                .insert(id.clone(), conversation.delivered.through);
         }
     }
 
@@ -611,7 +642,8 @@ impl FanoutState {
         let advanced = std::mem::take(&mut self.advanced);
         for id in advanced.values().flat_map(HashMap::keys) {
             if self.conversations.get(id).is_some_and(|conversation| {
-                conversation.delivered == conversation.head && conversation.recipients.is_none()
+                conversation.delivered.through == conversation.head
+                    && conversation.recipients.is_none()
             }) {
                 self.conversations.remove(id);
             }
@@ -643,15 +675,15 @@ impl FanoutState {
                 return true;
             }
             conversation.recipients = None;
-            conversation.delivered < conversation.head
+            conversation.delivered.through < conversation.head
         });
     }
 
-    /// Number of entries stored here that are not in all inboxes yet.
+    /// Number of entries stored here that not all inbox shards have accepted.
     pub fn undelivered(&self) -> u64 {
         self.conversations
             .values()
-            .map(|conversation| conversation.head.0 - conversation.delivered.0)
+            .map(|conversation| conversation.head.0 - conversation.accepted.through.0)
             .sum()
     }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::time::Instant;
 
-use carillon_core::command::Command;
+use carillon_core::command::{Command, Deliver, DeliverRun};
 use carillon_core::ids::{ShardId, Slot, SlotRange};
 use carillon_proto::admin::{ConversationLoad, SenderLoad, ShardLoad};
 use hashbrown::HashMap;
@@ -60,15 +60,26 @@ impl LoadCounter {
         let (counts, period) = (Counts { commands, bytes }, &mut self.current);
         period.all += counts;
         let (slot, conversation) = match command {
-            Command::Deliver(deliver) => {
+            Command::Deliver(Deliver {
+                conversation,
+                seq,
+                users,
+                ..
+            })
+            | Command::DeliverRun(DeliverRun {
+                conversation,
+                first: seq,
+                users,
+                ..
+            }) => {
                 // The recipients take turns, so that a large group needs only one hash.
-                let turn = (deliver.seq.0 as usize).checked_rem(deliver.users.len());
+                let turn = (seq.0 as usize).checked_rem(users.len());
                 // A split can divide deliveries, so they must not count with the commands that it
                 // cannot divide.
-                let is_foreign = !slots.contains(deliver.conversation.slot());
+                let is_foreign = !slots.contains(conversation.slot());
                 (
-                    turn.map(|turn| deliver.users[turn].slot()),
-                    is_foreign.then_some(&deliver.conversation),
+                    turn.map(|turn| users[turn].slot()),
+                    is_foreign.then_some(conversation),
                 )
             }
             _ => (command.slot(), command.conversation()),

@@ -21,8 +21,8 @@ use tokio::time::Instant;
 use crate::cluster::Cluster;
 use crate::leader_epoch::LeaderEpoch;
 use crate::operation::{
-    AttemptError, AttemptResult, CommandSink, DeliverSink, OperationError, RequestContext,
-    Response, Route,
+    AttemptError, AttemptResult, BatchAnswer, CommandSink, DeliverSink, OperationError,
+    RequestContext, Response, Route,
 };
 use crate::router::Router;
 
@@ -122,8 +122,8 @@ impl CommandSink for Outcomes {
 }
 
 impl DeliverSink for Outcomes {
-    fn delivered(&self, result: Result<(), OperationError>) {
-        self.note(0, result.map(|()| Reply::Done));
+    fn delivered(&self, result: Result<BatchAnswer, OperationError>) {
+        self.note(0, result.map(|_| Reply::Done));
     }
 }
 

@@ -37,6 +37,14 @@ pub(super) struct Overload {
     burst_backlog: u64,
 }
 
+impl Overload {
+    /// Whether more than a burst waits. The window must then follow the latency of commits, which a
+    /// delivery buffer would hide.
+    pub fn is_lasting(&self) -> bool {
+        self.busy_ticks >= BURST_TICKS
+    }
+}
+
 impl FanoutState {
     /// Whether [`Self::tick`] must be called, once in each [`THROTTLE_INTERVAL`].
     pub fn needs_ticks(&self) -> bool {

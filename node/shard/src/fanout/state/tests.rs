@@ -1,9 +1,11 @@
 //! Tests of the batches of deliveries, without other shards.
 
+mod buffered;
 mod load;
 
 use super::*;
 use carillon_core::ids::{MessageId, TimestampMs};
+use carillon_routing::operation::{BufferId, RunNumber};
 
 struct FixedRecipients(Recipients);
 
@@ -29,6 +31,16 @@ impl Source for FixedRecipients {
 }
 
 impl FanoutState {
+    /// Handles a batch of which nothing is buffered.
+    fn delivered(&mut self, to: ShardId, latency: BatchLatency) {
+        let answer = BatchAnswer::Accepted {
+            buffer: BufferId(1),
+            last_run: None,
+            first_pending: RunNumber(0),
+        };
+        assert_eq!(self.answered(to, answer, latency), None);
+    }
+
     /// Does the work of the readers after a round.
     fn fill(&mut self, source: &impl Source) {
         self.unblock();
@@ -48,7 +60,7 @@ impl FanoutState {
         record: &MessageRecord,
         source: &impl Source,
     ) {
-        self.stored(shard, id, seq, record, source);
+        self.stored(shard, id, seq, record, &LiveRecipients::default(), source);
         self.fill(source);
     }
 }
@@ -249,14 +261,13 @@ fn reroute_keeps_entries_in_order() {
 fn rejected_batch_is_sent_again_after_reroute() {
     let (mut state, source) = leading();
     state.store(ShardId(7), &group(), Seq(1), &record(true), &source);
-    let left_at = state.reroutes();
     assert_eq!(state.batches().len(), 2);
-    state.moved(ShardId(1), left_at);
+    state.moved(ShardId(1));
     let [(shard, generation)] = state.reroute()[..] else {
         panic!("one shard is led");
     };
     // The other destination rejects its batch after the reroute.
-    state.moved(ShardId(2), left_at);
+    state.moved(ShardId(2));
     state.finish_recovery(shard, generation, outbox(0, 1), SlotRange::ALL);
     state.fill(&source);
     assert_eq!(
@@ -397,10 +408,24 @@ fn full_destination_loses_no_entries() {
 #[test]
 fn read_is_exclusive_and_is_repeated_after_a_reroute() {
     let (mut state, source) = leading();
-    assert!(!state.stored(ShardId(7), &group(), Seq(1), &record(true), &source));
+    assert!(!state.stored(
+        ShardId(7),
+        &group(),
+        Seq(1),
+        &record(true),
+        &LiveRecipients::default(),
+        &source
+    ));
     assert_eq!(state.start_readers(), 1);
     let read = state.next_read().expect("the recipients are unknown");
-    assert!(!state.stored(ShardId(7), &group(), Seq(2), &record(true), &source));
+    assert!(!state.stored(
+        ShardId(7),
+        &group(),
+        Seq(2),
+        &record(true),
+        &LiveRecipients::default(),
+        &source
+    ));
     assert_eq!(state.start_readers(), 0);
     let found = read.run(&source);
     for (shard, generation) in state.reroute() {
@@ -422,8 +447,16 @@ fn full_cache_keeps_the_recipients_of_recent_conversations() {
         }
     }
     state.shrink(state.cached_bytes / 40 * 32);
-    let is_cached =
-        |number: &i64| state.stored(ShardId(7), &id(*number), Seq(3), &record(true), &source);
+    let is_cached = |number: &i64| {
+        state.stored(
+            ShardId(7),
+            &id(*number),
+            Seq(3),
+            &record(true),
+            &LiveRecipients::default(),
+            &source,
+        )
+    };
     assert!((0..40).filter(is_cached).eq(10..40));
 }
 

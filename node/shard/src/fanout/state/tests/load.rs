@@ -62,8 +62,14 @@ impl World {
         let group = self.groups.get_mut(id).expect("created");
         for _ in 0..messages {
             group.head = group.head.next();
-            self.state
-                .stored(ShardId(7), id, group.head, &record(true), &group.source);
+            self.state.stored(
+                ShardId(7),
+                id,
+                group.head,
+                &record(true),
+                &LiveRecipients::default(),
+                &group.source,
+            );
         }
     }
 
@@ -99,7 +105,7 @@ impl World {
             .in_flight
             .remove(&shard)
             .and_then(read_batch)
-            .unwrap_or_default()
+            .map_or(Vec::new(), |batch| batch.items)
         {
             let Ok(Command::Deliver(deliver)) = Command::decode(&item.command) else {
                 panic!("not a delivery");

@@ -1,0 +1,169 @@
+//! The batches of this node for one inbox shard, from their first item until all are applied.
+//!
+//! The shard may answer while deliveries are still in its buffer. This node keeps such batches, and
+//! each later batch names the buffer. A leader without that buffer rejects the batch, and gets all
+//! kept ones again before it. So no entry passes a lost one.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use carillon_routing::operation::{BufferId, Route, RunNumber};
+
+use super::ItemRef;
+use super::overload::Overload;
+use crate::fanout::batch::{BATCH_ITEMS_MAX, BatchHeader, BatchWriter};
+
+/// Maximum size of the batches that are kept for one shard. Their items fit into one batch.
+const KEPT_BYTES_MAX: usize = 1 << 20;
+/// Number of checks without a batch after which an empty one asks for the kept ones.
+const IDLE_CHECKS_MAX: u32 = 4;
+
+/// What the fan-out keeps of a batch.
+#[derive(Default)]
+pub(super) struct Batch {
+    pub items: Vec<ItemRef>,
+    /// This many of the first items were accepted before, into a buffer that is lost.
+    pub repeated: usize,
+    /// Empty until it is sent.
+    encoded: Bytes,
+    /// The number of deliveries that count against the window.
+    pub heavy_deliveries: usize,
+    /// It is in flight to an unavailable shard.
+    pub is_stuck: bool,
+    /// It was in flight during a reroute, so its entries are sent again in any case.
+    is_outdated: bool,
+}
+
+/// An accepted batch with deliveries in runs.
+struct KeptBatch {
+    batch: Batch,
+    buffer: BufferId,
+    last_run: RunNumber,
+}
+
+#[derive(Default)]
+pub(super) struct Destination {
+    pub writer: BatchWriter,
+    pub collected: Batch,
+    pub under_way: Option<Batch>,
+    pub sent_at_tick: u64,
+    /// The collected batch waits for no round: it has missed one, or follows a full batch.
+    pub is_overdue: bool,
+    /// The batch in flight was rejected because users have moved. Its entries are sent again after
+    /// the next reroute.
+    moved: bool,
+    /// In the order of sending, and all in the same buffer.
+    kept: VecDeque<KeptBatch>,
+    /// The number of checks since the last batch, and the shard's leader at the last of them.
+    idle_checks: u32,
+    leader: Option<Route>,
+}
+
+impl Destination {
+    pub fn is_available(&self) -> bool {
+        self.under_way.as_ref().is_none_or(|batch| !batch.is_stuck)
+    }
+
+    /// The next batch, if it waits neither for a round nor for an answer.
+    pub fn send_overdue(&mut self, overload: &Overload) -> Option<Bytes> {
+        if self.under_way.is_some() {
+            return None;
+        }
+        let is_overdue = std::mem::take(&mut self.is_overdue) && self.writer.items() > 0;
+        if !is_overdue && self.idle_checks < IDLE_CHECKS_MAX {
+            return None;
+        }
+        // Otherwise a backlog would drain by only one batch in each round.
+        self.is_overdue = self.writer.is_full();
+        (self.sent_at_tick, self.idle_checks) = (overload.now, 0);
+        let mut batch = std::mem::take(&mut self.collected);
+        batch.encoded = self.writer.finish(self.header(&self.writer, overload));
+        Some(self.under_way.insert(batch).encoded.clone())
+    }
+
+    fn header(&self, next: &BatchWriter, overload: &Overload) -> BatchHeader {
+        let (mut bytes, mut items) = (next.bytes(), next.items() as usize);
+        for kept in &self.kept {
+            bytes += kept.batch.encoded.len();
+            items += kept.batch.items.len();
+        }
+        BatchHeader {
+            follows: self.kept.front().map(|kept| kept.buffer),
+            may_buffer: !overload.is_lasting()
+                && bytes <= KEPT_BYTES_MAX
+                && items <= BATCH_ITEMS_MAX as usize,
+        }
+    }
+
+    pub fn has_kept(&self) -> bool {
+        !self.kept.is_empty()
+    }
+
+    /// Makes a batch overdue if the kept ones are probably applied or lost.
+    pub fn check_kept(&mut self, leader: Option<Route>) {
+        if self.has_kept() && self.under_way.is_none() {
+            let is_same = std::mem::replace(&mut self.leader, leader) == leader;
+            self.idle_checks += if is_same { 1 } else { IDLE_CHECKS_MAX };
+        }
+    }
+
+    /// Handles the fields of an answer that accepts `batch`. Returns the batches that are applied.
+    pub fn accepted(
+        &mut self,
+        batch: Batch,
+        buffer: BufferId,
+        last_run: Option<RunNumber>,
+        first_pending: RunNumber,
+    ) -> Vec<Batch> {
+        let applied = self
+            .kept
+            .iter()
+            .take_while(|kept| kept.last_run < first_pending);
+        let applied = self.kept.drain(..applied.count());
+        let mut applied = Vec::from_iter(applied.map(|kept| kept.batch));
+        match last_run {
+            None => applied.push(batch),
+            // It must not be repeated without the batches before it.
+            Some(_) if batch.is_outdated => {}
+            Some(last_run) => self.kept.push_back(KeptBatch {
+                batch,
+                buffer,
+                last_run,
+            }),
+        }
+        applied
+    }
+
+    /// Puts the kept batches before the one in flight, whose buffer is lost. Returns what to send now.
+    pub fn repeat(&mut self, overload: &Overload) -> Option<Bytes> {
+        let mut batch = self.under_way.take().filter(|batch| !batch.is_outdated)?;
+        let (mut writer, mut items) = (BatchWriter::default(), Vec::new());
+        for kept in self.kept.drain(..) {
+            writer.add_batch(&kept.batch.encoded);
+            items.extend(kept.batch.items);
+        }
+        writer.add_batch(&batch.encoded);
+        batch.repeated += items.len();
+        batch.items.splice(..0, items);
+        batch.encoded = writer.finish(self.header(&writer, overload));
+        Some(self.under_way.insert(batch).encoded.clone())
+    }
+
+    /// Handles a batch that was rejected because some of its users are in another shard.
+    pub fn moved(&mut self) {
+        self.moved = self.under_way.take_if(|batch| batch.is_outdated).is_none();
+    }
+
+    /// Drops all that was grouped by an older routing.
+    pub fn reroute(&mut self) {
+        let under_way = self.under_way.take().filter(|_| !self.moved);
+        *self = Self {
+            under_way: under_way.map(|batch| Batch {
+                is_outdated: true,
+                ..batch
+            }),
+            sent_at_tick: self.sent_at_tick,
+            ..Self::default()
+        };
+    }
+}
