@@ -205,7 +205,10 @@ impl StandardReport {
         let whom = if shape.groups == 0 {
             "direct messages".to_owned()
         } else {
-            format!("{} groups of {}", shape.groups, shape.members)
+            format!(
+                "{} groups with {} members online",
+                shape.groups, shape.members
+            )
         };
         format!(
             "{} users online ({} streams over {} TCP connections), {whom}, {} byte payloads, \

@@ -79,6 +79,7 @@ pub struct Measurement {
     pub ack: Latencies,
     /// The first arrival at members who have the conversation open.
     pub open: Latencies,
+    /// The inbox entry at members who wait for it. A node may buffer it for those with a live message.
     pub inbox: Latencies,
     /// The time by which the load generator is behind its schedule.
     pub generator_lag: Latencies,
@@ -235,9 +236,9 @@ impl Ledger {
         if pending.awaited == 0 && pending.is_acked {
             self.pending.remove(&due);
         }
-        if self.measurement.has(due) {
+        if self.measurement.has(due) && !was_shown {
             self.measurement.inbox.record(due, now);
-            if member.is_open && !was_shown {
+            if member.is_open {
                 self.measurement.open.record(due, now);
             }
         }
@@ -284,7 +285,7 @@ mod tests {
             (open.count, open.p50_ms.round(), open.max_ms.round()),
             (2, 2.0, 50.0)
         );
-        assert_eq!(measurement.inbox.quantiles().count, 4);
+        assert_eq!(measurement.inbox.quantiles().count, 3);
         assert_eq!((measurement.missing, measurement.errors.total()), (0, 0));
         let [first, second] = &measurement.windows[..] else {
             panic!("not two windows")
