@@ -4,6 +4,7 @@
 //! The run prints `count: NAME NUMBER` for its faults, operations and checks. `scripts/test/soak.sh`
 //! adds up these lines, and fails if many runs together miss a fault or a failpoint.
 
+mod busy_group;
 mod features;
 mod lost_segment;
 mod notifications;

@@ -8,6 +8,7 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
+use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -21,6 +22,7 @@ use rand::{Rng as _, SeedableRng as _};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::busy_group::BusyGroup;
 use super::count;
 use super::notifications::NotificationLoad;
 use crate::tiers::{all_pages, api};
@@ -119,6 +121,7 @@ pub struct FeatureLoad {
     messages: BTreeMap<Position, MessageState>,
     pins: Vec<Position>,
     pushed: watch::Receiver<Pushed>,
+    busy_group: Rc<BusyGroup>,
     pub notifications: NotificationLoad,
 }
 
@@ -153,6 +156,7 @@ impl FeatureLoad {
             messages: BTreeMap::new(),
             pins: Vec::new(),
             pushed: receive_pushes(cluster).await?,
+            busy_group: Rc::new(BusyGroup::create(cluster).await?),
             notifications: NotificationLoad::start(cluster, providers).await?,
         })
     }
@@ -161,6 +165,7 @@ impl FeatureLoad {
     pub async fn during(&mut self, faults: impl Future<Output = Result<()>>) -> Result<()> {
         let is_over = Cell::new(false);
         let faults = async { faults.await.inspect(|()| is_over.set(true)) };
+        let busy_group = self.busy_group.clone();
         let calls = async {
             let before = self.steps;
             while !is_over.get() {
@@ -170,7 +175,7 @@ impl FeatureLoad {
             count("FeatureCall", (self.steps - before) as usize);
             Ok(())
         };
-        tokio::try_join!(faults, calls).map(drop)
+        tokio::try_join!(faults, calls, busy_group.send_until(&is_over)).map(drop)
     }
 
     async fn step(&mut self) -> Result<()> {
@@ -351,6 +356,7 @@ impl FeatureLoad {
 
     /// Compares a cluster with the model: messages, pins, unread counts and search results.
     pub async fn check(&self, cluster: &Cluster) -> Result<()> {
+        self.busy_group.check(cluster).await?;
         let reader = api(cluster, READER)?;
         let mut groups: Vec<&str> = self
             .messages
