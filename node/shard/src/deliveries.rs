@@ -50,7 +50,7 @@ impl Replica {
         }
         let may_buffer = header.may_buffer
             && buffer.is_some()
- && self.is_active()
+            && self.is_active()
             && !self.config.deferral_interval.is_zero()
             // In a run, a command that has stopped the shard would not be recognized.
             && self.shared.failed_commands.is_empty();
