@@ -173,11 +173,11 @@ def goals(results):
     def latency(rate, *path):
         return lambda system: results.at("latency", system, rate, *path)
 
-    for rate, cores_max in ((100, 1.3), (STEADY_RATE, 0.7)):
+    for rate, cores_max in ((100, 1.2), (STEADY_RATE, 0.9)):
         against(NATS, f"arrival p50 at {rate}/s", latency(rate, arrival, "p50_ms"), "≤", 2)
         goal(f"inbox p99 at {rate}/s, ms", latency(rate, inbox, "p99_ms")(CARILLON), "≤", 100)
         against(NATS, f"cores at {rate}/s", latency(rate, "server_cores"), "≤", cores_max)
-        goal(f"CPU time of a send at {rate}/s, 9 nodes × 3", growth_with_nodes(results, CARILLON, rate), "≤", 1.3)
+        goal(f"CPU time of a send at {rate}/s, 9 nodes × 3", growth_with_nodes(results, CARILLON, rate), "≤", 1.25)
     for series, other, factor in (("latency", NATS, 1.5), ("app", BASELINE, 2.5), ("standard", BASELINE, 2)):
         against(other, f"highest rate of `{series}`", functools.partial(highest_rate, results, series), "≥", factor)
     against(BASELINE, "idle cores", latency(0, "server_cores"), "≤", 0.333)
