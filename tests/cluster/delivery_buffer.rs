@@ -73,6 +73,12 @@ async fn unread(address: &str, user: &str) -> Result<u64> {
         .unread_total)
 }
 
+async fn in_buffers(cluster: &Cluster) -> Result<f64> {
+    Scrape::of(cluster)
+        .await?
+        .sum("carillon_deliveries_in_buffers")
+}
+
 async fn check_offline_members(cluster: &Cluster, address: &str) -> Result<()> {
     let buffered = async || {
         let seq = talk(cluster, GROUP, 3).await?;
@@ -189,6 +195,10 @@ async fn buffered_deliveries_delay_no_waiting_client_and_survive_their_leader() 
         let before = buffered().await?;
         talk(&cluster, GROUP, 90).await?;
         ensure!(buffered().await? > before, "no delivery was buffered");
+        ensure!(
+            in_buffers(&cluster).await? > 0.0,
+            "no node shows its buffered messages"
+        );
         cluster.kill9(node).await?;
         cluster.restart(node).await?;
         cluster.wait_all_leaders(Duration::from_secs(30)).await?;
@@ -206,5 +216,10 @@ async fn buffered_deliveries_delay_no_waiting_client_and_survive_their_leader() 
             .wait_preferred_leaders(Duration::from_secs(60))
             .await?;
     }
+    sleep(SETTLING_TIME).await;
+    ensure!(
+        in_buffers(&cluster).await? == 0.0,
+        "delivered messages still count"
+    );
     Ok(())
 }

@@ -227,6 +227,8 @@ metric_values! {
         "Client operations in flight on this node");
     deliveries_pending: u64 as ConstGauge = ("deliveries_pending",
         "Messages stored by leaders on this node, but not yet in all inboxes or their delivery buffers");
+    deliveries_in_buffers: u64 as ConstGauge = ("deliveries_in_buffers",
+        "Messages stored by leaders on this node that may still be in a delivery buffer");
     webhook_lag_seconds: u64 as ConstGauge = ("webhook_lag_seconds",
         "Age of the oldest event that the application backend has not accepted, in seconds");
     notifications_lag_seconds: u64 as ConstGauge = ("notifications_lag_seconds",

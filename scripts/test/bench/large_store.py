@@ -154,7 +154,8 @@ class Node:
         )
 
     def check_delivered(self):
-        if pending := self.metrics()["deliveries_pending"]:
+        metrics = self.metrics()
+        if pending := metrics["deliveries_pending"] + metrics["deliveries_in_buffers"]:
             raise BenchError(f"{pending:.0f} messages are not in their inboxes")
 
     def load(self, call, rate, duration_s, drains=True, in_flight=large_load.CONNECTIONS_MAX):

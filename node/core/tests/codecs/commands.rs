@@ -220,6 +220,20 @@ fn any_annotation() -> impl Strategy<Value = Annotation> {
     ]
 }
 
+fn any_deliver_run() -> impl Strategy<Value = Command> {
+    let messages = prop::collection::vec((any::<i64>().prop_map(TimestampMs), any_user()), 0..4);
+    (any_conversation(), any::<u64>(), messages, any_users()).prop_map(
+        |(conversation, first, messages, users)| {
+            Command::from(DeliverRun {
+                conversation,
+                first: Seq(first),
+                messages,
+                users,
+            })
+        },
+    )
+}
+
 fn any_delivery_info() -> impl Strategy<Value = DeliveryInfo> {
     let mentions = prop_oneof![
         Just(Mentions::Nobody),
@@ -679,6 +693,7 @@ pub fn any_command() -> impl Strategy<Value = Command> {
                     })
                 }
             ),
+        any_deliver_run(),
         any_own_command(),
         any_contact_command(),
         any_device_command(),

@@ -244,6 +244,7 @@ impl Node {
             nodes_reachable: self.cluster().nodes_up() as u64,
             operations_in_flight: self.services.router.outstanding() as u64,
             deliveries_pending: self.services.fanout.undelivered(),
+            deliveries_in_buffers: self.services.fanout.buffered(),
             webhook_lag_seconds: self.webhooks.as_ref().map_or(0, |all| all.lag().as_secs()),
             notifications_lag_seconds: self
                 .notifications

@@ -242,6 +242,11 @@ impl Fanout {
         self.state.lock().undelivered()
     }
 
+    /// Number of accepted entries that may still be in a delivery buffer.
+    pub fn buffered(&self) -> u64 {
+        self.state.lock().buffered()
+    }
+
     /// Runs delivery rounds until the node stops.
     pub async fn run(self: Arc<Self>) {
         let rounds = async {

@@ -687,6 +687,14 @@ impl FanoutState {
             .sum()
     }
 
+    /// Number of accepted entries that may still be in a delivery buffer.
+    pub fn buffered(&self) -> u64 {
+        self.conversations
+            .values()
+            .map(|of| of.accepted.through.0.saturating_sub(of.delivered.through.0))
+            .sum()
+    }
+
     /// Whether a batch can be sent or a conversation waits for a round.
     pub fn has_work(&self) -> bool {
         !self.blocked.is_empty()
