@@ -133,7 +133,8 @@ def test_cells_of_a_spreadsheet_are_pasted_as_text_and_a_picture_as_a_file(alice
 
 def test_folder_and_empty_file_are_rejected_with_a_reason(alice, bob, visit, tmp_path):
     page = visit(f"{alice.url}&with={bob.id}")
-    page.sees("#state", "Connected")
+    # Chromium loses a drop if the element under it is replaced, which may happen during loading.
+    page.sees(".carillon-timeline", "No messages yet")
     (tmp_path / "folder").mkdir()
     (tmp_path / "empty.txt").touch()
     page.type(".carillon-input", "the files")
