@@ -1,11 +1,12 @@
 # The commands for developers.
-.PHONY: help run run-kubernetes clean-kubernetes build test test-clients e2e e2e-gitops e2e-autoscaling soak planted-bugs fuzz bench bench-operations generate docs lint lint-charts test-release dist clean
+.PHONY: help run example run-kubernetes clean-kubernetes build test test-clients e2e e2e-gitops e2e-autoscaling soak planted-bugs fuzz bench bench-operations generate docs lint lint-charts test-release dist clean
 ENVIRONMENT = . scripts/environment.sh &&
 
 help:
 	@echo 'make run    start a three-node cluster on this machine, with a demo chat; OPTIMIZE=1 builds faster nodes'
 	@echo 'make run-kubernetes    the same on Kubernetes: kind, k3d, minikube, or a test bed on this machine'
 	@echo 'make clean-kubernetes  remove what make run-kubernetes made'
+	@echo 'make example NAME=live-room  run an example app: assistant, marketplace or live-room'
 	@echo 'make build  build all programs and tests'
 	@echo 'make test   run the tests of the server that need no Kubernetes; TESTS=power selects some'
 	@echo 'make test-clients  test the SDKs, and play their scenarios; SUITE=short for Rust and Node.js'
@@ -28,6 +29,10 @@ help:
 run:
 	@scripts/build/dev.sh run
 	@$(ENVIRONMENT) exec "$$CARILLON_BIN_DIR/carillon" dev --demo
+
+example:
+	@scripts/build/dev.sh run
+	@exec docs/examples/runner/run.sh $(NAME)
 
 run-kubernetes:
 	@scripts/run-kubernetes.sh run

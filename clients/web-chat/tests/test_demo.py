@@ -11,12 +11,9 @@ import subprocess
 
 import pytest
 
-from page import SDK, labelled
+from examples import PORT_RANGE, save_picture
+from page import labelled
 from servers import GENERATED, IS_PAGE_FROM_FILES, consecutive_ports, serve
-
-PICTURE_BYTES_MAX = 150_000
-# `carillon dev` uses ports up to this far above its base.
-PORT_RANGE = 404
 
 
 @pytest.fixture
@@ -53,7 +50,4 @@ def test_demo_opens_on_the_picture_of_the_readme_and_has_a_console(node, url, vi
     page.sees(".carillon-message", "😍")
     page.wait_for("document.title", "(3) alice · Carillon")
     page.wait_for("['Release team', 'Dave Kim'].every(name => document.body.innerText.includes(name))", True)
-    if os.environ.get("CARILLON_SAVE_PICTURE"):
-        file = SDK.parents[1] / "docs/images/chat.png"
-        page.save_screenshot(file)
-        assert file.stat().st_size <= PICTURE_BYTES_MAX
+    save_picture(page, "chat")
