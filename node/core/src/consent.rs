@@ -8,6 +8,7 @@
 
 use carillon_codec::{Decode, Encode};
 
+use crate::credential::Credential;
 use crate::ids::{ConversationId, Slot, TimestampMs, UserId};
 use crate::text::Text;
 
@@ -62,14 +63,14 @@ impl Who {
 }
 
 /// A user's answer to a member who wants to add them to a group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
 pub enum Admission {
     /// The member may add the user.
-    Add,
+    Add = 1,
     /// The member may only invite the user.
-    Invite,
+    Invite = 2,
     /// The user blocks the member, who must see an invitation that the user never gets.
-    Withhold,
+    Withhold = 3,
 }
 
 /// The answers of the users whom a member wants to add. Users in neither list may be added.
@@ -79,6 +80,8 @@ pub struct Consent {
     pub invite: Vec<UserId>,
     /// The users who answer [`Admission::Withhold`].
     pub withhold: Vec<UserId>,
+    /// The member's credential, with which the invitations end.
+    pub credential: Credential,
 }
 
 impl Consent {

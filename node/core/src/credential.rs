@@ -1,4 +1,5 @@
-//! The credential that has set up a push target, a scheduled message or an invite code.
+//! The credential that has set up a push target, a scheduled message, an invitation or an invite
+//! code.
 //!
 //! These records act after their call has ended. Each stores its [`Credential`], and a node asks
 //! [`TrustedKeys`] before it uses the record. The keys are not part of the state, so a restore
@@ -9,9 +10,10 @@ use carillon_codec::{Decode, Encode};
 use crate::ids::{ConversationId, TimestampMs, UserId};
 
 /// The credential of a call. It has only digests, and no secret.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, Encode)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Decode, Encode)]
 pub enum Credential {
     /// No key. Only development mode trusts it.
+    #[default]
     #[codec(tag = 1)]
     Anonymous,
     /// An API key, by the digest of its secret.

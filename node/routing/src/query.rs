@@ -19,7 +19,8 @@ use carillon_api::pages::{PageRequest, PageToken};
 use carillon_codec::{Decode, Encode};
 use carillon_core::annotations::Revision;
 use carillon_core::audit::{AuditId, AuditTarget};
-use carillon_core::consent::{Consent, Who};
+use carillon_core::consent::{Admission, Who};
+use carillon_core::credential::Credential;
 use carillon_core::explanation::{Explanation, Question};
 use carillon_core::files::{Holder, MediaId};
 use carillon_core::notifications::{SourceQuery, SummaryQuery};
@@ -167,7 +168,7 @@ queries! {
             default_can_add: Who,
             /// The maximum number of groups of a user; `None`: no limit.
             groups_max: Option<u32>,
-        } -> Consent;
+        } -> Vec<(UserId, Admission)>;
 
         /// The number of groups that a user is in besides `group`.
         126 OtherGroups(user) {
@@ -180,7 +181,7 @@ queries! {
             user: UserId,
             conversation: ConversationId,
             invite_code: String,
-        } -> Vec<UserId>;
+        } -> Vec<(UserId, Credential)>;
 
         /// The invite code of a group.
         140 GroupInviteCode(conversation) {

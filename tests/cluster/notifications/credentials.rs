@@ -39,6 +39,7 @@ async fn records_end_with_their_credential_and_outlast_a_rotation() -> Result<()
         nodes: 1,
         replication_factor: 1,
         secured: Some(secured.clone()),
+        has_default_consent: true,
         ..ClusterOptions::default()
     };
     let setup = Setup::start(FakeProviders::start().await?, "", options).await?;
@@ -71,6 +72,18 @@ async fn records_end_with_their_credential_and_outlast_a_rotation() -> Result<()
         .iter()
         .map(|one| case(one.user, one.check(&sender, false)));
     setup.finish(join_all(cases).await).await?;
+
+    // An honest member repeats an invitation, whether or not its user has tried it.
+    let (owner, group) = ("leaked-signer", "team-leaked-signer");
+    let invitees = ["invited", "invited-again"];
+    let honest = api(owner, &token("one", owner)?)?;
+    assert_eq!(
+        honest.add_members(group, &invitees).await?.invited_ids,
+        invitees
+    );
+    for invitee in invitees {
+        sender.as_user(invitee)?.call(accept(group)).await?;
+    }
 
     // A rotation: the operator retires the keys.
     let phones = [
@@ -106,6 +119,13 @@ async fn records_end_with_their_credential_and_outlast_a_rotation() -> Result<()
     Ok(())
 }
 
+fn accept(group: &str) -> v1::JoinConversationRequest {
+    v1::JoinConversationRequest {
+        conversation_id: group.to_owned(),
+        ..Default::default()
+    }
+}
+
 async fn wait_until_rejected(callers: &[(&str, Api)]) -> Result<()> {
     for (user, caller) in callers {
         eventually(NOTIFIED_LIMIT, async || {
@@ -126,7 +146,7 @@ async fn set_up(setup: &Setup, user: &'static str, api: &Api) -> Result<Records>
         ConversationKind::Group,
         Some(group.as_str().into()),
         "Team",
-        &[],
+        &["invited", "invited-again"],
     )
     .await?;
     let conversation_id = group.clone();
@@ -187,6 +207,14 @@ impl Records {
         };
         let joined = sender.as_user("eve")?.call(join).await;
         ensure!(joined.is_ok() == is_trusted, "{joined:?}");
+
+        // An API key has added the user, and a token has only invited them.
+        let is_member = self.user.ends_with("-key");
+        let accepted = sender.as_user("invited")?.call(accept(&self.group)).await;
+        ensure!(
+            accepted.is_ok() == (is_trusted || is_member),
+            "{accepted:?}"
+        );
 
         let expected = (!is_trusted).then_some("CREDENTIAL_INVALID");
         eventually(SCHEDULED_AFTER + NOTIFIED_LIMIT, async || {

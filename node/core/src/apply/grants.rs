@@ -114,7 +114,17 @@ impl Apply for EndGrants {
     fn apply(self, view: &mut impl View, cx: &mut ApplyContext<'_>) -> Result<(), CommandError> {
         let keys = ConversationKeys::new(&self.conversation);
         let mut head = OpenGroup::find(view, &self.conversation)?.head;
-        let ended = end_of_users(view, cx, &keys, std::slice::from_ref(&self.grantor));
+        let only = self.invitee.as_ref();
+        let ended = end_where(view, cx, &keys, |_, grantor, invitee| {
+            *grantor == self.grantor && (only.is_none() || invitee == only)
+        });
+        if let Some(invitee) = only
+            && let Some(mut departure) = keys.departures().get(view, invitee)
+        {
+            // The member may repeat an honest invitation at once.
+            departure.inviters.retain(|one| one.user != self.grantor);
+            cx.save(view, &keys.departures().key(invitee), &departure);
+        }
         let author = Author::Cluster(&self.grantor);
         invitations::end(view, cx, &keys, &mut head, author, &ended);
         Ok(())

@@ -15,6 +15,7 @@ use crate::consent::{
     Admission, Consent, INVITATIONS_MAX, InvitationChange, RECENT_INVITERS_MAX, is_recent,
     repeat_period_end,
 };
+use crate::credential::Credential;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
 use crate::keys::ConversationKeys;
@@ -34,6 +35,8 @@ pub(super) struct Invitees {
     all: Vec<UserId>,
     /// Those whom this member has not invited yet.
     new: Vec<NewInvitation>,
+    /// The invitations that this member repeats with another credential.
+    renewed: Vec<(UserId, InvitationRecord)>,
 }
 
 /// A member's invitation of one user, before it is stored.
@@ -56,6 +59,7 @@ impl NewInvitation {
         keys: &ConversationKeys<'_>,
         (actor, user): (&UserId, &UserId),
         is_withheld: bool,
+        credential: Credential,
         now: TimestampMs,
     ) -> Result<Option<NewInvitation>, CommandError> {
         let too_often = |max, at| CommandError::InvitedTooOften {
@@ -87,6 +91,7 @@ impl NewInvitation {
             user: actor.clone(),
             at: now,
             was_withheld: is_withheld,
+            credential,
         };
         inviters.push(inviter.clone());
         Ok(Some(NewInvitation {
@@ -149,8 +154,13 @@ impl Invitees {
                 continue;
             }
             let is_withheld = admission == Admission::Withhold;
-            let new = NewInvitation::plan(view, &keys, (actor, &user), is_withheld, now)?;
-            invitees.new.extend(new);
+            let (both, credential) = ((actor, &user), consent.credential);
+            match NewInvitation::plan(view, &keys, both, is_withheld, credential, now)? {
+                Some(new) => invitees.new.push(new),
+                None => invitees
+                    .renewed
+                    .extend(renew(view, &keys, both, credential)),
+            }
             invitees.all.push(user);
         }
         let new_records = invitees
@@ -176,10 +186,13 @@ impl Invitees {
         actor: &UserId,
         summary: &mut ConversationSummary,
     ) -> Vec<UserId> {
+        let keys = ConversationKeys::new(&summary.conversation);
+        for (user, record) in &self.renewed {
+            cx.save(view, &keys.invitations().key(user), record);
+        }
         if self.new.is_empty() {
             return self.all;
         }
-        let keys = ConversationKeys::new(&summary.conversation);
         let mut head = keys.head().get(view).unwrap_or_default();
         let users: Vec<UserId> = self.new.iter().map(|new| new.user.clone()).collect();
         announce(
@@ -198,6 +211,20 @@ impl Invitees {
         summary.last_seq = head.last_seq;
         self.all
     }
+}
+
+/// A repeated invitation with its new credential, because the former one may have ended.
+fn renew(
+    view: &impl View,
+    keys: &ConversationKeys<'_>,
+    (actor, user): (&UserId, &UserId),
+    credential: Credential,
+) -> Option<(UserId, InvitationRecord)> {
+    let mut record = keys.invitations().get(view, user)?;
+    let mut inviters = record.inviters.iter_mut();
+    let own = inviters.find(|one| one.user == *actor && one.credential != credential)?;
+    own.credential = credential;
+    Some((user.clone(), record))
 }
 
 /// All users with a pending invitation, in byte order.

@@ -97,6 +97,8 @@ pub struct EndGrants {
     pub conversation: ConversationId,
     /// The user.
     pub grantor: UserId,
+    /// Ends only the invitation of this user, because its credential has ended.
+    pub invitee: Option<UserId>,
 }
 
 /// Joins a group that is public, has invited the user or has this invite code, or requests to join

@@ -1,5 +1,6 @@
 //! Queries on invitations and invite codes.
 
+use crate::credential::Credential;
 use crate::ids::{ConversationId, UserId};
 use crate::keys::ConversationKeys;
 use crate::page::Page;
@@ -29,19 +30,18 @@ pub fn invite_code(view: &impl ReadView, group: &ConversationId) -> Option<Invit
 }
 
 /// The members on whose right a user with this code would join a group, in byte order: the user's
-/// inviters, and the creator of the code.
+/// inviters, and the creator of the code. Each comes with the credential of the grant.
 pub fn grantors(
     view: &impl ReadView,
     group: &ConversationId,
     user: &UserId,
     code: &str,
-) -> Vec<UserId> {
+) -> Vec<(UserId, Credential)> {
     let invitation = ConversationKeys::new(group).invitations().get(view, user);
     let inviters = invitation.into_iter().flat_map(|known| known.inviters);
-    let mut grantors: Vec<UserId> = inviters.map(|inviter| inviter.user).collect();
+    let mut grantors: Vec<_> = inviters.map(|one| (one.user, one.credential)).collect();
     let known = invite_code(view, group).filter(|known| known.code.as_str() == code);
-    grantors.extend(known.map(|known| known.creator));
-    grantors.sort_unstable();
-    grantors.dedup();
+    grantors.extend(known.map(|known| (known.creator, known.credential)));
+    grantors.sort_unstable_by(|one, other| one.0.cmp(&other.0));
     grantors
 }

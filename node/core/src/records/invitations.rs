@@ -79,4 +79,6 @@ pub struct RecentInviter {
     pub at: TimestampMs,
     /// The user blocked the member then, and got nothing.
     pub was_withheld: bool,
+    /// The credential with which the member invited the user.
+    pub credential: Credential,
 }

@@ -43,6 +43,8 @@ enum Op {
     /// Whether only admins add, list and mention all; whether the group is public; the slow mode.
     Rules([bool; 4], u32),
     EndGrants(usize),
+    /// The credential with which the first user has invited the second one has ended.
+    EndInvitation(usize, usize),
     /// With the flag, the message mentions all.
     Send(usize, bool),
     Wait(i64),
@@ -66,6 +68,7 @@ fn any_op() -> impl Strategy<Value = Op> {
         1 => user().prop_map(Op::NewOwner),
         3 => (flags, 0..3u32).prop_map(|(flags, minutes)| Op::Rules(flags, minutes * 60)),
         1 => user().prop_map(Op::EndGrants),
+        1 => (user(), user()).prop_map(|(inviter, user)| Op::EndInvitation(inviter, user)),
         10 => (user(), any::<bool>()).prop_map(|(user, mentions_all)| Op::Send(user, mentions_all)),
         4 => prop_oneof![3 => 0..100_000i64, 1 => 0..2 * REJOIN_AFTER_MS].prop_map(Op::Wait),
     ]
@@ -206,6 +209,7 @@ impl Model {
             consent: only_invites.then(|| Consent {
                 invite: vec![id(user)],
                 withhold: Vec::new(),
+                ..Consent::default()
             }),
         });
         let is_repeated = matches!(reply, Reply::Rejected(CommandError::InvitedTooOften { .. }));
@@ -217,7 +221,9 @@ impl Model {
             return self.enter(user);
         }
         // A repetition within a week adds no inviter. The model of consent checks that.
-        if read::grantors(&self.view, &group(), &id(user), "").contains(&id(actor)) {
+        if read::grantors(&self.view, &group(), &id(user), "")
+            .contains(&(id(actor), Credential::Anonymous))
+        {
             self.users[user].inviters.insert(actor);
         }
         self.users[user].is_known = true;
@@ -407,11 +413,20 @@ impl Model {
                 self.apply(EndGrants {
                     conversation: group(),
                     grantor: id(user),
+                    invitee: None,
                 });
                 self.code_creator.take_if(|creator| *creator == user);
                 for known in &mut self.users {
                     known.inviters.remove(&user);
                 }
+            }
+            Op::EndInvitation(inviter, user) => {
+                self.apply(EndGrants {
+                    conversation: group(),
+                    grantor: id(inviter),
+                    invitee: Some(id(user)),
+                });
+                self.users[user].inviters.remove(&inviter);
             }
             Op::Send(user, mentions_all) => self.send(user, mentions_all),
             Op::Wait(ms) => self.now_ms += ms,
@@ -433,6 +448,7 @@ impl Model {
             inviters.retain(|inviter| self.may_add(*inviter, user));
             let expected: Vec<UserId> = inviters.iter().copied().map(id).collect();
             let stored = read::grantors(&self.view, &group(), &id(user), "");
+            let stored: Vec<UserId> = stored.into_iter().map(|(inviter, _)| inviter).collect();
             assert_eq!(stored, expected, "the inviters of u{user}");
             let offer = read::offer(&self.view, &group(), &id(user));
             assert!(offer.is_none_or(|offer| expected.contains(&offer.inviter)));

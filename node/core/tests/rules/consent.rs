@@ -48,6 +48,7 @@ pub fn invite_as(chat: &mut Chat, group: &str, actor: &str, members: Vec<UserId>
         consent: Some(Consent {
             invite: members.clone(),
             withhold: Vec::new(),
+            ..Consent::default()
         }),
         members,
     };
@@ -272,6 +273,7 @@ fn repeated_invitation_gets_same_error_when_user_blocks_inviter() {
             consent: Some(Consent {
                 invite: users(&["bo"]),
                 withhold,
+                ..Consent::default()
             }),
         };
         chat.apply(command.clone());

@@ -160,6 +160,7 @@ fn group_commands() -> Vec<Command> {
             consent: Some(Consent {
                 invite: vec![id("dan")],
                 withhold: vec![id("eve")],
+                credential: Credential::ApiKey(7_001),
             }),
         }),
         Command::from(AddMembers {
@@ -169,6 +170,7 @@ fn group_commands() -> Vec<Command> {
             consent: Some(Consent {
                 invite: vec![id("dan")],
                 withhold: vec![id("eve")],
+                credential: Credential::ApiKey(7_001),
             }),
         }),
         Command::from(RemoveMembers {
@@ -189,6 +191,7 @@ fn group_commands() -> Vec<Command> {
         Command::from(EndGrants {
             conversation: id("team"),
             grantor: id("ann"),
+            invitee: Some(id("bob")),
         }),
         Command::from(JoinGroup {
             conversation: id("team"),

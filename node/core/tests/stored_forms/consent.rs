@@ -21,6 +21,7 @@ pub fn add(forms: &mut Forms) {
             user: id("ann"),
             at: TimestampMs(400),
             was_withheld: false,
+            credential: Credential::ApiKey(7_001),
         }],
         offer: Some(Offer {
             seq: Seq(300),
@@ -42,6 +43,7 @@ pub fn add(forms: &mut Forms) {
             user: id("ann"),
             at: TimestampMs(400),
             was_withheld: true,
+            credential: Credential::ApiKey(7_001),
         }],
     });
     forms.add(&ContactedRecord {

@@ -11,6 +11,7 @@ use carillon_core::command::{CountInvitations, SpendBudget};
 use carillon_core::consent::{Admission, Consent};
 use carillon_core::records::ConversationKind;
 use carillon_core::{ConversationId, UserId};
+use carillon_ports::security::credential_of;
 use carillon_routing::first_message::FirstMessageRules;
 use carillon_routing::query;
 use tokio::time::Instant;
@@ -136,15 +137,20 @@ impl Intake {
         };
         self.spend_budget(actor, &candidates, deadline).await?;
         // All users are asked: a member may leave before the group's shard gets the command.
-        let mut consent = Consent::default();
-        for (_, answer) in self
-            .shards
-            .router
+        let router = &self.shards.router;
+        let answers = router
             .ask_shards(users, UserId::slot, deadline, ask)
-            .await?
-        {
-            consent.invite.extend(answer.invite);
-            consent.withhold.extend(answer.withhold);
+            .await?;
+        let mut consent = Consent {
+            credential: credential_of(caller),
+            ..Consent::default()
+        };
+        for (other, admission) in answers.into_iter().flat_map(|(_, answer)| answer) {
+            match admission {
+                Admission::Add => {}
+                Admission::Invite => consent.invite.push(other),
+                Admission::Withhold => consent.withhold.push(other),
+            }
         }
         let mut invitees = candidates;
         invitees.retain(|invitee| consent.admission(invitee) != Admission::Add);

@@ -4,7 +4,7 @@ use carillon_api::error::Failure;
 use carillon_api::limits::{PAGE_ENTRIES_MAX, text};
 use carillon_clock::now;
 use carillon_core::command::{DeclineInvitation, SetInviteCode};
-use carillon_core::credential::TrustedKeys as _;
+use carillon_core::credential::{Credential, TrustedKeys as _};
 use carillon_core::read::RowFilter;
 use carillon_core::{ConversationId, Seq, TimestampMs, UserId};
 use carillon_ports::security::credential_of;
@@ -85,12 +85,21 @@ impl Call {
         };
         let creator = std::slice::from_ref(&known.creator);
         let accounts = self.gateway.accounts.users(creator, self.deadline).await?;
-        let revoked_before = accounts
-            .first()
-            .map(|account| TimestampMs(account.tokens_revoked_before_ms));
+        Ok(accounts.first().is_some_and(|account| {
+            self.trusts_grant(group, (&known.creator, account), known.credential)
+        }))
+    }
+
+    /// Whether the credential of an invitation or an invite code is still trusted.
+    pub(super) fn trusts_grant(
+        &self,
+        group: &ConversationId,
+        (grantor, account): (&UserId, &v1::User),
+        credential: Credential,
+    ) -> bool {
         let keys = &self.gateway.admission.security;
-        Ok(!known.credential.is_revoked(revoked_before)
-            && keys.trusts(known.credential, &known.creator, Some(group)))
+        !credential.is_revoked(Some(TimestampMs(account.tokens_revoked_before_ms)))
+            && keys.trusts(credential, grantor, Some(group))
     }
 
     async fn set_invite_code(&self, conversation_id: String, code: String) -> Result<(), Failure> {

@@ -30,7 +30,7 @@ impl Call {
         if !self.is_invite_code_valid(group, code).await? {
             command.invite_code = Default::default();
         }
-        self.end_grants_of_banned_users(&command).await?;
+        self.end_invalid_grants(&command).await?;
         let joined = self.execute(&command).await?;
         Ok(v1::JoinConversationResponse {
             conversation: joined.map(|joined| conversation(&joined.summary)),
@@ -38,9 +38,9 @@ impl Call {
     }
 
     /// Ends the invitation and the code with which the caller would join, if they come from users who
-    /// are banned or deleted. The group's shard does not know that. The call fails if their shards do
-    /// not answer.
-    async fn end_grants_of_banned_users(&self, join: &JoinGroup) -> Result<(), Failure> {
+    /// are banned or deleted, or from a credential that has ended. The group's shard does not know
+    /// that. The call fails if the shards of these users do not answer.
+    async fn end_invalid_grants(&self, join: &JoinGroup) -> Result<(), Failure> {
         let query = query::Grantors {
             user: self.user.clone(),
             conversation: join.conversation.clone(),
@@ -50,16 +50,17 @@ impl Call {
         if grantors.is_empty() {
             return Ok(());
         }
-        let accounts = self
-            .gateway
-            .accounts
-            .users(&grantors, self.deadline)
-            .await?;
-        for (grantor, account) in grantors.into_iter().zip(accounts) {
-            if account.restriction.is_some() {
+        let users: Vec<_> = grantors.iter().map(|(user, _)| user.clone()).collect();
+        let accounts = self.gateway.accounts.users(&users, self.deadline).await?;
+        for ((grantor, credential), account) in grantors.into_iter().zip(accounts) {
+            let is_active = account.restriction.is_none();
+            if !is_active
+                || !self.trusts_grant(&join.conversation, (&grantor, &account), credential)
+            {
                 let command = EndGrants {
                     conversation: join.conversation.clone(),
                     grantor,
+                    invitee: is_active.then(|| self.user.clone()),
                 };
                 self.execute(&command).await?;
             }

@@ -1,7 +1,6 @@
 //! Queries for consent, and for the users who block a user.
 
 use carillon_clock::now;
-use carillon_core::consent::{Admission, Consent};
 use carillon_core::permissions::Action;
 use carillon_core::read::Reader;
 use carillon_core::view::ReadView;
@@ -31,21 +30,12 @@ pub(super) fn check_may_add(
 
 impl Answerable for query::Admissions {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        let mut answer = Consent::default();
-        for user in &self.users {
-            match read::admission(
-                view,
-                user,
-                &self.actor,
-                self.default_can_add,
-                self.groups_max,
-            ) {
-                Admission::Add => {}
-                Admission::Invite => answer.invite.push(user.clone()),
-                Admission::Withhold => answer.withhold.push(user.clone()),
-            }
-        }
-        Ok(answer)
+        let (actor, default) = (&self.actor, self.default_can_add);
+        let answers = self.users.iter().map(|user| {
+            let admission = read::admission(view, user, actor, default, self.groups_max);
+            (user.clone(), admission)
+        });
+        Ok(answers.collect())
     }
 }
 

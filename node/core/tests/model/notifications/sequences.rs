@@ -271,6 +271,7 @@ fn requests_notify_until_they_are_answered() {
         consent: Some(Consent {
             invite: vec![id("bo")],
             withhold: Vec::new(),
+            ..Consent::default()
         }),
     });
     let settle = |world: &mut World| {
