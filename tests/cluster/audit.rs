@@ -63,6 +63,8 @@ async fn make_calls(cluster: &Cluster, secured: &ClusterCredentials, key: &str) 
         ensure!(stranger.list_conversations(1, "").await.is_err());
     }
     bot.list_messages(&to_bob, Range::newest(1)).await?;
+    bot.create_group(Some("club".into()), "", &[]).await?;
+    bot.add_members("club", &["carol"]).await?;
     drop(as_alice(with_key.clone()).connect().await?);
     let backend = BackendClient::new(&first, with_key)?;
     let search = v1::SearchRequest {
@@ -111,6 +113,7 @@ async fn calls_are_recorded_before_they_run_and_repairs_need_no_quorum() -> Resu
         "api-key/tests Chat.SendMessage user/alice OK=10",
         "api-key/tests Chat.ListMessages user/alice OK=1",
         "api-key/tests Chat.ListMessages conversation/direct:alice,bob OK=1",
+        "api-key/tests Chat.AddMembers conversation/club OK=1",
         "api-key/tests Chat.Connect user/alice OK=",
         "api-key/tests Backend.SearchMessages cluster ",
         "api-key/tests Backend.ImportMessages conversation/archive ",

@@ -24,6 +24,9 @@ const IGNORED: [&str; 5] = [
     "request_id",
 ];
 
+/// The fields with which a change in `Chat` names other users.
+const OTHER_USERS: [&str; 5] = ["agent_id", "member_id", "member_ids", "user_id", "user_ids"];
+
 /// What a request is about.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Subject {
@@ -77,11 +80,20 @@ impl Subject {
         }
     }
 
-    /// The same for a read, which also names its conversation. A change needs no such record: the
-    /// conversation shows it.
-    pub fn read_as(user: UserId, method: &Method, encoded: &[u8]) -> Self {
+    /// Whether the record of a call of `Chat` names more than its user. Reads do, and changes that
+    /// may give other users access. A send does not: it would wait for a record of each conversation.
+    pub fn has_details(method: &Method) -> bool {
+        let request = method.descriptor().input();
+        method.is_read()
+            || OTHER_USERS
+                .iter()
+                .any(|name| request.get_field_by_name(name).is_some())
+    }
+
+    /// The subject of such a call: the user, the conversation, and the other users of a change.
+    pub fn with_details(user: UserId, method: &Method, encoded: &[u8]) -> Self {
         let request = DynamicMessage::decode(method.descriptor().input(), encoded).ok();
-        let conversation = request.and_then(|request| {
+        let conversation = request.as_ref().and_then(|request| {
             let id = request.get_field_by_name("conversation_id")?;
             let id = id.as_str()?;
             match id.strip_prefix('@') {
@@ -93,6 +105,18 @@ impl Subject {
         if let Some(conversation) = conversation {
             subject.add_target(Some(AuditTarget::Conversation(conversation)));
             subject.arguments = format!("user_id={user}");
+        }
+        let change = request.filter(|_| !method.is_read());
+        for (field, value) in change.iter().flat_map(DynamicMessage::fields) {
+            if OTHER_USERS.contains(&field.name()) {
+                let ids = value.as_list().unwrap_or(std::slice::from_ref(value));
+                for other in ids
+                    .iter()
+                    .filter_map(|id| UserId::copied(id.as_str()?).ok())
+                {
+                    subject.add_argument(format_args!("other={other}"));
+                }
+            }
         }
         subject
     }
@@ -314,8 +338,22 @@ mod tests {
         };
         let user = UserId::copied("bo").expect("an id");
         let method = method("v1.Chat/GetConversation");
-        let subject = Subject::read_as(user, method, &request.encode_to_vec());
+        let subject = Subject::with_details(user, method, &request.encode_to_vec());
         let expected = "user/bo conversation/direct:al,bo|user_id=bo|";
+        assert_eq!(shown(&subject), expected);
+    }
+
+    #[test]
+    fn change_of_members_names_the_group_and_the_users() {
+        let request = v1::AddMembersRequest {
+            conversation_id: "team".into(),
+            member_ids: ["eve", "no id", "al"].map(str::to_owned).into(),
+        };
+        let user = UserId::copied("bo").expect("an id");
+        assert!(!Subject::has_details(method("v1.Chat/SendMessage")));
+        let method = method("v1.Chat/AddMembers");
+        let subject = Subject::with_details(user, method, &request.encode_to_vec());
+        let expected = "user/bo conversation/team|user_id=bo other=eve other=al|";
         assert_eq!(shown(&subject), expected);
     }
 

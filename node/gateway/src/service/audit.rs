@@ -166,11 +166,11 @@ fn subject(
     let Some(user) = named_user(headers) else {
         return Ok(None);
     };
-    if !method.is_read() {
+    if !Subject::has_details(method) {
         return Ok(Some(Subject::as_user(user)));
     }
     count_fields(&method.descriptor().input(), encoded)?;
-    Ok(Some(Subject::read_as(user, method, encoded)))
+    Ok(Some(Subject::with_details(user, method, encoded)))
 }
 
 /// Records the result of a call. A stream has it at its end.
