@@ -176,7 +176,8 @@ pub fn push_target(target: &PushTargetRecord) -> v1::PushTarget {
 
 fn push_result(result: &PushResult) -> v1::PushResult {
     let outcome = twin!(result.outcome, Outcome => v1::push_result::Outcome {
-        Accepted, Unavailable, Rejected, Unregistered,
+        Accepted, Unavailable, Rejected, Unregistered;
+        Untrusted => v1::push_result::Outcome::Rejected,
     });
     v1::PushResult {
         outcome: outcome.into(),

@@ -25,6 +25,9 @@ use crate::text::Text;
 /// The maximum number of push targets of a user. A further one replaces that of the least recently
 /// seen device.
 pub const PUSH_TARGETS_MAX: usize = 20;
+/// How long a target stays after its credential has ended, in milliseconds: 30 days. An operator can
+/// undo the removal of a key in this time.
+pub const UNTRUSTED_RETENTION_MS: i64 = 30 * 24 * 60 * 60 * 1000;
 /// The maximum number of owners in the claim of a token. All but one are about to be deleted.
 pub const TOKEN_OWNERS_MAX: usize = 16;
 /// The maximum length of an app id, in bytes.
@@ -159,6 +162,10 @@ pub enum Outcome {
         /// Since when; none: since the attempt. Only APNs tells it.
         since: Option<TimestampMs>,
     },
+    /// The node has sent nothing, because the target's credential has ended. The target keeps the
+    /// first such result, and is deleted after [`UNTRUSTED_RETENTION_MS`].
+    #[codec(tag = 5)]
+    Untrusted,
 }
 
 /// The result of one attempt to send a notification.

@@ -288,6 +288,20 @@ impl Permit {
         generation: String,
     ) -> PushResult {
         let at = clock::now();
+        if !self
+            .providers
+            .keys
+            .trusts(self.target.credential, &self.user, None)
+        {
+            let error = SendError::rejected(
+                "the key that has set this target is removed, revoked or expired; set the target \
+                 again, or list the key as retired if it has not leaked",
+            );
+            return PushResult {
+                outcome: Outcome::Untrusted,
+                ..outcome::result(Err(error), at)
+            };
+        }
         let sent = match payload {
             Ok(payload) => self.attempt(payload, at_ms, &generation).await,
             Err(error) => Err(SendError::rejected(format!(
@@ -314,13 +328,6 @@ impl Permit {
         let (providers, target, user_id) = (&self.providers, &self.target, &self.ticket.user_id);
         let destination = &target.destination;
         let app_id = destination.app_id.as_str();
-        // The target stays, because this node may only lack a key that the others have.
-        if !providers.keys.trusts(target.credential, &self.user, None) {
-            return Err(SendError::rejected(
-                "the key that has set this target is removed, revoked or expired; set the target \
-                 again, or list the key as retired if it has not leaked",
-            ));
-        }
         if payload.is_clear && !destination.address.can_clear() {
             return Err(SendError::rejected("Web Push carries no CLEAR"));
         }

@@ -194,10 +194,15 @@ fn complete(
     match result.outcome {
         Outcome::Unavailable { retry_after_ms } => back_off(progress, cx.at, retry_after_ms),
         // The device's new token may work.
-        Outcome::Rejected | Outcome::Unregistered { .. } if !is_same_target => {
+        Outcome::Rejected | Outcome::Untrusted | Outcome::Unregistered { .. }
+            if !is_same_target =>
+        {
             back_off(progress, cx.at, 0);
         }
-        Outcome::Accepted | Outcome::Rejected | Outcome::Unregistered { .. } => {
+        Outcome::Accepted
+        | Outcome::Rejected
+        | Outcome::Untrusted
+        | Outcome::Unregistered { .. } => {
             progress.settled = id.seq;
             progress.is_shown &= id.seq.is_some();
             (progress.retry_at, progress.failures) = (TimestampMs(0), 0);

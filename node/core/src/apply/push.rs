@@ -11,7 +11,9 @@ use crate::error::CommandError;
 use crate::ids::{DeviceId, TimestampMs, UserId};
 use crate::keys::{SlotKeys, UserKeys};
 use crate::notifications::PushReport;
-use crate::push::{Outcome, PUSH_TARGETS_MAX, PushTargetChange, TOKEN_OWNERS_MAX};
+use crate::push::{
+    Outcome, PUSH_TARGETS_MAX, PushTargetChange, TOKEN_OWNERS_MAX, UNTRUSTED_RETENTION_MS,
+};
 use crate::read;
 use crate::records::PushTargetRecord;
 use crate::reply::{PushTargetSet, TokenClaimed};
@@ -42,9 +44,9 @@ impl Apply for SetPushTarget {
         let record = match key.get(view).filter(has_token) {
             Some(known) => PushTargetRecord {
                 registered_at: known.registered_at.max(cx.at),
-                last_result: known
-                    .last_result
-                    .filter(|_| known.destination == destination),
+                last_result: known.last_result.filter(|last| {
+                    known.destination == destination && last.outcome != Outcome::Untrusted
+                }),
                 destination,
                 credential,
                 ..known
@@ -93,7 +95,8 @@ fn add_device(view: &mut impl View, cx: &mut ApplyContext<'_>, user: &UserId, de
 }
 
 /// Stores the result of a send with its target, or deletes a target that the provider no longer
-/// knows. Returns false if the device has another target now, or none.
+/// knows, or whose credential has ended long ago. Returns false if the device has another target
+/// now, or none.
 pub(super) fn store_result(
     view: &mut impl View,
     cx: &mut ApplyContext<'_>,
@@ -116,6 +119,12 @@ pub(super) fn store_result(
         && target.registered_at <= since.unwrap_or(result.at)
     {
         delete_target(view, cx, &report.user, &report.device);
+    } else if let Some(first) = &target.last_result
+        && (first.outcome, result.outcome) == (Outcome::Untrusted, Outcome::Untrusted)
+    {
+        if result.at >= first.at.later(UNTRUSTED_RETENTION_MS) {
+            delete_target(view, cx, &report.user, &report.device);
+        }
     } else if is_newest(&target) {
         target.last_result = Some(result.clone());
         cx.save(view, &key, &target);

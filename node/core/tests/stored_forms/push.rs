@@ -210,6 +210,7 @@ fn add_variants(forms: &mut Forms) {
         },
         Outcome::Rejected,
         Outcome::Unregistered { since: Some(at) },
+        Outcome::Untrusted,
     ]);
     let subjects = [
         Subject::Conversation(id("team")),

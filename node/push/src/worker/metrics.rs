@@ -37,7 +37,7 @@ pub(super) fn outcome_name(outcome: Outcome) -> &'static str {
     match outcome {
         Outcome::Accepted => "accepted",
         Outcome::Unavailable { .. } => "unavailable",
-        Outcome::Rejected => "rejected",
+        Outcome::Rejected | Outcome::Untrusted => "rejected",
         Outcome::Unregistered { .. } => "unregistered",
     }
 }

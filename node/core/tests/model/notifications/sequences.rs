@@ -551,3 +551,33 @@ fn revoked_token_sets_no_target_and_the_last_credential_counts() {
         assert_eq!(stored.map(|target| target.credential), expected);
     }
 }
+
+#[test]
+fn target_is_deleted_when_no_node_has_trusted_it_for_thirty_days() {
+    let mut world = world();
+    let report = |world: &mut World, days: i64, outcome: Outcome| {
+        world.now.0 += days * 24 * 60 * 60 * 1000;
+        let (device, target) = read::push_targets(&world.view, &id("bo")).remove(0);
+        let reports = vec![PushReport {
+            user: id("bo"),
+            device,
+            registration: target.registration,
+            attempt: None,
+            result: PushResult {
+                outcome,
+                status: 0,
+                message: Text::default(),
+                at: world.now,
+            },
+        }];
+        world.apply(CompleteNotifications { reports });
+        world.targets("bo")
+    };
+    assert_eq!(report(&mut world, 100, Outcome::Untrusted), 1);
+    assert_eq!(report(&mut world, 1, Outcome::Accepted), 1);
+    assert_eq!(report(&mut world, 30, Outcome::Untrusted), 1);
+    world.register("bo", "phone", "token");
+    assert_eq!(report(&mut world, 30, Outcome::Untrusted), 1);
+    assert_eq!(report(&mut world, 29, Outcome::Untrusted), 1);
+    assert_eq!(report(&mut world, 1, Outcome::Untrusted), 0);
+}
