@@ -340,7 +340,6 @@ impl From<CommandError> for Failure {
             CommandError::JoinRequestRejected { until } => {
                 of(Reason::JoinRequestRejected).with("until_ms", until)
             }
-            CommandError::JoinRequestsLimit { max } => full("join_requests_max", max),
             CommandError::ConversationNotEmpty => of(Reason::ConversationNotEmpty),
             CommandError::ImportOutOfOrder { next } => {
                 of(Reason::ImportOutOfOrder).with("next", next)

@@ -167,13 +167,6 @@ pub enum CommandError {
         /// When the caller may ask again.
         until: TimestampMs,
     },
-    /// The group has too many pending join requests.
-    #[error("{max} requests to join the group are pending, the maximum; try again later")]
-    #[codec(tag = 27)]
-    JoinRequestsLimit {
-        /// The limit.
-        max: u32,
-    },
     /// Messages can only be imported before members write.
     #[error("members have already written in the conversation; import before they do")]
     #[codec(tag = 28)]

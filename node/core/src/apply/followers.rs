@@ -16,7 +16,7 @@ use crate::contacts::{BlockMode, RequestMessage};
 use crate::error::CommandError;
 use crate::feeds::{ERASED_FOLLOWERS_MAX, FOLLOWERS_MAX, FollowersChange};
 use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
-use crate::joining::{JOIN_REQUESTS_MAX, REJOIN_AFTER_MS};
+use crate::joining::REJOIN_AFTER_MS;
 use crate::keys::ConversationKeys;
 use crate::records::{
     ConversationHead, ConversationInfo, ConversationKind, FollowState, JoinRecord, MemberRecord,
@@ -167,10 +167,6 @@ impl<'a> Posts<'a> {
             JoinRule::Invite => Err(CommandError::NotAMember),
             JoinRule::Public => self.add(view, cx, &user, vec![user.clone()]),
             JoinRule::OnRequest if state == FollowState::Requested => Ok(Vec::new()),
-            JoinRule::OnRequest if self.head.join_requests >= JOIN_REQUESTS_MAX => {
-                let max = JOIN_REQUESTS_MAX;
-                Err(CommandError::JoinRequestsLimit { max })
-            }
             JoinRule::OnRequest => {
                 self.head.join_requests += 1;
                 let record = JoinRecord {

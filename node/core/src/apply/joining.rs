@@ -12,7 +12,7 @@ use crate::command::{JoinGroup, RejectJoinRequests};
 use crate::contacts::RequestMessage;
 use crate::error::CommandError;
 use crate::ids::{ConversationId, UserId};
-use crate::joining::{JOIN_REQUESTS_MAX, REJOIN_AFTER_MS};
+use crate::joining::REJOIN_AFTER_MS;
 use crate::keys::ConversationKeys;
 use crate::permissions::Action;
 use crate::records::{ConversationHead, JoinRecord};
@@ -73,7 +73,7 @@ impl Apply for JoinGroup {
                 add_users(view, cx, conversation, group, user, members).map(Some)
             }
             JoinRule::OnRequest => {
-                request(view, cx, conversation, group.head, user, message)?;
+                request(view, cx, conversation, group.head, user, message);
                 Ok(None)
             }
         }
@@ -87,16 +87,12 @@ fn request(
     mut head: ConversationHead,
     user: UserId,
     request_message: RequestMessage,
-) -> Result<(), CommandError> {
+) {
     let keys = ConversationKeys::new(&conversation);
     let key = keys.join_requests().key(&user);
     let known = key.get(view);
     if known.is_some_and(|known| known.rejected_until.is_none()) {
-        return Ok(());
-    }
-    if head.join_requests >= JOIN_REQUESTS_MAX {
-        let max = JOIN_REQUESTS_MAX;
-        return Err(CommandError::JoinRequestsLimit { max });
+        return;
     }
     head.join_requests += 1;
     let entry = NewEntry::system_message(user, |user| {
@@ -111,7 +107,6 @@ fn request(
     let message = append(view, cx, &keys, &mut head, entry);
     cx.save(view, &keys.head(), &head);
     cx.report_stored(conversation, head.last_seq, message);
-    Ok(())
 }
 
 impl Apply for RejectJoinRequests {

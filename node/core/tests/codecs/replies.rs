@@ -90,7 +90,6 @@ pub fn any_reply() -> impl Strategy<Value = Reply> {
         any::<i64>().prop_map(|until| CommandError::JoinRequestRejected {
             until: TimestampMs(until)
         }),
-        any::<u32>().prop_map(|max| CommandError::JoinRequestsLimit { max }),
         any::<u32>().prop_map(|max| CommandError::ScheduledLimit { max }),
         any::<u32>().prop_map(|max| CommandError::AwaitingReadersLimit { max }),
         any::<u64>().prop_map(|next| CommandError::ImportOutOfOrder { next: Seq(next) }),

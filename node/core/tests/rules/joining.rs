@@ -303,3 +303,26 @@ fn ban_applies_to_a_user_whose_rejection_has_ended() {
     });
     assert!(matches!(chat.join("xi"), Reply::Rejected(_)));
 }
+
+#[test]
+fn requests_of_strangers_neither_prevent_nor_displace_another_request() {
+    let mut chat = team(JoinRule::OnRequest);
+    let follow = |chat: &mut Chat, change| {
+        let author = user("al");
+        chat.apply(command::ChangeFollowers { author, change });
+    };
+    let rules = feeds::FollowersChange::Rules {
+        join_rule: Some(JoinRule::OnRequest),
+        large_group_threshold: None,
+    };
+    follow(&mut chat, rules);
+    for number in 0..1_002 {
+        let who = format!("u{number}");
+        chat.join(&who);
+        follow(&mut chat, feeds::FollowersChange::Follow(user(&who)));
+    }
+    for of in [conversation("team"), ConversationId::posts(&user("al"))] {
+        let requests = read::join_requests(&chat.view, &of, None, 2_000);
+        assert_eq!(requests.items.len(), 1_002, "{of}");
+    }
+}

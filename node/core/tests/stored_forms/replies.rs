@@ -156,7 +156,6 @@ fn errors() -> Vec<CommandError> {
         },
         CommandError::UserDeleted,
         CommandError::JoinRequestRejected { until },
-        CommandError::JoinRequestsLimit { max },
         CommandError::ConversationNotEmpty,
         CommandError::ImportOutOfOrder { next: Seq(300) },
         CommandError::AwaitingReadersLimit { max },

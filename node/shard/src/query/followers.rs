@@ -10,6 +10,9 @@ use carillon_routing::query::{self, AuthorAnswer, ClientRead};
 
 use crate::query::{Answerable, QueryError};
 
+/// Maximum number of requests that their count checks for blocks. All further ones count.
+const CHECKED_REQUESTS_MAX: usize = 1_000;
+
 impl Answerable for query::Author {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let posts = ConversationId::posts(&self.user);
@@ -25,10 +28,9 @@ impl Answerable for query::Author {
         });
         let mut request_count = 0;
         if self.reader == self.user && head.join_requests > 0 {
-            let all = read::join_requests(view, &posts, None, head.join_requests as usize);
-            for (user, _) in &all.items {
-                request_count += u32::from(is_listed(view, &self.user, user));
-            }
+            let mut blocked = read::join_requests(view, &posts, None, CHECKED_REQUESTS_MAX).items;
+            blocked.retain(|(user, _)| !is_listed(view, &self.user, user));
+            request_count = head.join_requests.saturating_sub(blocked.len() as u32);
         }
         let follow_of = |user| read::follow_of(view, &posts, user);
         Ok(AuthorAnswer {
