@@ -9,6 +9,7 @@ use carillon_client::{Api, Client, ClientError, ConversationId, proto as v1, tex
 use carillon_core::consent::RECENT_GROUPS_MAX;
 use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterCredentials, ClusterOptions};
+use futures_util::future::try_join_all;
 
 const CONFIG: &str = r#"
 [clients]
@@ -143,9 +144,9 @@ async fn budget_consent_and_reserved_ids_bind_users_but_not_backends() -> Result
 }
 
 async fn strangers_leave_room_for_own_groups(eve: &Api, gil: &Api, backend: &Api) -> Result<()> {
-    let adds_gil = async |id: &str| -> Result<bool> {
+    let adds_gil = |id: &'static str| async move {
         let group = eve.create_group(Some(id.into()), "", &["gil"]).await?;
-        Ok(group.member_count == 2)
+        anyhow::Ok(group.member_count == 2)
     };
     let join = |id: &str| v1::JoinConversationRequest {
         conversation_id: id.to_owned(),
@@ -158,11 +159,16 @@ async fn strangers_leave_room_for_own_groups(eve: &Api, gil: &Api, backend: &Api
     };
     gil.call(v1::UpdateSettingsRequest { update: Some(open) })
         .await?;
-    for id in ["e1", "e2"] {
-        assert!(adds_gil(id).await?);
-        until_listed(gil, id).await?;
+    let ids = ["e1", "e2", "e3", "e4", "e5", "e6"];
+    let answers = try_join_all(ids.map(adds_gil)).await?;
+    let mut added = 0;
+    for (id, is_added) in ids.into_iter().zip(answers) {
+        if is_added {
+            until_listed(gil, id).await?;
+            added += 1;
+        }
     }
-    assert!(!adds_gil("e3").await?, "strangers fill a quarter at most");
+    assert_eq!(added, 2, "strangers fill a quarter at most, also at once");
 
     for id in ["g0", "g1", "g2", "g3", "g4", "g5"] {
         gil.create_group(Some(id.into()), "", &[]).await?;
@@ -172,7 +178,7 @@ async fn strangers_leave_room_for_own_groups(eve: &Api, gil: &Api, backend: &Api
     assert_eq!(rejected(gil.create_group(None, "", &[]).await)?, full);
     assert_eq!(rejected(gil.call(join("e0")).await)?, full);
     // A retry of a member succeeds.
-    gil.call(join("e1")).await?;
+    gil.call(join("g0")).await?;
     assert_eq!(
         backend.add_members("club", &["gil"]).await?.added_ids,
         ["gil"]

@@ -5,6 +5,9 @@ use carillon_codec::{Decode, Encode};
 use crate::ids::{RequestId, UserId};
 use crate::reports::ReportSubject;
 
+/// The number in the keys of the budget that [`crate::command::ReserveMembership`] spends.
+pub(crate) const MEMBERSHIPS_KIND: u8 = 0;
+
 /// What a user spends a budget on. A repetition of the budget's last expense is free.
 #[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
 pub enum Expense {

@@ -57,7 +57,8 @@ pub use self::shards::{
 pub use self::users::{
     AckCursor, ChangeAccount, ChangeProfile, ChangeRelation, ChangeSchedule, ChangeUserSettings,
     CountInvitations, DeleteDevice, EraseConsentRecords, MarkRead, NotifyHidden, RecordErasure,
-    RewindInbox, SpendBudget, UpdateBlocker, UpdateContact, UpdateConversationState, UpdateDevice,
+    ReserveMembership, RewindInbox, SpendBudget, UpdateBlocker, UpdateContact,
+    UpdateConversationState, UpdateDevice,
 };
 use crate::conversation_state::ConversationState;
 use crate::devices::{ConcurrentDevices, DeviceEvent};
@@ -349,6 +350,7 @@ commands! {
         51 SpendBudget(user) -> ();
         52 UpdateBlocker(user) -> ();
         53 CountInvitations(user) -> ();
+        56 ReserveMembership(user) -> ItemsAccepted;
         54 DeclineInvitation(conversation) -> ();
         88 EndGrants(conversation) -> ();
         89 ModerateGroup(conversation) -> GroupChanged;

@@ -57,7 +57,7 @@ pub use self::access::{Access, ReadCheck, Reader, Visibility, conceals_members};
 pub use self::activity::active_conversations;
 pub use self::annotations::{annotations, own_reactions, pins, reactions_page};
 pub use self::audit::{AUDIT_SCANNED_MAX, AuditQuery, audit_records};
-pub use self::consent::{admission, blockers, needs_consent, other_groups};
+pub use self::consent::{admission, blockers, needs_consent, other_groups, share_of_groups};
 pub use self::contacts::{ContactFilter, contact, contacts_page, relation};
 pub use self::conversation_rows::{
     BadgeRow, RowCursor, RowFilter, RowsPage, RowsQuery, badge_rows, delivered_through,

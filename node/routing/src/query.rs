@@ -166,8 +166,6 @@ queries! {
             users: Vec<UserId>,
             /// The setting of users who have not chosen one.
             default_can_add: Who,
-            /// The maximum number of groups of a user; `None`: no limit.
-            groups_max: Option<u32>,
         } -> Vec<(UserId, Admission)>;
 
         /// The number of groups that a user is in besides `group`.

@@ -204,3 +204,15 @@ pub struct UpdateBlocker {
     /// The new record. It changes nothing if a newer version is stored.
     pub record: BlockerRecord,
 }
+
+/// Counts a group to which `actor` is about to add the user, before its delivery does. The reply has
+/// one item, which is false if the actor may only invite.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct ReserveMembership {
+    /// The user.
+    pub user: UserId,
+    /// The member who adds the user.
+    pub actor: UserId,
+    /// The maximum number of groups of a user.
+    pub groups_max: u32,
+}

@@ -14,31 +14,31 @@ const CONTACTS_PART: u32 = 2;
 const STRANGERS_PART: u32 = 4;
 
 /// The answer of `user` when `actor` wants to add them to a group. `default` applies if the user
-/// has not chosen `can_add`. `groups_max` is the limit of the user's groups, if there is one.
-pub fn admission(
-    view: &impl ReadView,
-    user: &UserId,
-    actor: &UserId,
-    default: Who,
-    groups_max: Option<u32>,
-) -> Admission {
+/// has not chosen `can_add`.
+pub fn admission(view: &impl ReadView, user: &UserId, actor: &UserId, default: Who) -> Admission {
     let can_add = user_settings(view, user).can_add.unwrap_or(default);
     let record = contact(view, user, actor);
-    // The acceptance of a request reaches the record of its sender a moment later.
-    let is_contact = matches!(
-        record.state,
-        ContactState::Contact | ContactState::RequestSent
-    );
-    let part = if is_contact {
-        CONTACTS_PART
-    } else {
-        STRANGERS_PART
-    };
-    let has_room = groups_max.is_none_or(|max| groups(view, user) < max / part);
-    match (record.block_mode, can_add.includes(is_contact) && has_room) {
+    match (
+        record.block_mode,
+        can_add.includes(is_contact(record.state)),
+    ) {
         (Some(_), _) => Admission::Withhold,
         (None, true) => Admission::Add,
         (None, false) => Admission::Invite,
+    }
+}
+
+fn is_contact(state: ContactState) -> bool {
+    // The acceptance of a request reaches the record of its sender a moment later.
+    matches!(state, ContactState::Contact | ContactState::RequestSent)
+}
+
+/// The number of groups from which on `actor` only invites a user who may be in `max` groups.
+pub fn share_of_groups(view: &impl ReadView, user: &UserId, actor: &UserId, max: u32) -> u32 {
+    if is_contact(contact(view, user, actor).state) {
+        max / CONTACTS_PART
+    } else {
+        max / STRANGERS_PART
     }
 }
 

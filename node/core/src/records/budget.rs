@@ -26,7 +26,7 @@ pub struct RecentGroup {
 pub struct BudgetRecord {
     /// When the period began.
     pub since: TimestampMs,
-    /// The number of strangers, bytes or reports since then.
+    /// The number of strangers, bytes or reports since then, or of present and reserved groups.
     pub spent: u64,
     /// The last expense. None for contacts: each has a [`ContactedRecord`], which an erasure finds.
     pub last: Option<Expense>,

@@ -262,7 +262,7 @@ impl Model {
         }
         let mut consent = Consent::default();
         for user in ids(users) {
-            match read::admission(&self.view, &user, &id(actor), Who::Everyone, None) {
+            match read::admission(&self.view, &user, &id(actor), Who::Everyone) {
                 Admission::Add => {}
                 Admission::Invite => consent.invite.push(user),
                 Admission::Withhold => consent.withhold.push(user),

@@ -1,7 +1,6 @@
 //! The limits of a user's conversations, which other users cannot use up.
 
-use carillon_core::command::UpdateConversationState;
-use carillon_core::consent::{Admission, Who};
+use carillon_core::command::{ReserveMembership, UpdateConversationState};
 use carillon_core::conversation_state::ConversationStateChange;
 use carillon_core::{CommandError, Reply, read};
 
@@ -10,17 +9,27 @@ use crate::rules::chat::{Chat, conversation, rejected, user};
 #[test]
 fn strangers_only_invite_when_their_part_of_the_groups_is_full() {
     let mut chat = Chat::new();
-    let (bo, eve) = (user("bo"), user("eve"));
-    let admission = |chat: &Chat| read::admission(&chat.view, &bo, &eve, Who::Everyone, Some(8));
+    let may_add = |chat: &mut Chat| {
+        let command = ReserveMembership {
+            user: user("bo"),
+            actor: user("eve"),
+            groups_max: 8,
+        };
+        let reply = chat.apply(command).reply;
+        matches!(reply, Reply::ItemsAccepted(items) if items.accepted == [true])
+    };
     for group in ["one", "two"] {
-        assert_eq!(admission(&chat), Admission::Add);
+        assert!(may_add(&mut chat));
         chat.create(group, "eve", &["bo"]);
-        chat.deliver_all(group);
     }
-    assert_eq!(admission(&chat), Admission::Invite);
+    assert!(!may_add(&mut chat), "groups count before their delivery");
+    chat.deliver_all("one");
+    chat.deliver_all("two");
+    chat.now.0 += 10 * 60 * 1000;
+    assert!(!may_add(&mut chat));
     chat.remove("one", "bo", &["bo"]);
     chat.deliver_all("one");
-    assert_eq!(admission(&chat), Admission::Add);
+    assert!(may_add(&mut chat));
 }
 
 #[test]

@@ -210,6 +210,11 @@ fn group_commands() -> Vec<Command> {
             expense: Expense::Contacts(vec![id("bob")]),
             per_day: 300,
         }),
+        Command::from(ReserveMembership {
+            user: id("ann"),
+            actor: id("bob"),
+            groups_max: 300,
+        }),
         Command::from(CountInvitations {
             user: id("ann"),
             group: id("team"),

@@ -7,16 +7,20 @@ use carillon_api::error::Failure;
 use carillon_auth::caller::Caller;
 use carillon_config::consent::ConsentRules;
 use carillon_core::budget::Expense;
-use carillon_core::command::{CountInvitations, SpendBudget};
+use carillon_core::command::{CountInvitations, ReserveMembership, SpendBudget};
 use carillon_core::consent::{Admission, Consent};
 use carillon_core::records::ConversationKind;
 use carillon_core::{ConversationId, UserId};
 use carillon_ports::security::credential_of;
 use carillon_routing::first_message::FirstMessageRules;
 use carillon_routing::query;
+use futures_util::future::try_join_all;
 use tokio::time::Instant;
 
 use crate::intake::{Actor, Intake};
+
+/// Maximum number of reservations that one call has in flight.
+const RESERVATIONS_CONCURRENT_MAX: usize = 128;
 
 /// The ids of users, for a response.
 pub(crate) fn user_ids(users: &[UserId]) -> Vec<String> {
@@ -101,6 +105,32 @@ impl Intake {
         Ok(())
     }
 
+    /// Counts a further group for each user, so that concurrent calls see each other. Returns the
+    /// users whom the actor may only invite.
+    async fn reserve_memberships(
+        &self,
+        actor: &UserId,
+        users: &[UserId],
+        groups_max: u32,
+        deadline: Instant,
+    ) -> Result<Vec<UserId>, Failure> {
+        let reserve = |user: UserId| async move {
+            let command = ReserveMembership {
+                user,
+                actor: actor.clone(),
+                groups_max,
+            };
+            let reply = self.shards.execute(&command, deadline).await?;
+            Ok::<_, Failure>(reply.accepted.contains(&false).then_some(command.user))
+        };
+        let mut full = Vec::new();
+        for chunk in users.chunks(RESERVATIONS_CONCURRENT_MAX) {
+            let replies = try_join_all(chunk.iter().cloned().map(reserve));
+            full.extend(replies.await?.into_iter().flatten());
+        }
+        Ok(full)
+    }
+
     /// Asks users whether `actor` may add them to a group, and spends the actor's budget. Returns
     /// `None` if the caller needs no consent.
     pub(crate) async fn ask_for_consent(
@@ -119,13 +149,13 @@ impl Intake {
                 actor: user.clone(),
                 users,
                 default_can_add: self.admission.limits.consent.can_add(caller),
-                groups_max: self.admission.limits.consent.groups_max(caller),
             };
             self.shards.query(query, deadline)
         };
         // Members and users who asked to join cost nothing, and neither does a forbidden call.
         let has_budget = self.admission.limits.consent.budget(caller).is_some();
-        let candidates = if has_budget && !is_new {
+        let groups_max = self.admission.limits.consent.groups_max(caller);
+        let candidates = if (has_budget || groups_max.is_some()) && !is_new {
             let query = query::Candidates {
                 actor: user.clone(),
                 conversation: group.clone(),
@@ -151,6 +181,12 @@ impl Intake {
                 Admission::Invite => consent.invite.push(other),
                 Admission::Withhold => consent.withhold.push(other),
             }
+        }
+        if let Some(groups_max) = groups_max {
+            let mut added = candidates.clone();
+            added.retain(|other| consent.admission(other) == Admission::Add);
+            let full = self.reserve_memberships(user, &added, groups_max, deadline);
+            consent.invite.extend(full.await?);
         }
         let mut invitees = candidates;
         invitees.retain(|invitee| consent.admission(invitee) != Admission::Add);

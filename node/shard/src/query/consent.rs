@@ -32,7 +32,7 @@ impl Answerable for query::Admissions {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
         let (actor, default) = (&self.actor, self.default_can_add);
         let answers = self.users.iter().map(|user| {
-            let admission = read::admission(view, user, actor, default, self.groups_max);
+            let admission = read::admission(view, user, actor, default);
             (user.clone(), admission)
         });
         Ok(answers.collect())
