@@ -370,6 +370,7 @@ impl From<CommandError> for Failure {
             CommandError::ReportsLimit { max, until } => {
                 full("reports_per_day", max).with("until_ms", until)
             }
+            CommandError::LargeGroupsLimit { max } => full("large_groups_max", max),
             CommandError::BroadcastsLimit { max } => full("broadcasts_max", max),
             CommandError::StorageLimit { max, until } => of(Reason::QuotaReached)
                 .with("limit", "stored_bytes_per_day")

@@ -167,6 +167,13 @@ pub enum CommandError {
         /// When the caller may ask again.
         until: TimestampMs,
     },
+    /// The user has more large groups or channels than one read takes. Only queries return this error.
+    #[error("the user is in over {max} large groups or channels; remove the user from some")]
+    #[codec(tag = 27)]
+    LargeGroupsLimit {
+        /// The limit.
+        max: u32,
+    },
     /// Messages can only be imported before members write.
     #[error("members have already written in the conversation; import before they do")]
     #[codec(tag = 28)]

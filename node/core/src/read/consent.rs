@@ -1,5 +1,6 @@
 //! Queries on consent and on the users who block a user.
 
+use super::large::LARGE_GROUPS_MAX;
 use super::{contact, row, user_settings};
 use crate::consent::{Admission, Who};
 use crate::contacts::ContactState;
@@ -35,6 +36,7 @@ fn is_contact(state: ContactState) -> bool {
 
 /// The number of groups from which on `actor` only invites a user who may be in `max` groups.
 pub fn share_of_groups(view: &impl ReadView, user: &UserId, actor: &UserId, max: u32) -> u32 {
+    let max = max.min(LARGE_GROUPS_MAX);
     if is_contact(contact(view, user, actor).state) {
         max / CONTACTS_PART
     } else {

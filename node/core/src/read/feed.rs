@@ -11,7 +11,9 @@ use std::ops::ControlFlow;
 
 use carillon_codec::{Decode, Encode};
 
+use super::large::all_groups;
 use super::{Reader, VisibleTimeline, message};
+use crate::error::CommandError;
 use crate::ids::{ConversationId, MessageId, Seq, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, UserKeys};
 use crate::records::{ConversationHead, MessageRecord, SeqBlock};
@@ -62,9 +64,11 @@ pub fn feed_sources(
 }
 
 /// The channels that a user is in, of any size.
-pub fn channels(view: &impl ReadView, user: &UserId) -> Vec<ConversationId> {
-    let all = UserKeys::new(user).channels().all();
-    all.ids(view, usize::MAX)
+///
+/// # Errors
+/// [`CommandError::LargeGroupsLimit`].
+pub fn channels(view: &impl ReadView, user: &UserId) -> Result<Vec<ConversationId>, CommandError> {
+    all_groups(view, UserKeys::new(user).channels())
 }
 
 /// A query for one page of a feed.

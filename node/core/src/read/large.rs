@@ -7,11 +7,16 @@ use carillon_codec::{Decode, Encode};
 
 use super::{followers, message, offer, row};
 use crate::consent::InvitationChange;
+use crate::error::CommandError;
 use crate::ids::{ConversationId, Seq, UserId};
-use crate::keys::{ConversationKeys, UserKeys};
+use crate::keys::{ConversationKeys, Table, UserKeys};
 use crate::records::{ConversationRow, LastMessage, MemberRecord, MessageRecord, SeqBlock};
 use crate::system_message::{self, AffectedUsers};
 use crate::view::ReadView;
+
+/// The maximum number of large groups, or of channels, that a read takes: ten times the default of
+/// `clients.groups_max`, which API keys may exceed.
+pub(super) const LARGE_GROUPS_MAX: u32 = 20_000;
 
 /// The users who get the entry `seq` in their inboxes, each with whether the entry removes them
 /// from the conversation.
@@ -219,10 +224,27 @@ pub fn has_large_rows(view: &impl ReadView, user: &UserId) -> bool {
 }
 
 /// All conversations of the user with messages that may be in the timeline only, each with its row.
-/// The writes limit their number: a conversation that was left out here would fall silent.
-pub fn large_rows(view: &impl ReadView, user: &UserId) -> Vec<(ConversationId, ConversationRow)> {
-    let groups = UserKeys::new(user).large().all().ids(view, usize::MAX);
-    let rows = groups.into_iter();
-    rows.filter_map(|group| row(view, user, &group).map(|row| (group, row)))
-        .collect()
+///
+/// # Errors
+/// [`CommandError::LargeGroupsLimit`].
+pub fn large_rows(
+    view: &impl ReadView,
+    user: &UserId,
+) -> Result<Vec<(ConversationId, ConversationRow)>, CommandError> {
+    let groups = all_groups(view, UserKeys::new(user).large())?.into_iter();
+    let rows = groups.filter_map(|group| row(view, user, &group).map(|row| (group, row)));
+    Ok(rows.collect())
+}
+
+/// Reads all groups of a table, or fails: a group that was left out would fall silent.
+pub(super) fn all_groups(
+    view: &impl ReadView,
+    table: Table<ConversationId, ()>,
+) -> Result<Vec<ConversationId>, CommandError> {
+    let max = LARGE_GROUPS_MAX;
+    let groups = table.all().ids(view, max as usize + 1);
+    if groups.len() > max as usize {
+        return Err(CommandError::LargeGroupsLimit { max });
+    }
+    Ok(groups)
 }

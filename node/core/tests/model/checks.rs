@@ -64,7 +64,10 @@ impl Driver {
             assert_eq!(counted.count as usize, groups.len(), "the groups of {of}");
             // So the count bounds what a list or a feed reads.
             let large = keys.large().all().ids(&self.view, usize::MAX);
-            for id in large.into_iter().chain(read::channels(&self.view, &of)) {
+            for id in large
+                .into_iter()
+                .chain(read::channels(&self.view, &of).expect("few groups"))
+            {
                 let is_counted = groups.iter().any(|(group, _)| *group == id);
                 assert!(is_counted || id.is_broadcast(), "{id} of {of}");
             }

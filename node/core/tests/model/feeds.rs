@@ -430,7 +430,7 @@ impl World {
         let mut sources = read::feed_sources(&self.view, &id, before, limit);
         sources
             .conversations
-            .extend(read::channels(&self.view, &id));
+            .extend(read::channels(&self.view, &id).expect("few groups"));
         let query = FeedQuery {
             user: &id,
             before,

@@ -23,7 +23,7 @@ pub struct DeviceList {
 impl Driver {
     /// Returns the summaries of the user's large groups, as a node collects them from the shards.
     fn large_group_summaries(&self, of: &UserId, device: &DeviceList) -> LargeGroupSummaries {
-        let rows = read::large_rows(&self.view, of);
+        let rows = read::large_rows(&self.view, of).expect("few groups");
         let groups: Vec<_> = rows.iter().map(|(group, _)| group.clone()).collect();
         let expected: Vec<_> = self.chat.inbox(of).timeline_only.into_keys().collect();
         assert_eq!(groups, expected);

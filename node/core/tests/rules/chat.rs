@@ -215,7 +215,7 @@ impl Chat {
 
     /// Returns the summaries of a user's large groups.
     pub fn large_group_summaries(&self, of: &UserId) -> LargeGroupSummaries {
-        let rows = large_rows(&self.view, of).into_iter();
+        let rows = large_rows(&self.view, of).expect("few groups").into_iter();
         let summary =
             |group: &ConversationId, read| large_group_summary(&self.view, group, of, read);
         rows.filter_map(|(group, row)| {

@@ -2,6 +2,8 @@
 
 use carillon_core::command::{ReserveMembership, UpdateConversationState};
 use carillon_core::conversation_state::ConversationStateChange;
+use carillon_core::keys::UserKeys;
+use carillon_core::view::View as _;
 use carillon_core::{CommandError, Reply, read};
 
 use crate::rules::chat::{Chat, conversation, rejected, user};
@@ -64,4 +66,21 @@ fn user_has_a_state_in_a_limited_number_of_broadcasts() {
         assert!(!matches!(pin(number), Reply::Rejected(_)));
     }
     assert_eq!(pin(max), rejected(CommandError::BroadcastsLimit { max }));
+}
+
+#[test]
+fn read_of_too_many_groups_fails_instead_of_leaving_some_out() {
+    let (mut view, bo, max) = (Chat::new().view, user("bo"), 20_000);
+    let keys = UserKeys::new(&bo);
+    for number in 0..=max {
+        if number == max {
+            assert_eq!(read::channels(&view, &bo).map(|all| all.len()), Ok(20_000));
+        }
+        let group = conversation(&format!("g{number}"));
+        view.put(&keys.large().key(&group), b"");
+        view.put(&keys.channels().key(&group), b"");
+    }
+    let error = Some(CommandError::LargeGroupsLimit { max });
+    assert_eq!(read::channels(&view, &bo).err(), error);
+    assert_eq!(read::large_rows(&view, &bo).err(), error);
 }

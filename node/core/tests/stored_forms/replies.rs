@@ -185,6 +185,7 @@ fn errors() -> Vec<CommandError> {
             until: TimestampMs(400),
         },
         CommandError::FileNotFound { file: MediaId(300) },
+        CommandError::LargeGroupsLimit { max },
         CommandError::BroadcastsLimit { max },
         CommandError::StorageLimit {
             max: 300,

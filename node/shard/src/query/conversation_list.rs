@@ -17,7 +17,7 @@ pub(super) fn page(
     view: &impl ReadView,
     lists: &ConversationListCache,
     query: &query::ConversationList,
-) -> ConversationListAnswer {
+) -> Result<ConversationListAnswer, QueryError> {
     let user = &query.user;
     let rows_query = RowsQuery {
         filter: query.filter,
@@ -38,19 +38,19 @@ pub(super) fn page(
             state: conversation_state(&conversation, &state),
             conversation,
         });
-    ConversationListAnswer {
+    Ok(ConversationListAnswer {
         rows: rows.collect(),
         more: page.next.is_some(),
         unread_total: page.unread_total,
         badge: page.badge,
         version: page.version.0,
         large_groups: if query.summaries.is_empty() {
-            large::of_user(view, user)
+            large::of_user(view, user)?
         } else {
             Vec::new()
         },
         rows_scanned,
-    }
+    })
 }
 
 impl Answerable for query::ConversationIds {

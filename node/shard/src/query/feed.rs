@@ -18,10 +18,10 @@ impl Answerable for query::FeedSources {
         let mut sources = read::feed_sources(view, &self.user, self.before, self.limit as usize);
         let all = &mut sources.conversations;
         if self.all_groups {
-            let rows = read::large_rows(view, &self.user);
+            let rows = read::large_rows(view, &self.user)?;
             all.extend(rows.into_iter().map(|(group, _)| group));
         } else {
-            all.extend(read::channels(view, &self.user));
+            all.extend(read::channels(view, &self.user)?);
         }
         Ok(sources)
     }

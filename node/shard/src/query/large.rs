@@ -10,18 +10,21 @@ use carillon_routing::query;
 use crate::query::{Answerable, QueryError};
 
 /// The groups of a user that may have messages outside the inbox.
-pub(super) fn of_user(view: &impl ReadView, user: &UserId) -> Vec<v1::ConversationState> {
-    let rows = read::large_rows(view, user).into_iter();
-    rows.filter_map(|(group, _)| {
+pub(super) fn of_user(
+    view: &impl ReadView,
+    user: &UserId,
+) -> Result<Vec<v1::ConversationState>, QueryError> {
+    let rows = read::large_rows(view, user)?.into_iter();
+    let states = rows.filter_map(|(group, _)| {
         let state = read::row_state(view, user, &group)?;
         Some(conversation_state(&group, &state))
-    })
-    .collect()
+    });
+    Ok(states.collect())
 }
 
 impl Answerable for query::LargeGroups {
     fn answer(&self, view: &impl ReadView) -> Result<Self::Answer, QueryError> {
-        Ok(of_user(view, &self.user))
+        of_user(view, &self.user)
     }
 }
 

@@ -75,9 +75,9 @@ impl Answerable for query::Search {}
 pub fn execute(view: &impl ReadView, lists: &ConversationListCache, query: &Query) -> Answer {
     let view = CountingView::new(view);
     let result = match query {
-        Query::ConversationList(query) => Ok(AnswerKind::ConversationList(
-            conversation_list::page(&view, lists, query),
-        )),
+        Query::ConversationList(query) => {
+            conversation_list::page(&view, lists, query).map(AnswerKind::ConversationList)
+        }
         query => with_query!(query, query => answer_to(&view, query)),
     };
     Answer {

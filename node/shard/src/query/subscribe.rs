@@ -68,7 +68,8 @@ fn timeline(view: &impl ReadView, group: &ConversationId, users: &[UserId]) -> T
 }
 
 fn large_groups(view: &impl ReadView, user: &UserId) -> TopicState {
-    let rows = read::large_rows(view, user).into_iter();
+    // Other users share this query. This user gets the error from `Sync` and the conversation list.
+    let rows = read::large_rows(view, user).unwrap_or_default().into_iter();
     let large = rows.filter(|(_, row)| row.is_large());
     TopicState {
         large_groups: large.map(|(group, _)| group).collect(),
