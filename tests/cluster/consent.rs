@@ -139,7 +139,19 @@ async fn budget_consent_and_reserved_ids_bind_users_but_not_backends() -> Result
         outcome = stream.send(to("ann"), long_text()).await.map(drop);
     }
     assert_eq!(rejected(outcome)?, STORAGE_SPENT);
-    bob.send(to("bob"), long_text()).await?;
+    let long = bob.send(to("bob"), long_text()).await?.seq;
+    let short = bob.send(to("bob"), text("an insult")).await?.seq;
+    let report = |seq: u64| v1::CreateReportRequest {
+        request_id: format!("report-{seq}"),
+        conversation_id: String::from(to("bob")),
+        user_id: "bob".to_owned(),
+        seqs: vec![seq],
+        reason: v1::ReportReason::Spam.into(),
+        ..Default::default()
+    };
+    assert_eq!(rejected(ann.call(report(long)).await)?, STORAGE_SPENT);
+    ann.call(report(short)).await?;
+    backend.call(report(long)).await?;
     Ok(())
 }
 

@@ -360,7 +360,7 @@ impl From<CommandError> for Failure {
             CommandError::EditsLimit { max } => full("edits_max", max),
             CommandError::RetryTooOld => of(Reason::RetryTooOld),
             CommandError::ReservedKind => of(Reason::NotAllowed),
-            CommandError::FirstMessage => of(Reason::Internal),
+            CommandError::FirstMessage | CommandError::CopiesUnpaid { .. } => of(Reason::Internal),
             CommandError::InvitationsLimit { max } => full("invitations_max", max),
             CommandError::NewContactsLimit { max, until } => {
                 full("new_contacts_per_day", max).with("until_ms", until)

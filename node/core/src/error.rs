@@ -174,6 +174,13 @@ pub enum CommandError {
         /// The limit.
         max: u32,
     },
+    /// The gateway must charge the reporter for the copies, and send the command again.
+    #[error("the report copies {size_bytes} bytes, for which its reporter has not paid")]
+    #[codec(tag = 39)]
+    CopiesUnpaid {
+        /// The size of the contents.
+        size_bytes: u32,
+    },
     /// Messages can only be imported before members write.
     #[error("members have already written in the conversation; import before they do")]
     #[codec(tag = 28)]

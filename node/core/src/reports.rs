@@ -18,6 +18,9 @@ pub const REPORT_MESSAGES_MAX: usize = 20;
 /// The maximum size of the former contents in a report, in bytes. All those of one message fit, and
 /// the whole report stays below the 4 MiB that gRPC libraries accept by default.
 pub const REPORT_EDITS_BYTES_MAX: usize = 2 << 20;
+/// The maximum size of the copies for which a reporter does not pay, in bytes. So a user without a
+/// budget of stored bytes can still report ordinary messages.
+pub const FREE_COPIES_BYTES_MAX: usize = 16_384;
 /// The maximum number of statements in a report. Further reporters are only counted.
 pub const STATEMENTS_MAX: usize = 20;
 /// The maximum number of these that filters make, so that the reported user cannot crowd out the
@@ -185,6 +188,8 @@ pub struct Reporter {
     /// The reported messages that are in the user's inbox; none if the user has no row of the
     /// conversation. The conversation's shard does not know what former members have received.
     pub received: Option<Vec<Seq>>,
+    /// The user has paid for the copies, so they may exceed [`FREE_COPIES_BYTES_MAX`].
+    pub has_paid: bool,
 }
 
 /// What a reporter states.

@@ -7,7 +7,7 @@ use carillon_core::command::{ChangeFile, CreateReport, RoutedCommand};
 use carillon_core::files::{FileChange, FileName};
 use carillon_core::read::LargeGroupSummaries;
 use carillon_core::reports::ProfileCopy;
-use carillon_core::{ConversationId, Seq, TimestampMs, UserId};
+use carillon_core::{CommandError, ConversationId, Seq, TimestampMs, UserId};
 use carillon_proto::v1;
 use carillon_routing::query::{self, MessageRef, TypedQuery};
 use carillon_routing::resolve::slot_of;
@@ -75,7 +75,7 @@ impl Shards {
         &self,
         mut command: CreateReport,
         deadline: Instant,
-    ) -> Result<(), Failure> {
+    ) -> Result<Result<(), CommandError>, Failure> {
         if let Some(user) = command.subject.user() {
             let query = query::Users::of(vec![user.clone()]);
             let found = self.query(query, deadline).await?.pop();
@@ -97,7 +97,7 @@ impl Shards {
                 let _ = self.router.command(&refer, deadline).await?;
             }
         }
-        self.execute(&command, deadline).await
+        Ok(self.router.command(&command, deadline).await?)
     }
 
     /// Reads a conversation that the user may see.

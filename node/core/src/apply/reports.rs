@@ -8,16 +8,16 @@
 use super::{Apply, ApplyContext, SideEffect, count, file_uses, offloading, webhooks};
 use crate::command::{CreateReport, EraseFromReport, ResolveReport};
 use crate::error::CommandError;
-use crate::files::Holder;
-use crate::ids::{ConversationId, Seq, TimestampMs, UserId};
+use crate::ids::{Seq, TimestampMs, UserId};
 use crate::keys::{ConversationKeys, SlotKeys};
 use crate::read::{self, Reader};
 use crate::records::{
     MessageRecord, ReportRecord, ReportedMessageRecord, ReporterRecord, StatementRecord,
 };
 use crate::reports::{
-    FILTER_STATEMENTS_MAX, ProfileCopy, REPORT_EDITS_BYTES_MAX, RESOLVED_RETENTION_MS, ReportId,
-    ReportState, ReportSubject, Reporter, Resolution, STATEMENTS_MAX, Statement,
+    FILTER_STATEMENTS_MAX, FREE_COPIES_BYTES_MAX, ProfileCopy, REPORT_EDITS_BYTES_MAX,
+    RESOLVED_RETENTION_MS, ReportId, ReportState, ReportSubject, Reporter, Resolution,
+    STATEMENTS_MAX, Statement,
 };
 use crate::timers::Timer;
 use crate::view::View;
@@ -41,6 +41,12 @@ impl Apply for CreateReport {
             is_joinable(report, profile.as_ref())
                 && (reporter.is_some() || takes_quote(&*view, *id, &self.statement))
         });
+        let copies = new_copies(view, open.as_ref().map(|(id, _)| *id), &subject, &messages);
+        let size_bytes: usize = copies.iter().map(|(_, copy)| content_bytes(copy)).sum();
+        if size_bytes > FREE_COPIES_BYTES_MAX && reporter.is_some_and(|one| !one.has_paid) {
+            let size_bytes = count(size_bytes);
+            return Err(CommandError::CopiesUnpaid { size_bytes });
+        }
         let (id, mut report) = match open {
             Some(open) => open,
             None => {
@@ -63,8 +69,10 @@ impl Apply for CreateReport {
                 report.senders.push(message.sender.clone());
             }
         }
-        if let Some(conversation) = report.subject.conversation() {
-            copy_messages(view, cx, id, conversation, messages);
+        let holder = report.subject.holder();
+        for (seq, copy) in copies {
+            file_uses::set_reported_message(view, cx, (id, &holder), (seq, &copy), true);
+            cx.save(view, &keys.reported_messages(id.number).key(seq), &copy);
         }
         if let Some(reporter) = reporter {
             let key = keys.reporters(id.number).key(&reporter.user);
@@ -174,20 +182,23 @@ fn begin(
     report
 }
 
-/// Copies messages with their former contents. A known copy changes only to get later edits.
-fn copy_messages(
-    view: &mut impl View,
-    cx: &mut ApplyContext<'_>,
-    id: ReportId,
-    conversation: &ConversationId,
-    messages: Vec<(Seq, MessageRecord)>,
-) {
-    let keys = ConversationKeys::new(conversation);
-    let copies = read::reported_messages(view, id);
+/// The copies to store, with their former contents. A copy of the open report changes only to get
+/// later edits.
+fn new_copies(
+    view: &impl View,
+    open: Option<ReportId>,
+    subject: &ReportSubject,
+    messages: &[(Seq, MessageRecord)],
+) -> Vec<(Seq, ReportedMessageRecord)> {
+    let mut new = Vec::new();
+    let Some(keys) = subject.conversation().map(ConversationKeys::new) else {
+        return new;
+    };
+    let copies = open.map_or_else(Vec::new, |id| read::reported_messages(view, id));
     let copied = copies.iter().flat_map(|(_, copy)| &copy.edits);
     let used_bytes: usize = copied.map(|edit| edit.content.len()).sum();
     let mut free_bytes = REPORT_EDITS_BYTES_MAX.saturating_sub(used_bytes);
-    for (seq, message) in messages {
+    for (seq, message) in messages.iter().cloned() {
         let known = copies.iter().find(|(other, _)| *other == seq);
         let known = known.map(|(_, copy)| copy);
         let mut edits = known.map(|copy| copy.edits.clone()).unwrap_or_default();
@@ -202,13 +213,15 @@ fn copy_messages(
         }
         // The content of the known copy must be among the former contents of the new one.
         if known.is_none_or(|copy| count(edits.len()) > copy.message.changes().edits) {
-            let key = SlotKeys(id.slot).reported_messages(id.number).key(seq);
-            let copy = ReportedMessageRecord { message, edits };
-            let holder = Holder::Conversation(conversation.clone());
-            file_uses::set_reported_message(view, cx, (id, &holder), (seq, &copy), true);
-            cx.save(view, &key, &copy);
+            new.push((seq, ReportedMessageRecord { message, edits }));
         }
     }
+    new
+}
+
+fn content_bytes(copy: &ReportedMessageRecord) -> usize {
+    let former: usize = copy.edits.iter().map(|edit| edit.content.len()).sum();
+    copy.message.content.len() + former
 }
 
 /// Replaces the statement of the same reporter, or adds it if there is room. The quote of a filter

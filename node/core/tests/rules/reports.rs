@@ -44,6 +44,7 @@ fn command(chat: &Chat, by: &str, id: &str, subject: ReportSubject) -> CreateRep
         user: user(by),
         request_id: request_id(id),
         received: subject.conversation().and_then(in_inbox),
+        has_paid: true,
     };
     let shown = |seq: &Seq| (*seq, Text::cut("on the device"));
     let statement = Statement {

@@ -186,6 +186,7 @@ fn errors() -> Vec<CommandError> {
         },
         CommandError::FileNotFound { file: MediaId(300) },
         CommandError::LargeGroupsLimit { max },
+        CommandError::CopiesUnpaid { size_bytes: 300 },
         CommandError::BroadcastsLimit { max },
         CommandError::StorageLimit {
             max: 300,

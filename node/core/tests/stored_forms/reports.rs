@@ -62,6 +62,7 @@ pub fn commands() -> Vec<Command> {
         user: id("ann"),
         request_id: id("r-1"),
         received: Some(vec![Seq(302)]),
+        has_paid: true,
     };
     vec![
         Command::from(CreateReport {

@@ -220,7 +220,7 @@ impl Intake {
             profile: None,
             has_webhook: limits.reports.has_webhook,
         };
-        self.shards.create_report(command, deadline).await
+        Ok(self.shards.create_report(command, deadline).await??)
     }
 
     /// Asks the user's shard, because the cache of this node may be behind.

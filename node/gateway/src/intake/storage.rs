@@ -24,7 +24,8 @@ const WRITE_BYTES: u64 = 256;
 const REFILL_BYTES: u64 = 32 << 10;
 /// Maximum time that a write waits for the user's shard.
 const REFILL_WAIT_MAX: Duration = Duration::from_secs(1);
-/// Writes that change what is paid already, or that have a budget of their own.
+/// Writes that change what is paid already, or that have a budget of their own. A report pays for
+/// large copies later.
 const FREE_WRITES: [&str; 5] = [
     "CancelScheduledMessage",
     "CreateReport",

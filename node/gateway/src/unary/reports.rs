@@ -8,9 +8,10 @@ use carillon_core::command::{CreateReport, SpendBudget};
 use carillon_core::reports::{
     REPORT_MESSAGES_MAX, ReportSubject, Reporter, Statement, UNVERIFIED_BYTES_MAX,
 };
-use carillon_core::{ConversationId, RequestId, Seq, UserId};
+use carillon_core::{CommandError, ConversationId, RequestId, Seq, UserId};
 use carillon_proto::v1;
 use carillon_routing::query;
+use tokio::time::Instant;
 
 use crate::admission::work::{self, REPORT_PRICE};
 use crate::unary::Call;
@@ -33,22 +34,34 @@ impl Call {
             };
             self.execute(&spend).await?;
         }
-        let reporter = Reporter {
-            user: self.user.clone(),
-            request_id,
-            received: self.received(&subject).await?,
+        let received = self.received(&subject).await?;
+        let create = |has_paid: bool| {
+            let reporter = Reporter {
+                user: self.user.clone(),
+                request_id: request_id.clone(),
+                received: received.clone(),
+                has_paid,
+            };
+            let command = CreateReport {
+                subject: subject.clone(),
+                reporter: Some(Box::new(reporter)),
+                statement: statement.clone(),
+                profile: None,
+                has_webhook: rules.has_webhook,
+            };
+            self.gateway.shards.create_report(command, self.deadline)
         };
-        let command = CreateReport {
-            subject,
-            reporter: Some(Box::new(reporter)),
-            statement,
-            profile: None,
-            has_webhook: rules.has_webhook,
-        };
-        self.gateway
-            .shards
-            .create_report(command, self.deadline)
-            .await?;
+        // Only the report's shard knows the size, and whether the user may learn it.
+        match create(false).await? {
+            Err(CommandError::CopiesUnpaid { size_bytes }) => {
+                let intake = &self.gateway.intake;
+                intake
+                    .pay_storage(self.actor(), size_bytes as usize, Instant::now())
+                    .await?;
+                create(true).await??;
+            }
+            outcome => outcome?,
+        }
         Ok(v1::CreateReportResponse {})
     }
 
