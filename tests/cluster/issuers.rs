@@ -9,7 +9,7 @@ use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use carillon_auth::issuers::FETCH_INTERVAL_MIN;
-use carillon_client::{Client, ClientError};
+use carillon_client::{Client, ClientError, proto as v1};
 use carillon_proto::admin::{ProblemKind, Severity};
 use carillon_tests::eventually;
 use carillon_tests::harness::{Cluster, ClusterCredentials, ClusterOptions, since_epoch};
@@ -243,5 +243,48 @@ async fn node_follows_keys_of_identity_provider() -> Result<()> {
 
     provider.keys.send_replace(Some(vec![old.jwk()]));
     call(&cluster, &secured, &provider.token(&old, 0)).await?;
-    cluster.wait_no_problems().await
+    cluster.wait_no_problems().await?;
+
+    // The key has leaked, and the provider still publishes it.
+    let leaked = provider.token(&old, 600);
+    revoked_key_ends_tokens_and_invite_codes(&mut cluster, &secured, &leaked).await
+}
+
+async fn revoked_key_ends_tokens_and_invite_codes(
+    cluster: &mut Cluster,
+    secured: &ClusterCredentials,
+    leaked: &str,
+) -> Result<()> {
+    let addresses = cluster.client_addresses();
+    let api = |user: &str, token: &str| {
+        let client = Client::builder(addresses.clone()).user(user);
+        client.credentials(secured.anonymous().token(token)).api()
+    };
+    let thief = api("acme:ann", leaked)?;
+    thief.create_group(Some("team".into()), "", &[]).await?;
+    let conversation_id = "team".to_owned();
+    let created = thief
+        .call(v1::CreateInviteCodeRequest { conversation_id })
+        .await?;
+    let join = v1::JoinConversationRequest {
+        conversation_id: "team".to_owned(),
+        invite_code: created.invite_code,
+        ..Default::default()
+    };
+    api("bob", &secured.token("bob")?)?
+        .call(join.clone())
+        .await?;
+
+    cluster.kill9(1).await?;
+    let path = cluster.node(1).data_dir().with_file_name("node.toml");
+    let config = std::fs::read_to_string(&path)?;
+    let revoked = "[[auth.issuers]]\nrevoked_keys = [\"old\"]";
+    std::fs::write(&path, config.replace("[[auth.issuers]]", revoked))?;
+    cluster.restart(1).await?;
+    ensure_invalid(&call(cluster, secured, leaked).await)?;
+    let joined = api("eve", &secured.token("eve")?)?.call(join).await;
+    let error = joined.as_ref().err().and_then(ClientError::api_error);
+    let is_denied = error.is_some_and(|error| error.reason == "CONVERSATION_NOT_FOUND");
+    ensure!(is_denied, "the thief's code is not rejected: {joined:?}");
+    Ok(())
 }
