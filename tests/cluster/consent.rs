@@ -321,6 +321,32 @@ async fn users_of_closed_app_use_only_what_backend_has_begun() -> Result<()> {
     backend.send(posts(), text("welcome")).await?;
     seller.send(posts(), text("sale")).await?;
     buyer.call(follow()).await?;
+
+    // Pieces and Markdown are reserved in each app, because filters cannot check them.
+    let piece = v1::SendPartialMessageRequest {
+        conversation_id: "order".to_owned(),
+        partial: Some(v1::PartialMessage {
+            client_message_id: "answer".to_owned(),
+            ..Default::default()
+        }),
+    };
+    let markdown = || v1::Content {
+        markdown: true,
+        ..text("b&#97;d")
+    };
+    let later = v1::ScheduleMessageRequest {
+        content: Some(markdown()),
+        ..schedule(to("seller"))
+    };
+    let reasons = [
+        rejected(buyer.call(piece.clone()).await)?,
+        rejected(buyer.send("order", markdown()).await)?,
+        rejected(stream.send("order", markdown()).await)?,
+        rejected(buyer.call(later).await)?,
+    ];
+    assert_eq!(reasons, ["NOT_ALLOWED"; 4]);
+    backend.call(piece).await?;
+    backend.send("order", markdown()).await?;
     Ok(())
 }
 

@@ -31,13 +31,14 @@ const TENANTS: usize = 2_000;
 const TENANTS_CONCURRENT_MAX: usize = 50;
 const EXIT_LIMIT: Duration = Duration::from_secs(30);
 /// The fields with ids that name neither a user nor a conversation.
-const OTHER_IDS: [&str; 6] = [
+const OTHER_IDS: [&str; 7] = [
     "app_id",
     "client_message_id",
     "device_id",
     "pack_id",
     "request_id",
     "sticker_id",
+    "stop_client_message_id",
 ];
 
 fn options(separator: Option<&str>) -> ClusterOptions {

@@ -27,6 +27,10 @@ async fn outcomes(
             "send_message",
             cast.post(user, id, "m", rpc::text("x")).await.map(drop),
         ),
+        (
+            "send_partial_message",
+            cast.piece(user, id, "m", "x").await.map(drop),
+        ),
         ("list_messages", cast.page(user, newest(id)).await.map(drop)),
         ("edit_message", cast.edit(user, id, 2, "x").await.map(drop)),
         ("delete_message", cast.delete(user, id, 2).await.map(drop)),

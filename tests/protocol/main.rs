@@ -29,6 +29,7 @@ mod messages;
 mod moderation;
 mod name_search;
 mod pages;
+mod partials;
 mod per_user_state;
 mod presence;
 mod push_requests;

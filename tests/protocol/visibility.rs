@@ -154,7 +154,8 @@ fn ways_to_read() -> BTreeSet<String> {
                 );
             }
         }
-        ways.extend(seen.contains("Content").then_some(name));
+        let has_text = seen.contains("Content") || seen.contains("PartialMessage");
+        ways.extend(has_text.then_some(name));
     }
     for field in descriptor("WebhookEvent").fields() {
         ways.extend(field.containing_oneof().map(|_| field.name().to_owned()));
@@ -171,6 +172,7 @@ async fn showing_frames(session: &mut Session) -> Result<Vec<&'static str>> {
         Frame::TimelineMessage(_) => "timeline_message",
         Frame::MessagesUpdated(_) => "messages_updated",
         Frame::LiveMessage(_) => "live_message",
+        Frame::EphemeralEvent(_) => "ephemeral_event",
         _ => "a frame that showing_frames lacks",
     };
     Ok(frames.iter().map(name).collect())
@@ -354,6 +356,7 @@ async fn run(
         SECRET
     };
     let file = cast.upload(&author).await?;
+    cast.piece(&author, &id, "secret", text).await?;
     let mut content = rpc::text(text);
     content.attributes.insert("file".to_owned(), file.clone());
     if place == Place::LargeGroup {

@@ -88,7 +88,7 @@ use crate::view::View;
 use crate::webhooks::EventId;
 
 pub use self::inbox::EXPIRED_TOGETHER;
-pub(crate) use self::sending::check_sender;
+pub(crate) use self::sending::{check_send, check_sender};
 pub use self::unread::received;
 pub(crate) use self::unread::{InboxPlace, inbox_place};
 

@@ -94,6 +94,7 @@ pub mod notifications;
 pub mod numbering;
 pub mod offloading;
 pub mod page;
+pub mod partials;
 pub mod permissions;
 pub mod push;
 pub mod read;

@@ -36,6 +36,7 @@ static FEATURES: &[Feature] = &[
     }),
     ("moderation", ClusterVersion::V1, |_| true),
     ("name_search", ClusterVersion::V1, |_| true),
+    ("partial_messages", ClusterVersion::V1, |_| true),
     ("push", ClusterVersion::V1, |config| config.push.is_some()),
     ("search", ClusterVersion::V1, |config| {
         let search = config.search.as_ref();

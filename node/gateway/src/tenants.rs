@@ -52,8 +52,8 @@ impl Field {
             | "equals" | "fallback" | "fid" | "gt" | "gte" | "history_generation" | "key"
             | "link_url" | "lt" | "lte" | "message" | "mime_type" | "name" | "nickname"
             | "order_attribute" | "pack_id" | "prefix" | "reaction" | "scheme" | "site_name"
-            | "sticker_id" | "tags" | "text" | "time_zone" | "title" | "token" | "type"
-            | "value" | "web_push_url" | "webhook_token" | "words" => Field::Other,
+            | "status" | "sticker_id" | "tags" | "text" | "time_zone" | "title" | "token"
+            | "type" | "value" | "web_push_url" | "webhook_token" | "words" => Field::Other,
             _ => return None,
         })
     }

@@ -49,6 +49,8 @@
 
 # Messages
 - SendMessage: {conversation_id: team, client_message_id: m-1, content: {text: "Lunch at noon?"}}
+- SendPartialMessage:
+    {conversation_id: team, partial: {client_message_id: a-1, text: "The menu has", status: Searching}}
 - CreateUpload: {mime_type: image/png, size_bytes: 48213}
   returns: {url: "media:0192f3a47c5e4b1d8a6f2e9c3b7d5a10"}
 - GetMediaUrls: {urls: ["media:0192f3a47c5e4b1d8a6f2e9c3b7d5a10"]}

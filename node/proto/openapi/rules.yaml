@@ -110,6 +110,12 @@ messages:
     content: required
     expiry: any
     first_attempt_ms: any
+  SendPartialMessageRequest: {conversation_id: required conversation_id, partial: required}
+  PartialMessage:
+    client_message_id: required id
+    offset: max=CONTENT_BYTES_MAX
+    text: max=CONTENT_BYTES_MAX
+    status: max=STATUS_BYTES_MAX
   Expiry: {after_seconds: required max=EXPIRY_SECONDS_MAX}
   EditMessageRequest: {conversation_id: required conversation_id, seq: required, content: required}
   DeleteMessageRequest: {conversation_id: required conversation_id, seq: required}

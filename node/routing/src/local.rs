@@ -58,4 +58,8 @@ pub trait LocalShards: Send + Sync {
         sender: &UserId,
         is_writing: bool,
     ) -> Vec<(NodeId, Vec<UserId>)>;
+
+    /// Records that a user asks to stop the partial message with this id, if the local replica has
+    /// checked a piece of it.
+    fn add_stop(&self, shard: ShardId, conversation: &ConversationId, user: &UserId, id: &str);
 }

@@ -136,6 +136,17 @@ queries! {
             read_seq: Seq,
         } -> read::ReadCheck;
 
+        /// Checks a piece of a partial message like a send. `None`: no user gets it.
+        150 Piece(conversation) {
+            conversation: ConversationId,
+            sender: UserId,
+            id: ClientMessageId,
+            /// The recipient's setting, after the rejection of a first message.
+            can_message: Option<Who>,
+            /// Empty in the request. The leader inserts the watchers before it reads the state.
+            watchers: Vec<(NodeId, Vec<UserId>)>,
+        } -> Option<PieceAnswer>;
+
         /// Those of `members` who are members. `user` must be allowed to list the members.
         96 MembersById(conversation) {
             user: UserId,

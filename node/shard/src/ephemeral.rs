@@ -5,6 +5,7 @@ use carillon_core::permissions::Action;
 use carillon_core::read::{self, Reader};
 use carillon_core::records::Side;
 use carillon_core::{ConversationId, NodeId, UserId};
+use tokio::time::Instant;
 
 use crate::Replica;
 
@@ -44,5 +45,14 @@ impl Replica {
             !users.is_empty()
         });
         nodes
+    }
+
+    /// Records the stop of a partial message, if the user may read its conversation.
+    pub fn add_stop(&self, conversation: &ConversationId, user: &UserId, id: &str) {
+        let reader = Reader::new(self.reader(), conversation, user, now());
+        if self.is_leader() && reader.access().is_ok() {
+            let mut stops = self.subscribers.stops.lock();
+            stops.add(conversation, id, user, Instant::now());
+        }
     }
 }

@@ -11,6 +11,7 @@
 //! - `deliveries`, `delivery_buffer`: its batches at the shard of the inboxes
 //! - [`timers`]: expiry, retention and scheduled messages
 //! - `subscribers`, `publish`: the nodes with streams that need news of the shard
+//! - `stops`: the users who have asked to stop a partial message
 //! - [`merge`]: the steps of a merge
 //! - [`load`]: the commands of a shard, by slot, conversation and sender
 //! - [`flush`], [`snapshot`]: durable state, and its transfer to other nodes
@@ -49,6 +50,7 @@ pub mod replicas;
 mod search;
 pub mod snapshot;
 pub mod snapshot_sends;
+mod stops;
 mod subscribers;
 pub mod timers;
 

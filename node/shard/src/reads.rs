@@ -11,6 +11,7 @@ use carillon_core::records::ShardRole;
 use carillon_core::reply::Reply;
 use carillon_proto::v1::ConversationKind;
 use carillon_raft::ReadError;
+use tokio::time::Instant;
 
 use crate::{READ_INDEX_TIMEOUT, Replica};
 use carillon_routing::local::RequestSource;
@@ -73,11 +74,14 @@ impl Replica {
     }
 
     async fn execute_query(&self, query: Bytes) -> Result<Answer, AttemptError> {
-        let query =
+        let mut query =
             Query::decode(&query).map_err(|error| AttemptError::Failed(error.to_string()))?;
         if let Query::Subscribe(subscribe) = &query {
             // Subscribe before reading, so that later changes are pushed.
             self.subscribers.update(subscribe);
+        }
+        if let Query::Piece(piece) = &mut query {
+            piece.watchers = self.subscribers.uncrowded_watchers(&piece.conversation);
         }
         self.release_for_query(&query).await;
         match &query {
@@ -136,6 +140,13 @@ impl Replica {
             changes.watcher_count = self
                 .subscribers
                 .watcher_count(query.conversation.as_bytes());
+        }
+        if let (Query::Piece(piece), Ok(AnswerKind::Piece(Some(found)))) =
+            (&*query, &mut answer.result)
+        {
+            let mut stops = self.subscribers.stops.lock();
+            found.stopped_by =
+                stops.on_piece(&piece.conversation, piece.id.as_str(), Instant::now());
         }
         // The state may have been deleted during the read.
         if self.is_retired() {

@@ -84,6 +84,12 @@ impl LocalShards for Replicas {
         });
         recipients.unwrap_or_default()
     }
+
+    fn add_stop(&self, shard: ShardId, conversation: &ConversationId, user: &UserId, id: &str) {
+        if let Some(replica) = self.get(shard) {
+            unless_bad_block(|| replica.add_stop(conversation, user, id));
+        }
+    }
 }
 
 impl LocalReplicas for Replicas {

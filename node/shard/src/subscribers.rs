@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::fanout::batch::LiveRecipients;
+use crate::stops::Stops;
 
 /// Time in which all nodes have certainly subscribed at a new leader.
 const SETTLING: Duration = Duration::from_secs(5);
@@ -154,6 +155,8 @@ pub struct Subscribers {
     pub feed_sources: Mutex<TopicSubscribers>,
     /// Watched conversations.
     pub watchers: Mutex<TopicSubscribers<NodeWatchers>>,
+    /// Their partial messages, with the stops of the watchers.
+    pub(crate) stops: Mutex<Stops>,
 }
 
 impl Subscribers {
@@ -272,6 +275,7 @@ impl Subscribers {
         self.timelines.lock().clear();
         self.presence.lock().clear();
         self.watchers.lock().clear();
+        *self.stops.lock() = Stops::default();
         self.feeds.lock().clear();
         self.feed_sources.lock().clear();
     }

@@ -68,6 +68,10 @@ const UNMARKED: &[&str] = &[
     ".GetMediaUrlsRequest.urls",
     ".ListReactionsRequest.reaction",
     ".SearchRequest.order_attribute",
+    // They are ephemeral.
+    ".EphemeralEvent.stop_client_message_id",
+    ".PartialMessage.status",
+    ".PartialMessage.text",
     // They have one of a few values.
     ".time_zone",
     ".CreateUploadRequest.mime_type",

@@ -9,9 +9,9 @@ use crate::error::CommandError;
 use crate::ids::{TimestampMs, UserId};
 use crate::keys::ConversationKeys;
 use crate::permissions::{Action, allows};
-use crate::records::ConversationHead;
+use crate::records::{ConversationHead, ReaderRecord};
 use crate::settings::{GroupPermission, GroupRules, Role};
-use crate::view::View;
+use crate::view::{ReadView, View};
 
 const MS_PER_SECOND: i64 = 1_000;
 
@@ -39,18 +39,30 @@ pub(super) fn admit_message(
     if has_forbidden_mention(role, rules, content) {
         return Err(CommandError::InsufficientRole);
     }
-    if rules.slow_mode_s == 0 || allows(role, Action::SkipSlowMode, rules) {
-        return Ok(());
+    if let Some(mut reader) = check_slow_mode(view, keys, rules, (sender, role), cx.at)? {
+        reader.last_sent_at = Some(cx.at);
+        cx.save(view, &keys.readers().key(sender), &reader);
     }
-    let key = keys.readers().key(sender);
-    let mut reader = key.get(view).unwrap_or_default();
+    Ok(())
+}
+
+/// Rejects a sender whose pause has not ended. Returns the sender's record if slow mode applies.
+pub(super) fn check_slow_mode(
+    view: &impl ReadView,
+    keys: &ConversationKeys<'_>,
+    rules: GroupRules,
+    (sender, role): (&UserId, Role),
+    now: TimestampMs,
+) -> Result<Option<ReaderRecord>, CommandError> {
+    if rules.slow_mode_s == 0 || allows(role, Action::SkipSlowMode, rules) {
+        return Ok(None);
+    }
+    let reader = keys.readers().get(view, sender).unwrap_or_default();
     let pause_ms = i64::from(rules.slow_mode_s) * MS_PER_SECOND;
     let pause_end = |sent_at: TimestampMs| TimestampMs(sent_at.0.saturating_add(pause_ms));
     let until = reader.last_sent_at.map(pause_end);
-    if let Some(until) = until.filter(|until| cx.at < *until) {
+    if let Some(until) = until.filter(|until| now < *until) {
         return Err(CommandError::SlowMode { until });
     }
-    reader.last_sent_at = Some(cx.at);
-    cx.save(view, &key, &reader);
-    Ok(())
+    Ok(Some(reader))
 }

@@ -120,6 +120,23 @@ pub(crate) fn check_sender(
     writable(view, now, &keys, conversation, sender, can_message).map(|_| ())
 }
 
+/// The same with slow mode. Returns whether a shadow block would withhold the message.
+pub(crate) fn check_send(
+    view: &impl ReadView,
+    now: TimestampMs,
+    conversation: &ConversationId,
+    sender: &UserId,
+    can_message: Option<Who>,
+) -> Result<bool, CommandError> {
+    let keys = ConversationKeys::new(conversation);
+    let (head, recipient_policy) = writable(view, now, &keys, conversation, sender, can_message)?;
+    if head.rules.slow_mode_s > 0 {
+        let role = current_member(view, &keys, &head, sender)?.role;
+        group_rules::check_slow_mode(view, &keys, head.rules, (sender, role), now)?;
+    }
+    Ok(recipient_policy.is_withheld)
+}
+
 /// Returns the head if `sender` may write to the conversation (before the first entry, a new head),
 /// and how a message to the other user of a direct conversation is handled.
 fn writable(

@@ -12,6 +12,7 @@ use carillon_core::consent::{Consent, InviteCode};
 use carillon_core::credential::Credential;
 use carillon_core::joining::{JOIN_INTERVAL_MS, REJOIN_AFTER_MS};
 use carillon_core::memory::MemoryView;
+use carillon_core::partials::PartialAudience;
 use carillon_core::read;
 use carillon_core::records::{ConversationKind, ShardClock};
 use carillon_core::settings::{
@@ -299,6 +300,22 @@ impl Model {
         }
     }
 
+    /// A piece fails like its message, and otherwise reaches exactly the members.
+    fn check_piece(&self, message: &SendMessage, error: Option<&CommandError>) {
+        let ids = (&message.sender, &message.client_message_id);
+        let found = PartialAudience::of(&self.view, &message.conversation, ids, None, self.time(0));
+        assert_eq!(found.as_ref().err(), error);
+        if let Ok(audience) = found {
+            let audience = audience.expect("an unfinished message");
+            for user in 0..USERS {
+                assert_eq!(
+                    audience.includes(&self.view, &id(user)),
+                    self.role(user).is_some()
+                );
+            }
+        }
+    }
+
     fn send(&mut self, user: usize, mentions_all: bool) {
         let (rules, known, is_admin) = (self.rules(), &self.users[user], self.is_admin(user));
         let at = |ms: i64| TimestampMs(MESSAGE_ID_EPOCH_MS + ms);
@@ -333,6 +350,9 @@ impl Model {
             expiry: None,
             first_attempt: None,
         };
+        if !mentions_all {
+            self.check_piece(&message, error.as_ref());
+        }
         let reply = self.apply(message.clone());
         if let Some(error) = error {
             return assert_eq!(reply, Reply::Rejected(error));

@@ -56,6 +56,18 @@ pub(crate) fn plain_text(encoded: &[u8]) -> Option<&str> {
     std::str::from_utf8(text).ok()
 }
 
+/// A `Content` of which a decoder skips all other fields.
+#[derive(Message)]
+struct MarkdownField {
+    #[prost(bool, tag = "8")]
+    markdown: bool,
+}
+
+/// Whether a checked content sets `markdown` outside of its forwarded copies.
+pub(crate) fn is_markdown(encoded: &[u8]) -> bool {
+    !is_plain(encoded) && MarkdownField::decode(encoded).is_ok_and(|content| content.markdown)
+}
+
 /// Checks a part and all parts in it.
 fn walk(part: &Part, mut rest: &[u8], depth: u32) -> Result<(), Failure> {
     let mut found = [0_u32; FIELDS_MAX];

@@ -188,6 +188,7 @@ fn leave_out(original: &mut v1::Content, copy: &v1::Content) {
     clear_like(&mut original.reply_to_seq, &copy.reply_to_seq);
     clear_like(&mut original.mentioned_user_ids, &copy.mentioned_user_ids);
     clear_like(&mut original.mentions_all, &copy.mentions_all);
+    clear_like(&mut original.markdown, &copy.markdown);
     for (original, copy) in original.attachments.iter_mut().zip(&copy.attachments) {
         match (&mut original.kind, &copy.kind) {
             (Some(Kind::Image(original)), Some(Kind::Image(copy))) => {

@@ -129,6 +129,9 @@ impl Intake {
         draft: Draft<'a, P>,
     ) -> Result<Checked<'a, P>, Failure> {
         content::check(&draft.content)?;
+        if content::is_markdown(&draft.content) {
+            check_api_key(draft.actor.caller, "Content.markdown")?;
+        }
         self.check_attributes(&draft.content)?;
         let tenancy = self.admission.limits.tenancy;
         tenants::check_content(tenancy, draft.actor.user, &draft.content)?;
@@ -282,6 +285,16 @@ impl Intake {
         let webhook = self.webhook.as_ref();
         webhook.filter(|webhook| !draft.is_exempt() && webhook.covers(ReviewKind::Message))
     }
+}
+
+/// Rejects a user who uses a call or a field whose text the filters cannot check. Development mode
+/// has no API keys, and allows it.
+pub(crate) fn check_api_key(caller: &Caller, what: &str) -> Result<(), Failure> {
+    if matches!(caller, Caller::User(_) | Caller::Console(_)) {
+        let message = format!("{what} needs an API key; use it in the application backend");
+        return Err(Failure::new(Reason::NotAllowed, message));
+    }
+    Ok(())
 }
 
 /// Whether neither the filters nor the webhook see the texts of a caller.

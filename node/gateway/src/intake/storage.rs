@@ -24,14 +24,15 @@ const WRITE_BYTES: u64 = 256;
 const REFILL_BYTES: u64 = 32 << 10;
 /// Maximum time that a write waits for the user's shard.
 const REFILL_WAIT_MAX: Duration = Duration::from_secs(1);
-/// Writes that change what is paid already, or that have a budget of their own. A report pays for
-/// large copies later.
-const FREE_WRITES: [&str; 5] = [
+/// Writes that store nothing, change what is paid already, or have a budget of their own. A report
+/// pays for large copies later.
+const FREE_WRITES: [&str; 6] = [
     "CancelScheduledMessage",
     "CreateReport",
     "DeleteConversation",
     "DeleteMessage",
     "MarkRead",
+    "SendPartialMessage",
 ];
 /// The reserve of a method is this fraction (1/8) of an allowance: about 100 small calls.
 const RESERVE_PART: u64 = 8;

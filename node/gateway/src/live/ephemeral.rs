@@ -15,6 +15,7 @@ use crate::session::frames::put_ephemeral_event;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use carillon_api::limits::ID_BYTES_MAX;
 use carillon_core::{ConversationId, NodeId, ShardId, UserId};
 use carillon_proto::v1::{self, ephemeral_event::Kind};
 use carillon_raft::FrameKind;
@@ -66,7 +67,8 @@ impl EphemeralEvents {
         let is_allowed = match &event.kind {
             Some(Kind::Typing(_)) => true,
             Some(Kind::Custom(custom)) => custom.encoded_len() <= CUSTOM_BYTES_MAX,
-            Some(Kind::ReadSeq(_) | Kind::DeliveredSeq(_)) | None => false,
+            Some(Kind::StopClientMessageId(id)) => id.len() <= ID_BYTES_MAX,
+            Some(Kind::ReadSeq(_) | Kind::DeliveredSeq(_) | Kind::Partial(_)) | None => false,
         };
         if is_allowed && let Ok(conversation) = ConversationId::copied(&event.conversation_id) {
             self.send(user, &conversation, event.kind);
@@ -86,14 +88,26 @@ impl EphemeralEvents {
         kind: Option<Kind>,
         except: &[UserId],
     ) {
-        let event = v1::EphemeralEvent {
-            conversation_id: conversation.as_str().to_owned(),
-            sender_id: user.as_str().to_owned(),
-            kind,
-        };
+        let event = encoded(user, conversation, kind);
         let shard = self.cluster.shard_of(conversation.slot());
-        let body = addressed(&event.encode_to_vec(), except.iter().map(UserId::as_bytes));
+        let body = addressed(&event, except.iter().map(UserId::as_bytes));
         self.forward(EPHEMERAL, shard, None, body);
+    }
+
+    /// Sends a piece of a partial message to the watchers whom the leader has selected.
+    pub fn send_piece(
+        &self,
+        sender: &UserId,
+        conversation: &ConversationId,
+        piece: v1::PartialMessage,
+        recipients: &[(NodeId, Vec<UserId>)],
+    ) {
+        let event = encoded(sender, conversation, Some(Kind::Partial(piece)));
+        let shard = self.cluster.shard_of(conversation.slot());
+        for (node, users) in recipients {
+            let body = addressed(&event, users.iter().map(UserId::as_bytes));
+            self.forward(EPHEMERAL_STREAMS, shard, Some(*node), body);
+        }
     }
 
     /// Handles an ephemeral event from another node.
@@ -124,11 +138,15 @@ impl EphemeralEvents {
         let Some(event) = &read_event(&mut except) else {
             return;
         };
-        let (Some(local), Some((conversation, sender, is_writing))) =
+        let (Some(local), Some((conversation, sender, kind))) =
             (self.cluster.local(), origin_of(event))
         else {
             return;
         };
+        if let Kind::StopClientMessageId(id) = &kind {
+            return local.add_stop(shard, &conversation, &sender, id);
+        }
+        let is_writing = matches!(kind, Kind::Typing(_) | Kind::Custom(_));
         for (node, users) in local.event_recipients(shard, &conversation, &sender, is_writing) {
             let users = users.iter().map(UserId::as_bytes);
             let body = addressed(
@@ -171,13 +189,22 @@ pub(crate) fn is_direct_message_to(user: &UserId, message: &v1::Message) -> bool
         && ConversationId::copied(&message.conversation_id).is_ok_and(|id| id.is_direct())
 }
 
-/// The conversation and the sender of an encoded event, and whether it comes from a device.
-fn origin_of(event: &Bytes) -> Option<(ConversationId, UserId, bool)> {
+fn encoded(user: &UserId, conversation: &ConversationId, kind: Option<Kind>) -> Vec<u8> {
+    let event = v1::EphemeralEvent {
+        conversation_id: conversation.as_str().to_owned(),
+        sender_id: user.as_str().to_owned(),
+        kind,
+    };
+    event.encode_to_vec()
+}
+
+/// The conversation, the sender and the kind of an encoded event.
+fn origin_of(event: &Bytes) -> Option<(ConversationId, UserId, Kind)> {
     let event = v1::EphemeralEvent::decode(event.clone()).ok()?;
     Some((
         ConversationId::parse(event.conversation_id).ok()?,
         UserId::parse(event.sender_id).ok()?,
-        matches!(event.kind, Some(Kind::Typing(_) | Kind::Custom(_))),
+        event.kind?,
     ))
 }
 

@@ -21,6 +21,7 @@ mod members;
 mod messages;
 mod name_index;
 pub(crate) mod page_token;
+mod partials;
 mod profiles;
 mod push;
 mod reports;

@@ -42,6 +42,15 @@ pub struct WatcherView {
     pub own_reactions: Vec<u32>,
 }
 
+/// Where a piece of a partial message goes.
+#[derive(Debug, Decode, Encode)]
+pub struct PieceAnswer {
+    /// The watchers who get it, by node.
+    pub recipients: Vec<(NodeId, Vec<UserId>)>,
+    /// The users who have asked to stop the message.
+    pub stopped_by: Vec<UserId>,
+}
+
 /// The messages that references point to.
 #[derive(Debug, Default, Decode, Encode)]
 pub struct MessagesByRefAnswer {

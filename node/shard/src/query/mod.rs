@@ -29,6 +29,7 @@ mod messages_by_sender;
 mod moderation;
 mod name_index;
 mod notifications;
+mod partials;
 mod push;
 mod resolve;
 mod schedule;

@@ -154,6 +154,7 @@ pub static CONTENT: Part = part(
             Many(ATTRIBUTES_MAX),
             Kind::Part(&ATTRIBUTE),
         ),
+        field(8, "markdown", Perhaps, Kind::Number { max: 1 }),
     ],
 );
 

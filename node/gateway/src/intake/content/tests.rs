@@ -146,6 +146,7 @@ fn all_kinds() -> Vec<v1::Content> {
             reply_to_seq: (1 << 53) - 1,
             mentioned_user_ids: vec!["alice".into(), "bob".into()],
             mentions_all: true,
+            markdown: true,
             attributes: [("k".to_owned(), "v".to_owned()), ("e".into(), "".into())].into(),
             ..text("hi")
         },

@@ -22,6 +22,7 @@ const REFERENCES: &[&str] = &[
     "page_token",
     "request_id",
     "sender_id",
+    "stop_client_message_id",
     "support_team_ids",
     "team_id",
     "user_id",
@@ -44,6 +45,9 @@ const NOT_VISIBLE: &[&str] = &[
     "Tags.tags",
     "UpdateContactRequest.nickname",
     "UserSettings.time_zone",
+    // Only the application backend sends them, and no filter applies to it.
+    "PartialMessage.status",
+    "PartialMessage.text",
     // Only moderators see them.
     "CreateReportRequest.comment",
     "UnverifiedText.text",

@@ -1,0 +1,71 @@
+//! `SendPartialMessage` (`docs/internals/decisions/0126-partial-messages.md`).
+
+use carillon_api::error::Failure;
+use carillon_api::limits::CONTENT_BYTES_MAX;
+use carillon_core::users::STATUS_BYTES_MAX;
+use carillon_core::{ClientMessageId, CommandError, ConversationId};
+use carillon_proto::v1;
+use carillon_routing::query::{self, PieceAnswer};
+
+use crate::admission::work;
+use crate::intake::check_api_key;
+use crate::unary::Call;
+
+impl Call {
+    pub(super) async fn send_partial_message(
+        self,
+        request: v1::SendPartialMessageRequest,
+    ) -> Result<v1::SendPartialMessageResponse, Failure> {
+        check_api_key(&self.caller, "SendPartialMessage")?;
+        let conversation = ConversationId::parse(request.conversation_id)?;
+        let piece = request.partial.unwrap_or_default();
+        check_sizes(&piece)?;
+        let query = query::Piece {
+            conversation: conversation.clone(),
+            sender: self.user.clone(),
+            id: ClientMessageId::copied(&piece.client_message_id)?,
+            can_message: None,
+            watchers: Vec::new(),
+        };
+        let Some(answer) = self.check_piece(query).await? else {
+            return Ok(v1::SendPartialMessageResponse::default());
+        };
+        let events = &self.gateway.live.ephemeral_events;
+        events.send_piece(&self.user, &conversation, piece, &answer.recipients);
+        let stopped_by = answer.stopped_by.iter();
+        Ok(v1::SendPartialMessageResponse {
+            stopped_by_ids: stopped_by.map(|user| user.as_str().to_owned()).collect(),
+        })
+    }
+
+    /// Asks the conversation's leader. For a first message, asks again with the recipient's setting.
+    async fn check_piece(&self, mut piece: query::Piece) -> Result<Option<PieceAnswer>, Failure> {
+        let router = &self.gateway.router;
+        let answer = router.counted_query(piece.clone(), self.deadline, work::add_query);
+        let answer = answer.await?;
+        let is_first = matches!(answer, Err(CommandError::FirstMessage));
+        let Some((first, second)) = piece.conversation.direct_pair().filter(|_| is_first) else {
+            return answer.map_err(Failure::from);
+        };
+        let user = if first == self.user { second } else { first };
+        let settings = self.query(query::Settings { user }).await?;
+        let default = self.gateway.limits.consent.can_message;
+        piece.can_message = Some(settings.can_message.unwrap_or(default));
+        self.query(piece).await
+    }
+}
+
+fn check_sizes(piece: &v1::PartialMessage) -> Result<(), Failure> {
+    // Each code unit before the offset has at least one byte.
+    let text_bytes = u64::from(piece.offset) + piece.text.len() as u64;
+    let status_bytes = piece.status.len() as u64;
+    for (limit, max, actual) in [
+        ("content_bytes_max", CONTENT_BYTES_MAX as u64, text_bytes),
+        ("status_bytes_max", STATUS_BYTES_MAX as u64, status_bytes),
+    ] {
+        if actual > max {
+            return Err(Failure::argument_limit(limit, max, actual));
+        }
+    }
+    Ok(())
+}
