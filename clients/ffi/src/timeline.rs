@@ -115,6 +115,10 @@ impl TimelineHandle {
         Ok(self.0.set_typing(is_typing).await?)
     }
 
+    pub async fn stop(&self, item_id: String) -> Result<()> {
+        Ok(self.0.stop(&item_id).await?)
+    }
+
     pub async fn retry(&self, item_id: String) -> Result<()> {
         Ok(self.0.retry(&item_id).await?)
     }

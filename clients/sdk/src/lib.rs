@@ -60,8 +60,8 @@ pub use messenger::{
 };
 pub use model::{
     ChatEvent, ConversationRow, Delivery, FeedState, ItemKind, ListState, NewFile, NewMessage,
-    NewReport, PushStatus, PushTarget, PushTransport, Reaction, Status, TimelineItem,
-    TimelineState, Unsent, User,
+    NewReport, PartialProgress, PartialState, PushStatus, PushTarget, PushTransport, Reaction,
+    Status, TimelineItem, TimelineState, Unsent, User,
 };
 pub use options::{Limits, Options, TokenSource};
 pub use preview::preview_of;

@@ -120,6 +120,27 @@ pub struct Reaction {
     pub own: bool,
 }
 
+/// The state of a message that its sender is still writing.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum PartialState {
+    /// Pieces arrive.
+    #[default]
+    Streaming,
+    /// The app has called `stop`, and the sender has not finished yet.
+    Stopping,
+    /// No piece has arrived for 30 s. A further one continues the message.
+    Interrupted,
+}
+
+/// The progress of a message that its sender is still writing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartialProgress {
+    /// Whether more text is expected.
+    pub state: PartialState,
+    /// What the sender is doing, such as "Searching"; may be empty.
+    pub status: String,
+}
+
 /// A message in a timeline, with the user's unsent changes applied.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TimelineItem {
@@ -146,6 +167,8 @@ pub struct TimelineItem {
     pub delivery: Delivery,
     /// The SDK's copies of the files of an unsent item, in the order of its attachments.
     pub local_paths: Vec<PathBuf>,
+    /// Set while the sender is still writing. The finished message replaces the item.
+    pub partial: Option<PartialProgress>,
     /// The message as the contract has it: content with attachments, system message or deletion.
     pub message: v1::Message,
 }

@@ -42,7 +42,7 @@ impl Timeline {
         &self.conversation
     }
 
-    /// Returns the present items. Unsent ones are last, in the order in which they were written.
+    /// Returns the present items. Unsent ones follow the sent ones, and partial ones are last.
     pub fn items(&self) -> Vec<Arc<TimelineItem>> {
         self.view.snapshot().values.clone()
     }
@@ -195,6 +195,13 @@ impl Timeline {
     pub async fn set_typing(&self, is_typing: bool) -> Result<()> {
         let set = (self.view).run(move |engine, id| engine.set_typing(id, is_typing));
         set.await
+    }
+
+    /// Asks the sender of a partial item to stop writing. Does nothing for other items.
+    pub async fn stop(&self, item_id: &str) -> Result<()> {
+        let item = item_id.to_owned();
+        let stop = (self.view).run(move |engine, id| engine.stop_partial(id, &item));
+        stop.await
     }
 
     /// Sends a rejected item again.

@@ -1,7 +1,7 @@
 //! The plain data that a timeline shows.
 
 use carillon_sdk::proto::attachment::Kind;
-use carillon_sdk::{self as sdk, ItemKind, User, json, proto};
+use carillon_sdk::{self as sdk, ItemKind, PartialProgress, PartialState, User, json, proto};
 
 use super::{int, long};
 use crate::error::ErrorInfo;
@@ -114,6 +114,26 @@ pub struct Media {
     pub thumbnail: Vec<u8>,
 }
 
+/// The state of a message that its sender is still writing.
+#[uniffi::remote(Enum)]
+pub enum PartialState {
+    /// Pieces arrive.
+    Streaming,
+    /// The app has called `stop`, and the sender has not finished yet.
+    Stopping,
+    /// No piece has arrived for 30 s. A further one continues the message.
+    Interrupted,
+}
+
+/// The progress of a message that its sender is still writing.
+#[uniffi::remote(Record)]
+pub struct PartialProgress {
+    /// Whether more text is expected.
+    pub state: PartialState,
+    /// What the sender is doing, such as "Searching"; may be empty.
+    pub status: String,
+}
+
 /// A message in a timeline, with the user's unsent changes applied.
 #[derive(uniffi::Record)]
 pub struct TimelineItem {
@@ -133,6 +153,8 @@ pub struct TimelineItem {
     pub kind: ItemKind,
     /// The text. Empty for system and deleted items.
     pub text: String,
+    /// Whether the text is Markdown.
+    pub markdown: bool,
     /// Whether the content was edited.
     pub edited: bool,
     /// Whether a moderator has deleted it: one of the cluster, or the group's owner or an admin.
@@ -147,6 +169,8 @@ pub struct TimelineItem {
     pub delivery: Delivery,
     /// The SDK's copies of the files of an unsent item, in the order of its attachments.
     pub local_paths: Vec<String>,
+    /// Set while the sender is still writing. The finished message replaces the item.
+    pub partial: Option<PartialProgress>,
     /// The `Message` of the contract: content with styles, system message or deletion.
     pub message_json: String,
 }
@@ -301,6 +325,7 @@ impl From<sdk::TimelineItem> for TimelineItem {
             sent_at_ms: item.sent_at_ms,
             kind: item.kind,
             text: item.text,
+            markdown: content.markdown,
             edited: item.edited,
             is_deleted_by_moderator,
             is_unavailable,
@@ -311,6 +336,7 @@ impl From<sdk::TimelineItem> for TimelineItem {
             local_paths: (item.local_paths.iter())
                 .map(|path| path.display().to_string())
                 .collect(),
+            partial: item.partial,
             message_json: json::to_value(&item.message).to_string(),
         }
     }

@@ -179,6 +179,10 @@ class Timeline(View[TimelineSnapshot]):
         """Tells the other members that the user types, or has stopped. Call it for each key."""
         await checked(self._handle.set_typing(is_typing))
 
+    async def stop(self, item_id: str) -> None:
+        """Asks the sender of a partial item to stop writing. Does nothing for other items."""
+        await checked(self._handle.stop(item_id))
+
     async def retry(self, item_id: str) -> None:
         """Sends a rejected item again."""
         await checked(self._handle.retry(item_id))

@@ -15,6 +15,7 @@ mod link;
 mod lists;
 mod messages;
 mod outbox;
+mod partials;
 mod people;
 pub(crate) mod render;
 mod reports;

@@ -215,6 +215,7 @@ impl Engine {
         let content = v1::Content {
             text,
             styles: Vec::new(),
+            markdown: false,
             ..old.clone()
         };
         self.change(view, Action::Edit { seq, content })

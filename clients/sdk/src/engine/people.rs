@@ -185,6 +185,9 @@ impl Engine {
         };
         let user_id = event.sender_id;
         let (read_seq, delivered_seq) = match event.kind {
+            Some(Kind::Partial(piece)) => {
+                return self.apply_piece(&event.conversation_id, &user_id, &piece);
+            }
             _ if user_id == self.user => return,
             Some(Kind::Typing(typing)) => {
                 if typing.stopped {
@@ -199,7 +202,7 @@ impl Engine {
             Some(Kind::ReadSeq(seq)) => (seq, 0),
             Some(Kind::DeliveredSeq(seq)) => (0, seq),
             Some(Kind::Custom(custom)) => return open.deliver_event(user_id, custom),
-            None => return,
+            Some(Kind::StopClientMessageId(_)) | None => return,
         };
         self.add_receipt(
             &event.conversation_id,

@@ -112,6 +112,7 @@ pub(crate) fn item(
         reactions: reactions.collect(),
         delivery,
         local_paths: Vec::new(),
+        partial: None,
         message,
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use carillon_proto::v1;
 use tokio::sync::{broadcast, oneshot};
 
+use super::partials::Partials;
 use super::render::{self, Expiry};
 use super::time::Retry;
 use super::window::{History, Page, Scroll, Window};
@@ -24,6 +25,7 @@ pub(super) struct TimelineView {
     pub(super) waiting: Vec<oneshot::Sender<Result<()>>>,
     /// Set once the app has asked for custom events.
     pub(super) events: Option<broadcast::Sender<ChatEvent>>,
+    pub(super) partials: Partials,
 }
 
 /// A conversation with at least one timeline.
@@ -71,9 +73,10 @@ impl OpenConversation {
             views,
             ..Self::default()
         };
-        self.views
-            .values_mut()
-            .for_each(|view| view.window.scroll(Scroll::Newest));
+        for view in self.views.values_mut() {
+            view.window.scroll(Scroll::Newest);
+            view.partials = Partials::default();
+        }
     }
 
     /// Returns the position from which pruning must keep the messages.
@@ -126,6 +129,7 @@ impl Engine {
                 needed,
                 waiting,
                 events: None,
+                partials: Partials::default(),
             },
         );
         Ok(reader)
@@ -217,6 +221,9 @@ impl Engine {
                 .expires_at_ms
                 .is_some_and(|at| self.clock.has_reached_unix(at));
             open.is_dirty |= has_expired || open.typing.len() < typing;
+            for view in open.views.values_mut() {
+                open.is_dirty |= view.partials.interrupt(&self.clock);
+            }
         }
     }
 
@@ -272,6 +279,9 @@ impl Engine {
         for view in open.views.values_mut() {
             view.needed = view.window.settle(&history)?;
             let items = self.items(id, &view.window, &mut expiry, users)?;
+            let user_of = |user: &str| self.user_of(user, users);
+            let items =
+                self.with_partials(id, (&mut view.partials, &view.window), items, user_of)?;
             let state = TimelineState {
                 has_older: view.window.has_older,
                 has_newer: !view.window.follows,

@@ -151,6 +151,11 @@ public final class Timeline {
         try await call { try await handle.setTyping(isTyping: isTyping) }
     }
 
+    /// Asks the sender of a partial item to stop writing. Does nothing for other items.
+    public func stop(_ itemId: String) async throws {
+        try await call { try await handle.stop(itemId: itemId) }
+    }
+
     /// Sends a rejected item again.
     public func retry(_ itemId: String) async throws {
         try await call { try await handle.retry(itemId: itemId) }

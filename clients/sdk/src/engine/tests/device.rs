@@ -52,6 +52,8 @@ pub(super) struct Device {
     /// The timeline, folded from its diffs.
     pub(super) items: Vec<TimelineItem>,
     pub(super) state: TimelineState,
+    /// The ephemeral events that it has sent.
+    pub(super) sent_events: Vec<v1::ephemeral_event::Kind>,
 }
 
 impl Device {
@@ -72,6 +74,7 @@ impl Device {
             updates: Updates::new(timeline),
             items: Vec::new(),
             state: TimelineState::default(),
+            sent_events: Vec::new(),
         };
         device.turn(|_| ());
         device
@@ -97,7 +100,8 @@ impl Device {
                 Effect::Disconnect => self.session = None,
                 Effect::Request(call, request) => self.calls.push((call, Call::Request(request))),
                 Effect::Cancel(call) => self.calls.retain(|(other, _)| *other != call),
-                Effect::RenewToken | Effect::Ephemeral { .. } | Effect::ReleaseFile { .. } => {}
+                Effect::Ephemeral { kind, .. } => self.sent_events.push(kind),
+                Effect::RenewToken | Effect::ReleaseFile { .. } => {}
             }
         }
         if let Some(Some(update)) = self.updates.next().now_or_never() {

@@ -17,7 +17,7 @@ const CHANGES: u8 = 2;
 
 impl Run {
     /// Returns an idle device that shows the message "one" of a small group.
-    fn with_one_message(directory: &std::path::Path) -> Self {
+    pub(super) fn with_one_message(directory: &std::path::Path) -> Self {
         let mut run = Self::new(0, directory);
         run.cluster.is_large = false;
         run.options.limits = Limits::default();
@@ -50,7 +50,7 @@ impl Run {
         assert!(device.advance_call(&mut self.cluster, false, &mut self.random));
     }
 
-    fn shown(&mut self) -> Vec<String> {
+    pub(super) fn shown(&mut self) -> Vec<String> {
         let items = self.device().items.iter();
         items.map(|item| item.text.clone()).collect()
     }

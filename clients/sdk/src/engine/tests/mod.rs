@@ -7,6 +7,7 @@ mod everyday;
 mod feeds;
 mod incoming;
 mod live;
+mod partials;
 mod pictures;
 
 use std::collections::HashMap;

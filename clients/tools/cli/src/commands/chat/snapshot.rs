@@ -128,6 +128,7 @@ pub mod tests {
             reactions: Vec::new(),
             delivery: Delivery::Sent,
             local_paths: Vec::new(),
+            partial: None,
             message: v1::Message {
                 seq,
                 sender_id: sender.into(),

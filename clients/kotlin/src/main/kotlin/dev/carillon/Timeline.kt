@@ -158,6 +158,9 @@ class Timeline internal constructor(scope: CoroutineScope, open: suspend () -> T
     /** Tells the other members that the user types, or has stopped. Call it for each key. */
     suspend fun setTyping(isTyping: Boolean = true): Unit = view.call { setTyping(isTyping) }
 
+    /** Asks the sender of a partial item to stop writing. Does nothing for other items. */
+    suspend fun stop(itemId: String): Unit = view.call { stop(itemId) }
+
     /** Sends a rejected item again. */
     suspend fun retry(itemId: String): Unit = view.call { retry(itemId) }
 

@@ -147,7 +147,8 @@ impl Transcript {
         if open.state.has_older && oldest_seq > Some(self.last_seq + 1) {
             lines.push(paint.dim("… some messages are not shown; see them with: carillon history"));
         }
-        for item in &open.items {
+        // A printed line cannot grow, so a partial message waits until it is finished.
+        for item in open.items.iter().filter(|item| item.partial.is_none()) {
             if let Delivery::Rejected { error } = &item.delivery {
                 self.unsent.remove(&item.id);
                 lines.push(paint.bad(&format::printable(&format!("not sent: {error}"))));
