@@ -191,6 +191,8 @@ export interface Timeline extends View<TimelineSnapshot> {
   setDraft(text: string, options?: { replyTo?: number }): Promise<void>;
   /** Tells the others that the user types, or has stopped. Call it for each key: it limits its rate. */
   setTyping(typing?: boolean): void;
+  /** Asks the sender of a partial item to stop writing. Does nothing for other items. */
+  stop(id: string): void;
   /** Queues a rejected item again, after the other unsent ones. */
   retry(id: string): Promise<void>;
   /** Removes an unsent item. If the cluster has stored it already, it comes back as sent. */
@@ -204,7 +206,7 @@ export interface SendOptions {
 }
 
 export interface TimelineSnapshot {
-  /** Oldest first, without gaps. Unsent items are last, while the window is at the end. */
+  /** Oldest first, without gaps. Unsent and then partial items are last, while the window is at the end. */
   readonly items: readonly TimelineItem[];
   readonly hasOlder: boolean;
   readonly hasNewer: boolean;
@@ -224,7 +226,10 @@ export interface TimelineSnapshot {
 }
 
 export interface TimelineItem {
-  /** Unique in the conversation. It never changes, also not when the item is sent, or over a restart. */
+  /**
+   * Unique in the conversation. It never changes, also not when the item is sent, or over a restart. Only a
+   * message that this view has shown as partial has another id in other views.
+   */
   readonly id: string;
   /** The full id of the conversation, once the item is sent. */
   readonly conversation: string | undefined;
@@ -253,6 +258,15 @@ export interface TimelineItem {
   /** The message that `content.reply_to_seq` names, once it is known. Its own `repliedTo` is unset. */
   readonly repliedTo: TimelineItem | undefined;
   readonly delivery: Delivery;
+  /** Set while the sender is still writing. The finished message replaces the item. */
+  readonly partial: PartialProgress | undefined;
+}
+
+export interface PartialProgress {
+  /** `stopping` follows `Timeline.stop`. `interrupted` follows 30 s without a piece, until the next one. */
+  readonly state: "streaming" | "stopping" | "interrupted";
+  /** What the sender is doing, such as "Searching"; may be empty. */
+  readonly status: string;
 }
 
 export interface Reaction {

@@ -101,5 +101,6 @@ export function toItem(
     })),
     repliedTo,
     delivery,
+    partial: undefined,
   };
 }

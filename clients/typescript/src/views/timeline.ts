@@ -12,6 +12,7 @@ import type { Records } from "../store/records.ts";
 import { around, AT_END, PAGE_ITEMS, readWindow, type Position } from "../store/window.ts";
 import { MemberActivity } from "./members.ts";
 import { PageLoader } from "./pages.ts";
+import { Partials } from "./partials.ts";
 import { LiveView, reuse, reuseFields } from "./view.ts";
 
 /** A function that loads resolves after this many pages, also if the window still lacks some. */
@@ -36,6 +37,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
   readonly id: string;
   readonly #pages: PageLoader;
   #members: MemberActivity;
+  #partials: Partials;
   /** The history generation of the last snapshot. */
   #generation: string | undefined;
   /** That generation at the time when the application asked for the running write. */
@@ -57,6 +59,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     this.id = id;
     this.#pages = new PageLoader(context, id);
     this.#members = new MemberActivity(context, id);
+    this.#partials = new Partials(context);
     this.#position = this.#positionAt(aroundSeq);
   }
 
@@ -86,7 +89,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
             "MESSAGE_NOT_FOUND",
           );
         const message = (await records.outbox(this.id)).reduce(withChange, stored);
-        content = { ...message.content, text: content, styles: undefined };
+        content = { ...message.content, text: content, styles: undefined, markdown: undefined };
       }
       await this.#enqueue(records, { kind: "edit", seq, content });
     });
@@ -96,6 +99,11 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
   retry = (id: string) => this.#write(records => retry(records, this.id, id));
   discard = (id: string) => this.#write(records => discard(records, this.id, id));
   setTyping = (typing?: boolean) => this.#members.setTyping(typing !== false);
+
+  stop = (id: string) => {
+    this.#partials.stop(id);
+    if (this.isOpen) this.refresh();
+  };
 
   markRead = async (through?: number) => {
     const { items, readSeq, row } = this.getSnapshot();
@@ -167,6 +175,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     else if (signal.type === "delivery" && signal.conversation === id) this.#inFlight = signal;
     else if (signal.type === "ephemeral" && signal.event.conversation_id === id) {
       this.#members.onEvent(signal.event, this.#lastSeq);
+      this.#partials.onEvent(signal.event, this.#lastSeq);
     } else return false;
     return true;
   }
@@ -193,6 +202,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
 
     const senders = new Set([
       records.device.user,
+      ...this.#partials.senders,
       ...[...bySeq.values()].flatMap(message => message?.sender_id ?? []),
     ]);
     const profiles = new Map(
@@ -239,6 +249,7 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
     if (this.#generation && this.#generation !== stored.generation) {
       // Receipts only grow, so those of the old history would stay.
       this.#members = new MemberActivity(context, this.id);
+      this.#partials = new Partials(context);
       this.#onBreak();
     }
     this.#generation = stored.generation;
@@ -297,18 +308,22 @@ export class TimelineView extends LiveView<TimelineSnapshot> implements Timeline
       ...window.messages.map(message => item(present(message), SENT)),
       ...unsent.map(([, one]) => one),
     ];
+    const withPartials = this.#partials.addTo(items, window, message => item(message, { state: "sending" }));
 
     const typing = this.#members.typing(window.messages, nowMs);
     const expiries = [...bySeq.values()].map(
       message => message?.expires_at_ms && message.expires_at_ms - clockOffsetMs,
     );
     const retryAtMs = request && isOnline && !this.#pages.running ? this.#pages.retryAtMs : 0;
-    this.refreshAt([...expiries, ...this.#members.typingEndsMs, retryAtMs], nowMs);
+    this.refreshAt(
+      [...expiries, ...this.#members.typingEndsMs, ...this.#partials.interruptionsMs, retryAtMs],
+      nowMs,
+    );
     const current = withOutbox(summary ?? { conversation_id: this.id }, outbox);
     const { error } = this.#pages;
     const mayLoad = isOnline || context.status.state === "connecting";
     return reuseFields(previous, {
-      items: reuse(previous.items, items),
+      items: reuse(previous.items, withPartials),
       hasOlder: window.hasOlder,
       hasNewer: window.hasNewer,
       typing,

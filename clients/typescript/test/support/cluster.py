@@ -24,4 +24,9 @@ with tempfile.TemporaryDirectory() as media:
     extra = f'{CLIENTS}[media]\nstore = "file://{media}"\n[search]\n{sys.argv[1]}'
     with Cluster(nodes=1, shards=2, extra=extra) as cluster:
         print(f"http://{cluster.nodes[0].web} http://{cluster.nodes[0].client}", flush=True)
-        sys.stdin.read()
+        # Each line of the input crashes the node.
+        for _ in sys.stdin:
+            cluster.nodes[0].kill()
+            cluster.nodes[0].start()
+            cluster.nodes[0].wait_ready()
+            print("restarted", flush=True)

@@ -10,6 +10,8 @@ export interface Cluster {
   grpcEndpoint: string;
   /** Makes calls as a user. */
   as(user: string): Chat["call"];
+  /** Kills the node, and resolves when it runs again. */
+  crash(): Promise<unknown>;
   stop(): Promise<unknown>;
 }
 
@@ -27,6 +29,7 @@ export async function startCluster(sections = ""): Promise<Cluster> {
         const connection = new Connection({ endpoints: [endpoint], user, device: "test", stream: false });
         return (method, request) => connection.call(method, request);
       },
+      crash: () => (child.stdin.write("\n"), once(child.stdout.resume(), "data")),
       stop: () => (child.stdin.end(), exited),
     };
   }
