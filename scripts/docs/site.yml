@@ -21,6 +21,7 @@ nav:
           - chat/edits-and-reactions.md
           - chat/revisions.md
           - chat/live-messages.md
+          - chat/partial-messages.md
           - chat/typing-and-receipts.md
           - chat/retention.md
           - chat/scheduled-messages.md
