@@ -2,6 +2,7 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test, vi } from "vitest";
 import type { Message, PartialMessage } from "../src/contract.ts";
 import { toItem } from "../src/core/messages.ts";
+import { toRow } from "../src/core/rows.ts";
 import { direct, openChat, type Chat, type TimelineItem } from "../src/index.ts";
 import { memoryStore } from "../src/memory.ts";
 import { Partials } from "../src/views/partials.ts";
@@ -9,6 +10,13 @@ import { startCluster, type Cluster } from "./support/cluster.ts";
 import { until } from "./support/until.ts";
 
 vi.setConfig({ testTimeout: 300_000, hookTimeout: 120_000 });
+
+test("the preview of Markdown has only its words", () => {
+  const text = "# Menu\n- **Soup**, `a*b`\n  - [more](https://example.com)\n\n|x|y|\n|-|-|\n|1|2|";
+  const preview = (markdown: boolean) =>
+    toRow({ conversation_id: "team", last_message: { content: { text, markdown } } }, 0).preview;
+  expect([preview(false), preview(true)]).toEqual([text, "Menu Soup, a*b more x y 1 2"]);
+});
 
 describe("rules", () => {
   beforeEach(() => void vi.useFakeTimers());

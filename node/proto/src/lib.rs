@@ -22,6 +22,7 @@ mod embedded;
 pub mod errors;
 pub mod json;
 pub mod limits;
+mod markdown;
 mod message;
 pub mod methods;
 mod names;

@@ -64,8 +64,8 @@ pub(crate) fn row(summary: v1::ConversationSummary) -> ConversationRow {
     let state = summary.state.clone().unwrap_or_default();
     let content = summary.last_message.as_ref().and_then(v1::Message::content);
     let preview = content.map(|content| match content.attachments.first() {
-        Some(attachment) => first_of([&content.text, &attachment.fallback]),
-        None => content.text.clone(),
+        Some(attachment) => first_of([&content.preview_text(), &attachment.fallback]),
+        None => content.preview_text(),
     });
     ConversationRow {
         id: summary.conversation_id.clone(),

@@ -3,6 +3,7 @@ import type { ConversationRow, StateUpdate } from "../api.ts";
 import type * as contract from "../contract.ts";
 import { atTime, changedBy, isGone } from "./messages.ts";
 import type { OutboxEntry, Summary } from "./model.ts";
+import { previewText } from "./preview.ts";
 
 /** A row after an entry. With `isStale`, the entry does not tell all: ask the cluster for the row. */
 export interface RowUpdate {
@@ -116,7 +117,7 @@ export function toRow(summary: Summary, nowMs: number): ConversationRow {
     id,
     title: summary.name || other?.name || other?.user_id || id,
     picture: summary.avatar_url || other?.avatar_url || "",
-    preview: content?.text || content?.attachments?.[0]?.fallback || "",
+    preview: previewText(content) || content?.attachments?.[0]?.fallback || "",
     unread: state.unread ?? 0,
     mentions: state.mentions ?? 0,
     pinned: state.pinned ?? false,

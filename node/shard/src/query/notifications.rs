@@ -105,7 +105,7 @@ fn preview(body: Body, expires: bool) -> (String, &'static str) {
             let text = if is_secret {
                 String::new()
             } else {
-                content.text
+                content.preview_text()
             };
             (text, kind)
         }
