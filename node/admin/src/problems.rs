@@ -130,8 +130,10 @@ impl<'a> Diagnosis<'a> {
     /// Adds the problems that nodes report, each once.
     fn add_reported(&mut self) {
         for problem in self.answers().flat_map(|(_, status)| &status.problems) {
-            let mut known = self.problems.iter_mut();
-            match known.find(|known| known.message == problem.message) {
+            let (mut known, words) = (self.problems.iter_mut(), timeless(&problem.message));
+            match known
+                .find(|known| known.kind == problem.kind && timeless(&known.message) == words)
+            {
                 Some(known) => known.node_ids.extend(&problem.node_ids),
                 None => self.problems.push(problem.clone()),
             }
@@ -405,6 +407,20 @@ impl<'a> Diagnosis<'a> {
         );
         Problem::new(Kind::NodeDown, Warning, message, &action)
     }
+}
+
+/// The words of a message without durations such as `7s`, `7 s` and `2h`. Nodes notice the same
+/// cause at different times.
+fn timeless(message: &str) -> Vec<&str> {
+    let mut words = Vec::new();
+    for word in message.split([' ', ':', ',']) {
+        match word.strip_suffix(['s', 'h']) {
+            Some("") => _ = words.pop(),
+            Some(number) if number.parse::<u64>().is_ok() => {}
+            _ => words.push(word),
+        }
+    }
+    words
 }
 
 /// Shards with the same problem, and the nodes whose replicas cause it.

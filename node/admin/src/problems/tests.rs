@@ -310,3 +310,27 @@ fn span_has_milliseconds_only_below_a_second() {
         assert_eq!(span(ms), text);
     }
 }
+
+#[test]
+fn one_cause_is_one_problem_although_nodes_notice_it_at_different_times() {
+    for (message, expected) in [
+        ("the webhook has accepted no event for # s: reset", 1),
+        ("the log archive fails, and is #s behind: reset", 1),
+        ("API keys expire: shop expires in #h, bot has expired", 1),
+        ("the webhook has accepted no event for 9 s: status 50#", 3),
+        ("the search index of node # is 70s behind", 3),
+    ] {
+        let (meta, mut statuses) = cluster();
+        for id in 1..=3_u64 {
+            let message = message.replace('#', &id.to_string());
+            status(&mut statuses, id).problems.push(Problem {
+                node_ids: vec![id],
+                ..Problem::new(Kind::WebhookBacklog, Warning, message, "check it")
+            });
+        }
+        let problems = diagnose(&meta, &statuses, TimestampMs(0)).problems;
+        assert_eq!(problems.len(), expected, "{problems:#?}");
+        let nodes = problems.into_iter().flat_map(|problem| problem.node_ids);
+        assert_eq!(Vec::from_iter(nodes), [1, 2, 3]);
+    }
+}

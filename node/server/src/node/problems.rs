@@ -295,8 +295,7 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
                 }
             });
         let message = format!(
-            "API keys of node {} expire: {} ({} in all)",
-            self.config.node_id,
+            "API keys expire: {} ({} in all)",
             Vec::from_iter(named).join(", "),
             expiring.len()
         );
@@ -387,7 +386,7 @@ state.state_writes.error().map(|_| stalled("the state waits for flushes or compa
         let webhooks = self.webhooks.as_ref().map(|webhooks| webhooks.lag());
         let webhooks = webhooks.filter(|lag| *lag > WEBHOOK_LAG_MAX).map(|lag| {
             format!(
-                "the application backend has not accepted an event of node {node} for {}s",
+                "the application backend has not accepted an event for {}s",
                 lag.as_secs()
             )
         });
