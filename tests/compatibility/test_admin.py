@@ -169,7 +169,8 @@ def test_events_name_the_actor(stubs):
     def cordon(state, **call) -> admin.Event:
         request = admin.SetNodeStateRequest(node_id=2, state=state)
         stubs[0].SetNodeState(request, timeout=CALL_SECONDS_MAX, **call)
-        return stubs[0].ListEvents(admin.ListEventsRequest(), timeout=5).events[-1]
+        events = stubs[0].ListEvents(admin.ListEventsRequest(), timeout=5).events
+        return [event for event in events if event.actor != "cluster"][-1]
 
     try:
         event = cordon(admin.NODE_STATE_CORDONED, metadata=[("carillon-actor", "ann@desk")])

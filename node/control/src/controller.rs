@@ -63,6 +63,7 @@ pub use self::leaders::{LEADER_TRANSFERS_PER_NODE_MAX, PREFERRED_LEADERS_MAX};
 pub use self::loads::Loads;
 pub use self::merges::MERGE_PREPARE_MS_MAX;
 pub use self::new_merges::{MERGE_PAUSE_MS, MERGE_RETRY_MS, SMALL_PART};
+pub use self::node_states::reachability_step;
 pub use self::observation::{
     ClusterObservation, FollowerObservation, LAG_ENTRIES_MAX, MetaGroupObservation,
     NodeObservation, ShardObservation,

@@ -54,10 +54,10 @@ pub use self::canary::{CANARY_APP_VERSIONS_MAX, CANARY_USERS_MAX, Canary, SetCan
 pub use self::command::{
     BeginVoterChange, CancelMerge, CancelMove, CommitMerge, CreateCluster, FinalizeUpgrade,
     FinishMerge, FinishMergeCancel, FinishMove, FinishMoveCancel, FinishRecovery, FinishSplit,
-    JoinNode, MetaCommand, OperatorCommand, PrepareMerge, Promote, RecordRewind, RecoverShard,
-    RemoveNode, ReplacedCluster, RestartVoterChange, RestoredFrom, RotateJoinToken, SetNodeState,
-    SetPreferredLeaders, StartMerge, StartMove, StartSplit, TypedMetaCommand,
-    UpdateClusterSettings, UpdateNode, UpdateStandby, WithActor,
+    JoinNode, MetaCommand, OperatorCommand, PrepareMerge, Promote, RecordReachability,
+    RecordRewind, RecoverShard, RemoveNode, ReplacedCluster, RestartVoterChange, RestoredFrom,
+    RotateJoinToken, SetNodeState, SetPreferredLeaders, StartMerge, StartMove, StartSplit,
+    TypedMetaCommand, UpdateClusterSettings, UpdateNode, UpdateStandby, WithActor,
 };
 pub use self::command::{CancelDemotion, Demote, FoundClaim, RecordClaim, UpdateDemotion};
 pub use self::error::MetaCommandError;

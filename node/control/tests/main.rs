@@ -2,6 +2,7 @@
 
 mod codecs;
 mod controller;
+mod events;
 mod placement;
 mod stored_forms;
 mod streams;

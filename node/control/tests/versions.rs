@@ -28,7 +28,7 @@ fn node(id: u64) -> NodeInfo {
     }
 }
 
-fn cluster() -> MetaState {
+pub fn cluster() -> MetaState {
     let nodes = vec![node(1), node(2), node(3)];
     let mut state = MetaState::default();
     let command = MetaCommand::CreateCluster(CreateCluster {

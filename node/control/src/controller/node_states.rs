@@ -7,8 +7,30 @@
 
 use carillon_core::ids::NodeId;
 
-use super::Planner;
-use crate::map::{MetaCommand, NodeState, SetNodeState};
+use super::{ClusterObservation, Planner, Step};
+use crate::map::{MetaCommand, MetaState, NodeState, RecordReachability, SetNodeState};
+
+/// Time without an answer from which a node gets an event. One missed check is none.
+const UNREACHABLE_EVENT_MS_MIN: u64 = 1_500;
+
+/// The step that adds the next event about a node that has gone or returned. It is no part of a
+/// plan, because no work depends on it.
+pub fn reachability_step(state: &MetaState, observed: &ClusterObservation) -> Option<Step> {
+    let (&node_id, _) = state.node_states.iter().find(|&(&node, &node_state)| {
+        if state.was_reachable(node) {
+            node_state != NodeState::Lost
+                && observed.unreachable_ms(node) >= UNREACHABLE_EVENT_MS_MIN
+        } else {
+            observed.is_up(node)
+        }
+    })?;
+    let command = RecordReachability {
+        node_id,
+        is_reachable: observed.is_up(node_id),
+        at: observed.now,
+    };
+    Some(Step::Propose(command.into()))
+}
 
 impl Planner<'_> {
     pub(super) fn plan_node_states(&mut self) {

@@ -94,6 +94,9 @@ fn apply(state: &mut MetaState, command: MetaCommand) -> Result<MetaReply, MetaC
         MetaCommand::PublishFilters(command) => execute(state, command, publish_filters),
         MetaCommand::RecordStore(command) => execute(state, command, record_store),
         MetaCommand::SetNodeState(command) => execute(state, command, registry::set_node_state),
+        MetaCommand::RecordReachability(command) => {
+            execute(state, command, registry::record_reachability)
+        }
         MetaCommand::RemoveNode(command) => execute(state, command, registry::remove),
         MetaCommand::SetPreferredLeaders(command) => {
             execute(state, command, moves::set_preferred_leaders)

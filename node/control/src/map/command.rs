@@ -11,7 +11,7 @@ pub use self::cluster::{
     CreateCluster, FinalizeUpgrade, RecordRewind, ReplacedCluster, RestoredFrom, RotateJoinToken,
     UpdateClusterSettings,
 };
-pub use self::nodes::{JoinNode, RemoveNode, SetNodeState, UpdateNode};
+pub use self::nodes::{JoinNode, RecordReachability, RemoveNode, SetNodeState, UpdateNode};
 pub use self::roles::{
     CancelDemotion, Demote, FoundClaim, Promote, RecordClaim, UpdateDemotion, UpdateStandby,
 };
@@ -149,6 +149,9 @@ pub enum MetaCommand {
     /// See [`AdvanceReferenceRebuild`].
     #[codec(tag = 121)]
     AdvanceReferenceRebuild(AdvanceReferenceRebuild),
+    /// See [`RecordReachability`].
+    #[codec(tag = 45)]
+    RecordReachability(RecordReachability),
 }
 
 /// A command that an operator requested. Its events record the operator's name.
@@ -236,6 +239,7 @@ replies! {
     UpdateDemotion -> MetaStateUpdated;
     RecordClaim -> MetaStateUpdated;
     FinalizeUpgrade -> MetaStateUpdated;
+    RecordReachability -> MetaStateUpdated;
     RecordRewind -> MetaStateUpdated;
     AdvanceReferenceRebuild -> MetaStateUpdated;
 }

@@ -242,6 +242,18 @@ pub enum ClusterEventKind {
         /// The nodes without which it recovered the meta group; else empty.
         lost: Vec<NodeId>,
     },
+    /// A node stopped answering the controller.
+    #[codec(tag = 20)]
+    NodeUnreachable {
+        /// The node.
+        node_id: NodeId,
+    },
+    /// An unreachable node answers again.
+    #[codec(tag = 21)]
+    NodeReachable {
+        /// The node.
+        node_id: NodeId,
+    },
 }
 
 impl ClusterEventKind {
@@ -269,6 +281,12 @@ impl fmt::Display for ClusterEventKind {
             } => {
                 let forced = if *forced { ", forced" } else { "" };
                 write!(f, "node {node_id} is {to}, was {from}{forced}")
+            }
+            ClusterEventKind::NodeUnreachable { node_id } => {
+                write!(f, "node {node_id} became unreachable")
+            }
+            ClusterEventKind::NodeReachable { node_id } => {
+                write!(f, "node {node_id} is reachable again")
             }
             ClusterEventKind::NodeRemoved { node_id } => write!(f, "node {node_id} was removed"),
             ClusterEventKind::MoveStarted {

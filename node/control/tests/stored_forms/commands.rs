@@ -12,7 +12,7 @@ use carillon_control::map::{
 };
 use carillon_control::map::{
     AdvanceReferenceRebuild, CancelDemotion, Demote, DemotionStep, FoundClaim, PromotionMode,
-    RecordClaim, RecordStore, StandbyStep, StoreKind, UpdateDemotion,
+    RecordClaim, RecordReachability, RecordStore, StandbyStep, StoreKind, UpdateDemotion,
 };
 use carillon_control::placement::Zone;
 use carillon_core::ids::{Epoch, LogPosition, NodeId, ReplicaId, ShardId, Slot, TimestampMs};
@@ -104,6 +104,11 @@ fn commands() -> Vec<MetaCommand> {
             at,
         }),
         MetaCommand::RotateJoinToken(RotateJoinToken { token, at }),
+        MetaCommand::RecordReachability(RecordReachability {
+            node_id: NodeId(7),
+            is_reachable: true,
+            at,
+        }),
         MetaCommand::PublishFilters(PublishFilters { filters: filters() }),
         MetaCommand::RecordStore(RecordStore {
             kind: StoreKind::Media,

@@ -357,6 +357,8 @@ fn events() -> Vec<ClusterEventKind> {
         },
         ClusterEventKind::ClusterSettingsChanged,
         ClusterEventKind::JoinTokenRotated,
+        ClusterEventKind::NodeUnreachable { node_id: NodeId(7) },
+        ClusterEventKind::NodeReachable { node_id: NodeId(7) },
         ClusterEventKind::CanaryChanged {
             node_id: Some(node_id),
         },

@@ -17,6 +17,7 @@ use carillon_clock::grid;
 use carillon_control::controller::{
     ClusterObservation, DrainStep, FollowerObservation, Loads, MetaGroupObservation,
     NodeObservation, ShardObservation, Step, drain_status, drain_violations, plan,
+    reachability_step,
 };
 use carillon_control::map::{
     ClusterVersion, DrainPurpose, META_SHARD, MetaCommand, MetaState, SupportedVersions,
@@ -192,7 +193,8 @@ impl Node {
             if !meta.moves.is_empty() || !meta.splits.is_empty() {
                 next_check = tokio::time::Instant::now() + CHECK_INTERVAL_MOVING;
             }
-            for step in planned.steps {
+            let event = reachability_step(&meta, &observed);
+            for step in planned.steps.into_iter().chain(event) {
                 let what = format!("{step:?}");
                 let (before, after) = points(&step);
                 let (limit, is_merge_step) = if step.is_merge_step() {

@@ -3,7 +3,7 @@
 use carillon_core::ids::{NodeId, TimestampMs};
 
 use crate::map::NodeInfo;
-use crate::map::command::{JoinNode, RemoveNode, SetNodeState, UpdateNode};
+use crate::map::command::{JoinNode, RecordReachability, RemoveNode, SetNodeState, UpdateNode};
 use crate::map::error::MetaCommandError;
 use crate::map::events::ClusterEventKind;
 use crate::map::initial::MapError;
@@ -13,6 +13,16 @@ use crate::map::state::MetaState;
 use crate::placement::{NODES_MAX, WEIGHT_MAX};
 
 impl MetaState {
+    /// Whether a node is reachable according to the stored events.
+    pub(crate) fn was_reachable(&self, node: NodeId) -> bool {
+        let last = self.events.iter().rev().find_map(|event| match event.kind {
+            ClusterEventKind::NodeUnreachable { node_id } if node_id == node => Some(false),
+            ClusterEventKind::NodeReachable { node_id } if node_id == node => Some(true),
+            _ => None,
+        });
+        last.unwrap_or(true)
+    }
+
     pub(super) fn put_node_state(
         &mut self,
         node_id: NodeId,
@@ -230,4 +240,18 @@ pub(super) fn remove(
     state.record(at, ClusterEventKind::NodeRemoved { node_id });
     state.next_epoch();
     Ok(state.updated(true))
+}
+
+pub(super) fn record_reachability(
+    state: &mut MetaState,
+    command: RecordReachability,
+) -> Result<MetaStateUpdated, MetaCommandError> {
+    let node_id = command.node_id;
+    let changed = state.was_reachable(node_id) != command.is_reachable;
+    if changed && command.is_reachable {
+        state.record(command.at, ClusterEventKind::NodeReachable { node_id });
+    } else if changed {
+        state.record(command.at, ClusterEventKind::NodeUnreachable { node_id });
+    }
+    Ok(state.updated(changed))
 }

@@ -48,3 +48,14 @@ pub struct RemoveNode {
     /// The proposer's clock.
     pub at: TimestampMs,
 }
+
+/// Adds the event that a node has stopped answering, or answers again. Changes nothing else.
+#[derive(Clone, Debug, PartialEq, Eq, Decode, Encode)]
+pub struct RecordReachability {
+    /// The node.
+    pub node_id: NodeId,
+    /// Whether it answers the controller.
+    pub is_reachable: bool,
+    /// The proposer's time.
+    pub at: TimestampMs,
+}
