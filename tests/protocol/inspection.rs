@@ -132,3 +132,30 @@ async fn explanation_needs_exactly_one_message() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn explanation_without_a_message_is_about_the_newest_send_also_if_rejected() -> Result<()> {
+    let cast = Cast::new().await?;
+    let (backend, (alice, bob, direct)) = (backend(&cast)?, cast.pair());
+    let seq = cast.say(&alice, &direct, "stored", SECRET).await?.seq;
+    let request = v1::ExplainDeliveryRequest {
+        conversation_id: direct.clone(),
+        user_id: bob.clone(),
+        ..Default::default()
+    };
+    assert_eq!(backend.call(request.clone()).await?.seq, seq);
+
+    let block = v1::BlockUserRequest {
+        user_id: alice.clone(),
+        ..Default::default()
+    };
+    cast.chat(1)?.block_user(rpc::as_user(&bob, block)).await?;
+    ensure!(cast.say(&alice, &direct, "unwanted", SECRET).await.is_err());
+    eventually(rpc::CALL_LIMIT, async || {
+        let explained = backend.call(request.clone()).await?;
+        ensure!(explained.seq == 0, "{explained:?}");
+        ensure!(explained.cause() == DeliveryCause::Blocked, "{explained:?}");
+        Ok(())
+    })
+    .await
+}

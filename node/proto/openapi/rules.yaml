@@ -320,6 +320,7 @@ messages:
     forms:
       - seq -sender_id -client_message_id
       - -seq sender_id client_message_id
+      - -seq -sender_id -client_message_id
   BanUserRequest: {user_id: required user_id, seconds: max=BAN_SECONDS_MAX, reason: max=BAN_REASON_BYTES_MAX}
   ReactivateUserRequest: {user_id: required user_id}
   DeleteUserRequest: {user_id: required user_id}

@@ -139,8 +139,12 @@ impl Call {
 
     pub(super) async fn explain_delivery(
         &self,
-        request: v1::ExplainDeliveryRequest,
+        mut request: v1::ExplainDeliveryRequest,
     ) -> Result<v1::ExplainDeliveryResponse, Failure> {
+        if request.seq == 0 && request.sender_id.is_empty() && request.client_message_id.is_empty()
+        {
+            self.name_newest_send(&mut request).await?;
+        }
         let question = self.question(request).await?;
         let (conversation, user) = (&question.conversation, &question.user);
         let query = query::ExplainInConversation {
@@ -187,16 +191,54 @@ impl Call {
         })
     }
 
-    /// The last failure of a send, if a node still has it among its recent errors.
-    async fn failed_send(&self, conversation: &ConversationId, send: &SendAttempt) -> Option<Step> {
-        let (sender, id) = (&send.sender, &send.id);
+    /// Puts the last entry into a request, or another user's send that has failed since.
+    async fn name_newest_send(
+        &self,
+        request: &mut v1::ExplainDeliveryRequest,
+    ) -> Result<(), Failure> {
+        let conversation = ConversationId::parse(request.conversation_id.clone())?;
+        let stored = self.inspect_conversation(v1::InspectConversationRequest {
+            conversation_id: request.conversation_id.clone(),
+            page_size: 1,
+            page_token: String::new(),
+        });
+        let (stored, failed) = tokio::join!(stored, self.failed_sends(&conversation, ""));
+        // A rejected first message leaves no conversation.
+        let stored_at_ms = stored.as_ref().map_or(0, |stored| stored.last_entry_at_ms);
+        let failed = failed.into_iter().find(|error| {
+            error.occurred_at_ms >= stored_at_ms
+                && error.user_id != request.user_id
+                && !(error.user_id.is_empty() || error.client_message_id.is_empty())
+        });
+        match failed {
+            Some(error) => {
+                request.sender_id = error.user_id;
+                request.client_message_id = error.client_message_id;
+            }
+            None => request.seq = stored?.conversation.unwrap_or_default().last_seq.max(1),
+        }
+        Ok(())
+    }
+
+    /// The failed sends among the recent errors, newest first. An empty `sender` means all users.
+    async fn failed_sends(
+        &self,
+        conversation: &ConversationId,
+        sender: &str,
+    ) -> Vec<v1::RecentError> {
         let request = v1::ListRecentErrorsRequest {
-            user_id: sender.as_str().to_owned(),
+            user_id: sender.to_owned(),
             conversation_id: conversation.as_str().to_owned(),
             kind: Kind::Send.into(),
             page_size: PAGE_ENTRIES_MAX,
         };
-        let errors = self.recent_errors(&request, self.soon()).await.errors;
+        self.recent_errors(&request, self.soon()).await.errors
+    }
+
+    /// The last failure of a send, if a node still has it among its recent errors.
+    async fn failed_send(&self, conversation: &ConversationId, send: &SendAttempt) -> Option<Step> {
+        let (sender, id) = (&send.sender, &send.id);
+        let errors = self.failed_sends(conversation, sender.as_str()).await;
         let mut errors = errors.into_iter();
         let error = errors.find(|error| error.client_message_id == id.as_str())?;
         let text = format!(
