@@ -46,6 +46,7 @@ pub(crate) mod file_access;
 pub(crate) mod filter_reports;
 pub(crate) mod filters;
 mod forwards;
+pub(crate) mod gzip;
 mod late_reviews;
 pub(crate) mod media;
 mod rendering;

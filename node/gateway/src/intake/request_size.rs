@@ -20,6 +20,7 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
 use crate::intake::content;
+use crate::intake::gzip::Inflater;
 
 /// Maximum number of fields and list items in a request. No valid one has as many.
 const REQUEST_FIELDS_MAX: usize = 65_536;
@@ -40,7 +41,7 @@ pub(crate) fn check_uncompressed(headers: &HeaderMap) -> Result<(), Status> {
     {
         return Ok(());
     }
-    let message = "compressed messages are not supported; use identity encoding";
+    let message = "this compression is not supported; use identity, or gzip for a unary call";
     let mut status = Failure::new(Reason::NotSupported, message).into_status();
     let identity = MetadataValue::from_static("identity");
     status
@@ -66,8 +67,12 @@ pub(crate) fn check_bytes(bytes: usize) -> Result<(), Failure> {
 /// the caller's budget is charged for it.
 ///
 /// # Errors
-/// When the body fails, announces too many bytes, or is not exactly one uncompressed message.
-pub(crate) async fn read_message(mut body: Body) -> Result<Bytes, Status> {
+/// When the body fails, announces too many bytes, or is not exactly one message. A compressed one
+/// needs `inflater`.
+pub(crate) async fn read_message(
+    mut body: Body,
+    inflater: Option<Inflater>,
+) -> Result<Bytes, Status> {
     let invalid = |message: &str| Failure::new(Reason::InvalidRequest, message).into_status();
     let mut is_valid = false;
     let (mut first, mut all) = (Bytes::new(), BytesMut::new());
@@ -101,7 +106,7 @@ pub(crate) async fn read_message(mut body: Body) -> Result<Bytes, Status> {
                 "the body has more than one message; a unary call takes one",
             ));
         }
-        is_valid = flag == 0 && message.len() == length;
+        is_valid = flag <= u8::from(inflater.is_some()) && message.len() == length;
     }
     if !is_valid {
         return Err(invalid(
@@ -109,7 +114,12 @@ pub(crate) async fn read_message(mut body: Body) -> Result<Bytes, Status> {
         ));
     }
     let whole = if all.is_empty() { first } else { all.freeze() };
-    Ok(whole.slice(GRPC_PREFIX_BYTES..))
+    let message = whole.slice(GRPC_PREFIX_BYTES..);
+    match inflater.filter(|_| whole.starts_with(&[1])) {
+        // Boxed: otherwise each call would hold the memory of a decoder.
+        Some(inflater) => Ok(Box::pin(inflater.inflate(message, REQUEST_BYTES_MAX)).await?),
+        None => Ok(message),
+    }
 }
 
 /// Counts the fields of an encoded request; 0 for a small one.
@@ -258,7 +268,7 @@ mod tests {
             let read = async |body: &'static [u8]| {
                 let parts = body.chunks(part_bytes).map(Ok::<_, Status>);
                 let body = axum::body::Body::from_stream(futures_util::stream::iter(parts));
-                let message = read_message(Body::new(body)).await;
+                let message = read_message(Body::new(body), None).await;
                 message.map_err(|status| carillon_api::error::reason(&status))
             };
             assert_eq!(read(b"\0\0\0\0\x02ab").await, Ok("ab".into()));

@@ -17,6 +17,7 @@ use tower_service::Service;
 
 use crate::admission::guard;
 use crate::connect::connect;
+use crate::intake::gzip::Inflater;
 use crate::intake::request_size::{check_uncompressed, read_message};
 use crate::service::{Dispatcher, RequestMessage, is_connect, timeout};
 
@@ -52,9 +53,10 @@ impl Dispatcher {
             };
             return Box::pin(ready(Ok(response)));
         }
+        let inflater = Inflater::of(&self.gateway.admission, &head, "grpc-encoding");
         let message: RequestMessage = match check_uncompressed(head.headers()) {
-            Ok(()) => Box::pin(read_message(body)),
-            Err(status) => Box::pin(ready(Err(status))),
+            Err(status) if inflater.is_none() => Box::pin(ready(Err(status))),
+            _ => Box::pin(read_message(body, inflater)),
         };
         let timeout = timeout(head.headers());
         let call = self.dispatch(method, head, timeout, message);

@@ -15,8 +15,9 @@ use http_body_util::BodyExt as _;
 use tonic::Status;
 
 use crate::admission::budget::Charge;
-use crate::admission::guard::{self, Admitted};
+use crate::admission::guard::{self, Admitted, JSON_BYTES_MAX};
 use crate::admission::work::{self, JSON_KIB_PRICE, JSON_VALUE_PRICE};
+use crate::intake::gzip::Inflater;
 use crate::intake::request_size::count_json_values;
 use crate::service::{self, Dispatcher, RequestMessage};
 use crate::web::contract::{Encoding, UnknownNames, from_json, to_json, unary_method};
@@ -42,7 +43,12 @@ pub(super) async fn answer(State(web): State<Web>, request: Request) -> Response
     if let Some(origin) = web.origins.disallowed_origin(request.headers()) {
         return errors::origin_error(origin);
     }
-    let Some(encoding) = encoding_of(request.headers()) else {
+    // Many clients send no content type without a body.
+    let length = request.headers().get(header::CONTENT_LENGTH);
+    let is_empty =
+        http_body::Body::is_end_stream(request.body()) || length.is_some_and(|bytes| bytes == "0");
+    let encoding = encoding_of(request.headers());
+    let Some(encoding) = encoding.or(is_empty.then_some(Encoding::Json)) else {
         // Browsers send a preflight request before these content types.
         let what = "set the header content-type to application/json or application/proto\n";
         return (StatusCode::UNSUPPORTED_MEDIA_TYPE, what).into_response();
@@ -61,6 +67,7 @@ pub(super) async fn answer(State(web): State<Web>, request: Request) -> Response
 
 async fn answered(web: &Web, encoding: Encoding, request: Request) -> Result<Bytes, Status> {
     let caller = guard::caller(&web.admission.security, &request);
+    let inflater = Inflater::of(&web.admission, &request, "content-encoding");
     let (parts, body) = request.into_parts();
     let path = parts.uri.path();
     let method = unary_method(path).ok_or_else(|| {
@@ -70,8 +77,9 @@ async fn answered(web: &Web, encoding: Encoding, request: Request) -> Result<Byt
         Failure::new(Reason::NotSupported, message)
     })?;
     let compression = parts.headers.get(header::CONTENT_ENCODING);
-    if compression.is_some_and(|compression| compression != "identity") {
-        return Err(Failure::new(Reason::NotSupported, "send the request uncompressed").into());
+    if inflater.is_none() && compression.is_some_and(|compression| compression != "identity") {
+        let message = "this compression is not supported; use gzip or identity";
+        return Err(Failure::new(Reason::NotSupported, message).into());
     }
     // The body is read only for authenticated callers. The guard limits its size and time.
     let caller = caller?;
@@ -82,7 +90,11 @@ async fn answered(web: &Web, encoding: Encoding, request: Request) -> Result<Byt
     let admitted = parts.extensions.get::<Admitted>().cloned();
     // The dispatcher runs this after it has admitted the call. So a rejected call parses no JSON.
     let message = async move {
-        if encoding == Encoding::Proto {
+        let body = match inflater.filter(|_| !body.is_empty()) {
+            Some(inflater) => Box::pin(inflater.inflate(body, JSON_BYTES_MAX)).await?,
+            None => body,
+        };
+        if encoding == Encoding::Proto || body.is_empty() {
             return Ok(body);
         }
         if method.is_of(CHAT) {

@@ -47,7 +47,8 @@ const JAVASCRIPT: (HeaderName, &str) = (header::CONTENT_TYPE, "text/javascript; 
 /// How long browsers may cache the answer to a preflight request.
 const ALLOWED_FOR: Duration = Duration::from_secs(60 * 60);
 /// Headers that pages may send in addition to the CORS-safelisted ones.
-const HEADERS: [HeaderName; 6] = [
+const HEADERS: [HeaderName; 7] = [
+    header::CONTENT_ENCODING,
     header::CONTENT_TYPE,
     header::AUTHORIZATION,
     HeaderName::from_static(USER_METADATA_KEY),

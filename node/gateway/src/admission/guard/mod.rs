@@ -43,7 +43,7 @@ use crate::rejections;
 /// Maximum size of a message to the health service or to server reflection, in bytes.
 pub const SMALL_REQUEST_BYTES_MAX: usize = 4 << 10;
 /// JSON is longer than protobuf: bytes are base64, and each value has a name.
-const JSON_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX;
+pub(crate) const JSON_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX;
 /// Maximum number of headers of a request, as hyper has for HTTP/1.1. A call holds about 200 bytes
 /// for each, however short it is.
 const HEADERS_MAX: usize = 100;
