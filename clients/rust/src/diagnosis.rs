@@ -1,15 +1,20 @@
 //! Finds out why an endpoint does not respond. The error of a call cannot tell: a wrong scheme and
 //! a wrong port both end as a closed connection.
 
+use std::future::poll_fn;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use carillon_proto::GRPC_AT_WEB_PORT;
 use futures_util::future::join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
-use tonic::transport::Endpoint;
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codegen::Service as _;
+use tonic::transport::{Channel, Endpoint};
 
 /// Time limit of the check of one endpoint.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -96,11 +101,11 @@ async fn cause(endpoint: Endpoint) -> Option<String> {
     match (response, uses_tls) {
         // A SETTINGS frame.
         ([0, _, _, 4], true) => Some(NO_TLS.to_owned()),
-        ([0, _, _, 4], false) => None,
-        (_, true) => {
-            let error = endpoint.connect().await.err()?;
-            Some(with_causes(error.to_string(), &error))
-        }
+        ([0, _, _, 4], false) => wrong_port(endpoint.connect().await.ok()?).await,
+        (_, true) => match endpoint.connect().await {
+            Ok(channel) => wrong_port(channel).await,
+            Err(error) => Some(with_causes(error.to_string(), &error)),
+        },
         // An alert of TLS.
         ([0x15, 3, ..], false) => {
             Some("this port uses TLS; write the endpoint with https://".to_owned())
@@ -113,6 +118,18 @@ async fn cause(endpoint: Endpoint) -> Option<String> {
             }
         }),
     }
+}
+
+/// Returns the answer of a web port, which speaks HTTP/2 but no gRPC.
+async fn wrong_port(mut channel: Channel) -> Option<String> {
+    let request = http::Request::post("/grpc.health.v1.Health/Check")
+        .header("content-type", "application/grpc")
+        .body(Body::empty())
+        .ok()?;
+    poll_fn(|cx| channel.poll_ready(cx)).await.ok()?;
+    let response = channel.call(request).await.ok()?;
+    let status = Status::from_header_map(response.headers())?;
+    (status.message() == GRPC_AT_WEB_PORT).then(|| GRPC_AT_WEB_PORT.to_owned())
 }
 
 /// Sends a request on a new connection. Returns the start of the response, or zeros if the server

@@ -28,6 +28,8 @@ struct TlsConfigs {
     open: Arc<ServerConfig>,
     /// For browsers.
     pages: Arc<ServerConfig>,
+    /// The same, with HTTP/2.
+    web: Arc<ServerConfig>,
     /// For connections to other nodes.
     dial: Arc<ClientConfig>,
     /// When the first of the node's own certificates expires, in seconds since 1970.
@@ -119,6 +121,7 @@ impl Tls {
             ClientCertPolicy::Nodes | ClientCertPolicy::Operators => current.closed.clone(),
             ClientCertPolicy::Clients => current.open.clone(),
             ClientCertPolicy::Pages => current.pages.clone(),
+            ClientCertPolicy::Web => current.web.clone(),
         }
     }
 
@@ -131,7 +134,7 @@ impl Tls {
         let fits = match policy {
             ClientCertPolicy::Nodes => owner.role == Role::Node,
             ClientCertPolicy::Operators => matches!(owner.role, Role::Admin | Role::Viewer),
-            ClientCertPolicy::Clients | ClientCertPolicy::Pages => true,
+            ClientCertPolicy::Clients | ClientCertPolicy::Pages | ClientCertPolicy::Web => true,
         };
         if fits {
             return Ok(());

@@ -208,7 +208,7 @@ pub struct Listen {
     pub peer: SocketAddr,
     /// gRPC for operators, `carillon.admin.v1`. By default this API is at `client`.
     pub admin: Option<SocketAddr>,
-    /// For browsers: HTTP/1.1 with JSON, and WebSockets. Default: none.
+    /// For browsers: HTTP with JSON, and WebSockets. Default: none.
     pub web: Option<SocketAddr>,
     /// For the web console: HTTP/1.1. Default: none.
     pub console: Option<SocketAddr>,

@@ -12,11 +12,12 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use bytes::Bytes;
 use carillon_auth::identity::Identity;
 use carillon_auth::tls::{ClientCertPolicy, Tls, Transport};
 use carillon_telemetry::metrics::PortMetrics;
 use http::HeaderMap;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, Sleep};
 use tonic::transport::server::Connected;
@@ -57,7 +58,7 @@ pub enum Protocol {
         /// Time limit for the headers of the first call.
         begins_within: Duration,
     },
-    /// HTTP/1.1 and WebSockets.
+    /// HTTP/1.1 and WebSockets; after [`GuardedStream::detect_http2`] also HTTP/2.
     Http1 {
         /// Time limit for the headers of a request, from their first byte. For the first request it
         /// begins when the connection opens.
@@ -203,6 +204,8 @@ impl GuardedListener {
             // Without TLS there is no handshake that could fail.
             greeted: self.encryption.is_none(),
             is_encrypted: self.encryption.is_some(),
+            is_http2: matches!(self.port.protocol, Protocol::Http2 { .. }),
+            unread: Bytes::new(),
             closed_because: None,
             preface_bytes_missing: HTTP2_BEGIN_BYTES,
             frames: FrameCounter::default(),
@@ -326,6 +329,10 @@ pub struct GuardedStream {
     /// Whether the TLS handshake is done, if there is one.
     greeted: bool,
     is_encrypted: bool,
+    /// Whether a client speaks HTTP/2, so that its frames need credit.
+    is_http2: bool,
+    /// The bytes that have shown the protocol. The next read returns them.
+    unread: Bytes,
     closed_because: Option<CloseReason>,
     preface_bytes_missing: u8,
     frames: FrameCounter,
@@ -354,6 +361,20 @@ impl Connected for GuardedStream {
 }
 
 impl GuardedStream {
+    /// Finds out whether a new connection begins with the preface of HTTP/2.
+    ///
+    /// # Errors
+    /// Those of a read. The deadline of the first call applies.
+    pub async fn detect_http2(&mut self) -> io::Result<bool> {
+        // No other method begins with these letters.
+        let mut start = [0_u8; 3];
+        self.read_exact(&mut start).await?;
+        self.is_http2 = &start == b"PRI";
+        self.connection.spend_credit(self.frames.cost(&start));
+        self.unread = Bytes::copy_from_slice(&start);
+        Ok(self.is_http2)
+    }
+
     /// Reads the PROXY header, if one may come. Writes wait for it, too, because they drive the TLS
     /// handshake. The deadline of the first call applies.
     fn poll_proxy_header(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -503,6 +524,8 @@ impl GuardedStream {
             }
             Protocol::Http2 { .. } if !self.connection.is_anonymous() => self.deadlines = None,
             Protocol::Http2 { .. } => {}
+            // A ping begins no request. The idle timeout ends headers that never finish.
+            Protocol::Http1 { .. } if self.is_http2 => {}
             Protocol::Http1 { headers_within, .. } => {
                 let calls = self.connection.calls_begun();
                 let have_begun = deadlines.headers.is_some_and(|(_, before)| before == calls);
@@ -542,7 +565,7 @@ impl GuardedStream {
     fn must_read_at_once(&self) -> bool {
         // Before the first call, a write also waits for the TLS handshake.
         let connection = &self.connection;
-        matches!(self.port.protocol, Protocol::Http2 { .. })
+        self.is_http2
             && connection.calls_begun() > 0
             && (connection.is_anonymous() || connection.has_too_many_errors())
     }
@@ -554,11 +577,16 @@ impl AsyncRead for GuardedStream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if !self.unread.is_empty() {
+            let bytes = self.unread.len().min(buffer.remaining());
+            buffer.put_slice(&self.unread.split_to(bytes));
+            return Poll::Ready(Ok(()));
+        }
         ready!(self.poll_proxy_header(cx))?;
         let before = buffer.filled().len();
         let needs_credit = !self.connection.is_trusted();
         let read = match self.port.protocol {
-            Protocol::Http2 { .. } if needs_credit => self.poll_read_frames(cx, buffer),
+            _ if needs_credit && self.is_http2 => self.poll_read_frames(cx, buffer),
             // A port without TLS takes the anonymous uploads of development mode.
             Protocol::Http1 { .. } if needs_credit && self.is_encrypted => {
                 self.poll_read_http1(cx, buffer)

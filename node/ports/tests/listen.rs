@@ -192,6 +192,23 @@ async fn only_calls_keep_a_connection_open() {
 }
 
 #[tokio::test]
+async fn detection_of_http2_keeps_the_bytes_and_the_idle_timeout() {
+    for (start, is_http2, expected_s) in [(b"PRI *", true, 120), (b"POST ", false, 10)] {
+        let port = Port::new(HTTP1).await;
+        let (mut client, mut stream) = port.connect().await;
+        client.write_all(start).await.expect("written");
+        assert_eq!(stream.detect_http2().await.expect("read"), is_http2);
+        let mut read = [0_u8; 5];
+        stream.read_exact(&mut read).await.expect("read");
+        assert_eq!(&read, start);
+        let info = stream.connect_info();
+        drop(info.connection().begin_call(Client::User("ann")));
+        let actual_s = closed_after_s(&mut client, &mut stream, true).await;
+        assert!(actual_s.expect("closed").abs_diff(expected_s) <= 5);
+    }
+}
+
+#[tokio::test]
 async fn long_call_keeps_its_connection_open_until_client_stops_reading() {
     let port = Port::new(HTTP1).await;
     let (mut client, mut stream) = port.connect().await;

@@ -64,6 +64,10 @@ pub const PEERS_FILE: &str = "peers";
 /// The `ErrorInfo.domain` of every error.
 pub const ERROR_DOMAIN: &str = "carillon";
 
+/// The message with which the web port answers a gRPC call.
+pub const GRPC_AT_WEB_PORT: &str =
+    "this is a web port; use the node's client port, which serves gRPC";
+
 /// The metadata key that names the calling user of a unary call.
 pub const USER_METADATA_KEY: &str = "carillon-user";
 

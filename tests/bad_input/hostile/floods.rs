@@ -63,8 +63,12 @@ fn headers(client: &Hostile, stream: u32, path: &str, flags: u8) -> Vec<u8> {
 
 /// Opens a connection on which flow control never stops the node.
 async fn open(client: &Hostile) -> Result<TlsStream<TcpStream>> {
+    open_at(client, &client.addresses.client).await
+}
+
+async fn open_at(client: &Hostile, address: &str) -> Result<TlsStream<TcpStream>> {
     let window = (1_u32 << 30).to_be_bytes();
-    let mut stream = client.tls(&client.addresses.client, "h2").await?;
+    let mut stream = client.tls(address, "h2").await?;
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
     let settings = frame(SETTINGS, 0, 0, &[&[0, 4][..], &window].concat());
     let begin = [preface, settings, frame(WINDOW_UPDATE, 0, 0, &window)];
@@ -125,8 +129,10 @@ async fn pings_are_slowed_and_others_of_same_address_connect() -> Result<()> {
     // After a burst of 40,000 frames, the node reads 4,000 each second.
     let pings = frame(PING, 0, 0, &[0; 8]).repeat(30_000);
     let began = Instant::now();
-    let ping = async |_| {
-        let (mut reader, mut writer) = tokio::io::split(open(&client).await?);
+    // Both ports share that limit, which the pings of one connection do not reach.
+    let ports = [&addresses.client, &addresses.web];
+    let ping = async |index: usize| {
+        let (mut reader, mut writer) = tokio::io::split(open_at(&client, ports[index]).await?);
         let write = async { writer.write_all(&pings).await.and(writer.flush().await) };
         let mut answers = vec![0; pings.len()];
         tokio::try_join!(write, reader.read_exact(&mut answers))?;

@@ -107,10 +107,14 @@ impl TlsFiles {
         let no_client_auth = WebPkiClientVerifier::no_client_auth();
         let mut pages = server(serving, serving_path, no_client_auth, clock)?;
         pages.alpn_protocols = vec![ALPN_HTTP1.to_vec()];
+        // The server's order decides. Browsers and proxies keep HTTP/1.1, which WebSockets need.
+        let mut web = pages.clone();
+        web.alpn_protocols.push(ALPN_HTTP2.to_vec());
         Ok(TlsConfigs {
             closed: Arc::new(server(&own, path, verifier(false)?, clock)?),
             open: Arc::new(server(serving, serving_path, verifier(true)?, clock)?),
             pages: Arc::new(pages),
+            web: Arc::new(web),
             dial: Arc::new(client(&own, path, roots, clock)?),
             expires_at_s,
             bytes,

@@ -31,6 +31,8 @@ pub enum ClientCertPolicy {
     /// No certificates, over HTTP/1.1. If the port requested one, browsers would prompt their
     /// users.
     Pages,
+    /// As [`Self::Pages`], but a client that offers only HTTP/2 gets it.
+    Web,
 }
 
 /// A TCP connection, encrypted or not.

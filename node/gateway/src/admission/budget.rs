@@ -32,7 +32,8 @@ const CALLS_PER_USER_MAX: usize = 256;
 /// Number of streams that a user may have beyond `streams_per_user_max`: those that wait for their
 /// hello, and replaced ones that are not closed yet.
 const STREAMS_SPARE: usize = 4;
-/// Maximum number of anonymous health checks in flight, besides one on each connection.
+/// Maximum number of anonymous health checks and web requests over HTTP/2 in flight, besides one on
+/// each connection.
 const ANONYMOUS_CALLS_MAX: usize = 1_024;
 /// Number of locks over which holders are spread.
 const STRIPES: usize = 64;

@@ -166,7 +166,7 @@ async fn serve_pages(node: Arc<Node>, listener: TcpListener, connections: Arc<Co
         node.connection_metrics.of("web"),
     )
     .behind(TrustedProxies::of(&node.config.clients))
-    .encrypted(node.security.tls(), ClientCertPolicy::Pages)
+    .encrypted(node.security.tls(), ClientCertPolicy::Web)
     .under(Some(gateway.overload()));
     let is_open = node.security.tls().is_none();
     let origins = Origins::new(&node.config.web.origins, is_open);

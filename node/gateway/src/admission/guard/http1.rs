@@ -1,4 +1,4 @@
-//! The server of the ports with HTTP/1.1.
+//! The server of the ports with HTTP/1.1. The web port passes connections with HTTP/2 on.
 
 use std::convert::Infallible;
 use std::io;
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::task::{Context, Poll};
 
 use axum::Router;
-use carillon_ports::listen::GuardedListener;
+use carillon_ports::listen::{GuardedListener, GuardedStream};
 use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -19,7 +19,7 @@ use tonic::body::Body;
 use tonic::transport::server::Connected as _;
 use tower_service::Service as _;
 
-use super::Guard;
+use super::{Guard, PortKind, http2};
 use crate::admission::socket::{LimitedSocket, ReadLimit};
 
 /// Size of a connection's read buffer, in bytes. It is larger than any valid headers.
@@ -63,18 +63,34 @@ impl ReadLimit for Allowance {
 /// Serves connections until the process ends.
 pub async fn serve_http1(listener: GuardedListener, app: Guard<Router>) {
     loop {
-        let stream = listener.next().await;
-        let (connection, app) = (stream.connect_info(), app.clone());
-        tokio::spawn(serve(stream, move |mut request| {
-            let (mut connection, mut app) = (connection.clone(), app.clone());
-            async move {
-                connection.read_forwarded_for(request.headers());
-                connection.pay_for_call().await;
-                request.extensions_mut().insert(connection);
-                app.call(request).await
+        let (mut stream, app) = (listener.next().await, app.clone());
+        if app.port != PortKind::Web {
+            spawn(stream, app);
+            continue;
+        }
+        tokio::spawn(async move {
+            match stream.detect_http2().await {
+                Ok(true) => http2::spawn(stream, app),
+                Ok(false) => spawn(stream, app),
+                // The client has disconnected, or sent nothing in time.
+                Err(_) => {}
             }
-        }));
+        });
     }
+}
+
+/// Starts the task of a connection.
+fn spawn(stream: GuardedStream, app: Guard<Router>) {
+    let connection = stream.connect_info();
+    tokio::spawn(serve(stream, move |mut request| {
+        let (mut connection, mut app) = (connection.clone(), app.clone());
+        async move {
+            connection.read_forwarded_for(request.headers());
+            connection.pay_for_call().await;
+            request.extensions_mut().insert(connection);
+            app.call(request).await
+        }
+    }));
 }
 
 /// Serves the requests of one connection.

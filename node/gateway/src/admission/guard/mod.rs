@@ -9,6 +9,7 @@
 mod backlog;
 mod body;
 mod http1;
+mod http2;
 mod response;
 
 use std::convert::Infallible;
@@ -24,11 +25,12 @@ use carillon_auth::caller::Caller;
 use carillon_ports::connections::Client;
 use carillon_ports::listen::ConnectionInfo;
 use carillon_ports::security::Security;
-use carillon_proto::USER_METADATA_KEY;
 use carillon_proto::codec::GRPC_PREFIX_BYTES;
 use carillon_proto::methods::Method;
-use http::{HeaderMap, Request, Response};
+use carillon_proto::{GRPC_AT_WEB_PORT, USER_METADATA_KEY};
+use http::{HeaderMap, Request, Response, StatusCode, Version, header};
 use tonic::body::Body;
+use tonic::{Code, Status};
 use tower_service::Service;
 
 use crate::admission::Admission;
@@ -61,7 +63,7 @@ pub enum PortKind {
     Grpc,
     /// The gRPC stream that the node makes of a WebSocket.
     WebSocket,
-    /// Calls over HTTP/1.1. Its handlers report rejections, so that pages can read them.
+    /// Calls over HTTP. Its handlers report rejections, so that pages can read them.
     Web,
     /// The console: as [`PortKind::Web`], but a cookie identifies the caller.
     Console,
@@ -119,6 +121,11 @@ fn check_headers(headers: &HeaderMap) -> Result<(), Failure> {
     }
 }
 
+fn has_grpc_type(headers: &HeaderMap) -> bool {
+    let kind = headers.get(header::CONTENT_TYPE);
+    kind.is_some_and(|kind| kind == "application/grpc" || kind == "application/grpc+proto")
+}
+
 /// Admits a request, and limits its body.
 fn admit(
     admission: &Admission,
@@ -126,12 +133,12 @@ fn admit(
     method: Option<&Method>,
     request: &mut Request<Body>,
 ) -> Result<Arc<Permit>, Failure> {
-    let is_http2 = port == PortKind::Grpc;
+    let is_http2 = request.version() == Version::HTTP_2;
     if is_http2 {
         check_headers(request.headers())?;
     }
     let path = request.uri().path();
-    let is_grpc = is_http2 || port == PortKind::WebSocket;
+    let is_grpc = matches!(port, PortKind::Grpc | PortKind::WebSocket);
     let is_health = is_grpc && path.starts_with(HEALTH);
     let is_stream = is_grpc
         && match method {
@@ -154,8 +161,10 @@ fn admit(
         }
     }
     let budgets = &admission.budgets;
+    // Unlike an error of gRPC, one of the web port has a body, which flow control can hold back.
+    let may_last = is_health || (is_http2 && !is_grpc);
     let permit = match &caller {
-        None | Some(Err(_)) => budgets.admit_anonymous(begin(Client::Anonymous), is_health)?,
+        None | Some(Err(_)) => budgets.admit_anonymous(begin(Client::Anonymous), may_last)?,
         Some(Ok(Caller::User(token))) => {
             let holder = Holder::User(token.user_id.as_bytes().into());
             let class = if is_stream {
@@ -166,7 +175,7 @@ fn admit(
             match budgets.admit(holder, class, begin(Client::User(&token.user_id))) {
                 Err(failure) if port == PortKind::Web => {
                     caller = Some(Err(failure));
-                    budgets.admit_anonymous(None, false)?
+                    budgets.admit_anonymous(begin(Client::Anonymous), may_last)?
                 }
                 admitted => admitted?,
             }
@@ -215,6 +224,18 @@ fn admit(
     Ok(permit)
 }
 
+/// The response to a request that is not admitted. It has no body.
+fn rejection(port: PortKind, failure: Failure) -> Response<Body> {
+    let status = match (port, failure.reason.code()) {
+        (PortKind::Grpc | PortKind::WebSocket, _) => StatusCode::OK,
+        (_, Code::ResourceExhausted) => StatusCode::TOO_MANY_REQUESTS,
+        _ => StatusCode::BAD_REQUEST,
+    };
+    let mut response: Response<Body> = failure.into_status().into_http();
+    *response.status_mut() = status;
+    response
+}
+
 /// The pacer for the response to a user's request, if it needs one. Only server reflection does: a
 /// frame of a few bytes asks it for a whole file of the contract.
 fn response_pacer(admission: &Admission, request: &Request<Body>) -> Option<Pacer> {
@@ -243,22 +264,27 @@ where
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let (mut head, body) = request.into_parts();
+        let is_http2 = head.version == Version::HTTP_2;
+        let is_at_wrong_port =
+            is_http2 && self.port == PortKind::Web && has_grpc_type(&head.headers);
         // The server of HTTP/1.1 has done this, because the client pays for its call there.
-        if self.port == PortKind::Grpc
-            && let Some(info) = head.extensions.get_mut::<ConnectionInfo>()
-        {
+        if is_http2 && let Some(info) = head.extensions.get_mut::<ConnectionInfo>() {
             info.read_forwarded_for(&head.headers);
         }
         let mut request = Request::from_parts(head, Body::new(body));
         let method = Method::at(request.uri().path());
         // Only HTTP/2 has many responses on a connection at a time.
         let info = request.extensions().get::<ConnectionInfo>();
-        let info = info.filter(|_| self.port == PortKind::Grpc);
+        let info = info.filter(|_| is_http2);
         let connection = info.map(|info| info.connection().clone());
         let permit = match admit(&self.admission, self.port, method, &mut request) {
-            Ok(permit) => permit,
-            Err(failure) => {
-                let mut response = failure.into_status().into_http();
+            Ok(permit) if !is_at_wrong_port => permit,
+            admitted => {
+                let mut response = match admitted {
+                    Err(failure) => rejection(self.port, failure),
+                    // Without details, so that clients try their other endpoints.
+                    Ok(_) => Status::unavailable(GRPC_AT_WEB_PORT).into_http(),
+                };
                 count_error(response.headers_mut(), connection.as_deref());
                 return Box::pin(ready(Ok(response)));
             }
