@@ -226,6 +226,26 @@ async fn message_has_one_trace_across_nodes() -> Result<()> {
     let rejected = spans.find("rejection", is_rejection).await?;
     let status = rejected.span.status.context("no status")?;
     assert_eq!(status.code(), StatusCode::Error);
+
+    // A call continues its caller's trace, and the trace of its message links to it.
+    let mut request = as_user("alice", send_request(&to_bob, "m3", text("traced")));
+    let traceparent = format!("00-{}-{}-01", "ab".repeat(16), "cd".repeat(8));
+    request
+        .metadata_mut()
+        .insert("traceparent", traceparent.parse()?);
+    let sent = calls.send_message(request).await?;
+    let request_id = sent.metadata().get("x-request-id").context("no id")?;
+    let is_send = |seen: &ReceivedSpan| is_send_of(seen, sent.get_ref().seq);
+    let send = spans.find("traced send", is_send).await?.span;
+    let is_callers = |seen: &ReceivedSpan| seen.span.trace_id == [0xab_u8; 16];
+    let call = spans.find("traced call", is_callers).await?.span;
+    assert_eq!(call.name, "SendMessage");
+    assert_eq!(call.parent_span_id, [0xcd_u8; 8]);
+    assert_eq!(
+        attribute(&call.attributes, "carillon.request_id"),
+        request_id.to_str()?
+    );
+    assert_eq!(send.links[0].span_id, call.span_id);
     assert!(spans_counted(&cluster, 1, "exported").await? > 0);
     Ok(())
 }

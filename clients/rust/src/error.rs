@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use carillon_proto::backoff::Backoff;
 use carillon_proto::errors::Reason;
-use carillon_proto::{ERROR_DOMAIN, v1};
+use carillon_proto::{ERROR_DOMAIN, REQUEST_ID_METADATA_KEY, v1};
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
 
@@ -27,6 +27,8 @@ pub struct ApiError {
     pub metadata: BTreeMap<String, String>,
     /// How long to wait before a retry. `None` if a retry fails, too.
     pub retry_delay: Option<Duration>,
+    /// The id of the call in the node's log. The error of a frame has none.
+    pub request_id: Option<String>,
 }
 
 impl ApiError {
@@ -212,6 +214,7 @@ impl ClientError {
             message: format!("{conversation} does not exist, or the user may not see it"),
             metadata: BTreeMap::new(),
             retry_delay: None,
+            request_id: None,
         })
     }
 
@@ -228,6 +231,7 @@ impl From<v1::RequestError> for ApiError {
             reason: error.reason,
             message: error.message,
             metadata: error.metadata.into_iter().collect(),
+            request_id: None,
             retry_delay: error
                 .retry_delay_ms
                 .map(|ms| Duration::from_millis(ms.into()).min(Backoff::CLIENT.max())),
@@ -252,7 +256,9 @@ fn api_error_of(status: &Status) -> ApiError {
     let (reason, metadata) = info
         .map(|info| (info.reason, info.metadata.into_iter().collect()))
         .unwrap_or_default();
+    let request_id = status.metadata().get(REQUEST_ID_METADATA_KEY);
     ApiError {
+        request_id: request_id.and_then(|id| Some(id.to_str().ok()?.to_owned())),
         code: status.code(),
         reason,
         message: status.message().to_owned(),

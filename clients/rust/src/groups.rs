@@ -266,6 +266,7 @@ mod tests {
             message: String::new(),
             metadata: BTreeMap::new(),
             retry_delay: None,
+            request_id: None,
         });
         let gap = groups.missing().expect("both have a gap");
         assert!(groups.read(&gap, Err(lost)));

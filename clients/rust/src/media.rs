@@ -75,6 +75,7 @@ impl Api {
                 message: format!("the store at {host} does not have the file"),
                 metadata: BTreeMap::new(),
                 retry_delay: None,
+                request_id: None,
             }));
         }
         check("download", &host, status)?;

@@ -234,7 +234,8 @@ impl Gateway {
             cluster.clone(),
             metrics.clone(),
         );
-        let admission = Arc::new(Admission::new(limits.clone(), security, audit));
+        let call_log = admission::call_log::CallLog::new(node_id, tracer.clone());
+        let admission = Arc::new(Admission::new(limits.clone(), security, audit, call_log));
         let cache = Arc::<accounts::cache::AccountCache>::default();
         let intake = Arc::new(Intake {
             admission: admission.clone(),

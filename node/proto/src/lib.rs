@@ -68,6 +68,9 @@ pub const ERROR_DOMAIN: &str = "carillon";
 pub const GRPC_AT_WEB_PORT: &str =
     "this is a web port; use the node's client port, which serves gRPC";
 
+/// The metadata key of each response with the id under which the node logs the call.
+pub const REQUEST_ID_METADATA_KEY: &str = "x-request-id";
+
 /// The metadata key that names the calling user of a unary call.
 pub const USER_METADATA_KEY: &str = "carillon-user";
 

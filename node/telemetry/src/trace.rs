@@ -4,11 +4,14 @@
 //! derive from the message id, so all nodes agree without communication. An unsampled message costs
 //! one hash at each stage. A span is created when its stage has ended.
 //!
+//! A call can also have a span in its caller's trace. The span of its send links to that one.
+//!
 //! Owner of the state: the queue of the batch processor, which is drained by its own thread.
 //! Invariants: no task waits for a span; spans that do not fit into the queue are dropped and
 //! counted.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant, SystemTime};
@@ -16,13 +19,16 @@ use std::time::{Duration, Instant, SystemTime};
 use carillon_config::Config;
 use carillon_core::ids::{MessageId, Seq, ShardId};
 use carillon_metrics::{Counter, Family, Registry, metrics};
+use opentelemetry::propagation::TextMapPropagator as _;
 use opentelemetry::trace::{
-    SpanContext, SpanId, SpanKind, Status, TraceFlags, TraceId, TraceState,
+    Link, SpanContext, SpanId, SpanKind, Status, TraceContextExt as _, TraceFlags, TraceId,
+    TraceState,
 };
 use opentelemetry::{InstrumentationScope, KeyValue};
 use opentelemetry_otlp::{ExporterBuildError, WithExportConfig as _};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::OTelSdkResult;
+use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{
     BatchConfigBuilder, BatchSpanProcessor, SpanData, SpanEvents, SpanExporter, SpanLinks,
     SpanProcessor,
@@ -92,7 +98,47 @@ fn random_span() -> SpanId {
     SpanId::from_bytes(rand::random::<u64>().max(1).to_be_bytes())
 }
 
-/// A completed stage in the path of a message.
+tokio::task_local! {
+    /// The span of the call that this task runs.
+    static CALL: CallSpan;
+}
+
+/// The span of a call in its caller's trace.
+#[derive(Debug, Clone, Copy)]
+pub struct CallSpan {
+    /// The caller's trace.
+    pub trace: TraceId,
+    /// Whether the caller records that trace.
+    pub is_sampled: bool,
+    parent: SpanId,
+    span: SpanId,
+}
+
+impl CallSpan {
+    /// Creates a child of the span in a `traceparent` header, if that is valid.
+    pub fn below(traceparent: &str) -> Option<Self> {
+        let headers = HashMap::from([("traceparent".to_owned(), traceparent.to_owned())]);
+        let context = TraceContextPropagator::new().extract(&headers);
+        let parent = context.span().span_context().clone();
+        parent.is_valid().then(|| Self {
+            trace: parent.trace_id(),
+            is_sampled: parent.is_sampled(),
+            parent: parent.span_id(),
+            span: random_span(),
+        })
+    }
+
+    /// Runs the call. The spans that end in it link to this one.
+    pub fn scope<F: Future>(self, call: F) -> impl Future<Output = F::Output> {
+        CALL.scope(self, call)
+    }
+}
+
+fn sampled(trace: TraceId, span: SpanId) -> SpanContext {
+    SpanContext::new(trace, span, TraceFlags::SAMPLED, false, TraceState::NONE)
+}
+
+/// A completed call, or stage in the path of a message.
 struct Stage {
     name: &'static str,
     kind: SpanKind,
@@ -173,6 +219,29 @@ impl Tracer {
             waiting,
             dropped: counter("dropped"),
         })))
+    }
+
+    /// Records an answered call. `reason` is that of its error.
+    pub fn called(
+        &self,
+        call: CallSpan,
+        method: &'static str,
+        request_id: &str,
+        began: Instant,
+        reason: Option<&str>,
+    ) {
+        let mut attributes = vec![KeyValue::new("carillon.request_id", request_id.to_owned())];
+        attributes.extend(reason.map(|reason| KeyValue::new("error.type", reason.to_owned())));
+        self.ended(Stage {
+            name: method,
+            kind: SpanKind::Server,
+            trace: call.trace,
+            span: call.span,
+            parent: call.parent,
+            began,
+            status: reason.map_or(Status::Unset, |reason| Status::error(reason.to_owned())),
+            attributes,
+        });
     }
 
     /// Records a successful send: the message is stored. A duplicate adds a span for the retry.
@@ -286,10 +355,11 @@ impl Tracer {
             return;
         }
         let end_time = SystemTime::now();
-        let sampled = TraceFlags::SAMPLED;
-        let context = SpanContext::new(stage.trace, stage.span, sampled, false, TraceState::NONE);
+        let mut links = SpanLinks::default();
+        let call = CALL.try_with(|call| Link::with_context(sampled(call.trace, call.span)));
+        links.links.extend(call.ok());
         self.processor.on_end(SpanData {
-            span_context: context,
+            span_context: sampled(stage.trace, stage.span),
             parent_span_id: stage.parent,
             parent_span_is_remote: stage.parent != SpanId::INVALID,
             span_kind: stage.kind,
@@ -299,7 +369,7 @@ impl Tracer {
             attributes: stage.attributes,
             dropped_attributes_count: 0,
             events: SpanEvents::default(),
-            links: SpanLinks::default(),
+            links,
             status: stage.status,
             instrumentation_scope: self.scope.clone(),
         });

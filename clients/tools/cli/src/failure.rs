@@ -68,6 +68,7 @@ pub fn explain(error: &anyhow::Error, output: Output) {
                 "cause": why,
                 "action": advice,
                 "reason": client.and_then(ClientError::reason),
+                "request_id": client.and_then(|error| error.api_error()?.request_id.as_deref()),
             }});
             format!("{value}\n")
         }
@@ -186,6 +187,7 @@ mod tests {
             message: String::new(),
             metadata: Default::default(),
             retry_delay: None,
+            request_id: None,
         }));
         let advice = advice_on(&anyhow::Error::new(error));
         assert!(advice.is_some_and(|advice| advice.contains("backup repair")));
@@ -199,6 +201,7 @@ mod tests {
             message: String::new(),
             metadata: [("until_ms".to_owned(), "90000".to_owned())].into(),
             retry_delay: None,
+            request_id: None,
         }));
         let expected = format!("try again after {}", format_time(90_000));
         assert_eq!(advice_on(&anyhow::Error::new(error)), Some(expected));

@@ -5,12 +5,14 @@
 //! - [`rate_limiter`]: the rate limits of users, devices and conversations.
 //! - [`work`] and [`pacer`]: limit the processor time of a user's calls and streams.
 //! - [`bound_keys`]: the calls that an API key with users or conversations may make.
+//! - [`call_log`]: request ids, and the lines and spans that callers may cause.
 //! - [`limits`]: the values that an operator may change.
 //!
 //! Owner of the state: [`Admission`]. Of the gateway, this module uses only the audit log.
 
 pub(crate) mod bound_keys;
 pub(crate) mod budget;
+pub(crate) mod call_log;
 pub mod guard;
 pub mod limits;
 pub(crate) mod pacer;
@@ -26,6 +28,7 @@ use carillon_auth::caller::Caller;
 use carillon_ports::security::Security;
 
 use crate::admission::budget::Budgets;
+use crate::admission::call_log::CallLog;
 use crate::admission::limits::Limits;
 use crate::admission::rate_limiter::RateLimiter;
 use crate::admission::work::Turns;
@@ -41,16 +44,23 @@ pub struct Admission {
     pub(crate) audit: Arc<Audit>,
     pub(crate) rate_limiter: Arc<RateLimiter>,
     pub(crate) budgets: Arc<Budgets>,
+    call_log: CallLog,
     turns: Turns,
 }
 
 impl Admission {
-    pub(crate) fn new(limits: Arc<Limits>, security: Arc<Security>, audit: Audit) -> Self {
+    pub(crate) fn new(
+        limits: Arc<Limits>,
+        security: Arc<Security>,
+        audit: Audit,
+        call_log: CallLog,
+    ) -> Self {
         Self {
             rate_limiter: Arc::new(RateLimiter::new(limits.rate_limits.clone())),
             budgets: Budgets::new(&limits),
             turns: Turns::default(),
             audit: Arc::new(audit),
+            call_log,
             limits,
             security,
         }

@@ -1,6 +1,7 @@
 //! Errors of unary calls in the Connect protocol: an HTTP status, and JSON with `code`, `message`
 //! and `details`. <https://connectrpc.com/docs/protocol>
 
+use axum::Extension;
 use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
@@ -43,7 +44,8 @@ pub fn response(status: &Status) -> Response {
     });
     let http = StatusCode::from_u16(http).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let kind = [(header::CONTENT_TYPE, "application/json")];
-    (http, kind, body.to_string()).into_response()
+    // The guard logs the reason.
+    (http, kind, Extension(status.clone()), body.to_string()).into_response()
 }
 
 /// The response to a page whose origin is not allowed.

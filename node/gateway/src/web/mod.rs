@@ -27,7 +27,9 @@ use axum::Router;
 use axum::response::Html;
 use axum::routing::{get, post};
 use carillon_ports::listen::GuardedListener;
-use carillon_proto::{HISTORY_GENERATION_METADATA_KEY, USER_METADATA_KEY, methods};
+use carillon_proto::{
+    HISTORY_GENERATION_METADATA_KEY, REQUEST_ID_METADATA_KEY, USER_METADATA_KEY, methods,
+};
 use http::{HeaderName, Method, header};
 use tokio::sync::watch;
 use tower_http::cors::{AllowOrigin, CorsLayer};
@@ -47,7 +49,7 @@ const JAVASCRIPT: (HeaderName, &str) = (header::CONTENT_TYPE, "text/javascript; 
 /// How long browsers may cache the answer to a preflight request.
 const ALLOWED_FOR: Duration = Duration::from_secs(60 * 60);
 /// Headers that pages may send in addition to the CORS-safelisted ones.
-const HEADERS: [HeaderName; 7] = [
+const HEADERS: [HeaderName; 10] = [
     header::CONTENT_ENCODING,
     header::CONTENT_TYPE,
     header::AUTHORIZATION,
@@ -55,6 +57,10 @@ const HEADERS: [HeaderName; 7] = [
     HeaderName::from_static(HISTORY_GENERATION_METADATA_KEY),
     HeaderName::from_static(calls::TIMEOUT),
     HeaderName::from_static("connect-protocol-version"),
+    // OpenTelemetry's instrumentation of a page sends all three.
+    HeaderName::from_static("traceparent"),
+    HeaderName::from_static("tracestate"),
+    HeaderName::from_static("baggage"),
 ];
 
 /// The shared state of all request handlers.
@@ -94,6 +100,7 @@ pub async fn serve(
         .allow_origin(allowed)
         .allow_methods([Method::GET, Method::POST])
         .allow_headers(HEADERS)
+        .expose_headers([HeaderName::from_static(REQUEST_ID_METADATA_KEY)])
         .max_age(ALLOWED_FOR);
     // The demo chat page is served only without authentication.
     let mut page = Router::new();

@@ -277,7 +277,13 @@ where
         let info = request.extensions().get::<ConnectionInfo>();
         let info = info.filter(|_| is_http2);
         let connection = info.map(|info| info.connection().clone());
-        let permit = match admit(&self.admission, self.port, method, &mut request) {
+        let admitted = admit(&self.admission, self.port, method, &mut request);
+        let known = request.extensions().get::<Admitted>();
+        let known = known.and_then(|admitted| admitted.caller.as_ref().ok());
+        // The request that has opened a WebSocket is already reported.
+        let reported = method.filter(|_| self.port != PortKind::WebSocket);
+        let logged = self.admission.call_log.begin(&request, reported, known);
+        let permit = match admitted {
             Ok(permit) if !is_at_wrong_port => permit,
             admitted => {
                 let mut response = match admitted {
@@ -285,18 +291,24 @@ where
                     // Without details, so that clients try their other endpoints.
                     Ok(_) => Status::unavailable(GRPC_AT_WEB_PORT).into_http(),
                 };
+                self.admission.call_log.end(&logged, &mut response);
                 count_error(response.headers_mut(), connection.as_deref());
                 return Box::pin(ready(Ok(response)));
             }
         };
         let (port, pacer) = (self.port, response_pacer(&self.admission, &request));
-        let call = self.inner.call(request);
+        let (call, admission) = (self.inner.call(request), self.admission.clone());
         Box::pin(async move {
             let paced = |body| match pacer {
                 Some(pacer) => Body::new(PacedBody::new(Body::new(body), pacer)),
                 None => Body::new(body),
             };
-            let response = call.await?.map(paced);
+            let response = match logged.exported_span() {
+                Some(span) => span.scope(call).await,
+                None => call.await,
+            };
+            let mut response = response?.map(paced);
+            admission.call_log.end(&logged, &mut response);
             Ok(ResponseBody::wrap(
                 response,
                 permit,
