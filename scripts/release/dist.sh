@@ -57,4 +57,6 @@ for image in node operator; do
     cp "$sboms/carillon-$image.cdx.json" "$out/carillon-$image-$version-$architecture.cdx.json"
 done
 (cd "$out" && sha256sum -- * >"SHA256SUMS-$architecture")
+# All architectures share this file, so only the checksums of the whole release have it.
+clients/typescript/pack.sh "$out"
 ls -lh "$out"

@@ -39,10 +39,11 @@ async function printComponents() {
       0,
     );
   const later = paths.filter(path => !atStart.has(path));
-  const emoji = later.filter(path => outputs[path]!.entryPoint?.endsWith(".json"));
+  const hasEmoji = (chunk: string) => readFileSync(chunk, "utf8").includes("// node_modules/emoji-picker");
+  const emoji = later.filter(path => Object.keys(outputs[path]!.inputs).some(hasEmoji));
   print("react/components adds at the start", bytesOf([...atStart]) - core);
   print("  and on demand", bytesOf(later) - bytesOf(emoji));
-  for (const path of emoji) print(`  and ${outputs[path]!.entryPoint}`, bytesOf([path]));
+  for (const path of emoji) print("  and the emoji of one language", bytesOf([path]));
 }
 
 const core = await gzippedBytes(["./dist/index.js"], ".");

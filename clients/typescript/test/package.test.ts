@@ -69,6 +69,15 @@ test("the package has the version of the cluster", () => {
   expect(read("../../Cargo.toml")).toContain(`\nversion = "${JSON.parse(read("package.json")).version}"`);
 });
 
+test("the package has a README and all licences, and installs nothing else", async () => {
+  const installed = (path: string) =>
+    readFileSync(join(project, "node_modules/@carillon/client", path), "utf8");
+  expect(installed("README.md")).toContain("ConversationView");
+  expect(installed("LICENSE")).toBe(read("../../LICENSE"));
+  expect(installed("dist/licences.txt")).toContain("@tanstack/react-virtual");
+  expect(await run("ls", "node_modules")).toBe("@carillon\n");
+});
+
 test("the bundles are within their limits", async () => {
   const core = await gzippedBytes(["@carillon/client"], project);
   const withHooks = await gzippedBytes(["@carillon/client", "@carillon/client/react"], project);

@@ -125,7 +125,7 @@ def projects(tmp_path_factory) -> pathlib.Path:
     subprocess.run(["npm", "pack", "--silent", "--pack-destination", directory], cwd=SDK, check=True)
     subprocess.run(["tar", "xf", *directory.glob("*.tgz"), "--strip-components=1"], cwd=package, check=True)
     peers = json.loads((SDK / "package.json").read_text())["peerDependencies"]
-    for name in {"react-dom", "vite", "@types", *(peer.split("/")[0] for peer in peers)}:
+    for name in ["vite", "@types", "@radix-ui", *peers]:
         (directory / "node_modules" / name).symlink_to(SDK / "node_modules" / name)
     return directory
 
