@@ -20,7 +20,12 @@ export function ErrorToast() {
   }, []);
   if (!error) return null;
   return (
-    <div className="carillon carillon-toast" role="alert">
+    <div
+      className="carillon carillon-toast"
+      role="alert"
+      popover="manual"
+      ref={toast => toast?.showPopover()}
+    >
       {texts.error(error)}
       <IconButton path={ICONS.close} label={texts.close} onClick={() => setError(undefined)} />
     </div>

@@ -73,8 +73,14 @@ const onScheme = (changed: () => void) => {
 };
 /** A canvas cannot use the variables of CSS, so it is drawn again when this changes. */
 export const useIsDark = () => useSyncExternalStore(onScheme, () => dark.matches);
-export const colourOf = (name: string) =>
-  getComputedStyle(document.body).getPropertyValue(`--carillon-${name}`);
+/** A variable has the colours of both schemes, and only a property chooses one. */
+export function colourOf(name: string) {
+  const probe = document.body.appendChild(document.createElement("span"));
+  probe.style.color = `var(--carillon-${name})`;
+  const { color } = getComputedStyle(probe);
+  probe.remove();
+  return color;
+}
 export const clock = (ms: number) => new Date(ms).toTimeString().slice(0, 5);
 
 export function Charts({ nodeId }: { nodeId?: number }) {

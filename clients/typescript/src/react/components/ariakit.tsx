@@ -1,8 +1,9 @@
 // The only module that knows the library behind overlays.tsx. Import it only from deferred modules.
 import * as Ariakit from "@ariakit/react";
-import { useId, useInsertionEffect, useLayoutEffect, useState, type ReactNode } from "react";
+import { useId, useLayoutEffect, useState, type ReactNode } from "react";
 import { useEnvironment } from "./context.tsx";
 import { Icon, IconButton, ICONS } from "./icons.tsx";
+import { useLayer } from "./layer.ts";
 import type { DialogProps, MenuProps, PopoverProps } from "./overlays.tsx";
 
 const GUTTER_PIXELS = 4;
@@ -10,11 +11,15 @@ const GUTTER_PIXELS = 4;
 export function Dialog({ title, onClose, className = "", children }: DialogProps) {
   const { texts } = useEnvironment();
   const titleId = useId();
-  return (
+  const [origin, setOrigin] = useState<HTMLElement | null>(null);
+  const layer = useLayer(origin, onClose);
+  const dialog = layer && (
     <Ariakit.Dialog
       open
+      portalElement={layer}
       onClose={() => onClose()}
-      render={<dialog open />}
+      // React would pass the event on to a `<dialog>` of the app.
+      render={<dialog open onClose={event => event.stopPropagation()} />}
       backdrop={<div className="carillon-backdrop" />}
       className={`carillon carillon-dialog ${className}`}
       dir={texts.dir}
@@ -29,23 +34,23 @@ export function Dialog({ title, onClose, className = "", children }: DialogProps
       {children}
     </Ariakit.Dialog>
   );
+  return (
+    <span hidden ref={setOrigin}>
+      {dialog}
+    </span>
+  );
 }
 
 /** Ties an overlay to a button that Ariakit has not rendered, and returns the props that both kinds share. */
-function useAnchor(store: Ariakit.PopoverStore, anchor: HTMLElement, label: string) {
+function useAnchor(store: Ariakit.PopoverStore, anchor: HTMLElement, label: string, onClose: () => void) {
   const { texts } = useEnvironment();
-  // Outside of scrolled and transformed rows, but inside of the dialog or landmark that has the button.
-  const [portalElement] = useState(() => document.createElement("div"));
-  useInsertionEffect(() => {
-    portalElement.style.display = "contents";
-    (anchor.closest("dialog, main") ?? document.body).append(portalElement);
-    return () => portalElement.remove();
-  }, [anchor, portalElement]);
+  const portalElement = useLayer(anchor, onClose);
   useLayoutEffect(() => {
     store.setAnchorElement(anchor);
     store.setDisclosureElement(anchor);
   }, [store, anchor]);
   const dir = texts.dir ?? getComputedStyle(anchor).direction;
+  if (!portalElement) return;
   return {
     portal: true,
     preserveTabOrder: false,
@@ -59,13 +64,10 @@ function useAnchor(store: Ariakit.PopoverStore, anchor: HTMLElement, label: stri
 
 export function Popover({ anchor, label, placement, onClose, className = "", children }: PopoverProps) {
   const store = Ariakit.usePopoverStore({ open: true, setOpen: open => open || onClose(), placement });
+  const anchored = useAnchor(store, anchor, label, onClose);
+  if (!anchored) return null;
   return (
-    <Ariakit.Popover
-      store={store}
-      {...useAnchor(store, anchor, label)}
-      overlap
-      className={`carillon carillon-popover ${className}`}
-    >
+    <Ariakit.Popover store={store} {...anchored} overlap className={`carillon carillon-popover ${className}`}>
       {children}
     </Ariakit.Popover>
   );
@@ -78,12 +80,10 @@ export function Menu({ anchor, label, items, onClose }: MenuProps) {
     store.setAutoFocusOnShow(true);
     store.setInitialFocus("first");
   }, [store]);
+  const anchored = useAnchor(store, anchor, label, onClose);
+  if (!anchored) return null;
   return (
-    <Ariakit.Menu
-      store={store}
-      {...useAnchor(store, anchor, label)}
-      className="carillon carillon-popover carillon-menu"
-    >
+    <Ariakit.Menu store={store} {...anchored} className="carillon carillon-popover carillon-menu">
       {items.map(({ label, path, danger, onSelect }) => (
         <Ariakit.MenuItem
           key={label}

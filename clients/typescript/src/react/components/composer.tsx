@@ -7,7 +7,7 @@ import { useStatus, type LiveTimeline } from "../views.ts";
 import { DefaultComposerButtons } from "./composer-buttons.tsx";
 import { Denial, FileList, SuggestionList } from "./composer-panels.tsx";
 import { useEnvironment } from "./context.tsx";
-import { isTouchScreen, useKept, useLibrary } from "./hooks.ts";
+import { isTouchScreen, useEscape, useKept, useLibrary } from "./hooks.ts";
 import { IconButton, ICONS } from "./icons.tsx";
 import {
   hasMarks,
@@ -133,9 +133,12 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
     field.current?.focus();
   }
   useImperativeHandle(ref, () => ({ addFiles }));
+  // A `<dialog>` of the app would take the end of the file chooser for its own.
+  useEffect(() => void (chooser.current!.oncancel = event => event.stopPropagation()), []);
 
   useEffect(() => {
-    const isTyping = document.activeElement?.closest("input, textarea, [contenteditable], dialog");
+    const busy = document.activeElement?.closest("input, textarea, [contenteditable], dialog");
+    const isTyping = busy && !busy.contains(field.current);
     if (autoFocus && !isTyping && !isTouchScreen()) field.current!.focus({ preventScroll: true });
   }, [autoFocus]);
 
@@ -220,6 +223,10 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
     clear();
   }
 
+  useEscape(focused => {
+    if (focused === field.current) return suggestion ? () => setDismissedText(text) : target && onTargetEnd;
+  });
+
   function onKeyDown(event: KeyboardEvent) {
     if (event.nativeEvent.isComposing || event.keyCode === INPUT_METHOD_KEY_CODE) return;
     const { key, shiftKey, ctrlKey, metaKey, altKey } = event;
@@ -228,8 +235,6 @@ function Editor(props: ComposerProps & { permissions: Permissions }) {
     const last = editsLast && timeline.items.findLast(({ own, kind }) => own && kind === "content");
     if (suggestion && step !== undefined) setActive((active + step) % suggestions.length);
     else if (suggestion && !shiftKey && (key === "Enter" || key === "Tab")) mention(suggestion);
-    else if (suggestion && key === "Escape") setDismissedText(text);
-    else if (target && key === "Escape") onTargetEnd?.();
     else if (last && onEdit && permissions.message(last).edit) onEdit(last);
     else if (key === "Enter" && (ctrlKey || metaKey || !(shiftKey || isTouchScreen()))) submit();
     else return;

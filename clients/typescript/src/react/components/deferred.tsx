@@ -21,7 +21,13 @@ export function deferred<Props extends object>(load: () => Promise<ComponentType
     if (state !== "failed") return null;
     const { onClose = () => setState("dismissed") } = props as { onClose?: () => void };
     return (
-      <div className="carillon carillon-toast" role="alert" dir={texts.dir}>
+      <div
+        className="carillon carillon-toast"
+        role="alert"
+        popover="manual"
+        ref={toast => toast?.showPopover()}
+        dir={texts.dir}
+      >
         {texts.codeNotLoaded}
         <IconButton path={ICONS.close} label={texts.close} onClick={() => onClose()} />
       </div>

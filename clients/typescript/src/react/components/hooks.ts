@@ -68,3 +68,20 @@ function hostOf(url: string): string {
 
 /** Whether the main pointer is a finger. Such a device usually has its keyboard on the screen. */
 export const isTouchScreen = () => globalThis.matchMedia?.("(pointer: coarse)").matches ?? false;
+
+/** Takes the Escape key if `actionAt` returns an action. Else the key would close the app's dialog, too. */
+export function useEscape(actionAt: (focused: Node) => (() => void) | undefined) {
+  useEffect(() => {
+    function onKeyDown(event: KeyboardEvent) {
+      if (event.key !== "Escape" || event.isComposing) return;
+      const action = actionAt(event.composedPath()[0] as Node);
+      if (!action) return;
+      event.preventDefault();
+      event.stopImmediatePropagation();
+      action();
+    }
+    // Libraries listen on the document, and the window comes before it.
+    addEventListener("keydown", onKeyDown, true);
+    return () => removeEventListener("keydown", onKeyDown, true);
+  });
+}

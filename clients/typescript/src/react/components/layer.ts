@@ -1,0 +1,46 @@
+// Where overlays go in the page of another app.
+import { useEffect, useLayoutEffect, useRef, useState } from "react";
+import { useEscape } from "./hooks.ts";
+
+/** The open layers. The last one is on top. */
+const layers: HTMLElement[] = [];
+
+/** The nearest component around `origin`. Rows come and go, and a form cannot hold another one. */
+function hostOf(origin: HTMLElement): Element {
+  let host = origin.closest(".carillon") ?? origin.parentElement;
+  while (host && (host.closest("[inert], form:not(:has(dialog:modal))") || !host.checkVisibility()))
+    host = host.parentElement;
+  return host ?? document.body;
+}
+
+/**
+ * Returns the element for an overlay. It is near `origin` in the document, so it has the same theme, and a dialog
+ * of the app takes it for its own content. The browser paints it in the top layer, where nothing clips or covers it.
+ */
+export function useLayer(origin: HTMLElement | null, onClose: () => void): HTMLElement | undefined {
+  const [layer, setLayer] = useState<HTMLElement>();
+  const close = useRef(onClose);
+  useEffect(() => void (close.current = onClose));
+  useLayoutEffect(() => {
+    if (!origin) return;
+    const element = document.createElement("div");
+    element.className = "carillon-layer";
+    element.popover = "manual";
+    hostOf(origin).appendChild(element).showPopover();
+    // If the app hides the chat, an invisible dialog must not keep the page inert.
+    const observer = new ResizeObserver(() => element.checkVisibility() || close.current());
+    observer.observe(element);
+    layers.push(element);
+    setLayer(element);
+    return () => {
+      observer.disconnect();
+      layers.splice(layers.indexOf(element), 1);
+      element.remove();
+    };
+  }, [origin]);
+  useEscape(focused => {
+    if (!layer || layer !== layers.at(-1)) return;
+    if (focused === origin || layer.contains(focused) || focused.contains(layer)) return onClose;
+  });
+  return layer;
+}
