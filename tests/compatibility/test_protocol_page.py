@@ -8,6 +8,7 @@ import contextlib
 import json
 import pathlib
 import re
+import subprocess
 import time
 from collections.abc import Iterator
 from typing import NamedTuple
@@ -26,6 +27,7 @@ TIMES = ("_at_ms",)
 # Inboxes and the search index follow their conversations a moment later, so these calls are
 # repeated until they match.
 INBOX_READS = ("ListConversations", "Search", "Sync")
+CALLS = re.compile(r"^```console\n((?:\$ .*\n)*\$ carillon call .*\n)```", re.MULTILINE)
 DECLARATIONS = re.compile(r"^```toml\n(\[search\.attributes\]\n.*?)^```", re.DOTALL | re.MULTILINE)
 
 
@@ -146,3 +148,26 @@ def test_node_answers_as_the_examples_show():
             else:
                 story.send(example)
         assert story.sockets, "the page has no examples of frames"
+
+
+def test_node_accepts_the_commands_of_the_pages():
+    # The shell resolves the quotes and variables, and prints the user, the method and the request.
+    script = 'carillon() { echo "$3 $4 $5"; }\n'
+    for page in sorted(DOCS.glob("chat/*.md")):
+        commands = "".join(CALLS.findall(page.read_text(encoding="utf-8")))
+        script += re.sub(r"(?m)^\$ ", "", commands)
+    calls = subprocess.check_output(["bash", "-ec", script], text=True).splitlines()
+    assert calls
+    with Cluster(nodes=1, shards=2) as cluster:
+        for call in calls:
+            user, method, request = call.split(" ", 2)
+            url = f"http://{cluster.nodes[0].web}/carillon.v1.Chat/{method}"
+            headers, body = {"carillon-user": user}, json.loads(request or "{}")
+            deadline = time.monotonic() + WAIT_SECONDS_MAX
+            # A call may need the delivery of the one before it.
+            while True:
+                answer = requests.post(url, json=body, headers=headers, timeout=WAIT_SECONDS_MAX)
+                if answer.ok:
+                    break
+                assert time.monotonic() < deadline, f"{call}: {answer.text}"
+                time.sleep(0.1)
